@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import { readFileSync, rmSync, statSync } from "node:fs";
 import configuration from "../deno.json" with { type: "json" };
-import { COMMIT_FILE, commitOf } from "./commands/version.ts";
+import { COMMIT_FILE, readCommit } from "./commands/version.ts";
 import { PERMISSIONS, V8_FLAGS } from "./common/local_node.ts";
 
 /** Maps each target platform of `deno compile` to the file name of the compiled program. */
@@ -47,12 +47,12 @@ export async function compile(options: CompileOptions): Promise<number> {
     return 1;
   }
   Deno.mkdirSync(new URL("dist", ROOT), { recursive: true });
-  Deno.writeTextFileSync(new URL(COMMIT_FILE, ROOT), commitOf(ROOT) ?? "");
+  Deno.writeTextFileSync(new URL(COMMIT_FILE, ROOT), readCommit(ROOT) ?? "");
   const outputs = all ? Object.entries(TARGETS) : [[Deno.build.target, OWN_NAME] as const];
   let [made, needsAdvice, sums] = [0, false, ""];
   for (const [target, name] of outputs) {
     const output = `${directory}/${name}`;
-    const runtime = all && denort !== "" ? runtimeIn(denort, target) : denort;
+    const runtime = all && denort !== "" ? findRuntime(denort, target) : denort;
     const isMissing = runtime !== "" && !isFile(runtime);
     const problem = isMissing
       ? `DENORT_BIN is ${denort}, and there is no file ${runtime}`
@@ -116,7 +116,7 @@ function advice(all: boolean): string {
 }
 
 /** Returns the path of the runtime for a platform. `directory` contains the runtimes of all platforms. */
-function runtimeIn(directory: string, target: string): string {
+function findRuntime(directory: string, target: string): string {
   return `${directory}/denort-${target}/${target.includes("windows") ? "denort.exe" : "denort"}`;
 }
 

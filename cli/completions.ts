@@ -7,7 +7,7 @@ export const SHELLS = ["bash", "zsh", "fish"] as const;
 export type Shell = typeof SHELLS[number];
 
 /** The values that an argument accepts: one of these words, a path, or any text. */
-type Values = readonly string[] | "path" | "text";
+type ArgumentValues = readonly string[] | "path" | "text";
 
 /** An argument of a command: a flag or a positional argument. */
 interface Argument {
@@ -15,10 +15,10 @@ interface Argument {
   readonly spellings: readonly string[];
   readonly help: string;
   readonly placeholder: string;
-  readonly values: Values;
+  readonly values: ArgumentValues;
 }
 
-type Entry = ReturnType<typeof entryOf>;
+type CompletionEntry = ReturnType<typeof describeCommand>;
 
 /** A word that the user can type next, with its description. */
 type Choice = readonly [word: string, help: string];
@@ -26,12 +26,12 @@ type Choice = readonly [word: string, help: string];
 const PATHS: ReadonlySet<string> = new Set(["FILE", "PATH", "DIR", "DIRECTORY", "BACKUP"]);
 
 export function completionScript(shell: Shell, commands: readonly Command[]): string {
-  const entries = commands.map((command) => entryOf(command, commands));
-  return { bash, zsh, fish }[shell](entries, groupsOf(commands));
+  const entries = commands.map((command) => describeCommand(command, commands));
+  return { bash, zsh, fish }[shell](entries, groupCommands(commands));
 }
 
 /** Maps each command group, such as `storage`, to its subcommands. The key "" maps to the top-level commands. */
-function groupsOf(commands: readonly Command[]): Map<string, Choice[]> {
+function groupCommands(commands: readonly Command[]): Map<string, Choice[]> {
   const groups = new Map<string, Choice[]>([["", []]]);
   for (const [first, some] of Map.groupBy(commands, ({ name }) => name.split(" ")[0]!)) {
     const actions = some.map(({ name, summary }): Choice => [name.slice(first.length + 1), summary]);
@@ -43,7 +43,7 @@ function groupsOf(commands: readonly Command[]): Map<string, Choice[]> {
   return groups;
 }
 
-function entryOf({ name, flags, words = [] }: Command, commands: readonly Command[]) {
+function describeCommand({ name, flags, words = [] }: Command, commands: readonly Command[]) {
   const argument = (spellings: readonly string[], help: string, placeholder: string): Argument => (
     { spellings, help, placeholder, values: valuesOf(placeholder, commands) }
   );
@@ -60,7 +60,7 @@ function entryOf({ name, flags, words = [] }: Command, commands: readonly Comman
 }
 
 /** The completions for a placeholder in the help text: for `always|never|MS`, these are `always` and `never`. */
-function valuesOf(placeholder: string, commands: readonly Command[]): Values {
+function valuesOf(placeholder: string, commands: readonly Command[]): ArgumentValues {
   if (placeholder === "COMMAND") return [...new Set(commands.map(({ name }) => name.split(" ")[0]!))];
   if (PATHS.has(placeholder)) return "path";
   const words = placeholder.replace(",…", "").split("|");
@@ -79,7 +79,7 @@ export function quoted(text: string): string {
 
 // --- bash --------------------------------------------------------------------------------------------------------
 
-function bash(entries: readonly Entry[], groups: ReadonlyMap<string, readonly Choice[]>): string {
+function bash(entries: readonly CompletionEntry[], groups: ReadonlyMap<string, readonly Choice[]>): string {
   const words = (values: readonly string[]) => `words=${quoted(values.join(" "))}`;
   const offer = ({ values }: Argument) => values === "path" ? "paths=yes" : words(values as string[]);
   const beginnings = [...groups].map(([group, choices]) =>
@@ -126,7 +126,7 @@ complete -F _denamo denamo
 
 // --- zsh ---------------------------------------------------------------------------------------------------------
 
-function zsh(entries: readonly Entry[], groups: ReadonlyMap<string, readonly Choice[]>): string {
+function zsh(entries: readonly CompletionEntry[], groups: ReadonlyMap<string, readonly Choice[]>): string {
   /** Format the `:message:action` part of a zsh `_arguments` spec, which tells zsh how to complete a value. */
   const value = ({ placeholder, values }: Argument) => {
     const action = values === "path" ? "_files" : values === "text" ? " " : `(${values.join(" ")})`;
@@ -178,7 +178,7 @@ if [[ $funcstack[1] == _denamo ]]; then _denamo "$@"; else compdef _denamo denam
 
 // --- fish --------------------------------------------------------------------------------------------------------
 
-function fish(entries: readonly Entry[], groups: ReadonlyMap<string, readonly Choice[]>): string {
+function fish(entries: readonly CompletionEntry[], groups: ReadonlyMap<string, readonly Choice[]>): string {
   const quoted = (text: string) => `'${text.replace(/[\\']/g, "\\$&")}'`;
   const offer = ({ values }: Argument) =>
     values === "path" ? "-F" : values === "text" ? "-f" : `-f -a ${quoted(values.join(" "))}`;

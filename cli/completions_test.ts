@@ -2,7 +2,7 @@ import { assert, assertEquals, assertMatch } from "../storage/util/testing/asser
 import { completionScript, SHELLS } from "./completions.ts";
 import { COMMANDS } from "./commands.ts";
 import { run } from "./run.ts";
-import { World } from "./testing/world.ts";
+import { CliWorld } from "./testing/world.ts";
 
 Deno.test("completions: the script for each shell contains every command and every flag", () => {
   for (const shell of SHELLS) {
@@ -18,7 +18,7 @@ Deno.test("completions: the script for each shell contains every command and eve
 });
 
 Deno.test("completions: an unknown shell is a usage error that names the known ones", async () => {
-  const world = new World();
+  const world = new CliWorld();
   assertEquals([await run(["completions", "tcsh"], world), world.stdout], [2, ""]);
   assertEquals(world.stderr, `denamo completions: expected one of bash, zsh, fish, not "tcsh"\n`);
 });

@@ -10,12 +10,12 @@ import { assert, assertEquals } from "../storage/util/testing/assert.ts";
 import type { NodeOptions } from "../net/server/node.ts";
 import { Cluster } from "../net/cluster/cluster.ts";
 import { nodeMetrics, portMetrics } from "../net/http/metrics.ts";
-import { Histogram, RequestFigures } from "../actors/kv/request_metrics.ts";
+import { Histogram, RequestMetrics } from "../actors/kv/request_metrics.ts";
 import { FIELDS } from "./common/config.ts";
 import { parseFlags } from "./common/flags.ts";
 import { COMMANDS } from "./commands.ts";
 import { run } from "./run.ts";
-import { World, type WorldOptions } from "./testing/world.ts";
+import { CliWorld, type WorldOptions } from "./testing/world.ts";
 
 const read = (path: string) => Deno.readTextFileSync(new URL(path, import.meta.url));
 const PAGE = read("RUNNING.md");
@@ -24,7 +24,7 @@ const SECRET = "x7Kq9ZpL2mWv8RtB4nYc6HsD1fGj3AeU";
 
 /** The options of the node that a command line starts, given these variables and files. */
 async function started(line: string, options: WorldOptions): Promise<NodeOptions> {
-  const world = new World(options);
+  const world = new CliWorld(options);
   const ended = run(line.split(" "), world);
   await Promise.race([ended, world.nodeStarts.promise]);
   assert(world.started !== undefined, world.stderr);
@@ -138,7 +138,7 @@ Deno.test("the alerts and the dashboard for Grafana use only metrics that a node
   const status = await cluster.run(async () => await (await cluster.connect()).admin("status", {}));
   const names = Object.keys({
     ...nodeMetrics(status),
-    ...portMetrics(new RequestFigures(), new Histogram()),
+    ...portMetrics(new RequestMetrics(), new Histogram()),
   });
   const suffixes = ["", "_bucket", "_sum", "_count"];
   const known = new Set(names.flatMap((name) => suffixes.map((suffix) => `${name}${suffix}`)));

@@ -3,19 +3,19 @@
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
 import { run } from "./run.ts";
 import { MEMBERS } from "./testing/states.ts";
-import { Refused, World } from "./testing/world.ts";
+import { CliWorld, FakeRequestError } from "./testing/world.ts";
 
 for (const line of [["backup", "--all", "/backup"], ["bench"], ["get", "-k", "k", "--trace"]]) {
   Deno.test(`${line.join(" ")} names its cluster when it connects to the address of a member`, async () => {
     const ring = { epoch: 1, members: MEMBERS, owners: [[0], [1]] };
-    const world = new World({ admin: { ring, clusterState: { quorum: { w: 2 } }, trace: [] } });
+    const world = new CliWorld({ admin: { ring, clusterState: { quorum: { w: 2 } }, trace: [] } });
     const connect = world.connect.bind(world);
     const named: (string | undefined)[] = [];
     Object.assign(world, {
       async connect(addresses: string | string[], _zone?: string, clusterId?: string) {
         if (world.addresses.length === 0) return { ...await connect(addresses), clusterId: "trial" };
         named.push(clusterId);
-        throw new Refused("wrong-cluster", true);
+        throw new FakeRequestError("wrong-cluster", true);
       },
     });
     await run(line, world);

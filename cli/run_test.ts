@@ -2,11 +2,14 @@ import { assert, assertEquals, assertMatch, assertRejects } from "../storage/uti
 import { type Disk, DiskError, type Environment } from "../storage/env/environment.ts";
 import { COMMANDS } from "./commands.ts";
 import { run } from "./run.ts";
-import { Exited, Refused, World, type WorldOptions } from "./testing/world.ts";
+import { CliWorld, Exited, FakeRequestError, type WorldOptions } from "./testing/world.ts";
 
 /** Run a command line. Returns the world after it, with the exit code. */
-async function denamo(line: string, options: WorldOptions | World = {}): Promise<World & { code: number }> {
-  const world = options instanceof World ? options : new World(options);
+async function denamo(
+  line: string,
+  options: WorldOptions | CliWorld = {},
+): Promise<CliWorld & { code: number }> {
+  const world = options instanceof CliWorld ? options : new CliWorld(options);
   const code = await run(line === "" ? [] : line.split(" "), world);
   assertEquals(world.open, 0, "every connection is closed");
   return Object.assign(world, { code });
@@ -15,7 +18,7 @@ async function denamo(line: string, options: WorldOptions | World = {}): Promise
 const encode = (text: string) => new TextEncoder().encode(text);
 
 Deno.test("the examples in the README of RLDB, denamo's predecessor, print the answers that it shows", async () => {
-  const world = new World();
+  const world = new CliWorld();
   await denamo("put -p 3001 -k foo -v bar", world);
   assertEquals(world.stdout, `{"message":"Ok"}\n`);
   world.stdout = "";
@@ -52,7 +55,7 @@ Deno.test("put: `-v --help` prints no help text, but an error that suggests `-v=
 });
 
 Deno.test("put, get and del ask a member in the zone that --zone names", async () => {
-  const world = new World();
+  const world = new CliWorld();
   for (const line of ["put -k a -v b", "get -k a", "del -k a"]) await denamo(`${line} --zone west`, world);
   await denamo("get -k a", world);
   assertEquals(world.zones, ["west", "west", "west"]);
@@ -65,7 +68,7 @@ Deno.test("get: for a missing key, it prints a context and an empty list of valu
 });
 
 Deno.test("get --raw: it prints the bytes of a single value, and fails if there are siblings", async () => {
-  const world = new World();
+  const world = new CliWorld();
   const bytes = Uint8Array.of(0, 255, 10, 13);
   world.store.set("k", [bytes]);
   assertEquals((await denamo("get -k k --raw", world)).code, 0);
@@ -77,7 +80,7 @@ Deno.test("get --raw: it prints the bytes of a single value, and fails if there 
 });
 
 Deno.test("get: a value that is not UTF-8 is printed in base64, and a byte order mark is kept", async () => {
-  const world = new World();
+  const world = new CliWorld();
   world.store.set("k", [Uint8Array.of(255, 0), encode("\ufeffx")]);
   await denamo("get -k k", world);
   const [first, second] = JSON.parse(world.stdout).values;
@@ -91,7 +94,7 @@ Deno.test("put -v - reads standard input byte for byte", async () => {
 });
 
 Deno.test("put, get and del use the quorum, timeout, context and host from their flags", async () => {
-  const world = new World();
+  const world = new CliWorld();
   await run(["put", "-k", "k", "-v", "x", "-w", "3", "--timeout", "250", "--host", "::1"], world);
   assertEquals(world.asked, [["put", "k", { w: 3, timeoutMs: 250 }]]);
   assertEquals(world.addresses, ["[::1]:3001"]);
@@ -104,7 +107,7 @@ Deno.test("put, get and del use the quorum, timeout, context and host from their
 });
 
 Deno.test("put --replace overwrites all values, and cannot be combined with --context", async () => {
-  const world = new World();
+  const world = new CliWorld();
   await denamo("put -k k -v a", world);
   await denamo("put -k k -v b --replace --ttl 60", world);
   assertEquals(world.asked.at(-1), ["set", "k", { ttlMs: 60_000 }]);
@@ -117,7 +120,7 @@ Deno.test("put --replace overwrites all values, and cannot be combined with --co
 Deno.test("a failed request prints one line of JSON to standard error, and the exit code shows the cause", async () => {
   const codes = { "connect": 6, "quorum-unmet": 5, "timeout": 5, "unavailable": 5, "bad-context": 1 };
   for (const [code, exit] of Object.entries(codes)) {
-    const world = await denamo("get -k k", { unreachable: new Refused(code, true, 1, 2) });
+    const world = await denamo("get -k k", { unreachable: new FakeRequestError(code, true, 1, 2) });
     assertEquals([world.code, world.stdout], [exit, ""]);
     const message = `refused (no node answers at 127.0.0.1:3001)`;
     const error = { code, message, definite: true, answered: 1, needed: 2 };
@@ -181,7 +184,7 @@ Deno.test("usage errors: an argument that is not valid UTF-8 is refused in every
     ["get", "-k", "\ud800"],
   ];
   for (const line of lines) {
-    const world = new World();
+    const world = new CliWorld();
     assertEquals([await run(line, world), world.asked], [2, []]);
     assertMatch(world.stderr, /not valid UTF-8 on the command line/);
     assertEquals(world.stderr.includes("; -v - reads"), line[0] === "put");
@@ -346,7 +349,7 @@ Deno.test("server: it refuses to create a data directory next to the directory o
     `${line} --storage-path ./denamo-data/4203`,
   ]);
   const starts = async (line: string, nodes: Parameters<typeof machine>[0]) => {
-    const world = new World({ environment: machine(nodes) });
+    const world = new CliWorld({ environment: machine(nodes) });
     const ended = run(line.split(" "), world);
     await world.nodeStarts.promise;
     world.signal();
@@ -369,7 +372,7 @@ Deno.test("if --host contains a port, the error says how to write the address in
 });
 
 Deno.test("server: without configuration it starts a single node, and a signal stops it with exit code 0", async () => {
-  const world = new World({ environment: machine({}) });
+  const world = new CliWorld({ environment: machine({}) });
   const ended = run(["server"], world);
   await world.nodeStarts.promise;
   assertEquals(world.started, {
@@ -405,7 +408,7 @@ Deno.test("server: without configuration it starts a single node, and a signal s
 Deno.test("server: if a signal interrupts the start after the node has founded a new cluster, the warning about the new cluster is still printed", async () => {
   for (const hasFounded of [false, true]) {
     const nodes: Record<string, "runs"> = {};
-    const world = new World({ environment: machine(nodes) });
+    const world = new CliWorld({ environment: machine(nodes) });
     world.startNode = () => {
       if (hasFounded) nodes[3001] = "runs";
       world.signal();
@@ -417,7 +420,7 @@ Deno.test("server: if a signal interrupts the start after the node has founded a
 });
 
 Deno.test("server: if the root supervisor gives up, it prints the reason and exits with 1", async () => {
-  const world = new World({ environment: machine({ 3001: "stopped" }) });
+  const world = new CliWorld({ environment: machine({ 3001: "stopped" }) });
   const ended = run(["server"], world);
   await world.nodeStarts.promise;
   world.giveUp("coordinator crashed 6 times within 10 s");
@@ -462,8 +465,8 @@ Deno.test("server: it listens on a non-loopback address only if it is given the 
     assertMatch(open.stderr, /needs the cluster's secret: make one with "denamo secret new FILE"/);
   }
   const [SECRET, NEW] = ["x7Kq9ZpL2mWv8RtB4nYc6HsD1fGj3AeU", "Pz5uE0wNk8TbQ3rXh6LmV9cJy2GdS7aF"];
-  const given = async (line: string, options: ConstructorParameters<typeof World>[0]) => {
-    const world = new World({ environment: machine({}), ...options });
+  const given = async (line: string, options: ConstructorParameters<typeof CliWorld>[0]) => {
+    const world = new CliWorld({ environment: machine({}), ...options });
     void run(`server --host 192.0.2.7${line}`.split(" "), world);
     await world.nodeStarts.promise;
     return world.started?.secrets;
@@ -525,7 +528,7 @@ Deno.test("server refuses settings that it would ignore", async () => {
       }],
     ] as const
   ) {
-    const world = new World({ files, variables });
+    const world = new CliWorld({ files, variables });
     world.startNode = () => Promise.reject(new Error("the node was started"));
     const { code, stderr } = await denamo(`server ${flags}`, world);
     assertMatch(stderr, problem);
@@ -535,7 +538,7 @@ Deno.test("server refuses settings that it would ignore", async () => {
 
 Deno.test("a command asks the node at DENAMO_PORT unless it has -p, and refuses a misspelt variable", async () => {
   const asked = async (line: string, variables: Record<string, string>) => {
-    const world = new World({ variables, admin: { leave: CHANGED } });
+    const world = new CliWorld({ variables, admin: { leave: CHANGED } });
     const connect = world.connect.bind(world);
     let address = "";
     world.connect = (...given) => (address = String(given[0]), connect(...given));

@@ -6,7 +6,7 @@ import { parseFlags } from "./common/flags.ts";
 import { paint } from "./common/paint.ts";
 import { COMMANDS } from "./commands.ts";
 import { run } from "./run.ts";
-import { Refused, World } from "./testing/world.ts";
+import { CliWorld, FakeRequestError } from "./testing/world.ts";
 import { showVerdict } from "./commands/health.ts";
 
 /** The verdict on a cluster that has differed from a healthy one in these facts for a minute. */
@@ -54,16 +54,16 @@ Deno.test("status, cluster-state and health exit with 5 if the cluster cannot se
   for (const [verdict, code] of [[HEALTHY, 0], [DEGRADED, 0], [FAILING, 5]] as const) {
     const admin = { status: { verdict }, clusterState: {}, health: verdict };
     for (const command of ["status", "cluster-state", "health"]) {
-      assertEquals(await run([command], new World({ admin })), code, `${command} ${verdict.severity}`);
+      assertEquals(await run([command], new CliWorld({ admin })), code, `${command} ${verdict.severity}`);
     }
-    const strict = await run(["health", "--strict"], new World({ admin }));
+    const strict = await run(["health", "--strict"], new CliWorld({ admin }));
     assertEquals(strict, verdict === DEGRADED ? 1 : code);
   }
 });
 
 Deno.test("health: it prints one line, or JSON with --json", async () => {
   const told = async (health: Verdict, ...flags: string[]) => {
-    const world = new World({ admin: { health } });
+    const world = new CliWorld({ admin: { health } });
     await run(["health", ...flags], world);
     return world.stdout;
   };
@@ -78,23 +78,23 @@ Deno.test("health: it prints one line, or JSON with --json", async () => {
 });
 
 Deno.test("health: if no node listens at the address, it says so and exits with 6", async () => {
-  const refused = new Refused("connect", true);
+  const refused = new FakeRequestError("connect", true);
   refused.message = "connect: 127.0.0.1:3001: Connection refused (os error 111)";
-  const world = new World({ unreachable: refused });
+  const world = new CliWorld({ unreachable: refused });
   assertEquals(await run(["health"], world), 6);
   assertEquals(world.stdout, "failing: no node answers at 127.0.0.1:3001 (connection refused)\n");
 });
 
 Deno.test("health: if the credentials cannot be read, it prints the reason and exits with 6", async () => {
-  const unread = new Refused("connect", true);
+  const unread = new FakeRequestError("connect", true);
   unread.message = "connect: others can read the file open; 127.0.0.1:3001 was not contacted";
-  const world = new World({ unreachable: unread });
+  const world = new CliWorld({ unreachable: unread });
   assertEquals(await run(["health"], world), 6);
   assertMatch(world.stdout, /others can read the file open/);
 });
 
 Deno.test("health: if the node does not answer, the command ends after the timeout and exits with 6", async () => {
-  const world = new World();
+  const world = new CliWorld();
   world.connect = () => new Promise(() => {});
   assertEquals(await run(["health", "--timeout", "20"], world), 6);
   assertEquals(world.stdout, "failing: the node does not answer within 20 ms\n");

@@ -6,7 +6,7 @@
  */
 
 import { ENGINES } from "./testing/engines.ts";
-import type { Operation } from "./testing/operation.ts";
+import type { StoryOperation } from "./testing/operation.ts";
 import { play } from "./testing/stories.ts";
 import { simulatedWorld } from "./testing/worlds.ts";
 
@@ -42,6 +42,6 @@ Deno.test("lsm: a manifest edit discarded after a failed sync stays gone after a
   ]));
 
 /** Write records of these sizes to keys of partition 0. A size of null removes the key. */
-function write(...changes: readonly [k: number, size: number | null][]): Operation {
+function write(...changes: readonly [k: number, size: number | null][]): StoryOperation {
   return { kind: "write", changes: changes.map(([k, size]) => ({ p: 0, k, size })) };
 }

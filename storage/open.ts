@@ -4,7 +4,7 @@
  * @module
  */
 
-import { StillDisk } from "./env/overlay_disk.ts";
+import { OverlayDisk } from "./env/overlay_disk.ts";
 import { openBitcaskEngine } from "./bitcask/engine.ts";
 import type { Engine } from "./engine/engine.ts";
 import type { EngineName } from "./engine/engines.ts";
@@ -53,5 +53,5 @@ export function openEngine(engine: EngineName, options: OpenEngineOptions): Prom
 
 /** Open a store only to read it. Nothing on the disk changes: damage is repaired only in memory. Locks the store. */
 export function lookInto(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
-  return openEngine(engine, { ...options, ...IDLE[engine], disk: new StillDisk(options.disk) });
+  return openEngine(engine, { ...options, ...IDLE[engine], disk: new OverlayDisk(options.disk) });
 }

@@ -24,7 +24,7 @@ const CHECKS = "storage/testing/";
 export const ANCESTORS: readonly (readonly [bug: string, test: string, path: string])[] = [
   [
     "A replica that forgot its counter gives new writes the version ids of old ones (Riak, kv679)",
-    "a store that has lost its counter uses its old actor id again",
+    "a store that has lost its counter uses its old writer id again",
     "tests/sim/planted/versions.ts",
   ],
   [

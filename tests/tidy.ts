@@ -4,7 +4,7 @@
  */
 
 /** One problem, in words for people. */
-export type Problem = string;
+export type TidyProblem = string;
 
 /** One import of a file, from `deno info`. */
 export interface Import {
@@ -73,8 +73,8 @@ function mayImport(from: string, to: string): boolean {
 /**
  * Product files that are in no layer or import tests or a higher layer, and unit tests outside of cli that import cli.
  */
-export function layeringProblems(graph: ImportGraph): Problem[] {
-  const problems: Problem[] = [];
+export function layeringProblems(graph: ImportGraph): TidyProblem[] {
+  const problems: TidyProblem[] = [];
   for (const [path, imports] of graph) {
     for (const { to } of imports) {
       if (isTest(path)) {
@@ -96,8 +96,8 @@ export function layeringProblems(graph: ImportGraph): Problem[] {
 }
 
 /** Pure files that import more than types from a file that is not pure. */
-export function purityProblems(graph: ImportGraph, isPure: (path: string) => boolean): Problem[] {
-  const problems: Problem[] = [];
+export function purityProblems(graph: ImportGraph, isPure: (path: string) => boolean): TidyProblem[] {
+  const problems: TidyProblem[] = [];
   for (const [path, imports] of graph) {
     if (!isPure(path)) continue;
     for (const { to, typeOnly } of imports) {
@@ -119,7 +119,7 @@ function reachedFrom(graph: ImportGraph, paths: readonly string[]): Set<string> 
 }
 
 /** Imports between two folders that are part of a circle: the imported file imports the first one, directly or not. */
-export function fileCircles(graph: ImportGraph): Problem[] {
+export function fileCircles(graph: ImportGraph): TidyProblem[] {
   const folderOf = (path: string) => path.slice(0, path.lastIndexOf("/"));
   return [...graph].flatMap(([path, imports]) =>
     imports.filter(({ to }) => folderOf(to) !== folderOf(path) && reachedFrom(graph, [to]).has(path))
@@ -131,7 +131,7 @@ export function fileCircles(graph: ImportGraph): Problem[] {
  * Folders of the product that import each other, directly or not, at any depth. A folder includes its subfolders when
  * it is compared with its neighbours. The files directly in a folder count as one more subfolder, named `*`.
  */
-export function folderCircles(graph: ImportGraph): Problem[] {
+export function folderCircles(graph: ImportGraph): TidyProblem[] {
   const folders = new Map<string, (Import & { readonly example: string })[]>();
   for (const [path, imports] of graph) {
     for (const { to, typeOnly } of isTest(path) ? [] : imports) {
@@ -152,9 +152,22 @@ export function folderCircles(graph: ImportGraph): Problem[] {
 }
 
 /** Files that no root imports, not even indirectly. */
-export function deadFiles(graph: ImportGraph, isRoot: (path: string) => boolean): Problem[] {
+export function deadFiles(graph: ImportGraph, isRoot: (path: string) => boolean): TidyProblem[] {
   const reached = reachedFrom(graph, [...graph.keys()].filter(isRoot));
   return [...graph.keys()].filter((path) => !reached.has(path)).map((path) => `${path}: nothing reaches it`);
+}
+
+/** Names that more than one file exports as a type, an interface or a class. `sources` maps paths to their text. */
+export function repeatedTypes(sources: ReadonlyMap<string, string>): TidyProblem[] {
+  const declared = [...sources].flatMap(([path, source]) =>
+    Array.from(
+      source.matchAll(/^export (?:abstract )?(?:type|interface|class) (\w+)/gm),
+      ([, name]) => ({ name, path }),
+    )
+  );
+  return [...Map.groupBy(declared, ({ name }) => name)]
+    .filter(([, places]) => places.length > 1)
+    .map(([name, places]) => `${name} is exported by ${places.map(({ path }) => path).join(" and ")}`);
 }
 
 const SEAM = "reach it through the Environment (storage/env/environment.ts): ";
@@ -291,21 +304,21 @@ const plugin: Deno.lint.Plugin = {
   },
 };
 
-function lint(path: string, source: string, rule: "seam" | "length"): Problem[] {
+function lint(path: string, source: string, rule: "seam" | "length"): TidyProblem[] {
   return Deno.lint.runPlugin(plugin, path, source)
     .filter((diagnostic) => diagnostic.id === `tidy/${rule}`)
     .map((diagnostic) => `${path}:${lineAt(source, diagnostic.range[0])}: ${diagnostic.message}`);
 }
 
 /** Banned calls in a file that has to go through the Environment. Tests may use all of them except real time. */
-export function bannedCalls(path: string, source: string): Problem[] {
+export function bannedCalls(path: string, source: string): TidyProblem[] {
   if (mayTouchTheWorld(path)) return [];
   const problems = [...new Set(lint(path, source, "seam"))];
   return isTest(path) ? problems.filter((problem) => /clock\.(after|now|wall)/.test(problem)) : problems;
 }
 
 /** Functions longer than {@link LONG_FUNCTION}. */
-export function longFunctions(path: string, source: string): Problem[] {
+export function longFunctions(path: string, source: string): TidyProblem[] {
   return lint(path, source, "length");
 }
 
@@ -323,8 +336,8 @@ const PLACES = new RegExp(
 );
 
 /** Lines that are too long, mark unfinished work, or name a place that exists only on one machine. */
-export function textProblems(path: string, text: string): Problem[] {
-  const problems: Problem[] = [];
+export function textProblems(path: string, text: string): TidyProblem[] {
+  const problems: TidyProblem[] = [];
   text.split("\n").forEach((line, index) => {
     const at = `${path}:${index + 1}`;
     if (path.endsWith(".ts") && [...line].length > LINE_WIDTH && !/^\s*(Deno\.)?test\(/.test(line)) {

@@ -144,7 +144,7 @@ function exists(path: string): boolean {
   }
 }
 
-function none(problems: readonly tidy.Problem[]): void {
+function none(problems: readonly tidy.TidyProblem[]): void {
   if (problems.length > 0) throw new Error(`${problems.length} problems\n${problems.join("\n")}`);
 }
 
@@ -161,7 +161,7 @@ Deno.test("imports respect the layers, form no cycle between folders and keep pu
 
 Deno.test("a program that imports the client alone loads no node, no storage engine and no simulator", () => {
   const loaded = loadedBy(denoJson.exports["./client"]);
-  assert(loaded.includes("net/client/calls.ts"), "the modules of the client are listed");
+  assert(loaded.includes("net/client/router.ts"), "the modules of the client are listed");
   const isForeign = (path: string) =>
     /^(storage\/(?!util|env)|actors\/(simulated|node|replica_store)\/|net\/(server|cluster|native|http))/
       .test(path) ||
@@ -178,6 +178,15 @@ Deno.test("`denamo help` and `denamo version` load no client, no node and no lar
   ]);
   assert(help.includes("cli/commands/server.ts"), "the modules of the commands are listed");
   assert(!loadedBy("cli/program.ts").includes("cli/commands.ts"), "the version needs no other command");
+});
+
+Deno.test("an exported type name is declared once", () => {
+  none(tidy.repeatedTypes(new Map(SOURCES.map((path) => [path, read(path)]))));
+  const planted = new Map([["a.ts", "export class Step {}"], [
+    "b.ts",
+    "export type Step = 1;\ntype Own = 1;",
+  ]]);
+  assertEquals(tidy.repeatedTypes(planted), ["Step is exported by a.ts and b.ts"]);
 });
 
 Deno.test("deno task doc documents every export", () => {

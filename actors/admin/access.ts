@@ -24,7 +24,7 @@ import {
 
 export interface Passwords {
   /** Returns the salted hash that is stored instead of a password. */
-  verifierOf(password: string): string;
+  createVerifier(password: string): string;
   /** Whether a password has the hash `verifier`. An empty hash matches no password. */
   isRight(password: string, verifier: string): boolean;
 }
@@ -99,7 +99,7 @@ export function access(table: Access): ActorSpec<AccessProtocol> {
     name: "access",
     reentrant: true,
     start(context) {
-      const exchange = new Exchange(table, context);
+      const exchange = new UserExchange(table, context);
       return {
         read: ({ digest }) => ({ users: digest === table.digest ? null : table.bytes }),
         write: async ({ users }) => ({ isSaved: await table.learn(decodeUsers(users)) }),
@@ -110,7 +110,7 @@ export function access(table: Access): ActorSpec<AccessProtocol> {
   };
 }
 
-class Exchange {
+class UserExchange {
   #next = 0;
 
   constructor(readonly table: Access, readonly context: ActorContext<AccessProtocol>) {}
@@ -138,7 +138,7 @@ class Exchange {
       name,
       role,
       prefixes,
-      verifier: password === null ? "" : this.table.options.passwords.verifierOf(password),
+      verifier: password === null ? "" : this.table.options.passwords.createVerifier(password),
       version: (old?.version ?? 0) + 1,
       stamp: toHex(this.context.environment.random.bytes(8)),
     };

@@ -29,7 +29,7 @@ const [A, B, C] = IDS;
 
 /** Fake hashes of passwords, which take no time to compute. */
 const PASSWORDS = {
-  verifierOf: (password: string) => `verifier of ${password}`,
+  createVerifier: (password: string) => `verifier of ${password}`,
   isRight: (password: string, verifier: string) => verifier === `verifier of ${password}`,
 };
 

@@ -7,7 +7,7 @@
  * new node (`actors/dynamo/ring/moves.ts`).
  */
 
-import type { Change } from "../dynamo/ring/plan.ts";
+import type { MembershipChange } from "../dynamo/ring/plan.ts";
 import { HASH_NAME, type Ring } from "../dynamo/ring/ring.ts";
 import { encodeRing } from "../dynamo/ring/ring_codec.ts";
 import {
@@ -47,14 +47,14 @@ export async function admit(self: Operator, candidate: Candidate): Promise<Admit
   }
   candidacy.admitting++;
   try {
-    return await letIn(self, candidate);
+    return await admitCandidate(self, candidate);
   } finally {
     candidacy.admitting--;
   }
 }
 
-async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {
-  const { conflicts, collection, addresses } = self.options;
+async function admitCandidate(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {
+  const { conflicts, gcRounds, addresses } = self.options;
   const { member, replaces = null } = candidate;
   // The ring may list the joining node's id at another address. If that member is down, assume that it has moved to the
   // new address. If that member is alive, the joining node is a duplicate with a copied data directory.
@@ -73,13 +73,13 @@ async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome
   const { partitions } = await self.replicaStore.ask("weigh", {}, ASK);
   let mayBeEmpty = replaces === null && partitions.length === 0;
   const wish = asPlanned(candidate, (ring) => {
-    const change: Change = replaces === null
+    const change: MembershipChange = replaces === null
       ? { kind: "join", member }
       : { kind: "replace", id: replaces, member, isGone };
     return differs({ ...ring, conflicts }, candidate) ?? wishFor(self, ring, change, mayBeEmpty);
   });
   const agreed = await agree(self, isDone, wish, () => mayBeEmpty = false);
-  return agreed.ok ? { ok: true, ring: encodeRing(agreed.ring), collection: collection.report() } : agreed;
+  return agreed.ok ? { ok: true, ring: encodeRing(agreed.ring), collection: gcRounds.report() } : agreed;
 }
 
 /** Why a candidate can never be a member of this cluster; null if it can. */

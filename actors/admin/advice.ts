@@ -44,14 +44,14 @@ export function replaceAt(old: string, successor: string, known: string, purpose
 }
 
 /** Names the machine of an address, as ` on HOST`. Empty for a loopback address: there is only one machine. */
-export function machineOf(address: string): string {
+export function describeMachine(address: string): string {
   const { host } = split(address);
   return isLoopback(host) ? "" : ` on ${host}`;
 }
 
 /** Returns advice that works only on the machine of `address`. The dashboard shows it on other machines, too. */
 export function runOn(address: string, command: string, purpose: string): Help {
-  const machine = machineOf(address).trimStart();
+  const machine = describeMachine(address).trimStart();
   return { purpose: machine === "" ? purpose : `${machine}, ${purpose}`, command };
 }
 

@@ -7,11 +7,11 @@ import type { HintStoreProtocol, HintStoreStatus } from "../messages/handoff_pro
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
-import type { ProcessFigures } from "../../storage/env/real/process.ts";
+import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import { askSettings } from "./moving.ts";
 import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
-import { ASK, type Link, type LinksProtocol, type Operator, type RuntimeFigures } from "./options.ts";
-import { type Facts, findProblems, type Reach } from "./problems.ts";
+import { ASK, type LinksProtocol, type Operator, type PeerLink, type RuntimeMetrics } from "./options.ts";
+import { findProblems, type HealthFacts, type Reachability } from "./problems.ts";
 import { Memory, type Verdict } from "../messages/verdict.ts";
 
 export const LOOK_MS = 5_000;
@@ -20,21 +20,21 @@ const REPORT = { timeoutMs: 300 };
 /** The maximum number of members that one health check asks for their problems, unless this node has lost its vote. */
 const MOST_ASKED = 10;
 
-export interface Look {
+export interface HealthCheck {
   readonly current: CurrentRing;
   readonly store: ReplicaStoreStatus;
   readonly hints: HintStoreStatus;
   readonly coordinator: CoordinatorStatus;
   readonly news: readonly MemberView[];
-  readonly links: readonly Link[];
-  readonly runtime: RuntimeFigures;
-  readonly process: ProcessFigures | null;
+  readonly links: readonly PeerLink[];
+  readonly runtime: RuntimeMetrics;
+  readonly process: ProcessMetrics | null;
   readonly verdict: Verdict;
 }
 
-type Seen = Omit<Look, "verdict">;
+type Observations = Omit<HealthCheck, "verdict">;
 
-type Counts = Facts["requests"];
+type Counts = HealthFacts["requests"];
 
 const NO_REQUESTS: Counts = { answered: 0, failed: {} };
 
@@ -53,7 +53,7 @@ export class Health {
    * Returns the node's state. Rejects if one of the node's actors does not answer. If `asksOthers` is true, also asks
    * other members for their settings, and whether they may vote on membership changes.
    */
-  async look({ asksOthers = false } = {}): Promise<Look> {
+  async look({ asksOthers = false } = {}): Promise<HealthCheck> {
     const { context, options, ringManager, replicaStore } = this.self;
     const [current, store, hints, coordinator, news, links] = await Promise.all([
       ringManager.ask("current", {}, ASK),
@@ -80,7 +80,7 @@ export class Health {
   async watch(): Promise<void> {
     const { coordinator, verdict, news, links } = await this.look();
     this.#sendRingToSilent(news, links);
-    this.#counts = [this.#counts[1], countsOf(coordinator)];
+    this.#counts = [this.#counts[1], countRequests(coordinator)];
     const { log, environment: { clock } } = this.self.context;
     const failing = verdict.problems.filter(({ severity }) => severity === "failing");
     // A joining node briefly refuses writes. Do not log these refusals as an error.
@@ -98,7 +98,7 @@ export class Health {
    * Sends the ring to members that are connected but do not gossip with this node. They may have an outdated ring,
    * which does not list this node yet.
    */
-  #sendRingToSilent(news: readonly MemberView[], links: readonly Link[]): void {
+  #sendRingToSilent(news: readonly MemberView[], links: readonly PeerLink[]): void {
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
     for (const { node, liveness } of news) {
       if (liveness !== "alive" && connected.has(node)) this.self.ringManager.tell("sendRing", { node });
@@ -106,7 +106,7 @@ export class Health {
   }
 
   /** Chooses live members to ask. A node that cannot vote on ring changes asks all, to count the voters. */
-  #membersToAsk({ news, links, runtime }: Seen): NodeId[] {
+  #membersToAsk({ news, links, runtime }: Observations): NodeId[] {
     // Skip the other members just after the start, when tools poll this node's health very often.
     if (runtime.status.uptimeMs < LOOK_MS && !runtime.hasLostVote) return [];
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
@@ -114,7 +114,7 @@ export class Health {
       .map(({ node }) => node).sort().slice(0, runtime.hasLostVote ? Infinity : MOST_ASKED);
   }
 
-  async #reports(asked: readonly NodeId[]): Promise<Facts["reports"]> {
+  async #reports(asked: readonly NodeId[]): Promise<HealthFacts["reports"]> {
     const answers = await Promise.all(
       asked.map((node) =>
         this.self.context.ref<OperatorActorProtocol>({ node, actor: "operator" }).ask("summary", {}, REPORT)
@@ -124,8 +124,8 @@ export class Health {
     return new Map(answers.flat());
   }
 
-  async #incomplete({ current: { ring }, store }: Seen): Promise<ReadonlySet<number>> {
-    if (store.suspects + store.notWhole === 0) return new Set();
+  async #incomplete({ current: { ring }, store }: Observations): Promise<ReadonlySet<number>> {
+    if (store.suspects + store.incomplete === 0) return new Set();
     const { outdated, losses } = await this.self.replicaStore.ask("listIncomplete", {}, ASK);
     // Do not report partitions that move in a membership change: they are incomplete only until they are copied.
     const moving = new Set(ring.change?.motions.map(({ partition }) => partition));
@@ -134,16 +134,16 @@ export class Health {
   }
 
   #factsOf(
-    { current: { ring, isFenced }, store, hints, coordinator, news, links, runtime }: Seen,
+    { current: { ring, writesBlocked }, store, hints, coordinator, news, links, runtime }: Observations,
     incomplete: ReadonlySet<number>,
-    reports: Facts["reports"],
-  ): Omit<Facts, "settings"> {
+    reports: HealthFacts["reports"],
+  ): Omit<HealthFacts, "settings"> {
     const { options, candidacy } = this.self;
     const { node, member, directory, quorum, seeds, budget, addresses } = options;
     const members = addresses.located(ring.members);
     const { isStopping, refusing, isConfirmed, isMoved, hasLostVote, status } = runtime;
     const cut = new Set(links.filter(({ connected }) => !connected).map((link) => link.node));
-    const reachOf = (view: MemberView): Reach =>
+    const reachOf = (view: MemberView): Reachability =>
       view.liveness === "alive" && cut.has(view.node) ? "unreachable" : view.liveness;
     const known = candidacy.inDoubtWith === null ? seeds : [candidacy.inDoubtWith];
     return {
@@ -161,7 +161,7 @@ export class Health {
         : candidacy.isJoining && known.length > 0
         ? { seeds: known, refusal: candidacy.refusal }
         : null,
-      isFenced,
+      writesBlocked,
       isConfirmed,
       isMoved,
       hasLostVote,
@@ -177,12 +177,12 @@ export class Health {
       clockAheadMs: status.clockAheadMs,
       seeds,
       isPaused: budget.status().isPaused,
-      requests: since(this.#counts[0], countsOf(coordinator)),
+      requests: since(this.#counts[0], countRequests(coordinator)),
     };
   }
 }
 
-function countsOf({ gets, puts, failures }: CoordinatorStatus): Counts {
+function countRequests({ gets, puts, failures }: CoordinatorStatus): Counts {
   return { answered: gets + puts, failed: failures };
 }
 

@@ -8,13 +8,13 @@ import { sleep } from "../../storage/env/sleep.ts";
 import { counted, replaceAt } from "./advice.ts";
 import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
-import type { Refused } from "./problems.ts";
+import type { HandshakeRefusal } from "./problems.ts";
 import { learnAddress } from "./reach.ts";
 import type { ClusterState, JoinOutcome, Planned } from "../messages/operator_protocol.ts";
 
-/** The delay before a node asks again about a join whose outcome is unknown. It doubles up to `AGAIN_MAX_MS`. */
-const AGAIN_MS = 1_000;
-const AGAIN_MAX_MS = 15_000;
+/** The delay before a node asks again about a join whose outcome is unknown. It doubles up to `JOIN_RETRY_MAX_MS`. */
+const JOIN_RETRY_MS = 1_000;
+const JOIN_RETRY_MAX_MS = 15_000;
 
 /** How often a command checks whether the attempt before it has ended. */
 const TURN_MS = 20;
@@ -123,7 +123,7 @@ export async function askAgain(self: Operator, waitMs: number): Promise<void> {
     }
   }
   candidacy.timers.delete("askAgain");
-  if (candidacy.inDoubtWith !== null) planToAsk(self, Math.min(2 * waitMs, AGAIN_MAX_MS));
+  if (candidacy.inDoubtWith !== null) planToAsk(self, Math.min(2 * waitMs, JOIN_RETRY_MAX_MS));
 }
 
 /** Whether the cluster at `known` lists this node, or the node at `asked`, which has left a join request open. */
@@ -171,7 +171,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
  * A node refuses writes if a cluster lists another member at the node's address, for example because the node was
  * started with the wrong directory. At this interval, the node checks whether that member was removed or replaced.
  */
-const LOOK_AGAIN_MS = 15_000;
+const SEED_RECHECK_MS = 15_000;
 
 /**
  * Makes this node refuse client writes if its address belongs to a member of another cluster. `state` describes that
@@ -191,7 +191,7 @@ function checkPlace(self: Operator, known: string, state: ClusterState | null): 
   refuseWrites(self, { by: known, code: "address-taken", message });
 }
 
-function refuseWrites(self: Operator, reason: Refused): void {
+function refuseWrites(self: Operator, reason: HandshakeRefusal): void {
   const { context, candidacy } = self;
   if (candidacy.misplaced === null) context.log.error(reason.message);
   candidacy.misplaced ??= reason;
@@ -209,11 +209,11 @@ export async function lookAgain(self: Operator): Promise<void> {
 }
 
 function planToLook({ context, candidacy: { timers } }: Operator): void {
-  if (!timers.has("lookAgain")) context.after(LOOK_AGAIN_MS, "lookAgain", {});
+  if (!timers.has("lookAgain")) context.after(SEED_RECHECK_MS, "lookAgain", {});
   timers.add("lookAgain");
 }
 
-export function planToAsk({ context, candidacy: { timers } }: Operator, waitMs = AGAIN_MS): void {
+export function planToAsk({ context, candidacy: { timers } }: Operator, waitMs = JOIN_RETRY_MS): void {
   if (!timers.has("askAgain")) context.after(waitMs, "askAgain", { waitMs });
   timers.add("askAgain");
 }
@@ -226,7 +226,7 @@ async function ask(
   planned: Planned,
 ): Promise<JoinOutcome> {
   const { options, replicaStore, ringManager, candidacy: { claim } } = self;
-  const { member, directory, others, conflicts, collection, addresses } = options;
+  const { member, directory, others, conflicts, gcRounds, addresses } = options;
   // Only an empty node can join. If the store is empty, make it refuse client writes, so that it stays empty.
   const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
   if (holdsData) {
@@ -249,7 +249,7 @@ async function ask(
     const message = `${known} has admitted this node, which cannot move there: ${installed.message}`;
     return refusal(IN_DOUBT, message);
   }
-  collection.learnFrom(admitted.collection);
+  gcRounds.learnFrom(admitted.collection);
   const joined = await currentRing(self);
   return { ok: true, epoch: joined.epoch, members: addresses.located(joined.members) };
 }

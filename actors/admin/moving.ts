@@ -10,7 +10,7 @@ import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { type Ballot, unchanged } from "../dynamo/ring/paxos.ts";
 import { cancelChange, giveUp, incomingOf } from "../dynamo/ring/moves.ts";
-import { type Change, plan, type Violation } from "../dynamo/ring/plan.ts";
+import { type MembershipChange, plan, type RingWarning } from "../dynamo/ring/plan.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import { applyUpdates, type Motion, type Ring } from "../dynamo/ring/ring.ts";
 import { propose } from "../membership/vote.ts";
@@ -256,7 +256,7 @@ export async function cancel(self: Operator): Promise<ChangeOutcome> {
 }
 
 /** Plans the next ring for a membership change. In a cluster without data (`isEmpty`), this ring ends the change. */
-export function wishFor({ options }: Operator, ring: Ring, change: Change, isEmpty = false): Wish {
+export function wishFor({ options }: Operator, ring: Ring, change: MembershipChange, isEmpty = false): Wish {
   const planned = plan(ring, change, (member) => options.addresses.of(member));
   if (planned.ok) return { next: isEmpty ? planned.next : planned.begun, fence: isEmpty };
   return planned.code === UNDER_WAY ? "later" : planned;
@@ -281,7 +281,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   const settings = kind === "rebalance" ? await allSettings(self, ring) : new Map<NodeId, MemberSettings>();
   if (!(settings instanceof Map)) return settings;
   const updates = pendingUpdates(ring.members, settings);
-  const change: Change = kind === "join"
+  const change: MembershipChange = kind === "join"
     ? { kind, member }
     : kind === "rebalance"
     ? { kind, updates }
@@ -341,7 +341,7 @@ async function whyImpossibleNow(self: Operator, ring: Ring, next: Ring): Promise
   return [`impossible now: a majority must agree, before and after the change, and ${who} cannot be reached`];
 }
 
-function inWords(violation: Violation): string {
+function inWords(violation: RingWarning): string {
   if (violation.code === "too-few-zones") {
     return `replicas will share zones: there are ${violation.zones} zones for ${violation.n} replicas`;
   }

@@ -5,14 +5,14 @@ import type { Addresses, Announcement } from "../dynamo/gossip/addresses.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Budget } from "../runtime/budget.ts";
-import type { Collection } from "../dynamo/recovery/gc_rounds.ts";
+import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { Member } from "../dynamo/ring/ring.ts";
 import type { ActorContext } from "../runtime/actor.ts";
 import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
-import type { ProcessFigures } from "../../storage/env/real/process.ts";
+import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import type { BackUp } from "./backups.ts";
-import type { Facts, Refused } from "./problems.ts";
+import type { HandshakeRefusal, HealthFacts } from "./problems.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "../messages/operator_protocol.ts";
@@ -21,11 +21,11 @@ export interface OperatorOptions {
   readonly node: NodeId;
   readonly version: string;
   readonly conflicts: ConflictPolicy;
-  readonly collection: Pick<Collection, "report" | "learnFrom">;
-  readonly quorum: Facts["quorum"];
+  readonly gcRounds: Pick<GcRounds, "report" | "learnFrom">;
+  readonly quorum: HealthFacts["quorum"];
   readonly member: Member;
   readonly directory: string;
-  readonly flags: Facts["flags"];
+  readonly flags: HealthFacts["flags"];
   readonly dashboard: string | null;
   readonly addresses: Pick<Addresses, "of" | "located" | "onIntroduced">;
   readonly seeds: readonly string[];
@@ -38,9 +38,9 @@ export interface OperatorOptions {
   readonly backUp: BackUp;
   readonly access: Pick<Access, "describe">;
   readonly budget: Pick<Budget, "set" | "status">;
-  runtime(): RuntimeFigures;
+  runtime(): RuntimeMetrics;
   /** The processor time and the memory that this process uses; null for a simulated node. */
-  process(): ProcessFigures | null;
+  process(): ProcessMetrics | null;
   /** Sets two callbacks: why the node cannot serve keys, and why it refuses writes. Null means no such reason. */
   setRefusing(refusing: () => string | null, refusingWrites: () => string | null): void;
 }
@@ -68,8 +68,8 @@ type RuntimeStatus =
   | "messages"
   | "actors";
 
-export interface RuntimeFigures
-  extends Pick<Facts, "isStopping" | "notReachedBy" | "isConfirmed" | "isMoved" | "hasLostVote"> {
+export interface RuntimeMetrics
+  extends Pick<HealthFacts, "isStopping" | "notReachedBy" | "isConfirmed" | "isMoved" | "hasLostVote"> {
   readonly status: Pick<NodeStatus, RuntimeStatus>;
   /**
    * Why the node does not serve normally: `draining` (it is stopping), `moved: …` (its data directory was moved or
@@ -89,12 +89,12 @@ export interface Operator {
 
 export const ASK = { timeoutMs: 5_000 };
 
-export interface Link {
+export interface PeerLink {
   readonly node: NodeId;
   readonly connected: boolean;
 }
 
-export type LinksProtocol = { describe: [Record<never, never>, readonly Link[]] };
+export type LinksProtocol = { describe: [Record<never, never>, readonly PeerLink[]] };
 
 /** The state of this node's attempts to join another cluster. During an attempt, no node can join this one. */
 export class Candidacy {
@@ -111,9 +111,9 @@ export class Candidacy {
   claim: Claim | null = null;
   /** Whether this node has promised, in its current search for a cluster, to join another new node. */
   hasGivenWay = false;
-  refusal: Refused | null = null;
+  refusal: HandshakeRefusal | null = null;
   /** Why client writes are refused. Set if this node runs alone while another cluster lists its id or address. */
-  misplaced: Refused | null = null;
+  misplaced: HandshakeRefusal | null = null;
   /** The timers that are set: `askAgain` repeats a join request, `lookAgain` checks if this node's address is taken. */
   readonly timers = new Set<"askAgain" | "lookAgain">();
 

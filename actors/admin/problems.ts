@@ -11,14 +11,14 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { are, counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
 import type { CertificateStatus, MemberSettings } from "../messages/operator_protocol.ts";
-import { restartCommand, type ServerFlags, startFurtherNode, startInPlaceOf } from "./server_command.ts";
+import { adviseReplacement, restartCommand, type ServerFlags, startFurtherNode } from "./server_command.ts";
 import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, type Help, type Problem, type ProblemCode, worstFirst } from "../messages/verdict.ts";
 
 /** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
-export type Reach = Liveness | "unreachable";
+export type Reachability = Liveness | "unreachable";
 
-export interface Facts {
+export interface HealthFacts {
   readonly node: NodeId;
   readonly address: string;
   readonly directory: string;
@@ -26,13 +26,13 @@ export interface Facts {
   readonly flags: ServerFlags;
   readonly ring: Ring;
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
-  readonly reach: ReadonlyMap<NodeId, Reach>;
+  readonly reach: ReadonlyMap<NodeId, Reachability>;
   /** The members that refuse this node, because they do not reach it at its new address. */
   readonly notReachedBy: ReadonlySet<NodeId>;
   readonly isStopping: boolean;
   /** The seeds through which this node tries to join a cluster, and their last refusal; null if it is not joining. */
-  readonly asks: { readonly seeds: readonly string[]; readonly refusal: Refused | null } | null;
-  readonly isFenced: boolean;
+  readonly asks: { readonly seeds: readonly string[]; readonly refusal: HandshakeRefusal | null } | null;
+  readonly writesBlocked: boolean;
   /** Whether other members have confirmed that this node's data is not an old copy. If not, reads ignore this node. */
   readonly isConfirmed: boolean;
   /** Whether the data directory was moved or restored, and some members have not accepted this node since then. */
@@ -61,7 +61,7 @@ export interface Facts {
   readonly requests: { readonly answered: number; readonly failed: Readonly<Record<string, number>> };
 }
 
-export interface Refused {
+export interface HandshakeRefusal {
   readonly by: string;
   readonly code: string;
   readonly message: string;
@@ -86,10 +86,10 @@ const CERTIFICATE_MS = 28 * DAY_MS;
 const DISK_PROBLEMS: readonly ProblemCode[] = ["disk-full", "poisoned"];
 const NO_VOTE = "has no vote on membership changes, because its data directory may have lost an earlier vote";
 
-export function findProblems(facts: Facts): Finding[] {
+export function findProblems(facts: HealthFacts): Finding[] {
   const found = [
     stopping(facts),
-    notLetIn(facts),
+    notAdmitted(facts),
     notReached(facts),
     noQuorum(facts),
     requestsFail(facts),
@@ -125,15 +125,15 @@ function degraded(code: ProblemCode, message: string, help: readonly Help[]): Fi
 
 // --- requests fail ---------------------------------------------------------------------------------------------
 
-function stopping(facts: Facts): Finding | null {
+function stopping(facts: HealthFacts): Finding | null {
   const { isStopping, ring, node } = facts;
   if (!isStopping) return null;
-  const other = ring.members.find(({ id }) => id !== node && reachOf(facts, id) === "alive");
+  const other = ring.members.find(({ id }) => id !== node && judgeReachability(facts, id) === "alive");
   const help = other === undefined ? [] : [run("health", other.address, "ask another member meanwhile")];
   return failing("stopping", "this node is stopping: it takes no new requests", help);
 }
 
-function notLetIn(facts: Facts): Finding | null {
+function notAdmitted(facts: HealthFacts): Finding | null {
   const { asks, address, directory } = facts;
   if (asks === null) return null;
   const { seeds, refusal } = asks;
@@ -160,7 +160,7 @@ function notLetIn(facts: Facts): Finding | null {
   return failing("not-let-in", message, [help]);
 }
 
-function notReached({ ring, address, notReachedBy }: Facts): Finding | null {
+function notReached({ ring, address, notReachedBy }: HealthFacts): Finding | null {
   const refusers = ring.members.filter(({ id }) => notReachedBy.has(id)).map((member) => member.address);
   if (refusers.length === 0) return null;
   const message = `this node's new address ${address} is not reached by ${refusers.join(", ")}: ` +
@@ -170,13 +170,13 @@ function notReached({ ring, address, notReachedBy }: Facts): Finding | null {
 }
 
 /** Finds partitions for which requests fail, because too few replicas can serve them. */
-function noQuorum(facts: Facts): Finding | null {
-  const { ring, node, quorum, refusing, isFenced, isConfirmed, asks } = facts;
+function noQuorum(facts: HealthFacts): Finding | null {
+  const { ring, node, quorum, refusing, writesBlocked, isConfirmed, asks } = facts;
   if (asks !== null) return null;
   const { r, w } = effectiveQuorum(ring, ring.n, quorum.r, quorum.w);
-  const isThere = ({ id }: Member) => reachOf(facts, id) === "alive";
+  const isThere = ({ id }: Member) => judgeReachability(facts, id) === "alive";
   const takes = (member: Member) =>
-    isThere(member) && (member.id !== node || refusing.store === null && !isFenced && isConfirmed);
+    isThere(member) && (member.id !== node || refusing.store === null && !writesBlocked && isConfirmed);
   if (facts.incomplete.size === 0 && ring.members.every(takes)) return null;
   const standIns = new Set(ring.members.filter((member) => isThere(member) && isStaying(ring, member.id)));
   const [reads, writes] = [new Set<number>(), new Set<number>()];
@@ -204,7 +204,7 @@ function noQuorum(facts: Facts): Finding | null {
 }
 
 /** Reports failed requests whose cause the other checks do not find, for example full disks of two other members. */
-function requestsFail({ requests: { answered, failed }, address }: Facts): Finding | null {
+function requestsFail({ requests: { answered, failed }, address }: HealthFacts): Finding | null {
   const codes = Object.keys(failed).filter((code) => failed[code]! > 0);
   const failures = codes.reduce((sum, code) => sum + failed[code]!, 0);
   const all = answered + failures;
@@ -215,8 +215,8 @@ function requestsFail({ requests: { answered, failed }, address }: Facts): Findi
   return { code: "requests-fail", member: null, severity, message, help };
 }
 
-function writesHeldUp({ isFenced, asks, address }: Facts): Finding | null {
-  if (!isFenced || asks !== null) return null;
+function writesHeldUp({ writesBlocked, asks, address }: HealthFacts): Finding | null {
+  if (!writesBlocked || asks !== null) return null;
   const help = [run("cluster-state", address, "see which member is down")];
   const message = "writes wait for a vote on a membership change, and the vote waits for a member";
   return { ...failing("writes-held-up", message, help), graceMs: VOTE_MS };
@@ -225,7 +225,7 @@ function writesHeldUp({ isFenced, asks, address }: Facts): Finding | null {
 // --- this node needs attention ---------------------------------------------------------------------------------
 
 /** Reports why this node's disk takes no writes. A problem of both the store and the journal is reported once. */
-function refusals({ refusing: { store, others }, directory, address }: Facts): Finding[] {
+function refusals({ refusing: { store, others }, directory, address }: HealthFacts): Finding[] {
   const found: Finding[] = [];
   for (const [what, why] of [["the store", store], ["this node's journal", others]] as const) {
     if (why === null) continue;
@@ -240,7 +240,7 @@ function refusals({ refusing: { store, others }, directory, address }: Facts): F
   return found;
 }
 
-function diskLow(facts: Facts): Finding | null {
+function diskLow(facts: HealthFacts): Finding | null {
   const { space, storeBytes, directory, address } = facts;
   if (space === null || refusals(facts).some(({ code }) => code === "disk-full")) return null;
   const { freeBytes, totalBytes } = space;
@@ -255,7 +255,7 @@ function diskLow(facts: Facts): Finding | null {
 }
 
 /** Reports the certificate that expires first, if it does so soon. */
-function certificateExpires({ certificates, wallMs, address }: Facts): Finding | null {
+function certificateExpires({ certificates, wallMs, address }: HealthFacts): Finding | null {
   const [first] = certificates.toSorted((a, b) => a.expiresMs - b.expiresMs);
   if (first === undefined || first.expiresMs - wallMs > CERTIFICATE_MS) return null;
   const { setting, subject, expiresMs } = first;
@@ -269,11 +269,11 @@ function certificateExpires({ certificates, wallMs, address }: Facts): Finding |
   return degraded("certificate-expires", message, [run("health", address, purpose)]);
 }
 
-function unconfirmed(facts: Facts): Finding | null {
+function unconfirmed(facts: HealthFacts): Finding | null {
   const { isConfirmed, isMoved, ring, node, asks } = facts;
   const others = ring.members.filter(({ id }) => id !== node);
   if (isConfirmed || asks !== null || others.length === 0) return null;
-  const silent = others.filter(({ id }) => !isGone(ring, id) && reachOf(facts, id) !== "alive");
+  const silent = others.filter(({ id }) => !isGone(ring, id) && judgeReachability(facts, id) !== "alive");
   const awaited = silent.length > 0 ? silent : others;
   const help = awaited.map(({ address }) => run("health", address, `see whether ${address} answers`));
   if (isMoved) {
@@ -289,21 +289,21 @@ function unconfirmed(facts: Facts): Finding | null {
   return { ...degraded("unconfirmed", message, help), graceMs: RECONNECT_MS };
 }
 
-function damaged({ damagedFiles, address }: Facts): Finding | null {
+function damaged({ damagedFiles, address }: HealthFacts): Finding | null {
   if (damagedFiles === 0) return null;
   const files = counted(damagedFiles, "file");
   const message = `${files} of the store ${are(damagedFiles)} damaged, and being rebuilt`;
   return degraded("damaged", message, [follow(address)]);
 }
 
-function incomplete({ incomplete: { size }, isPaused, address }: Facts): Finding | null {
+function incomplete({ incomplete: { size }, isPaused, address }: HealthFacts): Finding | null {
   if (size === 0) return null;
   const partitions = counted(size, "partition");
   const message = `${partitions} may lack writes, and ${are(size)} fetched from the other owners`;
   return degraded("incomplete", message, [isPaused ? resume(address) : follow(address)]);
 }
 
-function noVote(facts: Facts): Finding | null {
+function noVote(facts: HealthFacts): Finding | null {
   const { hasLostVote, ring, address, node, seeds } = facts;
   const others = ring.members.filter(({ id }) => id !== node);
   if (!hasLostVote || others.length === 0) return null;
@@ -322,7 +322,7 @@ function noVote(facts: Facts): Finding | null {
   return degraded("no-vote", message, help);
 }
 
-function clockOff({ clockAheadMs, address }: Facts): Finding | null {
+function clockOff({ clockAheadMs, address }: HealthFacts): Finding | null {
   if (clockAheadMs === null || Math.abs(clockAheadMs) < CLOCK_MS) return null;
   const seconds = Math.round(Math.abs(clockAheadMs) / 1000);
   const way = clockAheadMs > 0 ? "ahead of" : "behind";
@@ -330,7 +330,7 @@ function clockOff({ clockAheadMs, address }: Facts): Finding | null {
   return degraded("clock-off", `this machine's clock is ${seconds} s ${way} the other members' clocks`, help);
 }
 
-function paused({ isPaused, address }: Facts): Finding | null {
+function paused({ isPaused, address }: HealthFacts): Finding | null {
   if (!isPaused) return null;
   const message = "background work is paused: nothing is repaired or copied";
   return degraded("paused", message, [resume(address)]);
@@ -338,11 +338,11 @@ function paused({ isPaused, address }: Facts): Finding | null {
 
 // --- the cluster needs attention -------------------------------------------------------------------------------
 
-function members(facts: Facts): Finding[] {
+function members(facts: HealthFacts): Finding[] {
   const { ring, address: own } = facts;
   return ring.members.flatMap((member): Finding[] => {
     const { id, address } = member;
-    const way = reachOf(facts, id);
+    const way = judgeReachability(facts, id);
     if (way === "alive") return [];
     if (isGone(ring, id)) {
       const message =
@@ -358,7 +358,7 @@ function members(facts: Facts): Finding[] {
       return [{ ...degraded("member-unreachable", message, help), member: address, graceMs: RECONNECT_MS }];
     }
     const message = way === "down" ? `${address} is down` : `${address} does not answer`;
-    const empty = startInPlaceOf(facts, member);
+    const empty = adviseReplacement(facts, member);
     const replace = replaceAt(address, address, own, "then let it take its old place");
     const remove = run(`force-remove ${shellWord(address)}`, own, "if it will not come back, remove it");
     const help = [
@@ -370,19 +370,19 @@ function members(facts: Facts): Finding[] {
 }
 
 /** Returns whether a member can be reached. A member that gossip has not mentioned yet counts as alive. */
-function reachOf({ node, reach }: Facts, id: NodeId): Reach {
+function judgeReachability({ node, reach }: HealthFacts, id: NodeId): Reachability {
   return id === node ? "alive" : reach.get(id) ?? "alive";
 }
 
-function reached(facts: Facts): number {
-  return facts.ring.members.filter(({ id }) => reachOf(facts, id) === "alive").length;
+function reached(facts: HealthFacts): number {
+  return facts.ring.members.filter(({ id }) => judgeReachability(facts, id) === "alive").length;
 }
 
-function hasMajority(facts: Facts): boolean {
+function hasMajority(facts: HealthFacts): boolean {
   return 2 * reached(facts) > facts.ring.members.length;
 }
 
-function noMajority(facts: Facts): Finding | null {
+function noMajority(facts: HealthFacts): Finding | null {
   if (hasMajority(facts)) return null;
   const { ring, node } = facts;
   const message =
@@ -395,32 +395,32 @@ function noMajority(facts: Facts): Finding | null {
 }
 
 /** Returns a problem that another member reports about itself. */
-function reported({ reports }: Facts, id: NodeId, code: ProblemCode): Problem | undefined {
+function reported({ reports }: HealthFacts, id: NodeId, code: ProblemCode): Problem | undefined {
   return reports.get(id)?.find((problem) => problem.code === code && problem.member === null);
 }
 
-function hasLostVote(facts: Facts, id: NodeId): boolean {
+function hasLostVote(facts: HealthFacts, id: NodeId): boolean {
   return id === facts.node ? facts.hasLostVote : reported(facts, id, "no-vote") !== undefined;
 }
 
 /** Whether a member can vote on a ring change now. Another live member can, unless it has reported otherwise. */
-function mayVote(facts: Facts, id: NodeId): boolean {
+function mayVote(facts: HealthFacts, id: NodeId): boolean {
   const isWaiting = id === facts.node ? facts.isMoved : reported(facts, id, "unconfirmed") !== undefined;
-  return reachOf(facts, id) === "alive" && !isWaiting && !hasLostVote(facts, id);
+  return judgeReachability(facts, id) === "alive" && !isWaiting && !hasLostVote(facts, id);
 }
 
-function canChangeMembers(facts: Facts): boolean {
+function canChangeMembers(facts: HealthFacts): boolean {
   return facts.ring.members.filter(({ id }) => mayVote(facts, id)).length >= majority(facts.ring);
 }
 
 /** Whether so many members have lost their right to vote (after a restore) that no ring change can get a majority. */
-function needsRestoredVotes(facts: Facts): boolean {
+function needsRestoredVotes(facts: HealthFacts): boolean {
   const { members } = facts.ring;
   return members.length > 1 &&
     members.filter(({ id }) => !hasLostVote(facts, id)).length < majority(facts.ring);
 }
 
-function noVotingMajority(facts: Facts): Finding | null {
+function noVotingMajority(facts: HealthFacts): Finding | null {
   if (!needsRestoredVotes(facts)) return null;
   const { ring: { members }, address } = facts;
   const lost = members.filter(({ id }) => hasLostVote(facts, id)).length;
@@ -430,7 +430,7 @@ function noVotingMajority(facts: Facts): Finding | null {
   return { ...degraded("no-voting-majority", message, [restoreVotes(address)]), forMs: 0 };
 }
 
-function othersWithoutVote(facts: Facts): Finding[] {
+function othersWithoutVote(facts: HealthFacts): Finding[] {
   const isStuck = needsRestoredVotes(facts);
   return facts.ring.members.flatMap(({ id, address }) => {
     const problem = reported(facts, id, "no-vote");
@@ -444,10 +444,10 @@ function othersWithoutVote(facts: Facts): Finding[] {
   });
 }
 
-function changeWaits(facts: Facts): Finding | null {
+function changeWaits(facts: HealthFacts): Finding | null {
   const { ring, address: own } = facts;
   if (ring.change === null) return null;
-  const away = ring.members.filter(({ id }) => !isGone(ring, id) && reachOf(facts, id) !== "alive");
+  const away = ring.members.filter(({ id }) => !isGone(ring, id) && judgeReachability(facts, id) !== "alive");
   const [first] = away;
   if (first === undefined) return null;
   const message = `a membership change waits for ${away.map(({ address }) => address).join(", ")}`;
@@ -482,7 +482,7 @@ export function changeWaitsFor(address: string, { code, message, forMs }: Proble
   return { ...degraded("change-waits", waits, [help]), member: address, forMs };
 }
 
-function hints(facts: Facts): Finding[] {
+function hints(facts: HealthFacts): Finding[] {
   const { ring, isPaused, address: own } = facts;
   return facts.hints.flatMap(({ node, count, bytes }): Finding[] => {
     const address = ring.members.find(({ id }) => id === node)?.address ?? node;
@@ -491,7 +491,7 @@ function hints(facts: Facts): Finding[] {
       const message = `this node has hardly any room left for the writes that it keeps for ${address}`;
       found.push({ ...degraded("hints-full", message, [startAgain(address)]), member: address });
     }
-    if (count > 0 && reachOf(facts, node) === "alive") {
+    if (count > 0 && judgeReachability(facts, node) === "alive") {
       const writes = counted(count, "write");
       const message = `${writes} kept for ${address} cannot be delivered, although it is alive`;
       const help = isPaused ? resume(own) : run("status", address, "see its problems");
@@ -501,7 +501,7 @@ function hints(facts: Facts): Finding[] {
   });
 }
 
-function tooFewMembers(facts: Facts): Finding | null {
+function tooFewMembers(facts: HealthFacts): Finding | null {
   const { ring, asks, seeds } = facts;
   if (!underReplicated(ring) || asks !== null) return null;
   const { members, n } = ring;

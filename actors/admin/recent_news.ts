@@ -15,7 +15,7 @@ export interface News {
 const MOST_NEWS = 500;
 
 /** A cluster's recent measurements (such as request rates) and events (such as a join): two lists, oldest first. */
-export class History {
+export class RecentHistory {
   readonly samples: Sample[] = [];
   readonly news: News[] = [];
   #last: Overview | null = null;
@@ -37,7 +37,7 @@ function append<T>(list: T[], more: readonly T[], most: number): void {
   if (list.length > 1.1 * most) list.splice(0, list.length - most);
 }
 
-type Found = Omit<News, "atMs">;
+type UndatedNews = Omit<News, "atMs">;
 
 function changesBetween(before: Overview, now: Overview): News[] {
   const { atMs } = now.sample;
@@ -45,8 +45,8 @@ function changesBetween(before: Overview, now: Overview): News[] {
     .map((news) => ({ atMs, ...news }));
 }
 
-function membership(before: Overview, now: Overview): Found[] {
-  const found: Found[] = [];
+function membership(before: Overview, now: Overview): UndatedNews[] {
+  const found: UndatedNews[] = [];
   const tell = (text: string) => void found.push({ kind: "membership", isGood: null, text });
   const nameOf = (id: string | null) =>
     [...now.members, ...before.members].find((member) => member.id === id)?.address ?? id;
@@ -72,9 +72,9 @@ function others(one: Overview, other: Overview): Overview["members"] {
   return one.members.filter(({ id }) => !ids.has(id));
 }
 
-function members(before: Overview, now: Overview): Found[] {
+function members(before: Overview, now: Overview): UndatedNews[] {
   const earlier = new Map(before.members.map((member) => [member.id, member]));
-  return now.members.flatMap((member): Found[] => {
+  return now.members.flatMap((member): UndatedNews[] => {
     const { id, address, liveness, summary } = member;
     const old = earlier.get(id);
     if (old === undefined) return [];
@@ -88,10 +88,10 @@ function members(before: Overview, now: Overview): Found[] {
   });
 }
 
-function problems(before: Overview, now: Overview): Found[] {
+function problems(before: Overview, now: Overview): UndatedNews[] {
   const begun = onlyIn(now.problems, before.problems).map((one) => messageOf(one, now));
   const solved = onlyIn(before.problems, now.problems).map((one) => `solved: ${messageOf(one, before)}`);
-  const tell = (isGood: boolean) => (text: string): Found => ({ kind: "problem", isGood, text });
+  const tell = (isGood: boolean) => (text: string): UndatedNews => ({ kind: "problem", isGood, text });
   return [...begun.map(tell(false)), ...solved.map(tell(true))];
 }
 

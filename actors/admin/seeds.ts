@@ -23,7 +23,7 @@ import { errorMessage } from "../runtime/supervisor.ts";
 import { join } from "./join.ts";
 import { currentRing } from "./moving.ts";
 import { AFTER_YOU, ASK, type LinksProtocol, type Operator } from "./options.ts";
-import type { Refused } from "./problems.ts";
+import type { HandshakeRefusal } from "./problems.ts";
 import { learnAddress } from "./reach.ts";
 
 /** The first delay before a node asks its seeds again. It doubles each time, up to `SEEK_MAX_MS`. */
@@ -92,14 +92,14 @@ export class Seeds {
   /** Tries to join or found a cluster. The node refuses client writes meanwhile, because only empty nodes can join. */
   async #findCluster(): Promise<void> {
     const { options: { member: { address }, seeds }, context: { log, environment }, candidacy } = this.self;
-    const objections: Refused[] = [];
+    const objections: HandshakeRefusal[] = [];
     if (await this.#foundOrJoin(objections)) return;
-    const [first] = objections.toSorted((a, b) => weightOf(b) - weightOf(a));
+    const [first] = objections.toSorted((a, b) => rankReason(b) - rankReason(a));
     candidacy.refusal = first ?? null;
     const why = objections.map(({ by, message }) => `${by}: ${message}`);
     const nowMs = environment.clock.now();
     this.#apartSinceMs ??= nowMs;
-    const mayPass = first === undefined || weightOf(first) < LASTING;
+    const mayPass = first === undefined || rankReason(first) < LASTING;
     const level = mayPass && nowMs - this.#apartSinceMs < START_MS ? "info" : "warn";
     const complaint = `${level} ${why}`;
     if (complaint === this.#complaint) return;
@@ -110,7 +110,7 @@ export class Seeds {
   }
 
   /** Joins a seed's cluster or founds a new one. Returns false if neither worked; `objections` then says why. */
-  async #foundOrJoin(objections: Refused[]): Promise<boolean> {
+  async #foundOrJoin(objections: HandshakeRefusal[]): Promise<boolean> {
     const { context, candidacy, replicaStore, options: { node, seeds, others, member } } = this.self;
     const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
     const answers = await Promise.all(seeds.map((seed) => others.identify(seed).catch(errorMessage)));
@@ -160,10 +160,10 @@ export class Seeds {
   }
 }
 
-/** The rank that `weightOf` gives to a permanent refusal. The node logs such a refusal as a warning at once. */
+/** The rank that `rankReason` gives to a permanent refusal. The node logs such a refusal as a warning at once. */
 const LASTING = 2;
 
 /** Ranks a seed's reason for not admitting this node. `status` shows only the reason with the highest rank. */
-function weightOf({ code }: Refused): number {
+function rankReason({ code }: HandshakeRefusal): number {
   return code === "busy" ? 0 : code === "unreachable" ? 1 : LASTING;
 }

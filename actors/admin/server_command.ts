@@ -6,7 +6,7 @@
 import type { Member, Ring } from "../dynamo/ring/ring.ts";
 import { isLoopback, isWildcard } from "../../storage/env/address.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
-import { machineOf, nextAddress, split } from "./advice.ts";
+import { describeMachine, nextAddress, split } from "./advice.ts";
 import type { Help } from "../messages/verdict.ts";
 
 /** Flags of `denamo server`: the value as a person types it, by the flag's name without dashes. */
@@ -39,11 +39,11 @@ export function restartCommand(adviser: Adviser, seed: string, changes: ServerFl
 }
 
 /** Advises to start an empty node in the place of `member`, which has lost its disk. */
-export function startInPlaceOf(adviser: Adviser, member: Member): Help {
+export function adviseReplacement(adviser: Adviser, member: Member): Help {
   // These ports need the certificate of the member's own machine, which the adviser does not know.
   const hasPorts = "http-port" in adviser.flags || "resp-port" in adviser.flags;
   const purpose = `if its disk is lost, start it empty${
-    machineOf(member.address)
+    describeMachine(member.address)
   }, with its usual settings or like this${hasPorts ? " (without HTTP and Redis ports)" : ""}`;
   return { purpose, command: emptyNodeCommand(adviser, member, { seeds: adviser.address }) };
 }
@@ -69,7 +69,7 @@ export function startFurtherNode(
   const elsewhere = isLoopback(split(address).host)
     ? ""
     : " (on another machine, use its name and zone instead)";
-  return { address, help: { purpose: purpose + machineOf(address) + elsewhere, command } };
+  return { address, help: { purpose: purpose + describeMachine(address) + elsewhere, command } };
 }
 
 function emptyNodeCommand(

@@ -1,12 +1,12 @@
 /** Tests of the `denamo server` commands in advice. */
 
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { startInPlaceOf, trialFlags } from "./server_command.ts";
+import { adviseReplacement, trialFlags } from "./server_command.ts";
 
 Deno.test("the advice for a lost disk says that its command opens no HTTP or Redis port", () => {
   const member = { id: "b".repeat(32), address: "node5.example:3001", zone: "rack2", weight: 1 };
   const warns = (flags: Record<string, string>) =>
-    startInPlaceOf({ address: "node1.example:3001", flags, ring: { members: [] } }, member).purpose
+    adviseReplacement({ address: "node1.example:3001", flags, ring: { members: [] } }, member).purpose
       .includes("without HTTP and Redis ports");
   assertEquals([warns({}), warns({ "resp-port": "6379" }), warns({ "http-port": "9001" })], [
     false,

@@ -11,7 +11,7 @@ import {
 import { ringDigest } from "../dynamo/ring/ring_codec.ts";
 import { movesBetween } from "../dynamo/ring/plan.ts";
 import type { AntiEntropyProtocol } from "../repair/anti_entropy.ts";
-import type { CollectorProtocol } from "../messages/collection_core.ts";
+import type { CollectorProtocol } from "../messages/collector_protocol.ts";
 import { decodeDigest } from "../dynamo/merkle/digest.ts";
 import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
@@ -22,7 +22,7 @@ import { explainAnswer, type Explanation, type ReplicaExplanation } from "../mes
 import type { Health } from "./health.ts";
 import { currentRing, memberNews, movesView } from "./moving.ts";
 import { ASK, type Operator } from "./options.ts";
-import { flowsOf, type NodeSummary, type Overview, type Reports } from "../messages/overview.ts";
+import { groupMoves, type NodeSummary, type Overview, type Reports } from "../messages/overview.ts";
 import type {
   ClusterState,
   NodeStatus,
@@ -52,7 +52,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
     context.ref<ListenerProtocol>("listener").ask("describe", {}, ASK),
     context.ref<CollectorProtocol>("collector").ask("describe", {}, ASK),
   ]);
-  const { current: { ring, isFenced }, store, coordinator, hints, news, links, verdict, process } = look;
+  const { current: { ring, writesBlocked }, store, coordinator, hints, news, links, verdict, process } = look;
   const { condition, status: figures } = look.runtime;
   const access = options.access.describe(context.environment.clock.now());
   const away = news.filter(({ liveness }) => liveness !== "alive").map(({ node }) => node);
@@ -61,8 +61,8 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
   const reasons: readonly (readonly [isSo: boolean, state: string])[] = [
     [candidacy.misplaced !== null, "misplaced"],
     [candidacy.isJoining, "joining"],
-    [isFenced, "ring-changing"],
-    [store.notWhole > 0, "not-whole"],
+    [writesBlocked, "ring-changing"],
+    [store.incomplete > 0, "incomplete"],
     [moves !== null, "moving"],
     [underReplicated(ring), "under-replicated"],
   ];
@@ -125,7 +125,7 @@ export async function summary({ options, context }: Operator, health: Health): P
     failures: Object.values(coordinator.failures).reduce((sum, count) => sum + count, 0),
     p99Ms: options.budget.status().p99Ms,
     repairs: coordinator.readRepairs + repair.keysRepaired,
-    equalMs: repair.unknown > 0 ? null : repair.oldestWholeMs,
+    equalMs: repair.unknown > 0 ? null : repair.oldestComparedMs,
     dashboard: options.dashboard,
     keys: store.engine.keys,
     diskBytes: store.engine.diskBytes,
@@ -173,20 +173,20 @@ export async function overview(self: Operator, reports: Reports): Promise<Overvi
     if (summary !== null) reports.add(id, summary, clock.now());
   });
   const reported = Promise.race([Promise.all(asked), sleep(clock, WAIT_MS)]);
-  const [change] = await Promise.all([changeOf(self, ring), reported]);
+  const [change] = await Promise.all([describeChange(self, ring), reported]);
   const { member: { address }, flags, seeds } = self.options;
   const emptyNode = startFurtherNode({ address, flags, ring: state }, seeds, false, "start an empty node");
   return reports.overview({ ...state, node, change, emptyNode }, clock.now(), clock.wall());
 }
 
 /** The progress of the membership change under way, and the partitions that are being copied. */
-async function changeOf(self: Operator, ring: Ring): Promise<Overview["change"]> {
+async function describeChange(self: Operator, ring: Ring): Promise<Overview["change"]> {
   const moves = await movesView(self, ring);
   if (moves === null) return null;
   const copying = ring.change?.motions.filter(({ phase }) => phase === "copying");
   const next = new Map(copying?.map(({ partition, others }) => [partition, others]));
   const owners = ring.owners.map((list, partition) => next.get(partition) ?? list);
-  return { ...moves, flows: flowsOf(movesBetween(ring, { ...ring, owners })) };
+  return { ...moves, flows: groupMoves(movesBetween(ring, { ...ring, owners })) };
 }
 
 export async function ringView(self: Operator) {

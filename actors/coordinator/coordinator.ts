@@ -2,7 +2,7 @@
  * The coordinator handles every client request that reaches this node, from the listener or from another
  * coordinator, until the sender has an answer.
  *
- * `get_request.ts` and `put_request.ts` define what a request does. `actors/dynamo/quorum/read_quorum.ts` and
+ * `get_operation.ts` and `put_operation.ts` define what a request does. `actors/dynamo/quorum/read_quorum.ts` and
  * `actors/dynamo/quorum/write_quorum.ts` define when it has succeeded. The actor here keeps the table of requests under
  * way, gives each request a number (its ticket), passes messages between requests and replicas, and ends requests whose
  * deadline has passed. It never waits: answers arrive as messages, and each request is a state machine (as in Dynamo,
@@ -18,16 +18,16 @@ import { Recent } from "../../storage/util/recent.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import { type NodeId, type RequestId, STORE_PREFIX } from "../dynamo/object/ids.ts";
 import { effectiveQuorum, type Quorum, type Ring } from "../dynamo/ring/ring.ts";
-import type { Collection } from "../dynamo/recovery/gc_rounds.ts";
+import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { Budget } from "../runtime/budget.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { CoordinatorCore } from "./coordinator_core.ts";
-import { DeliveryUnderWay } from "./delivery.ts";
+import { DeliveryOperation } from "./delivery.ts";
 import { LargeWrites } from "./large_writes.ts";
-import { Nodes } from "./nodes.ts";
-import { GetUnderWay } from "./get_request.ts";
-import { type PutTerms, PutUnderWay } from "./put_request.ts";
+import { PeerTable } from "./peer_table.ts";
+import { GetOperation } from "./get_operation.ts";
+import { PutOperation, type PutOperationOptions } from "./put_operation.ts";
 import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type {
@@ -54,7 +54,7 @@ export interface CoordinatorOptions {
    * Tombstones are garbage-collected in numbered rounds. This node refuses objects that were read or created before the
    * round with the number `sealed`, because they could bring back a value whose tombstone is gone.
    */
-  readonly collection: Pick<Collection, "sealed">;
+  readonly gcRounds: Pick<GcRounds, "sealed">;
   /** The budget for background work, such as read repair. It gets smaller when client requests take too long. */
   readonly budget: Pick<Budget, "observe" | "trySpend">;
   readonly core: CoordinatorCore;
@@ -90,17 +90,17 @@ export function coordinator(options: CoordinatorOptions): ActorSpec<CoordinatorP
   };
 }
 
-type UnderWay = GetUnderWay | PutUnderWay | DeliveryUnderWay;
+type UnderWay = GetOperation | PutOperation | DeliveryOperation;
 
 /** The state of the actor `coordinator`. The requests under way call its public methods. */
 export class Coordinator {
-  readonly nodes: Nodes;
+  readonly nodes: PeerTable;
   readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
   /** A cached reference to the actor that sent the last answered request. Most requests come from the same actor. */
   #receiver: Ref<OriginProtocol> | null = null;
   readonly #underWay = new NumberMap<UnderWay>();
   /** Reads that have already answered their clients, oldest first. They wait for slow replicas to do read repair. */
-  readonly #lingering = new Set<GetUnderWay>();
+  readonly #lingering = new Set<GetOperation>();
   /** Maps the sender's number of each recently forwarded attempt to its request id, to detect duplicate messages. */
   readonly #forwarded = new Recent<number, RequestId>(LIMITS.recentRequests);
   readonly #large = new LargeWrites<UnderWay>();
@@ -116,7 +116,7 @@ export class Coordinator {
     readonly context: ActorContext<CoordinatorProtocol>,
     ring: Ring,
   ) {
-    this.nodes = new Nodes(options, context, ring, () => this.#wasHeldUp || this.#isSweepLate());
+    this.nodes = new PeerTable(options, context, ring, () => this.#wasHeldUp || this.#isSweepLate());
     this.#quorum = this.#quorumIn(ring);
     this.#tellReach();
     // Start the request numbers at a random value, so that a late answer from before a restart matches no new request.
@@ -129,7 +129,7 @@ export class Coordinator {
       put: (request) => this.#onPut(request),
       replicaRead: ({ ticket, replica, answer }) => {
         const request = this.#requestOf(ticket, replica, answer, true);
-        if (request === undefined || request instanceof DeliveryUnderWay) return;
+        if (request === undefined || request instanceof DeliveryOperation) return;
         request.onReplicaRead(replica, this.#fresh(answer));
         this.#settle(request);
       },
@@ -139,20 +139,20 @@ export class Coordinator {
       replicaWrote: ({ ticket, replica, answer }) => this.#onReplicaWrote(ticket, replica, answer),
       created: ({ ticket, answer }) => {
         const request = this.#underWay.get(ticket);
-        if (!(request instanceof PutUnderWay)) return;
+        if (!(request instanceof PutOperation)) return;
         request.onCreated(answer);
         this.#settle(request);
       },
       answer: ({ ticket, outcome }, from) => {
         const request = this.#underWay.get(ticket);
-        if (!(request instanceof PutUnderWay) || from === undefined) return;
+        if (!(request instanceof PutOperation) || from === undefined) return;
         request.onForwarded(from.node, outcome as PutOutcome);
         this.#settle(request);
       },
       ring: ({ ring }) => this.#onRing(ring),
       deliver: (delivery) =>
         new Promise((report) =>
-          this.#begin(new DeliveryUnderWay(delivery, this.#nextTicket++, this.nodes, report))
+          this.#begin(new DeliveryOperation(delivery, this.#nextTicket++, this.nodes, report))
         ),
       liveness: ({ node, liveness }) => this.onLiveness(node, liveness),
       peerBusy: ({ node }) => this.nodes.onBusy(node, true),
@@ -177,8 +177,10 @@ export class Coordinator {
 
   #onGet(received: GetRequest): void {
     const request = this.context.tracer.follow("read", received);
-    const terms = this.#admit(request, "R", request.r === 0 ? this.#quorum.r : request.r);
-    if (terms !== null) this.#begin(new GetUnderWay(request, terms, this.#nextTicket++, this, this.options));
+    const requestOptions = this.#admit(request, "R", request.r === 0 ? this.#quorum.r : request.r);
+    if (requestOptions !== null) {
+      this.#begin(new GetOperation(request, requestOptions, this.#nextTicket++, this, this.options));
+    }
   }
 
   #onPut(received: PutRequest): void {
@@ -196,14 +198,14 @@ export class Coordinator {
     }
     const request = this.context.tracer.follow("write", received);
     if (request.attempt) request.span?.set({ retry: true });
-    const terms = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
-    if (terms === null) return;
-    const put = new PutUnderWay(request, terms, this.#nextTicket++, this);
+    const requestOptions = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
+    if (requestOptions === null) return;
+    const put = new PutOperation(request, requestOptions, this.#nextTicket++, this);
     this.#begin(put, this.#large.admit(put, value?.length ?? 0, forwarded));
   }
 
   /** Returns the quorum that a request must meet. If the request cannot begin, sends a refusal and returns null. */
-  #admit(request: GetRequest | PutRequest, name: string, needed: number): PutTerms | null {
+  #admit(request: GetRequest | PutRequest, name: string, needed: number): PutOperationOptions | null {
     request.span?.set({ origin: request.origin.actor, ...(request.client && { client: request.client }) });
     const refusal = this.#refusal(request.deadline, name, needed);
     if (refusal !== null) {
@@ -247,9 +249,9 @@ export class Coordinator {
   /** Called after each event of a request. Removes an ended request. Restarts a request if its ring is outdated. */
   #settle(request: UnderWay): void {
     if (request.settled) {
-      if (request instanceof GetUnderWay) request.repair();
+      if (request instanceof GetOperation) request.repair();
       this.#forget(request);
-    } else if (request instanceof GetUnderWay && request.answered) this.#lingering.add(request);
+    } else if (request instanceof GetOperation && request.answered) this.#lingering.add(request);
     else if (request.outdated && this.nodes.ring.epoch > request.place.epoch) {
       request.request.span?.note("restarts", `ring ${this.nodes.ring.epoch}`);
       this.renew(request);
@@ -259,7 +261,7 @@ export class Coordinator {
   }
 
   /** Sends the outcome of a request to its sender. Called once for each request. */
-  answer(request: GetUnderWay | PutUnderWay, outcome: GetOutcome | PutOutcome): void {
+  answer(request: GetOperation | PutOperation, outcome: GetOutcome | PutOutcome): void {
     this.options.budget.observe(this.nodes.now() - request.begunAt);
     this.#send(request.request, outcome);
   }
@@ -279,7 +281,7 @@ export class Coordinator {
   }
 
   /** Gives a request a new number (`ticket`). Late answers of replicas carry the old number, and are ignored. */
-  renew(request: GetUnderWay | PutUnderWay): void {
+  renew(request: GetOperation | PutOperation): void {
     this.#underWay.delete(request.ticket);
     request.ticket = this.#nextTicket++;
     this.#underWay.set(request.ticket, request);
@@ -287,7 +289,7 @@ export class Coordinator {
 
   #forget(request: UnderWay): void {
     this.#underWay.delete(request.ticket);
-    if (this.#lingering.size > 0) this.#lingering.delete(request as GetUnderWay);
+    if (this.#lingering.size > 0) this.#lingering.delete(request as GetOperation);
     for (const next of this.#large.end(request)) this.#begin(next);
   }
 
@@ -295,7 +297,7 @@ export class Coordinator {
 
   #onReplicaWrote(ticket: number, replica: NodeId, answer: WriteAnswer): void {
     const request = this.#requestOf(ticket, replica, answer);
-    if (request === undefined || request instanceof GetUnderWay) return;
+    if (request === undefined || request instanceof GetOperation) return;
     request.onReplicaWrote(replica, answer);
     this.#settle(request);
   }
@@ -308,17 +310,17 @@ export class Coordinator {
     isRead = false,
   ): UnderWay | undefined {
     const request = this.#underWay.get(ticket);
-    const isForClient = request !== undefined && !(request instanceof DeliveryUnderWay);
+    const isForClient = request !== undefined && !(request instanceof DeliveryOperation);
     this.nodes.onAnswer(replica, isForClient ? request.begunAt : null);
     if (!isForClient) return request;
     request.request.span?.note(
-      isRead && request instanceof PutUnderWay ? "read_answers" : "answers",
+      isRead && request instanceof PutOperation ? "read_answers" : "answers",
       `${this.nodes.nameOf(replica)} ${answer.ok ? "ok" : answer.code}`,
     );
     if (answer.ok || answer.code !== "wrong-epoch") return request;
     const { epoch = request.place.epoch } = answer;
     if (epoch === request.place.epoch) return request;
-    if (request instanceof PutUnderWay && request.isCreating) return undefined; // a late answer to an earlier read
+    if (request instanceof PutOperation && request.isCreating) return undefined; // a late answer to an earlier read
     if (epoch > request.place.epoch) {
       request.outdated = true;
       this.#settle(request);
@@ -329,7 +331,7 @@ export class Coordinator {
   /** Returns a replica's answer to a read, or `unavailable` if the answer may contain an already deleted value. */
   #fresh(answer: ReadAnswer): ReadAnswer {
     if (!("object" in answer) || answer.object === null) return answer;
-    const isStale = this.nodes.core.isStale(answer.stamp ?? 0, this.options.collection.sealed);
+    const isStale = this.nodes.core.isStale(answer.gcRound ?? 0, this.options.gcRounds.sealed);
     return isStale ? { ok: false, code: "unavailable" } : answer;
   }
 

@@ -40,9 +40,9 @@ const ALONE = createRing({
 const RING: Ring = { ...ALONE, members, owners: [[0, 1, 2]] };
 const KEY = encodeUtf8("k");
 const ASK = { timeoutMs: 5_000 };
-const NOTHING = { ok: true, object: null, stamp: 0 } as const;
-const HINT = { partition: 0, epoch: RING.epoch, key: KEY, object: objectOf(1, 1), stamp: 0 };
-const held = (object: EncodedObject): ReadAnswer => ({ ok: true, object, stamp: 0 });
+const NOTHING = { ok: true, object: null, gcRound: 0 } as const;
+const HINT = { partition: 0, epoch: RING.epoch, key: KEY, object: objectOf(1, 1), gcRound: 0 };
+const held = (object: EncodedObject): ReadAnswer => ({ ok: true, object, gcRound: 0 });
 
 /** The messages that the coordinator sends to other actors. */
 type Listener = {
@@ -113,7 +113,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
     conflicts: "siblings",
     wallMs: () => null,
     onReach: (reached, needed) => reach.push(`${reached} of ${needed}`),
-    collection: { sealed: 0 },
+    gcRounds: { sealed: 0 },
     budget: { observe: () => {}, trySpend: () => true },
     core: COORDINATOR_CORE,
     ...more,
@@ -193,7 +193,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
       const ticket = last("createVersion");
       ref.tell("created", {
         ticket,
-        answer: { ok: true, object: objectOf(1, 1), stamp: 0, seen: { clock: [] } },
+        answer: { ok: true, object: objectOf(1, 1), gcRound: 0, seen: { vector: [] } },
       });
       for (const replica of replicas) ref.tell("replicaWrote", { ticket, replica, answer: { ok: true } });
       await describe();

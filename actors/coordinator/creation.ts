@@ -4,13 +4,13 @@
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { PutUnderWay } from "./put_request.ts";
+import type { PutOperation } from "./put_operation.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
 
 /** A client's write for which no node has created a version of the object yet. */
 export type NewWrite = Pick<
-  PutUnderWay,
-  "nodes" | "place" | "request" | "terms" | "tried" | "heard" | "isOnce"
+  PutOperation,
+  "nodes" | "place" | "request" | "requestOptions" | "tried" | "heard" | "isOnce"
 >;
 
 /**
@@ -35,14 +35,16 @@ export function nextCoordinator(write: NewWrite): NodeId | undefined {
 
 /** Whether this node can reach fewer nodes than the write needs. */
 export function isCutOff(write: NewWrite): boolean {
-  const { nodes: { lost }, place: { replicas }, terms: { needed } } = write;
+  const { nodes: { lost }, place: { replicas }, requestOptions: { needed } } = write;
   if (lost.size === 0) return false;
   const reached = [...replicas, ...healthyStandIns(write)].filter((node) => !lost.has(node)).length;
   return reached < Math.min(needed, replicas.length);
 }
 
 /** The stand-ins that may create the version, in the order in which they are tried. */
-function healthyStandIns({ nodes, place: { others, standIns }, terms: { sloppy } }: NewWrite): NodeId[] {
+function healthyStandIns(
+  { nodes, place: { others, standIns }, requestOptions: { sloppy } }: NewWrite,
+): NodeId[] {
   return sloppy && others.length === 0 ? standIns.filter((id) => !nodes.isDown(id)) : [];
 }
 
@@ -77,13 +79,13 @@ export class Creation {
 
   /** Gives up on the asked node if it takes too long. The time limit is shorter if another node can be asked next. */
   onSweep(nowMs: number): void {
-    const { nodes, terms, request: { value } } = this.write;
+    const { nodes, requestOptions, request: { value } } = this.write;
     const triedMs = nowMs - this.#askedAt;
     const carriedMs = carryMs(value?.length ?? 0);
     if (this.isAbandoned) return;
     if (this.write.isOnce || nodes.core.nextCoordinator(this.write) === undefined) {
       const isLost = nodes.isLost(this.coordinator, this.#askedAt, LOST_MS + carriedMs);
-      this.isAbandoned = isLost && !terms.patient;
+      this.isAbandoned = isLost && !requestOptions.patient;
     } else {
       // The node is silent if it has answered no message at all since it was asked to create the version.
       const isSilent = nodes.silentMs(this.coordinator, this.#askedAt) >= triedMs;

@@ -22,7 +22,7 @@ function next(
   const nodes = { self, isDown, latencies, now: () => 0 };
   const place = { replicas: IDS.slice(0, 2), others: [], standIns };
   const request = { forwarded, asStandIn, value: null };
-  const write = { nodes, place, request, tried, heard, terms: { needed: 1, sloppy: true } };
+  const write = { nodes, place, request, tried, heard, requestOptions: { needed: 1, sloppy: true } };
   return nextCoordinator(write as unknown as NewWrite);
 }
 

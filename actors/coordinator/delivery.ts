@@ -9,11 +9,11 @@ import type { HintFate } from "../messages/handoff_protocol.ts";
 import type { ReplicaWrite } from "../messages/key_requests.ts";
 import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { Nodes } from "./nodes.ts";
+import type { PeerTable } from "./peer_table.ts";
 import { Resend } from "./resend.ts";
 import type { Delivery } from "../messages/coordinator_protocol.ts";
 
-export class DeliveryUnderWay {
+export class DeliveryOperation {
   /** Whether the result of this delivery was reported to the `handoff` actor. */
   settled = false;
   /** Always false: a delivery is not restarted when the ring changes. The `handoff` actor starts a new one instead. */
@@ -28,11 +28,11 @@ export class DeliveryUnderWay {
   constructor(
     readonly request: Delivery,
     readonly ticket: number,
-    readonly nodes: Nodes,
+    readonly nodes: PeerTable,
     readonly report: (fate: HintFate) => void,
   ) {
-    const { partition, epoch, key, object, stamp, recipients } = request;
-    this.#write = { partition, key, object, stamp, epoch, ticket, from: nodes.self };
+    const { partition, epoch, key, object, gcRound, recipients } = request;
+    this.#write = { partition, key, object, gcRound, epoch, ticket, from: nodes.self };
     this.#resend = new Resend(nodes.now(), object.length);
     this.#silent = new Set(recipients);
   }

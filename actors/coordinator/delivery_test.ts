@@ -2,8 +2,8 @@ import type { HintFate } from "../messages/handoff_protocol.ts";
 import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { DeliveryUnderWay } from "./delivery.ts";
-import type { Nodes } from "./nodes.ts";
+import { DeliveryOperation } from "./delivery.ts";
+import type { PeerTable } from "./peer_table.ts";
 
 const SELF = "ab".repeat(16);
 const [A, B] = ["c0".repeat(16), "d0".repeat(16)];
@@ -20,7 +20,7 @@ function begin(unsent: NodeId | null = null) {
     epoch: 1,
     key: Uint8Array.of(1),
     object: Uint8Array.of(2),
-    stamp: 0,
+    gcRound: 0,
     recipients: [A!, B!],
     keepFor: null,
     deadline: 5_000,
@@ -30,8 +30,8 @@ function begin(unsent: NodeId | null = null) {
     write: (replica: NodeId) => replica !== unsent && sent.push(replica) > 0,
     keepHint: () => false,
     now: () => 0,
-  } as unknown as Nodes;
-  const delivery = new DeliveryUnderWay(request, 7, nodes, (fate) => fates.push(fate));
+  } as unknown as PeerTable;
+  const delivery = new DeliveryOperation(request, 7, nodes, (fate) => fates.push(fate));
   delivery.start();
   return { delivery, fates, sent };
 }

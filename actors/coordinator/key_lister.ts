@@ -14,10 +14,10 @@ import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { seenIn } from "../dynamo/object/object.ts";
+import { causalContextOf } from "../dynamo/object/object.ts";
 import { clientKeyOf, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { storeOf } from "../messages/directory.ts";
-import { Questions } from "../kv/tickets.ts";
+import { Questions } from "../kv/pending_requests.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import { type Stretch, TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
@@ -26,17 +26,17 @@ import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type AskOptions } from "../runtime/messages.ts";
 import {
-  type Candidate,
   first,
-  type Found,
+  type FoundKey,
   joined,
+  type KeyBatch,
+  type KeyToFetch,
   type ListingCore,
   lookahead,
   type Named,
   named,
   type OwnerObjects,
   type OwnerPage,
-  type Part,
 } from "./listing_core.ts";
 import {
   type FirstItem,
@@ -71,7 +71,7 @@ const PATIENCE_MS = 2_000;
 const PAUSE_MS = 100;
 /** An owner that has not answered is avoided for this long. */
 const AVOID_MS = 10_000;
-const NOTHING: Part<never> = { keys: [], next: null };
+const NOTHING: KeyBatch<never> = { keys: [], next: null };
 /** This key is read only to learn whether an owner's copy of a partition is complete. Any key works. */
 const ANY_KEY = Uint8Array.of(0);
 
@@ -132,7 +132,7 @@ class KeyLister {
     const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!.name;
     const { clusterId } = this.options.ring();
     const items = part.keys.map(({ key, object, values }) => {
-      return { item: nameOf(key), values, context: encodeContext(seenIn(object), key, clusterId) };
+      return { item: nameOf(key), values, context: encodeContext(causalContextOf(object), key, clusterId) };
     });
     // The next request begins with the first possible name after `part.next`: the same name, followed by a byte 0.
     return { ok: true, items, next: part.next && concatBytes(nameOf(part.next), Uint8Array.of(0)) };
@@ -180,7 +180,7 @@ class KeyLister {
           return this.#readAll({ partition: from + i, most: missing, deadline }, ranges);
         }),
       );
-      const parts: Part<Named>[] = [];
+      const parts: KeyBatch<Named>[] = [];
       for (const answer of answers) {
         if ("ok" in answer) {
           failure = answer;
@@ -211,8 +211,11 @@ class KeyLister {
       const asked = { epoch: ring.epoch, partitions: places.map(({ partition }) => partition) };
       const answers = this.#hasFailed(owner)
         ? null
-        : await this.#ask(owner, places[0]!.partition, (store, terms) =>
-          Promise.all([store.ask("standing", {}, terms), store.ask("treeRoots", asked, terms)]));
+        : await this.#ask(owner, places[0]!.partition, (store, requestOptions) =>
+          Promise.all([
+            store.ask("standing", {}, requestOptions),
+            store.ask("treeRoots", asked, requestOptions),
+          ]));
       // An owner with incomplete data may lack keys. So none of that owner's partitions counts as empty.
       const isComplete = answers?.[0].incomplete.length === 0;
       for (const [i, { partition }] of places.entries()) {
@@ -222,8 +225,11 @@ class KeyLister {
     return new Set(partitions.filter((partition) => this.options.core.isEmpty(digests.get(partition)!)));
   }
 
-  async #readAll(task: Omit<ReadTask, "range">, ranges: readonly KeyRange[]): Promise<Part<Named> | Failure> {
-    const parts: Part<Found>[] = [];
+  async #readAll(
+    task: Omit<ReadTask, "range">,
+    ranges: readonly KeyRange[],
+  ): Promise<KeyBatch<Named> | Failure> {
+    const parts: KeyBatch<FoundKey>[] = [];
     for (const part of await Promise.all(ranges.map((range) => this.#read({ ...task, range })))) {
       if ("ok" in part) return part;
       parts.push(part);
@@ -232,7 +238,7 @@ class KeyLister {
   }
 
   /** Reads a range of keys. If this fails, tries again for a while. */
-  async #read(task: ReadTask): Promise<Part<Found> | Failure> {
+  async #read(task: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
     const { clock } = this.context.environment;
     const until = Math.min(task.deadline, clock.now() + PATIENCE_MS);
     for (;;) {
@@ -242,7 +248,7 @@ class KeyLister {
     }
   }
 
-  async #tryToRead({ partition, range, most }: ReadTask): Promise<Part<Found> | Failure> {
+  async #tryToRead({ partition, range, most }: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
     const { core, r, conflicts, wallMs } = this.options;
     const begunMs = wallMs(); // expiry is judged at the time when the read begins, as for a single key
     const ring = this.options.ring();
@@ -274,12 +280,12 @@ class KeyLister {
     const page = await this.#ask(
       owner,
       stretch.partition,
-      (store, terms) => store.ask("treeKeys", stretch, terms),
+      (store, requestOptions) => store.ask("treeKeys", stretch, requestOptions),
     );
     return page?.ok && !page.isDamaged ? { owner, ...page } : null;
   }
 
-  async #objectsOf({ keys }: Part<Candidate>, placement: Placement): Promise<OwnerObjects[] | null> {
+  async #objectsOf({ keys }: KeyBatch<KeyToFetch>, placement: Placement): Promise<OwnerObjects[] | null> {
     const wanted = Map.groupBy(
       keys.flatMap(({ key, owners }) => owners.map((owner) => ({ key, owner }))),
       (one) => one.owner,
@@ -291,7 +297,7 @@ class KeyLister {
       const answer = await this.#ask(
         owner,
         partition,
-        (store, terms) => store.ask("treeObjects", body, terms),
+        (store, requestOptions) => store.ask("treeObjects", body, requestOptions),
       );
       return answer?.ok && this.options.core.hasAll(answer) ? { ...answer, asked } : null;
     }));
@@ -307,13 +313,13 @@ class KeyLister {
   async #ask<T>(
     owner: NodeId,
     partition: number,
-    ask: (store: ReturnType<typeof storeOf>, terms: AskOptions) => Promise<T>,
+    ask: (store: ReturnType<typeof storeOf>, requestOptions: AskOptions) => Promise<T>,
   ): Promise<T | null> {
     try {
       const store = storeOf(this.context, owner);
-      const terms = { timeoutMs: ASK_MS, signal: this.questions.signalOf(owner) };
-      const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, terms);
-      const [before, answer, after] = await Promise.all([inspect(), ask(store, terms), inspect()]);
+      const requestOptions = { timeoutMs: ASK_MS, signal: this.questions.signalOf(owner) };
+      const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, requestOptions);
+      const [before, answer, after] = await Promise.all([inspect(), ask(store, requestOptions), inspect()]);
       this.#failures.delete(owner);
       return this.options.core.isComplete(before, after) ? answer : null;
     } catch (error) {

@@ -6,7 +6,7 @@
  * is one of them if it is a replica, and the choice of the others rotates from read to read. The remaining replicas are
  * asked if an answer is late or missing. They are also asked if the answers differ, because then they may be stale,
  * too. If any member seems to be away, all replicas are asked at once. An answer is late if it takes much longer than
- * usual: see `Nodes.patienceMs`.
+ * usual: see `PeerTable.patienceMs`.
  *
  * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too.
  */
@@ -15,13 +15,13 @@ import type { ReplicaRead } from "../messages/key_requests.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
-import type { Nodes } from "./nodes.ts";
-import type { Place } from "../dynamo/ring/preference_list.ts";
+import type { PeerTable } from "./peer_table.ts";
+import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
 
 /** The conditions under which a read succeeds. */
-export interface ReadTerms {
+export interface KeyReadOptions {
   readonly needed: number;
   /** Whether a stand-in that holds a hint for the key may count towards R, in place of a replica that is down. */
   readonly sloppy: boolean;
@@ -38,7 +38,7 @@ const LATEST_MS = LOST_MS / 4;
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
 export class KeyRead {
-  readonly place: Place;
+  readonly place: PreferenceList;
   readonly quorum: ReadQuorum;
   readonly askedAt: number;
   /** The nodes that have answered this read. A node that is unavailable or overloaded does not count. */
@@ -59,13 +59,13 @@ export class KeyRead {
 
   /** Starts the read. Asks R replicas, or all replicas if any member of the cluster seems to be down. */
   constructor(
-    readonly nodes: Nodes,
+    readonly nodes: PeerTable,
     question: Pick<ReplicaRead, "key" | "ticket" | "deadline" | "withoutValues">,
-    readonly terms: ReadTerms,
+    readonly requestOptions: KeyReadOptions,
     readonly span?: OpenSpan,
   ) {
     const { partition, epoch, replicas } = this.place = nodes.placeOf(question.key);
-    const needed = Math.min(terms.needed, replicas.length);
+    const needed = Math.min(requestOptions.needed, replicas.length);
     this.quorum = nodes.core.readQuorum({ needed, replicas });
     const { key, ticket, deadline, withoutValues } = question;
     const read = { key, ticket, deadline, partition, epoch, from: nodes.self };
@@ -158,8 +158,8 @@ export class KeyRead {
 
   /** Whether a node has not answered for so long that this read no longer waits for it. */
   isLost(node: NodeId): boolean {
-    const patienceMs = LOST_MS + carryMs(this.terms.valueBytes ?? 0);
-    return this.nodes.isLost(node, this.askedAt, patienceMs) && !this.terms.patient;
+    const patienceMs = LOST_MS + carryMs(this.requestOptions.valueBytes ?? 0);
+    return this.nodes.isLost(node, this.askedAt, patienceMs) && !this.requestOptions.patient;
   }
 
   /** Whether at least one more node may still answer. */
@@ -170,19 +170,19 @@ export class KeyRead {
   /** Whether R replicas could answer if none were too busy. Then the read fails as `overloaded`. */
   get isOverloaded(): boolean {
     return this.#busy > 0 &&
-      this.#busy + this.quorum.possible((node) => this.isLost(node)) >= this.terms.needed;
+      this.#busy + this.quorum.possible((node) => this.isLost(node)) >= this.requestOptions.needed;
   }
 
   /** The error message for a read that fails because fewer than R replicas can answer. */
   get shortage(): string {
     const possible = this.quorum.possible((node) => this.isLost(node));
     const { replicas: { length } } = this.place;
-    return `only ${possible} of ${length} replicas can answer a read, and ${this.terms.needed} must`;
+    return `only ${possible} of ${length} replicas can answer a read, and ${this.requestOptions.needed} must`;
   }
 
   /** Asks the nodes that may hold hints, at most once. Returns whether any node was asked. */
   #widen(): boolean {
-    if (!this.terms.sloppy || this.#isWide || this.quorum.enough()) return false;
+    if (!this.requestOptions.sloppy || this.#isWide || this.quorum.enough()) return false;
     this.#isWide = true;
     const { replicas, hintHolders } = this.place;
     const asked = hintHolders.filter((id) => !this.nodes.isDown(id)).slice(0, replicas.length);

@@ -8,9 +8,9 @@ import { objectOf } from "../repair/testing/side.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { COORDINATOR_CORE } from "./coordinator_core.ts";
-import type { Nodes } from "./nodes.ts";
-import type { Place } from "../dynamo/ring/preference_list.ts";
-import { KeyRead, type ReadTerms } from "./key_read.ts";
+import type { PeerTable } from "./peer_table.ts";
+import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
+import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 
 const NOTHING: ReadAnswer = { ok: true, object: null };
 const HELD: ReadAnswer = { ok: true, object: objectOf(1, 1) };
@@ -19,8 +19,8 @@ const REFUSED: ReadAnswer = { ok: false, code: "overloaded" };
 /** Begin a read that needs two of the replicas a, b and c. By default it is sloppy, and d and e may hold hints. */
 function begin(
   { needed = 2, sloppy = true, hintHolders = ["d", "e"], ...known }:
-    & Partial<Nodes & ReadTerms>
-    & Partial<Pick<Place, "hintHolders">> = {},
+    & Partial<PeerTable & KeyReadOptions>
+    & Partial<Pick<PreferenceList, "hintHolders">> = {},
 ) {
   const said: string[] = [];
   const place = { partition: 0, epoch: 5, replicas: ["a", "b", "c"], hintHolders };
@@ -40,7 +40,7 @@ function begin(
     read: (node: string) => said.push(node) > 0,
     readHints: (node: string) => said.push(`hints of ${node}`) > 0,
     ...known,
-  } as unknown as Nodes;
+  } as unknown as PeerTable;
   const read = new KeyRead(nodes, { key: Uint8Array.of(1), ticket: 1, deadline: 5_000 }, { needed, sloppy });
   return {
     read,

@@ -19,14 +19,14 @@ import type { NodeId, RequestId } from "../dynamo/object/ids.ts";
 import { CoordinatorClient } from "../kv/coordinator_client.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
-import { type Done, JoinedRequests } from "../kv/joined_requests.ts";
-import { Questions } from "../kv/tickets.ts";
+import { Coalescer, type Done } from "../kv/coalescer.ts";
+import { Questions } from "../kv/pending_requests.ts";
 import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
-import { effectOf, ImpossibleChange } from "../messages/change.ts";
-import type { ChangeOutcome, IdentifiedChange, LeadProtocol } from "../messages/lead_protocol.ts";
+import { decideEffect, ImpossibleChange } from "../messages/change.ts";
+import type { AtomicOutcome, IdentifiedChange, LeadProtocol } from "../messages/lead_protocol.ts";
 
 export interface LeadOptions {
   readonly node: NodeId;
@@ -60,7 +60,7 @@ export function lead(options: LeadOptions): ActorSpec<LeadProtocol> {
 class Lead {
   readonly coordinator: CoordinatorClient;
   readonly questions = new Questions();
-  readonly #changes = new JoinedRequests<ChangeOutcome>();
+  readonly #changes = new Coalescer<AtomicOutcome>();
   /** The request ids of the read-modify-write changes that this node began recently, to detect duplicate messages. */
   readonly #begun = new Recent<RequestId, true>(LIMITS.recentRequests);
 
@@ -69,7 +69,7 @@ class Lead {
   }
 
   /** Forwards a read-modify-write change to the first reachable owner of the key, which may be this node. */
-  async route({ patient = false, ...change }: LeadProtocol["change"][0]): Promise<ChangeOutcome> {
+  async route({ patient = false, ...change }: LeadProtocol["change"][0]): Promise<AtomicOutcome> {
     const gossiper = this.context.ref<GossiperProtocol>("gossiper");
     const members = await gossiper.ask("describe", {}, { timeoutMs: PATIENCE_MS }).catch((): null => null);
     if (members === null) return failure("unavailable", "this node is busy; try again", true);
@@ -96,9 +96,9 @@ class Lead {
    * Applies a read-modify-write change on this node, after the key's earlier changes. If `patient` is true, it waits
    * for unresponsive replicas until the deadline.
    */
-  make(change: IdentifiedChange, patient: boolean): Promise<ChangeOutcome> {
+  make(change: IdentifiedChange, patient: boolean): Promise<AtomicOutcome> {
     const deadline = this.#now() + change.timeoutMs;
-    const send = (done: Done<ChangeOutcome>) =>
+    const send = (done: Done<AtomicOutcome>) =>
       this.#make(change, deadline, patient).then(done, this.context.crash);
     return new Promise((answer) => this.#changes.run(change.key, send, false, answer));
   }
@@ -108,7 +108,7 @@ class Lead {
     { key, change, requestId, trace }: IdentifiedChange,
     deadline: number,
     patient: boolean,
-  ): Promise<ChangeOutcome> {
+  ): Promise<AtomicOutcome> {
     // Reject a duplicate message. The client may have been told that the first attempt changed nothing, and applying
     // the duplicate would make that answer false (found with simulator seed 9107195).
     if (this.#begun.get(requestId)) return failure("timeout", "this change was tried before", false);
@@ -127,14 +127,16 @@ class Lead {
       return failure("unavailable", "this node does not know the cluster's time yet", true);
     }
     try {
-      const { write, answer, sizeBytes } = effectOf(change, current);
+      const { write, answer, sizeBytes } = decideEffect(change, current);
       if (write === undefined) return { ok: true, isWritten: false, answer, sizeBytes, context };
       if (remainingMs() <= 0) return late;
-      const { value, ...terms } = write;
-      const readMs = terms.adds && wallMs !== null ? Math.trunc(wallMs) : undefined;
-      const afterMs = terms.adds || terms.ageMs !== undefined ? undefined : current?.writtenMs ?? 0;
+      const { value, ...requestOptions } = write;
+      const readMs = requestOptions.adds && wallMs !== null ? Math.trunc(wallMs) : undefined;
+      const afterMs = requestOptions.adds || requestOptions.writtenAtMs !== undefined
+        ? undefined
+        : current?.writtenMs ?? 0;
       const options = {
-        ...terms,
+        ...requestOptions,
         readMs,
         afterMs,
         requestId,

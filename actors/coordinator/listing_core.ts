@@ -11,21 +11,21 @@ import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { Objects } from "../messages/tree_protocol.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import { compareBytes, equalBytes, toHex } from "../../storage/util/bytes.ts";
-import type { Place } from "../messages/listing_protocol.ts";
+import type { ListPosition } from "../messages/listing_protocol.ts";
 
 /** The keys of one owner of a partition, in order, each with the hash of its object. */
 export interface OwnerPage extends Pick<KeyPage, "keys" | "next"> {
   readonly owner: NodeId;
 }
 
-export interface Candidate {
+export interface KeyToFetch {
   readonly key: Uint8Array;
   /** The owners from which to fetch the key's object: one owner for each distinct version of the object. */
   readonly owners: readonly NodeId[];
 }
 
 /** A key that exists, with the values that a reader gets. */
-export interface Found extends Candidate {
+export interface FoundKey extends KeyToFetch {
   readonly object: StoredObject;
   readonly values: readonly SiblingValue[];
 }
@@ -37,7 +37,7 @@ export interface Named {
 }
 
 /** A part of an ordered list of keys. The next part begins after the key `next`; null if this is the last part. */
-export interface Part<K> {
+export interface KeyBatch<K> {
   readonly keys: readonly K[];
   readonly next: Uint8Array | null;
 }
@@ -60,7 +60,7 @@ function hasAll({ entries, done }: Pick<Objects, "entries" | "done">): boolean {
 }
 
 /** Merges the owners' pages of keys, up to the page that ends first. Later keys are not yet known from all owners. */
-function merged(pages: readonly OwnerPage[]): Part<Candidate> {
+function merged(pages: readonly OwnerPage[]): KeyBatch<KeyToFetch> {
   const next = earliest(pages.map((page) => page.next));
   const all = pages
     .flatMap(({ owner, keys }) => keys.map((one) => ({ ...one, owner })))
@@ -79,19 +79,19 @@ function merged(pages: readonly OwnerPage[]): Part<Candidate> {
 }
 
 export function first<K extends { readonly key: Uint8Array }>(
-  { keys, next }: Part<K>,
+  { keys, next }: KeyBatch<K>,
   most: number,
-): Part<K> {
+): KeyBatch<K> {
   return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
 }
 
 /** Drops deleted and expired keys from `part`. Cuts `part` off at the first key that an owner has left unanswered. */
 function existing(
-  part: Part<Candidate>,
+  part: KeyBatch<KeyToFetch>,
   answers: readonly OwnerObjects[],
   policy: ConflictPolicy,
   wallMs: () => number | null,
-): Part<Found> {
+): KeyBatch<FoundKey> {
   const ends = answers.map(({ asked, done }) => done < asked.length ? asked[done - 1]! : null);
   const next = earliest([part.next, ...ends]);
   const objects = new Map<string, StoredObject>();
@@ -115,7 +115,7 @@ function existing(
  * Merges the stored keys of several key ranges (see `rangesAfter`) into one ordered list of clients' keys. A key
  * appears only once, even if it has several items, such as hash fields.
  */
-export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
+export function named(parts: readonly KeyBatch<Pick<FoundKey, "key">>[]): KeyBatch<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
     // If one range ends at a key and another at one of that key's items (such as a hash field), resume at the item.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
@@ -150,9 +150,9 @@ function nameOf(stored: Uint8Array): Uint8Array {
 /** Concatenates the keys of successive partitions. Stops at the first partition that has more keys to read. */
 export function joined<K extends { readonly key: Uint8Array }>(
   from: number,
-  parts: readonly Part<K>[],
+  parts: readonly KeyBatch<K>[],
   most: number,
-): { readonly keys: readonly K[]; readonly next: Place } {
+): { readonly keys: readonly K[]; readonly next: ListPosition } {
   const keys: K[] = [];
   let partition = from;
   for (const part of parts) {

@@ -10,12 +10,12 @@ import { clientKeyOf, isItemKey, itemKeyOf, storedKeyOf } from "../dynamo/object
 import {
   first,
   joined,
+  type KeyBatch,
   LISTING_CORE,
   lookahead,
   named,
   type OwnerObjects,
   type OwnerPage,
-  type Part,
 } from "./listing_core.ts";
 import { rangesAfter } from "./range.ts";
 
@@ -58,12 +58,12 @@ Deno.test("listing: the merged page has the keys from all replicas' pages, and n
 function objectOf(actor: string, text: string | null, over?: StoredObject): StoredObject {
   const value = text === null ? null : new TextEncoder().encode(text);
   const outcome = createVersion(over ?? null, {
-    context: over?.clock ?? [],
+    context: over?.vector ?? [],
     value,
     crc32c: value === null ? 0 : crc32c(value),
     requestId: toHex(crypto.getRandomValues(new Uint8Array(16))),
     wallMs: 1,
-    dot: { actor: actor.repeat(32), counter: 1 },
+    dot: { writerId: actor.repeat(32), counter: 1 },
   });
   assert(outcome.ok);
   return outcome.object;
@@ -160,7 +160,7 @@ Deno.test("listing: page by page, all keys of all partitions are returned in ord
   const sizes = fc.record({ most: fc.integer({ min: 1, max: 9 }), page: fc.integer({ min: 1, max: 9 }) });
   fc.assert(fc.property(partitions, sizes, (partitions, { most, page }) => {
     const sorted = partitions.map((keys) => [...keys].sort((a, b) => a - b));
-    const partOf = (partition: number, after: Uint8Array | null): Part<{ key: Uint8Array }> => {
+    const partOf = (partition: number, after: Uint8Array | null): KeyBatch<{ key: Uint8Array }> => {
       const rest = sorted[partition]!.filter((n) => n > (after?.[0] ?? 0)).map((n) => ({ key: keyOf(n) }));
       return first({ keys: rest, next: null }, page);
     };

@@ -11,14 +11,14 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReplicaWrite } from "../messages/key_requests.ts";
 import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
-import type { ReadTerms } from "./key_read.ts";
-import type { Nodes } from "./nodes.ts";
-import type { Place } from "../dynamo/ring/preference_list.ts";
+import type { KeyReadOptions } from "./key_read.ts";
+import type { PeerTable } from "./peer_table.ts";
+import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
 import type { WriteFailure, WriteQuorum } from "../dynamo/quorum/write_quorum.ts";
 
 /** The object to replicate. `ticket` is a request id, which the replicas repeat in their answers. */
-export type Version = Pick<ReplicaWrite, "key" | "object" | "stamp" | "ticket">;
+export type ReplicatedVersion = Pick<ReplicaWrite, "key" | "object" | "gcRound" | "ticket">;
 
 /** The state of a write when its replication begins. */
 interface ReplicationOptions {
@@ -35,7 +35,7 @@ const UNSENT = { ok: false, code: "unavailable", definite: true } as const;
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
 
 export class Replication {
-  readonly place: Place;
+  readonly place: PreferenceList;
   readonly quorum: WriteQuorum;
   readonly #write: ReplicaWrite;
   /** Decides when to resend the object to nodes that have not answered. Null until the write has taken `LATE_MS`. */
@@ -45,16 +45,16 @@ export class Replication {
   #isHopeful: boolean;
 
   constructor(
-    readonly nodes: Nodes,
-    version: Version,
-    readonly terms: ReadTerms,
+    readonly nodes: PeerTable,
+    version: ReplicatedVersion,
+    readonly requestOptions: KeyReadOptions,
     readonly options: ReplicationOptions,
   ) {
-    const { needed, sloppy } = terms;
+    const { needed, sloppy } = requestOptions;
     const { isStored, standsInFor, span } = options;
     const { partition, epoch, replicas, others, recipients } = this.place = nodes.placeOf(version.key);
-    const { key, object, stamp, ticket } = version;
-    const write = { key, object, stamp, ticket, partition, epoch, from: nodes.self };
+    const { key, object, gcRound, ticket } = version;
+    const write = { key, object, gcRound, ticket, partition, epoch, from: nodes.self };
     this.#write = span === undefined ? write : { ...write, trace: span.trace };
     // While a cluster grows, a partition may have fewer than W owners. Then all of them must acknowledge the write.
     const quorum = { needed: Math.min(needed, replicas.length), replicas, sloppy };
@@ -122,7 +122,7 @@ export class Replication {
   /** Whether a node has not answered for so long that this write no longer waits for it. */
   #isLost(node: NodeId): boolean {
     const patienceMs = LOST_MS + carryMs(this.#write.object.length);
-    return this.nodes.isLost(node, this.#sentAt, patienceMs) && !this.terms.patient;
+    return this.nodes.isLost(node, this.#sentAt, patienceMs) && !this.requestOptions.patient;
   }
 
   /** Whether a node is down, or has stopped answering although the gossiper has not noticed that yet. */

@@ -20,7 +20,9 @@ export class ContextSeal {
   /** Appends a keyed hash (the seal) to a context, so that a node notices if a client changes the context. */
   close(context: Uint8Array): Uint8Array {
     const key = this.keys()[0];
-    return key === undefined || context.length === 0 ? context : concatBytes(context, sealOf(context, key));
+    return key === undefined || context.length === 0
+      ? context
+      : concatBytes(context, computeSeal(context, key));
   }
 
   /** Add a keyed hash (the seal) to an answer's causal context. Returns `answer` itself if no seal is needed. */
@@ -36,10 +38,10 @@ export class ContextSeal {
     if (sealed.length <= SEAL_BYTES) return null;
     const context = sealed.subarray(0, -SEAL_BYTES);
     const seal = sealed.subarray(-SEAL_BYTES);
-    return keys.some((key) => timingSafeEqual(sealOf(context, key), seal)) ? context : null;
+    return keys.some((key) => timingSafeEqual(computeSeal(context, key), seal)) ? context : null;
   }
 }
 
-function sealOf(context: Uint8Array, key: Uint8Array): Uint8Array {
+function computeSeal(context: Uint8Array, key: Uint8Array): Uint8Array {
   return new Uint8Array(createHmac("sha256", key).update(context).digest()).subarray(0, SEAL_BYTES);
 }

@@ -3,10 +3,10 @@
 import type {
   CoordinatorProtocol,
   GetOutcome,
-  GetTerms,
+  GetRequestOptions,
   OriginProtocol,
   PutOutcome,
-  PutTerms,
+  PutRequestOptions,
 } from "../messages/coordinator_protocol.ts";
 import { newRequestPrefix, REQUEST_PREFIX_BYTES, type RequestId } from "../dynamo/object/ids.ts";
 import { ID_BYTES } from "../dynamo/object/layout.ts";
@@ -15,16 +15,16 @@ import { putU16, putU32, toHex } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Ref } from "../runtime/messages.ts";
-import type { Done } from "./joined_requests.ts";
-import { Tickets } from "./tickets.ts";
+import type { Done } from "./coalescer.ts";
+import { PendingRequests } from "./pending_requests.ts";
 
-export interface WriteTerms extends Omit<PutTerms, "context"> {
+export interface SubmitPutOptions extends Omit<PutRequestOptions, "context"> {
   readonly context?: Uint8Array | null;
   readonly requestId?: RequestId;
 }
 
 /** How all requests of one {@link CoordinatorClient} are made. */
-export interface Manner {
+export interface PortOptions {
   /** Whether requests wait for unresponsive nodes until the deadline, and not just a second. */
   readonly isPatient?: boolean;
   /** Whether only owners count for a quorum, and a write fails instead of being re-sent when it is in doubt. */
@@ -37,37 +37,46 @@ export type ClientContext = Pick<ActorContext<OriginProtocol>, "self" | "environ
 /** Sends requests to the coordinator. Its actor must pass on `answer` messages, and call `sweep` to detect timeouts. */
 export class CoordinatorClient {
   readonly #coordinator: Ref<CoordinatorProtocol>;
-  readonly #tickets: Tickets;
+  readonly #tickets: PendingRequests;
   /** The most recent request id: a random prefix, followed by a counter. */
   readonly #id = new Uint8Array(ID_BYTES);
   #ids = 0;
 
-  constructor(readonly context: ClientContext, readonly manner: Manner = {}) {
+  constructor(readonly context: ClientContext, readonly manner: PortOptions = {}) {
     const { random } = context.environment;
     this.#coordinator = context.ref<CoordinatorProtocol>("coordinator");
-    this.#tickets = new Tickets(random);
+    this.#tickets = new PendingRequests(random);
     this.#id.set(newRequestPrefix(random));
   }
 
   /** Read a key. Never rejects. */
-  get(key: Uint8Array, terms: GetTerms = {}): Promise<GetOutcome> {
-    return new Promise((done) => this.submitGet(key, terms, done));
+  get(key: Uint8Array, options: GetRequestOptions = {}): Promise<GetOutcome> {
+    return new Promise((done) => this.submitGet(key, options, done));
   }
 
   /** Write a key, or delete it if `value` is null. Never rejects. */
-  put(key: Uint8Array, value: Uint8Array | null, terms: WriteTerms): Promise<PutOutcome> {
-    return new Promise((done) => this.submitPut(key, value, terms, done));
+  put(key: Uint8Array, value: Uint8Array | null, options: SubmitPutOptions): Promise<PutOutcome> {
+    return new Promise((done) => this.submitPut(key, value, options, done));
   }
 
   /** Like `get`, but faster, because it needs no promise. */
-  submitGet(key: Uint8Array, terms: GetTerms, done: Done<GetOutcome>): void {
+  submitGet(key: Uint8Array, options: GetRequestOptions, done: Done<GetOutcome>): void {
     const { isPatient = false, isStrict } = this.manner;
-    const { r = 0, patient = isPatient } = terms;
-    const sloppy = isStrict ? false : terms.sloppy;
+    const { r = 0, patient = isPatient } = options;
+    const sloppy = isStrict ? false : options.sloppy;
     const { self: { address: origin }, tracer } = this.context;
-    const deadline = this.deadlineOf(terms);
+    const deadline = this.deadlineOf(options);
     const ticket = this.#open(deadline, false, done);
-    const read = { key, r, sloppy, patient, origin, ticket, deadline, trace: terms.trace ?? tracer.begin() };
+    const read = {
+      key,
+      r,
+      sloppy,
+      patient,
+      origin,
+      ticket,
+      deadline,
+      trace: options.trace ?? tracer.begin(),
+    };
     const result = this.#coordinator.tell("get", read);
     if (result !== "sent") this.#tickets.refuse(ticket, result);
   }
@@ -76,42 +85,42 @@ export class CoordinatorClient {
   submitPut(
     key: Uint8Array,
     value: Uint8Array | null,
-    terms: WriteTerms,
+    options: SubmitPutOptions,
     done: Done<PutOutcome>,
-    deadline: number = this.deadlineOf(terms),
+    deadline: number = this.deadlineOf(options),
   ): void {
     const { isPatient = false, isStrict = false } = this.manner;
     const ticket = this.#open(deadline, true, done);
-    // The fields are listed one by one, because `...terms` takes several times as long.
+    // The fields are listed one by one, because `...options` takes several times as long.
     const result = this.#coordinator.tell("put", {
       key,
       value,
       crc32c: value === null ? 0 : crc32c(value),
-      context: terms.context ?? null,
-      w: terms.w ?? 0,
-      sloppy: isStrict ? false : terms.sloppy,
+      context: options.context ?? null,
+      w: options.w ?? 0,
+      sloppy: isStrict ? false : options.sloppy,
       isOnce: isStrict,
-      patient: terms.patient ?? isPatient,
-      replace: terms.replace,
-      ttlMs: terms.ttlMs,
-      expiresMs: terms.expiresMs,
-      contentType: terms.contentType,
-      ageMs: terms.ageMs,
-      adds: terms.adds,
-      afterMs: terms.afterMs,
-      readMs: terms.readMs,
-      requestId: terms.requestId ?? this.requestId(),
+      patient: options.patient ?? isPatient,
+      replace: options.replace,
+      ttlMs: options.ttlMs,
+      expiresMs: options.expiresMs,
+      contentType: options.contentType,
+      writtenAtMs: options.writtenAtMs,
+      adds: options.adds,
+      afterMs: options.afterMs,
+      readMs: options.readMs,
+      requestId: options.requestId ?? this.requestId(),
       forwarded: false,
       origin: this.context.self.address,
       ticket,
       deadline,
-      trace: terms.trace ?? this.context.tracer.begin(),
+      trace: options.trace ?? this.context.tracer.begin(),
     });
     if (result !== "sent") this.#tickets.refuse(ticket, result);
   }
 
   /** The deadline of a request that begins now, on the local monotonic clock. */
-  deadlineOf({ timeoutMs = LIMITS.defaultDeadlineMs }: Pick<GetTerms, "timeoutMs">): number {
+  deadlineOf({ timeoutMs = LIMITS.defaultDeadlineMs }: Pick<GetRequestOptions, "timeoutMs">): number {
     return this.context.environment.clock.now() + Math.min(timeoutMs, LIMITS.deadlineMs);
   }
 

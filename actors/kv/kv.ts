@@ -3,8 +3,8 @@
  * outcomes. The native port has faster code of its own (`net/native/client_session.ts`).
  *
  * A client's key can have items, such as the fields of a hash. Each item is stored under a key of its own. So
- * {@link Requests.get} and the methods for writes take a stored key: `storedKeyOf(key)` stands for the client's key
- * itself, and `itemKeyOf(key, ITEM_TYPES.hash, field)` for one of its items. {@link Requests.items} takes the client's
+ * {@link Kv.get} and the methods for writes take a stored key: `storedKeyOf(key)` stands for the client's key
+ * itself, and `itemKeyOf(key, ITEM_TYPES.hash, field)` for one of its items. {@link Kv.items} takes the client's
  * key, and lists its items.
  */
 
@@ -12,15 +12,20 @@ import { mayDo, type Role, type User } from "../messages/users.ts";
 import {
   definitely,
   type GetOutcome,
-  type GetTerms,
+  type GetRequestOptions,
   type PutOutcome,
-  type PutTerms,
+  type PutRequestOptions,
 } from "../messages/coordinator_protocol.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
-import { type ClientContext, CoordinatorClient, type Manner, type WriteTerms } from "./coordinator_client.ts";
-import type { Change, Expiry } from "../messages/change.ts";
-import type { ChangeOutcome, LeadProtocol } from "../messages/lead_protocol.ts";
-import { type Done, JoinedRequests } from "./joined_requests.ts";
+import {
+  type ClientContext,
+  CoordinatorClient,
+  type PortOptions,
+  type SubmitPutOptions,
+} from "./coordinator_client.ts";
+import type { AtomicChange, Expiry } from "../messages/change.ts";
+import type { AtomicOutcome, LeadProtocol } from "../messages/lead_protocol.ts";
+import { Coalescer, type Done } from "./coalescer.ts";
 import type {
   FirstItem,
   FirstItemRequest,
@@ -35,14 +40,14 @@ import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { AskError, type AskKind, type Body, type Ref } from "../runtime/messages.ts";
 import type { OpenSpan, Traced } from "../runtime/tracing.ts";
-import type { RequestFigures } from "./request_metrics.ts";
+import type { RequestMetrics } from "./request_metrics.ts";
 import { validateKey, validateValue } from "./validate.ts";
 import type { ContextSeal } from "./context_seal.ts";
 
-export type { PutTerms };
+export type { PutRequestOptions };
 
 /** Returns a failure if the key is invalid or forbidden to the user; else null. `user` is null if logins are off. */
-export function refusalOf(user: User | null, role: Role, key: Uint8Array): Failure | null {
+export function checkAccess(user: User | null, role: Role, key: Uint8Array): Failure | null {
   const failure = validateKey(key);
   if (failure !== null || user === null || mayDo(user, role, clientKeyOf(key))) return failure;
   return definitely("forbidden", `user ${user.name} may not ${role} this key`);
@@ -57,7 +62,7 @@ export async function askLead(
   lead: Ref<LeadProtocol>,
   change: LeadProtocol["change"][0],
   span: OpenSpan | undefined,
-): Promise<ChangeOutcome> {
+): Promise<AtomicOutcome> {
   try {
     // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
     return await lead.ask("change", span ? { ...change, trace: span.trace } : change, {
@@ -71,7 +76,7 @@ export async function askLead(
   }
 }
 
-const NO_TERMS: GetTerms = {};
+const NO_OPTIONS: GetRequestOptions = {};
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
 export const STOPPING: Failure = definitely("stopping", "this node is stopping");
 export const BAD_CONTEXT: Failure = definitely(
@@ -80,40 +85,45 @@ export const BAD_CONTEXT: Failure = definitely(
 );
 
 /** Makes requests for clients. The promises never reject: they resolve to a result or a `Failure`. */
-export class Requests {
+export class Kv {
   /** The node is stopping, and new requests are refused. */
   isDraining = false;
   /** Sends requests to the coordinator. The port's actor must pass it all `answer` messages, and call `sweep` on it. */
   readonly coordinator: CoordinatorClient;
   readonly #lister: Ref<KeyListerProtocol>;
   readonly #lead: Ref<LeadProtocol>;
-  readonly #reads = new JoinedRequests<GetOutcome>();
-  readonly #writes = new JoinedRequests<PutOutcome>();
+  readonly #reads = new Coalescer<GetOutcome>();
+  readonly #writes = new Coalescer<PutOutcome>();
 
   constructor(
     readonly context: ClientContext,
     /** Protects the contexts in answers against forgery, and checks the contexts that clients send back. */
     readonly seal: ContextSeal,
-    readonly figures: RequestFigures,
-    readonly manner: Manner = {},
+    readonly metrics: RequestMetrics,
+    readonly manner: PortOptions = {},
   ) {
     this.coordinator = new CoordinatorClient(context, manner);
     this.#lister = context.ref<KeyListerProtocol>("key_lister");
     this.#lead = context.ref<LeadProtocol>("lead");
   }
 
-  /** Read a key, and pass the outcome to `done`. Concurrent reads without options (`terms`) may share one result. */
-  submitGet(user: User | null, key: Uint8Array, terms: GetTerms | undefined, done: Done<GetOutcome>): void {
+  /** Read a key, and pass the outcome to `done`. Concurrent reads without options (`options`) may share one result. */
+  submitGet(
+    user: User | null,
+    key: Uint8Array,
+    options: GetRequestOptions | undefined,
+    done: Done<GetOutcome>,
+  ): void {
     const answer = this.#counting(false, done);
     const refusal = this.#refusalOf(user, "read", key);
     if (refusal !== null) answer(refusal);
-    else if (terms !== undefined) this.coordinator.submitGet(key, terms, answer);
-    else this.#reads.run(key, (done) => this.coordinator.submitGet(key, NO_TERMS, done), true, answer);
+    else if (options !== undefined) this.coordinator.submitGet(key, options, answer);
+    else this.#reads.run(key, (done) => this.coordinator.submitGet(key, NO_OPTIONS, done), true, answer);
   }
 
   /** Read a key. The causal context in the answer is signed, so that the client cannot forge it. */
-  async get(user: User | null, key: Uint8Array, terms?: GetTerms): Promise<GetOutcome> {
-    const outcome = await new Promise<GetOutcome>((done) => this.submitGet(user, key, terms, done));
+  async get(user: User | null, key: Uint8Array, options?: GetRequestOptions): Promise<GetOutcome> {
+    const outcome = await new Promise<GetOutcome>((done) => this.submitGet(user, key, options, done));
     return outcome.ok ? this.seal.sealed(outcome) : outcome;
   }
 
@@ -122,16 +132,16 @@ export class Requests {
     user: User | null,
     key: Uint8Array,
     value: Uint8Array | null,
-    terms: PutTerms = {},
+    options: PutRequestOptions = {},
   ): Promise<PutOutcome> {
-    const context = terms.context && this.seal.open(terms.context);
+    const context = options.context && this.seal.open(options.context);
     const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
       (context === null ? BAD_CONTEXT : null);
     const outcome = await new Promise<PutOutcome>((done) => {
       const answer = this.#counting(true, done);
       if (refusal !== null) answer(refusal);
-      else if (terms.replace) this.#replace(key, value, { ...terms, context: null }, false, answer);
-      else this.coordinator.submitPut(key, value, { ...terms, context: context ?? null }, answer);
+      else if (options.replace) this.#replace(key, value, { ...options, context: null }, false, answer);
+      else this.coordinator.submitPut(key, value, { ...options, context: context ?? null }, answer);
     });
     return outcome.ok ? this.seal.sealed(outcome) : outcome;
   }
@@ -153,14 +163,14 @@ export class Requests {
   #replace(
     key: Uint8Array,
     value: Uint8Array | null,
-    terms: WriteTerms,
+    options: SubmitPutOptions,
     mayBeJoined: boolean,
     answer: Done<PutOutcome>,
   ): void {
-    const deadline = this.coordinator.deadlineOf(terms);
+    const deadline = this.coordinator.deadlineOf(options);
     const send = (done: Done<PutOutcome>) => {
       if (this.context.environment.clock.now() >= deadline) done(TOO_MANY_WRITES);
-      else this.coordinator.submitPut(key, value, terms, done, deadline);
+      else this.coordinator.submitPut(key, value, options, done, deadline);
     };
     this.#writes.run(key, send, mayBeJoined, answer);
   }
@@ -168,7 +178,7 @@ export class Requests {
   /** Returns a function that counts an outcome for the metrics, and passes it to `done`. */
   #counting<T extends GetOutcome | PutOutcome>(isWrite: boolean, done: Done<T>): Done<T> {
     return (outcome) => {
-      this.figures.count(isWrite, outcome);
+      this.metrics.count(isWrite, outcome);
       done(outcome);
     };
   }
@@ -176,7 +186,7 @@ export class Requests {
   /**
    * Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/coordinator/lead.ts`.
    */
-  async change(user: User | null, key: Uint8Array, change: Change): Promise<ChangeOutcome> {
+  async change(user: User | null, key: Uint8Array, change: AtomicChange): Promise<AtomicOutcome> {
     const timeoutMs = LIMITS.defaultDeadlineMs;
     const { tracer, self } = this.context;
     const { span } = tracer.follow<Traced>(change.kind, { trace: tracer.begin() });
@@ -185,7 +195,7 @@ export class Requests {
       ("value" in change ? validateValue(change.value) : null) ??
       await askLead(this.#lead, { key, change, patient: this.manner.isPatient ?? false, timeoutMs }, span);
     span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
-    this.figures.count(true, outcome);
+    this.metrics.count(true, outcome);
     return outcome;
   }
 
@@ -219,6 +229,6 @@ export class Requests {
   }
 
   #refusalOf(user: User | null, role: Role, key: Uint8Array): Failure | null {
-    return this.isDraining ? STOPPING : refusalOf(user, role, key);
+    return this.isDraining ? STOPPING : checkAccess(user, role, key);
   }
 }

@@ -4,8 +4,8 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { ContextSeal } from "./context_seal.ts";
-import { RequestFigures } from "./request_metrics.ts";
-import { Requests } from "./kv.ts";
+import { RequestMetrics } from "./request_metrics.ts";
+import { Kv } from "./kv.ts";
 
 /** Create the requests of an actor. `sent` are the requests that the coordinator got. */
 function created() {
@@ -18,7 +18,7 @@ function created() {
     tracer: { begin: () => undefined },
     ref: () => ({ tell }),
   } as unknown as ClientContext;
-  return { requests: new Requests(context, new ContextSeal(() => []), new RequestFigures()), clock, sent };
+  return { requests: new Kv(context, new ContextSeal(() => []), new RequestMetrics()), clock, sent };
 }
 
 Deno.test("writes that replace all values of a key run one after the other; a write that is still waiting at its deadline fails", async () => {

@@ -21,7 +21,7 @@ export class Histogram {
 }
 
 /** Counts the requests of a node's clients, for the metrics. */
-export class RequestFigures {
+export class RequestMetrics {
   /** The number of finished reads for each outcome: `ok`, or the code of a failure. `writes` is the same for writes. */
   readonly reads: Record<string, number> = { ok: 0 };
   readonly writes: Record<string, number> = { ok: 0 };

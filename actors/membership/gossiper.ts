@@ -10,7 +10,7 @@ import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import type { HandoffProtocol } from "../messages/handoff_protocol.ts";
 import type { ProcessStart } from "../dynamo/gossip/facts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { Collection } from "../dynamo/recovery/gc_rounds.ts";
+import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { ringDigest } from "../dynamo/ring/ring_codec.ts";
@@ -48,7 +48,7 @@ export interface GossiperOptions extends ProcessStart {
    */
   readonly onForgotten: (start: ProcessStart) => void;
   readonly addresses: Addresses;
-  readonly collection: Collection;
+  readonly gcRounds: GcRounds;
   readonly trust: TrustKeeper;
   readonly clocks: ClusterClock;
   /** Milliseconds since anything was received from a member. Infinite if the member is not connected. */
@@ -109,7 +109,7 @@ class Gossiper {
     this.options.clocks.setMembers(ids);
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
     // Gossip to new members at once: they need this node's wall-clock time to decide when values expire.
-    if (this.membership.isFenced) return;
+    if (this.membership.isDuplicate) return;
     for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
   }
 
@@ -118,7 +118,7 @@ class Gossiper {
    * gossip has shown whether its data directory was restored from an older copy.
    */
   #onAccepted(member: NodeId): void {
-    if (this.options.trust.now.isConfirmed || this.membership.isFenced) return;
+    if (this.options.trust.now.isConfirmed || this.membership.isDuplicate) return;
     this.#send(member, this.membership.greet(member));
   }
 
@@ -132,11 +132,11 @@ class Gossiper {
 
   #onGossip(
     from: NodeId,
-    { message, wallMs, collection, addresses = [] }: GossiperProtocol["gossip"][0],
+    { message, wallMs, gcRounds, addresses = [] }: GossiperProtocol["gossip"][0],
   ): void {
     const { onStart, onForgotten, onDuplicate } = this.options;
     this.options.clocks.hear(from, wallMs, this.#now());
-    this.options.collection.hear(from, collection);
+    this.options.gcRounds.hear(from, gcRounds);
     void this.options.trust.note({ kind: "comparedRounds" });
     for (const announcement of addresses) this.options.addresses.onHeard(announcement);
     const gossip = decodeGossip(message);
@@ -146,8 +146,8 @@ class Gossiper {
     this.#publish(changes);
     this.#compareRings(from, gossip);
     for (const { node, startNumber, boot: bootId } of gossip.rumours) onStart(node, { startNumber, bootId });
-    const { isFenced, laterStart } = this.membership;
-    if (isFenced) onDuplicate();
+    const { isDuplicate, laterStart } = this.membership;
+    if (isDuplicate) onDuplicate();
     else if (laterStart !== null) onForgotten(laterStart);
   }
 
@@ -165,7 +165,7 @@ class Gossiper {
     this.context.ref<GossiperProtocol>({ node: to, actor: "gossiper" }).tell("gossip", {
       message: encodeGossip(gossip),
       wallMs: Math.trunc(this.context.environment.clock.wall()),
-      collection: this.options.collection.report(),
+      gcRounds: this.options.gcRounds.report(),
       addresses: this.options.addresses.toTell(),
     });
   }

@@ -85,9 +85,9 @@ async function begin(ring = RING) {
     onDuplicate: () => void told.push("duplicate"),
     addresses: {
       onHeard: ({ address }: { address: string }) => void told.push(`address ${address}`),
-      toTell: () => [{ node: SELF, life: 2, address: "127.0.0.1:9" }],
+      toTell: () => [{ node: SELF, startNumber: 2, address: "127.0.0.1:9" }],
     } as never,
-    collection: { hear: note("rounds of"), report: () => ROUNDS } as never,
+    gcRounds: { hear: note("rounds of"), report: () => ROUNDS } as never,
     trust: testTrust(),
     clocks: {
       hear: (node: NodeId, wallMs: number) => void told.push(`clock of ${short(node)} ${wallMs}`),
@@ -108,7 +108,7 @@ async function begin(ring = RING) {
   const message = (gossip: Partial<Gossip> & Pick<Gossip, "rumours">) => ({
     message: encodeGossip({ digest: ringDigest(ring), isAnswer: true, ...gossip }),
     wallMs: 77,
-    collection: ROUNDS,
+    gcRounds: ROUNDS,
   });
   return {
     clock,
@@ -154,8 +154,8 @@ Deno.test("gossiper: each message contains the sender's clock and address, its r
   const { clock, sent, stop } = await begin();
   await clock.advance(0);
   const [{ body, gossip }] = sent() as [ReturnType<typeof sent>[0]];
-  assertEquals([body.wallMs, body.collection], [clock.wall(), ROUNDS]);
-  assertEquals(body.addresses, [{ node: SELF, life: 2, address: "127.0.0.1:9" }]);
+  assertEquals([body.wallMs, body.gcRounds], [clock.wall(), ROUNDS]);
+  assertEquals(body.addresses, [{ node: SELF, startNumber: 2, address: "127.0.0.1:9" }]);
   assertEquals([gossip.digest, gossip.isAnswer], [ringDigest(RING), false]);
   assertEquals(gossip.rumours[0], rumour(SELF, { startNumber: 2, boot: BOOT }));
   await stop();
@@ -181,7 +181,7 @@ Deno.test("gossiper: it sends to a fixed number of members per interval, and its
 Deno.test("gossiper: it ignores the sender's time and the addresses in a message that does not come from a member", async () => {
   const { hear, message, ref, describe, told, sent, stop } = await begin();
   sent();
-  const addresses = [8, 9].map((port) => ({ node: C, life: 1, address: `127.0.0.1:${port}` }));
+  const addresses = [8, 9].map((port) => ({ node: C, startNumber: 1, address: `127.0.0.1:${port}` }));
   const body = { ...message({ rumours: [rumour(B), rumour(C)] }), addresses };
   await hear(B, body);
   assertEquals(told(), [

@@ -1,5 +1,5 @@
 /**
- * The mover proposes the steps of a membership change, one after the other, until the change is complete.
+ * The rebalancer proposes the steps of a membership change, one after the other, until the change is complete.
  *
  * Each step is a new ring, on which the members vote. The next step follows from the current ring and from the reports
  * of the members (`actors/dynamo/ring/moves.ts`), so any member can propose it. The first member in the ring that is
@@ -18,8 +18,8 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import { propose } from "./vote.ts";
 import { storeOf } from "../messages/directory.ts";
 
-export type MoverProtocol = {
-  /** Propose the next step of a membership change. Sent by the mover's own timer. */
+export type RebalancerProtocol = {
+  /** Propose the next step of a membership change. Sent by the rebalancer's own timer. */
   drive: [Record<never, never>, void];
 };
 
@@ -27,16 +27,16 @@ export type MoverProtocol = {
 export const VOTED = "voted on a membership change";
 
 /** Decisions that a test can replace to plant a bug. */
-export const MOVER_CORE = { ...MOVES_CORE, driverOf };
+export const REBALANCER_CORE = { ...MOVES_CORE, chooseDriver };
 
-function driverOf(ring: Ring, alive: readonly NodeId[]): NodeId | undefined {
+function chooseDriver(ring: Ring, alive: readonly NodeId[]): NodeId | undefined {
   return ring.members.map(({ id }) => id).find((id) => alive.includes(id) && !isGone(ring, id));
 }
 
-export interface MoverOptions {
+export interface RebalancerOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
-  readonly core: typeof MOVER_CORE;
+  readonly core: typeof REBALANCER_CORE;
 }
 
 /** The average pause between two steps of a membership change. While there is no change, the pause is `IDLE_MS`. */
@@ -44,9 +44,9 @@ const DRIVE_MS = 500;
 const IDLE_MS = 1_000;
 const ASK = { timeoutMs: 2_000 };
 
-export function mover(options: MoverOptions): ActorSpec<MoverProtocol> {
+export function rebalancer(options: RebalancerOptions): ActorSpec<RebalancerProtocol> {
   return {
-    name: "mover",
+    name: "rebalancer",
     start(context) {
       const votes = { outbid: null };
       let isMoving = false;
@@ -60,23 +60,23 @@ export function mover(options: MoverOptions): ActorSpec<MoverProtocol> {
   };
 }
 
-type Context = ActorContext<MoverProtocol>;
+type RebalancerContext = ActorContext<RebalancerProtocol>;
 
 /**
  * Proposes the next step of a membership change, if this node is the first live member in the ring. Returns whether a
  * change is under way. `votes.outbid` holds the ballot that beat this node's last proposal, or null.
  */
 async function drive(
-  context: Context,
-  { node, ring: ringOf, core }: MoverOptions,
+  context: RebalancerContext,
+  { node, ring: ringOf, core }: RebalancerOptions,
   votes: { outbid: Ballot | null },
 ): Promise<boolean> {
   const ring = ringOf();
   if (ring.change === null) return false;
   const news = await context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK).catch(() => []);
   const alive = news.filter(({ liveness }) => liveness === "alive").map((member) => member.node);
-  if (core.driverOf(ring, alive) !== node) return true;
-  const next = nextRing(ring, await reportsOf(context, ring), core);
+  if (core.chooseDriver(ring, alive) !== node) return true;
+  const next = nextRing(ring, await askForReports(context, ring), core);
   if (next === null) return true;
   const outcome = await propose(context, { ring, next, fence: false }, votes.outbid);
   votes.outbid = outcome.kind === "outbid" ? outcome.promised : null;
@@ -90,7 +90,7 @@ async function drive(
  * If `node` is null, checks this node.
  */
 export async function holdsNothing(
-  refs: Pick<Context, "ref">,
+  refs: Pick<RebalancerContext, "ref">,
   node: NodeId | null,
   since: number,
 ): Promise<boolean> {
@@ -100,7 +100,7 @@ export async function holdsNothing(
   return weights?.partitions.length === 0 && hints?.count === 0 && hints.epoch >= since;
 }
 
-async function reportsOf(context: Context, ring: Ring): Promise<Map<NodeId, MoveReport>> {
+async function askForReports(context: RebalancerContext, ring: Ring): Promise<Map<NodeId, MoveReport>> {
   const reports = new Map<NodeId, MoveReport>();
   const { since, leaving, motions } = ring.change!;
   await Promise.all(

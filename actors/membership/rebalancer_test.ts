@@ -1,6 +1,6 @@
 /**
- * Tests the mover alone. The test plays the stores and the ring managers of all members. The members vote for every
- * ring that the mover proposes, unless they have promised a higher ballot.
+ * Tests the rebalancer alone. The test plays the stores and the ring managers of all members. The members vote for
+ * every ring that the rebalancer proposes, unless they have promised a higher ballot.
  *
  * @module
  */
@@ -12,7 +12,7 @@ import { decodeRing } from "../dynamo/ring/ring_codec.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
-import { mover, MOVER_CORE } from "./rebalancer.ts";
+import { rebalancer, REBALANCER_CORE } from "./rebalancer.ts";
 
 const IDS = ["a1", "b2", "c3"].map((name) => name.repeat(16));
 const [A, B, C] = IDS as [NodeId, NodeId, NodeId];
@@ -34,7 +34,7 @@ const COPYING = changing({ joining: B, motions: [{ partition: 0, phase: "copying
 
 type Manager = Pick<RingManagerProtocol, "prepare" | "accept" | "learn">;
 
-/** The state of the cluster, from which the mover gets its answers. */
+/** The state of the cluster, from which the rebalancer gets its answers. */
 interface World {
   ring: Ring;
   alive: readonly NodeId[];
@@ -50,7 +50,7 @@ interface World {
   stopped: readonly NodeId[];
 }
 
-async function begin(given: Partial<World>, node = A, core = MOVER_CORE) {
+async function begin(given: Partial<World>, node = A, core = REBALANCER_CORE) {
   const world: World = {
     ring: REST,
     alive: IDS,
@@ -110,7 +110,7 @@ async function begin(given: Partial<World>, node = A, core = MOVER_CORE) {
     asked++;
     return world.ring;
   };
-  const actor = mover({ node, ring, core });
+  const actor = rebalancer({ node, ring, core });
   const { system, clock, lines } = await stage(oneForOne(manager, gossiper, store, actor), node);
   playOthers(
     system,
@@ -130,7 +130,7 @@ async function begin(given: Partial<World>, node = A, core = MOVER_CORE) {
   };
 }
 
-Deno.test("partition mover: a partition changes its owner as soon as the new owner has a complete copy", async () => {
+Deno.test("rebalancer: a partition changes its owner as soon as the new owner has a complete copy", async () => {
   const { world, pass, stop } = await begin({ ring: COPYING });
   assertEquals(await pass(), 4, "nobody has a copy");
   world.ready = [0];
@@ -139,7 +139,7 @@ Deno.test("partition mover: a partition changes its owner as soon as the new own
   await stop();
 });
 
-Deno.test("partition mover: the first live member in the ring's list of members proposes the next step of a membership change", async () => {
+Deno.test("rebalancer: the first live member in the ring's list of members proposes the next step of a membership change", async () => {
   const first = await begin({ ring: COPYING, ready: [0], alive: [A, B] }, B);
   assertEquals(await first.pass(), 4);
   first.world.alive = [B, C];
@@ -151,13 +151,13 @@ Deno.test("partition mover: the first live member in the ring's list of members 
   await gone.stop();
 });
 
-Deno.test("partition mover: a membership change does not wait for a stopped member that is not involved", async () => {
+Deno.test("rebalancer: a membership change does not wait for a stopped member that is not involved", async () => {
   const { pass, stop } = await begin({ ring: COPYING, ready: [0], alive: [A, B], stopped: [C] });
   assertEquals(await pass(20_000), 6);
   await stop();
 });
 
-Deno.test("partition mover: a leaving member is removed only when it has no partitions, has no hints, and has stopped accepting hints", async () => {
+Deno.test("rebalancer: a leaving member is removed only when it has no partitions, has no hints, and has stopped accepting hints", async () => {
   const ring = changing({ leaving: C });
   const { world, pass, stop } = await begin({ ring, partitions: [0], hints: { count: 1, epoch: 3 } });
   assertEquals(await pass(), 4);
@@ -173,14 +173,14 @@ Deno.test("partition mover: a leaving member is removed only when it has no part
   await stop();
 });
 
-Deno.test("partition mover: if its proposal loses to a higher ballot, it retries with a still higher one", async () => {
+Deno.test("rebalancer: if its proposal loses to a higher ballot, it retries with a still higher one", async () => {
   const { pass, rounds, stop } = await begin({ ring: COPYING, ready: [0], promised: 9 });
   assertEquals(await pass(), 6);
   assertEquals([rounds[0], rounds.find((round) => round > 9)], [1, 10]);
   await stop();
 });
 
-Deno.test("partition mover: it checks the ring more often during a change, and continues after the gossiper has crashed", async () => {
+Deno.test("rebalancer: it checks the ring more often during a change, and continues after the gossiper has crashed", async () => {
   const { world, pass, asked, stop } = await begin({});
   const looks = async () => {
     const before = asked();
@@ -199,12 +199,12 @@ Deno.test("partition mover: it checks the ring more often during a change, and c
   await stop();
 });
 
-Deno.test("partition mover: an exception in the mover's own code crashes the actor, and is not mistaken for a member that does not answer", async () => {
-  const driverOf = () => {
+Deno.test("rebalancer: an exception in the rebalancer's own code crashes the actor, and is not mistaken for a member that does not answer", async () => {
+  const chooseDriver = () => {
     throw new TypeError("the test says so");
   };
-  const { pass, lines, stop } = await begin({ ring: COPYING }, A, { ...MOVER_CORE, driverOf });
+  const { pass, lines, stop } = await begin({ ring: COPYING }, A, { ...REBALANCER_CORE, chooseDriver });
   await pass(100);
-  assert(lines.some((line) => line.includes("actor crashed") && line.includes("mover")));
+  assert(lines.some((line) => line.includes("actor crashed") && line.includes("rebalancer")));
   await stop();
 });

@@ -12,9 +12,9 @@ import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import {
   type Acceptor,
-  acceptorOf,
   type AcceptReply,
   type AcceptRequest,
+  createAcceptor,
   learnRing,
   onAccept,
   onPrepare,
@@ -105,7 +105,7 @@ class RingManager {
   }
 
   #current(): CurrentRing {
-    return { ring: this.#vote.ring, isFenced: this.#vote.fenced !== null };
+    return { ring: this.#vote.ring, writesBlocked: this.#vote.fenced !== null };
   }
 
   async #onLearn(bytes: Uint8Array): Promise<void> {
@@ -160,7 +160,7 @@ class RingManager {
       return { ok: false, code: "already-joined", message };
     }
     const holdsData = await this.#raiseFence();
-    const isRemembered = holdsData === false && await this.#remember(acceptorOf(ring));
+    const isRemembered = holdsData === false && await this.#remember(createAcceptor(ring));
     this.#isInDoubt = holdsData === false && !isRemembered;
     this.#setFence();
     if (isRemembered) return { ok: true };

@@ -4,7 +4,7 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, outcome, stage } from "../runtime/testing/stage.ts";
-import { acceptorOf, type Ballot, unchanged } from "../dynamo/ring/paxos.ts";
+import { type Ballot, createAcceptor, unchanged } from "../dynamo/ring/paxos.ts";
 import { decodeAcceptor, encodeAcceptor } from "../dynamo/ring/paxos_codec.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
@@ -28,8 +28,8 @@ type StoreProtocol = {
 
 /** Starts a ring manager with a disk in memory. `world` says whether its store holds data. */
 async function begin(ring = RING) {
-  let disk = encodeAcceptor(acceptorOf(ring));
-  const world = { isFull: false, isBroken: false, holdsData: false, isFenced: false };
+  let disk = encodeAcceptor(createAcceptor(ring));
+  const world = { isFull: false, isBroken: false, holdsData: false, writesBlocked: false };
   const more = { isCrashing: false, saves: 0 };
   /** Everything that the ring manager told other actors and its node, in order. */
   const told: string[] = [];
@@ -52,7 +52,8 @@ async function begin(ring = RING) {
       disk = vote;
       more.saves++;
     },
-    onCurrent: ({ ring, isFenced }) => void told.push(`node ${ring.epoch}${isFenced ? " fenced" : ""}`),
+    onCurrent: ({ ring, writesBlocked }) =>
+      void told.push(`node ${ring.epoch}${writesBlocked ? " fenced" : ""}`),
     onRemoved: (wasLeaving) => void told.push(wasLeaving ? "left" : "removed"),
     core: RING_MANAGER_CORE,
   });
@@ -62,7 +63,7 @@ async function begin(ring = RING) {
     start: () => ({
       fence({ raised, ifEmpty }) {
         if (more.isCrashing) throw new Error("the test says so");
-        if (!ifEmpty || !world.holdsData) world.isFenced = raised;
+        if (!ifEmpty || !world.holdsData) world.writesBlocked = raised;
         return { holdsData: world.holdsData };
       },
       ring: hear("replica_store"),
@@ -149,9 +150,9 @@ Deno.test("ring manager: a member refuses to vote on a join until its replica st
   await pass();
   const promise = { kind: "promise", ballot: ballot(2), accepted: null } as const;
   assertEquals(await prepare(2, true), { ...promise, holdsData: false });
-  assertEquals(world.isFenced, true, "it takes no writes until it hears of the next ring");
+  assertEquals(world.writesBlocked, true, "it takes no writes until it hears of the next ring");
   assertEquals((await accept(2)).kind, "accepted");
-  assertEquals(world.isFenced, true);
+  assertEquals(world.writesBlocked, true);
   await stop();
 });
 
@@ -168,7 +169,7 @@ Deno.test("ring manager: a node with data, or with a full disk, cannot change to
   assertEquals([await refusal(ring), await epoch()], ["has-data", 1]);
   world.holdsData = false;
   world.isFull = true;
-  assertEquals([await refusal(ring), await epoch(), world.isFenced], ["unavailable", 1, true]);
+  assertEquals([await refusal(ring), await epoch(), world.writesBlocked], ["unavailable", 1, true]);
   world.isFull = false;
   assertEquals([await refusal(ring), await epoch()], [true, 7]);
   assertEquals(await refusal({ ...ring, clusterId: "34".repeat(16) }), "already-joined");
@@ -193,13 +194,13 @@ Deno.test("ring manager: if a joining node cannot save the new cluster's ring, t
   assertEquals((await install(other)).ok, false);
   await pass();
   assertEquals(
-    [await epoch(), world.isFenced],
+    [await epoch(), world.writesBlocked],
     [RING.epoch, true],
     "the journal may still write the new ring",
   );
   world.isFull = false;
   await pass();
-  assertEquals([await epoch(), world.isFenced], [RING.epoch, false]);
+  assertEquals([await epoch(), world.writesBlocked], [RING.epoch, false]);
   await stop();
 });
 
@@ -248,21 +249,21 @@ Deno.test("ring manager: during a join vote, a member blocks writes, and asks fo
   };
   assertEquals(await inquiries(30_000), 0);
   await prepare(5, true);
-  assertEquals([await told(), world.isFenced], [["node 1 fenced"], true]);
+  assertEquals([await told(), world.writesBlocked], [["node 1 fenced"], true]);
   assertEquals([await inquiries(9_000), await inquiries(2_000), await inquiries(10_000)], [0, 1, 1]);
-  world.isFenced = false;
+  world.writesBlocked = false;
   await restart();
-  assertEquals([world.isFenced, await inquiries(12_000)], [true, 1]);
+  assertEquals([world.writesBlocked, await inquiries(12_000)], [true, 1]);
   learn(unchanged(RING));
   await told();
-  assertEquals([world.isFenced, await inquiries(30_000)], [false, 0]);
+  assertEquals([world.writesBlocked, await inquiries(30_000)], [false, 0]);
   await stop();
 });
 
 Deno.test("ring manager: a vote on a join does not block client writes if the proposer's ballot is outdated", async () => {
   const { world, prepare, stop } = await begin();
   await prepare(5);
-  assertEquals([(await prepare(3, true)).kind, world.isFenced], ["outbid", false]);
+  assertEquals([(await prepare(3, true)).kind, world.writesBlocked], ["outbid", false]);
   await stop();
 });
 

@@ -7,7 +7,12 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ActorContext } from "../runtime/actor.ts";
 import type { AskKind, Body, Protocol, Ref, Reply } from "../runtime/messages.ts";
 import { type Ballot, ballotAbove } from "../dynamo/ring/paxos.ts";
-import { Proposal, type ProposalInput, type ProposalOutcome, type Step } from "../dynamo/ring/proposal.ts";
+import {
+  Proposal,
+  type ProposalInput,
+  type ProposalOutcome,
+  type ProposalStep,
+} from "../dynamo/ring/proposal.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { encodeRing } from "../dynamo/ring/ring_codec.ts";
@@ -37,14 +42,14 @@ export function propose(
   const askAll = <K extends "prepare" | "accept">(
     kind: K,
     request: Body<RingManagerProtocol, K>,
-    onReply: (from: NodeId, reply: Reply<RingManagerProtocol, K>) => Step,
+    onReply: (from: NodeId, reply: Reply<RingManagerProtocol, K>) => ProposalStep,
   ) =>
     Promise.all(
       managers.map(({ id, manager }) =>
         askMember(context, manager, kind, request).then((reply) => reply && take(onReply(id, reply)))
       ),
     );
-  const take = (step: Step): void => {
+  const take = (step: ProposalStep): void => {
     if (step.kind === "done") {
       if (step.learn !== null) spread(context, input.ring, step.learn);
       resolve(step.outcome);

@@ -3,8 +3,8 @@ import type { Envelope } from "../runtime/messages.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import {
-  acceptorOf,
   type AcceptRequest,
+  createAcceptor,
   onAccept,
   onPrepare,
   type PrepareRequest,
@@ -29,7 +29,7 @@ const away: Manner = () => null;
 async function vote(...manners: Manner[]) {
   const told: string[] = [];
   const asked = new Map<string, number>();
-  const votes = new Map(RING.members.map((member) => [member.id, acceptorOf(RING)]));
+  const votes = new Map(RING.members.map((member) => [member.id, createAcceptor(RING)]));
   const manager: ActorSpec<{ learn: [unknown, void] }> = {
     name: "ring_manager",
     start: () => ({ learn: () => void told.push("this node") }),

@@ -6,8 +6,8 @@ import {
   nullable,
   type ProtocolOf,
   record,
-  type Shape,
-} from "../../storage/util/shape.ts";
+  type Schema,
+} from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** Adds or removes a user, or sets a new password. */
@@ -34,7 +34,7 @@ export type AccessStatus = {
 };
 
 /** A table of users, as `encodeUsers` encodes it. */
-const users: Shape<Uint8Array> = (value, path) => {
+const users: Schema<Uint8Array> = (value, path) => {
   const table = bytes(LIMITS.frameBytes)(value, path);
   decodeUsers(table);
   return table;

@@ -1,21 +1,21 @@
 /** Pure functions for changes that depend on the present value, such as "append" or "set if the key is absent". */
 
-import { int64In, unitsIn } from "../dynamo/object/decimal.ts";
+import { parseInt64, parseUnits } from "../dynamo/object/decimal.ts";
 import type { SiblingValue } from "../dynamo/object/object.ts";
-import type { PutTerms } from "./coordinator_protocol.ts";
+import type { PutRequestOptions } from "./coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   bytes,
   flag,
+  type Infer,
   integer,
   list,
   oneOf,
   optional,
-  type Shaped,
   tagged,
   text,
-} from "../../storage/util/shape.ts";
+} from "../../storage/util/schema.ts";
 
 export type Current = Omit<SiblingValue, "crc32c">;
 
@@ -35,9 +35,9 @@ const expiresMs = optional(integer(0));
  * one. `later`, `sooner`: the new time is later or sooner than the old time.
  */
 const expiryCondition = oneOf("none", "some", "later", "sooner");
-export type ExpiryCondition = Shaped<typeof expiryCondition>;
+export type ExpiryCondition = Infer<typeof expiryCondition>;
 
-export const changeShape = tagged("kind", {
+export const changeSchema = tagged("kind", {
   /** Set the value if `when` holds. `greater` and `less` require a new number above or below the stored number. */
   set: {
     value,
@@ -55,11 +55,11 @@ export const changeShape = tagged("kind", {
   /** Change the expiry time of the value, if all conditions in `only` hold. */
   expire: { expiresMs, only: list(expiryCondition, 4) },
 });
-export type Change = Shaped<typeof changeShape>;
+export type AtomicChange = Infer<typeof changeSchema>;
 
-export interface Effect {
+export interface ChangeEffect {
   /** The new value (null deletes the key) and the options of the write. Absent if nothing is written. */
-  readonly write?: (PutTerms & { readonly value: Uint8Array | null }) | undefined;
+  readonly write?: (PutRequestOptions & { readonly value: Uint8Array | null }) | undefined;
   /** The client's reply: the old value for `set`, `delete` and `expire`, the sum for `increment`, otherwise null. */
   readonly answer: Uint8Array | null;
   /** The size of the value after the change; 0 if the key does not exist. */
@@ -75,11 +75,11 @@ export class ImpossibleChange extends Error {
 }
 
 /** Returns what a change writes and answers. `current` is null for a missing key. @throws {ImpossibleChange} */
-export function effectOf(change: Change, current: Current | null): Effect {
+export function decideEffect(change: AtomicChange, current: Current | null): ChangeEffect {
   const answer = current?.value ?? null;
   const held = answer ?? NO_BYTES;
   const kept = expiryOf(current);
-  const replaced = (value: Uint8Array): Effect => (
+  const replaced = (value: Uint8Array): ChangeEffect => (
     { write: { value, ...kept, ...typeOf(current) }, answer: null, sizeBytes: value.length }
   );
   switch (change.kind) {
@@ -101,7 +101,7 @@ export function effectOf(change: Change, current: Current | null): Effect {
       const { amount, isWhole } = change;
       const present = answer === null ? "0" : decodeUtf8(answer);
       if (isWhole) checkWhole(present, amount);
-      else if (unitsIn(present) === null || unitsIn(amount) === null) {
+      else if (parseUnits(present) === null || parseUnits(amount) === null) {
         throw new ImpossibleChange("not-a-number", "value is not a valid float");
       }
       // The replica adds the amount to the value that it holds, so the sum is not computed here.
@@ -113,8 +113,8 @@ export function effectOf(change: Change, current: Current | null): Effect {
       if (current === null || !change.only.every((condition) => HOLDS[condition](present, next))) {
         return result;
       }
-      const { value, writtenMs: ageMs } = current;
-      return { write: { value, ageMs, ...expiryOf(change), ...typeOf(current) }, ...result };
+      const { value, writtenMs: writtenAtMs } = current;
+      return { write: { value, writtenAtMs, ...expiryOf(change), ...typeOf(current) }, ...result };
     }
   }
 }
@@ -126,7 +126,7 @@ function typeOf(typed: { readonly contentType?: string } | null): { readonly con
 const numberIn = (value: Uint8Array) => Number(decodeUtf8(value));
 
 const MAY_SET: Readonly<
-  Record<(Change & { kind: "set" })["when"], (present: Uint8Array | null, next: Uint8Array) => boolean>
+  Record<(AtomicChange & { kind: "set" })["when"], (present: Uint8Array | null, next: Uint8Array) => boolean>
 > = {
   always: () => true,
   absent: (present) => present === null,
@@ -144,7 +144,7 @@ const HOLDS: Readonly<Record<ExpiryCondition, (presentMs: number, nextMs: number
 
 /** @throws {ImpossibleChange} when the value, the amount or their sum is not a whole number of 64 bits */
 function checkWhole(value: string, amount: string): void {
-  const [present, added] = [int64In(value), int64In(amount)];
+  const [present, added] = [parseInt64(value), parseInt64(amount)];
   if (present === null || added === null) {
     throw new ImpossibleChange("not-a-number", "value is not an integer or out of range");
   }

@@ -2,14 +2,20 @@ import fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
-import { type Change, type Current, effectOf, type ExpiryCondition, ImpossibleChange } from "./change.ts";
+import {
+  type AtomicChange,
+  type Current,
+  decideEffect,
+  type ExpiryCondition,
+  ImpossibleChange,
+} from "./change.ts";
 
 const OLD = { value: encodeUtf8("old"), writtenMs: 3, expiresMs: 7_000 };
 const set = { kind: "set", value: encodeUtf8("new"), when: "always", keepsExpiry: false } as const;
 
 /** Returns the effect of a change, with its values as texts. */
-function written(change: Change, current: typeof OLD | null) {
-  const { write, answer, sizeBytes } = effectOf(change, current);
+function written(change: AtomicChange, current: typeof OLD | null) {
+  const { write, answer, sizeBytes } = decideEffect(change, current);
   const value = write?.value && decodeUtf8(write.value);
   return { ...(write && { write: { ...write, value } }), answer: answer && decodeUtf8(answer), sizeBytes };
 }
@@ -36,7 +42,7 @@ Deno.test("a new value expires at the given time or, with `keepsExpiry`, when th
 Deno.test("a value keeps its content type when a part of it is changed, and loses it when it is replaced", () => {
   const typed = { ...OLD, contentType: "text/plain" };
   const value = encodeUtf8("er");
-  const typeAfter = (change: Change) => effectOf(change, typed).write!.contentType;
+  const typeAfter = (change: AtomicChange) => decideEffect(change, typed).write!.contentType;
   assertEquals(typeAfter({ kind: "append", value }), "text/plain");
   assertEquals(typeAfter({ kind: "overwrite", offset: 1, value }), "text/plain");
   assertEquals(typeAfter(set), undefined);
@@ -55,7 +61,7 @@ Deno.test("overwriting a value at an offset gives the same bytes as Array.splice
       fc.nat(30),
       fc.uint8Array({ maxLength: 20 }),
       (held, offset, value) => {
-        const { write, sizeBytes } = effectOf({ kind: "overwrite", offset, value }, {
+        const { write, sizeBytes } = decideEffect({ kind: "overwrite", offset, value }, {
           value: held,
           writtenMs: 1,
         });
@@ -71,13 +77,13 @@ Deno.test("overwriting a value at an offset gives the same bytes as Array.splice
 
 Deno.test("a change that would make a value too large is refused before memory is allocated", () => {
   const change = { kind: "overwrite", offset: 2 ** 50, value: encodeUtf8("x") } as const;
-  assertThrows(() => effectOf(change, null), ImpossibleChange, `the limit is ${LIMITS.valueBytes}`);
+  assertThrows(() => decideEffect(change, null), ImpossibleChange, `the limit is ${LIMITS.valueBytes}`);
 });
 
 Deno.test("an integer increment is refused if the old value or the sum is not a 64-bit integer", () => {
   const written = (held: string | null, amount: string) => {
     const current = held === null ? null : { value: encodeUtf8(held), writtenMs: 1 };
-    const { value, adds } = effectOf({ kind: "increment", amount, isWhole: true }, current).write!;
+    const { value, adds } = decideEffect({ kind: "increment", amount, isWhole: true }, current).write!;
     return [decodeUtf8(value!), adds];
   };
   assertEquals(written(null, "1"), ["1", true]);
@@ -89,8 +95,8 @@ Deno.test("an integer increment is refused if the old value or the sum is not a 
   assertThrows(() => written(`${2n ** 63n - 1n}`, "1"), ImpossibleChange, "overflow");
   const text = { ...OLD, value: encodeUtf8("text") };
   const impossible = { kind: "increment", amount: "1", isWhole: false } as const;
-  assertThrows(() => effectOf(impossible, text), ImpossibleChange, "not a valid float");
-  const float = effectOf({ kind: "increment", amount: "0.5", isWhole: false }, {
+  assertThrows(() => decideEffect(impossible, text), ImpossibleChange, "not a valid float");
+  const float = decideEffect({ kind: "increment", amount: "0.5", isWhole: false }, {
     ...OLD,
     value: encodeUtf8("1.5"),
   });
@@ -109,10 +115,10 @@ Deno.test("setting a new expiry time keeps the value and its write time, and obe
       only: [only].flat(),
       ...(expiresMs !== undefined && { expiresMs }),
     } as const;
-    return effectOf(change, current).write !== undefined;
+    return decideEffect(change, current).write !== undefined;
   };
-  assertEquals(effectOf({ kind: "expire", only: [], expiresMs: 9 }, { ...OLD, contentType: "a/b" }), {
-    write: { value: OLD.value, ageMs: OLD.writtenMs, expiresMs: 9, contentType: "a/b" },
+  assertEquals(decideEffect({ kind: "expire", only: [], expiresMs: 9 }, { ...OLD, contentType: "a/b" }), {
+    write: { value: OLD.value, writtenAtMs: OLD.writtenMs, expiresMs: 9, contentType: "a/b" },
     answer: OLD.value,
     sizeBytes: 3,
   });

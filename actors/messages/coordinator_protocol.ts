@@ -162,7 +162,7 @@ export const putBody = struct({
    * When the key's current value was written. Only set for a write that changes the expiry time or deletes an expired
    * value. The new version keeps this old timestamp, so that it loses against a concurrent write of a new value.
    */
-  ageMs: optional(4096, u64),
+  writtenAtMs: optional(4096, u64),
   /**
    * Set if `context` comes from a read of R replicas, and the write is to replace all values of the key. It is the
    * latest write time that the read has found, or 0. The coordinator sets it for `replace`.
@@ -285,7 +285,7 @@ export interface Delivery extends Omit<ReplicaWrite, "from" | "ticket"> {
   readonly deadline: number;
 }
 
-export interface GetTerms extends Pick<GetRequest, "sloppy" | "patient" | "trace"> {
+export interface GetRequestOptions extends Pick<GetRequest, "sloppy" | "patient" | "trace"> {
   /** How many replicas must answer. Default: the node's R. */
   readonly r?: number;
   /** How long to wait for the answer. Default 5 seconds, at most a minute. */
@@ -299,12 +299,12 @@ type Chosen =
   | "ttlMs"
   | "expiresMs"
   | "contentType"
-  | "ageMs"
+  | "writtenAtMs"
   | "adds"
   | "afterMs"
   | "readMs";
 
-export interface PutTerms extends Omit<GetTerms, "r">, Partial<Pick<PutRequest, Chosen>> {
+export interface PutRequestOptions extends Omit<GetRequestOptions, "r">, Partial<Pick<PutRequest, Chosen>> {
   /** The causal context from an earlier read or write. This write replaces the versions that the context covers. */
   readonly context?: Uint8Array;
 }

@@ -22,12 +22,14 @@ export type ReplicaExplanation = {
   readonly answer:
     | "found"
     | "missing"
-    | "not-whole"
+    | "incomplete"
     | "unreadable"
     | "wrong-epoch"
     | "unavailable"
     | "silent";
-  /** The version vector of the replica's copy, as `actor:counter` pairs with the first 8 digits of each actor id. */
+  /**
+   * The version vector of the replica's copy, as `writerId:counter` pairs with the first 8 digits of each writer id.
+   */
   readonly version: readonly string[];
   readonly siblings: readonly {
     readonly dot: string;
@@ -40,20 +42,20 @@ export function explainAnswer(
   answer: ReadAnswer | null,
 ): Pick<ReplicaExplanation, "answer" | "version" | "siblings"> {
   if (answer === null) return { answer: "silent", version: [], siblings: [] };
-  if (!answer.ok && answer.code !== "not-whole") {
+  if (!answer.ok && answer.code !== "incomplete") {
     const said = answer.code === "overloaded" ? "unavailable" : answer.code;
     return { answer: said, version: [], siblings: [] };
   }
-  const word = answer.ok ? (answer.object === null ? "missing" : "found") : "not-whole";
+  const word = answer.ok ? (answer.object === null ? "missing" : "found") : "incomplete";
   if (answer.object === null) return { answer: word, version: [], siblings: [] };
   const object = decoded(answer.object);
   if (object === null) return { answer: "unreadable", version: [], siblings: [] };
-  const { clock, siblings } = object;
-  const short = (dot: { actor: string; counter: number }) => `${dot.actor.slice(0, 8)}:${dot.counter}`;
+  const { vector, siblings } = object;
+  const short = (dot: { writerId: string; counter: number }) => `${dot.writerId.slice(0, 8)}:${dot.counter}`;
   const shown = siblings.map(({ dot, value, tombstone }) => (
     { dot: short(dot), sizeBytes: value.length, tombstone }
   ));
-  return { answer: word, version: clock.map(short), siblings: shown };
+  return { answer: word, version: vector.map(short), siblings: shown };
 }
 
 function decoded(bytes: EncodedObject): StoredObject | null {

@@ -3,7 +3,7 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import { announcement, MOST_ANNOUNCED } from "../dynamo/gossip/addresses.ts";
 import { GOSSIP_BYTES } from "../dynamo/gossip/gossip_codec.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
-import { bytes, flag, integer, list, optional, type ProtocolOf, record } from "../../storage/util/shape.ts";
+import { bytes, flag, integer, list, optional, type ProtocolOf, record } from "../../storage/util/schema.ts";
 
 export const GOSSIPER_MESSAGES = {
   gossip: {
@@ -13,7 +13,7 @@ export const GOSSIPER_MESSAGES = {
       /** The time on the sender's clock. */
       wallMs: integer(0),
       /** The sender's progress in the garbage collection of tombstones, which runs in numbered rounds. */
-      collection: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
+      gcRounds: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
       addresses: optional(list(announcement, MOST_ANNOUNCED)),
     }),
   },

@@ -1,16 +1,16 @@
 /** The messages of the hint store, which keeps hints, and of the handoff, which delivers them. */
 
-import type { PartitionEntry, Stamped, VersionRequest } from "./store_protocol.ts";
+import type { GcTagged, PartitionEntry, VersionRequest } from "./store_protocol.ts";
 import type { Keep, ReplicaRead } from "./key_requests.ts";
-import type { ActorId, NodeId } from "../dynamo/object/ids.ts";
-import { integer, nullable, type ProtocolOf, record, type Shaped } from "../../storage/util/shape.ts";
+import type { NodeId, WriterId } from "../dynamo/object/ids.ts";
+import { type Infer, integer, nullable, type ProtocolOf, record } from "../../storage/util/schema.ts";
 
 /** A client's write for which the hint store must create the version, because no owner can be reached. */
 export interface HintedVersionRequest extends VersionRequest {
   readonly target: NodeId;
 }
 
-export interface Hint extends PartitionEntry, Stamped {
+export interface Hint extends PartitionEntry, GcTagged {
   readonly partition: number;
 }
 
@@ -26,7 +26,7 @@ const hintsLeft = record({
   /** The number of hints, including deleted ones that a crash could bring back. Null if they could not be counted. */
   count: nullable(integer(0)),
 });
-export type HintsLeft = Shaped<typeof hintsLeft>;
+export type HintsLeft = Infer<typeof hintsLeft>;
 
 export const HINT_STORE_MESSAGES = {
   /** Return how many hints a leaving member still has to hand on to other members. */
@@ -90,5 +90,5 @@ export type HintStoreStatus = {
   /** Whether the store may have lost hints that it acknowledged before its last start. */
   readonly lossy: boolean;
   readonly refusing: string | null;
-  readonly actorId: ActorId;
+  readonly writerId: WriterId;
 };

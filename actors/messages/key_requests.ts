@@ -20,7 +20,7 @@ import {
   u8,
 } from "../../storage/util/binary.ts";
 import type { Traced } from "../runtime/tracing.ts";
-import { stamp } from "../dynamo/quorum/answers.ts";
+import { gcRound } from "../dynamo/quorum/answers.ts";
 
 const request = {
   /** The number by which the coordinator finds its request when the answer arrives. 0 means "do not answer". */
@@ -43,12 +43,12 @@ export const replicaRead = struct({
 export type ReplicaRead = LaidOut<typeof replicaRead> & Traced;
 
 /** An object that the replica must merge into its stored object. */
-export const replicaWrite = struct({ ...request, stamp, key: sized(u16), object: rest });
+export const replicaWrite = struct({ ...request, gcRound, key: sized(u16), object: rest });
 export type ReplicaWrite = LaidOut<typeof replicaWrite> & Traced;
 
 /** An object that a hint store must keep for the replica `target`, which is away. */
-export const keep = struct({ ...request, stamp, target: hex(16), key: sized(u16), object: rest });
+export const keep = struct({ ...request, gcRound, target: hex(16), key: sized(u16), object: rest });
 export type Keep = LaidOut<typeof keep> & Traced;
 
 /** The fields that all requests to a replica have. */
-export type ReplicaRequest = Omit<ReplicaWrite, "stamp" | "object">;
+export type ReplicaRequest = Omit<ReplicaWrite, "gcRound" | "object">;

@@ -5,7 +5,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { SiblingValue } from "../dynamo/object/object.ts";
 
 /** A position in a listing: the listing continues in `partition`, after the key `after`. */
-export type Place = {
+export type ListPosition = {
   readonly partition: number;
   /** The listing continues after this key, in its stored form (`stored_key.ts`). Null: at the partition's beginning. */
   readonly after: Uint8Array | null;
@@ -14,7 +14,7 @@ export type Place = {
 /** Asks for the next keys of a listing. */
 export type ListRequest = {
   /** Where the listing continues: the field `next` of the previous answer. Null to begin a listing. */
-  readonly place: Place | null;
+  readonly place: ListPosition | null;
   /** Only keys that begin with these bytes are listed. */
   readonly prefix: Uint8Array;
   /** The maximum number of keys in the answer. A number above {@link MOST_LISTED} counts as that limit. */
@@ -46,7 +46,7 @@ export type Listed = {
   /** The listed keys, ordered by partition, and within a partition by key. */
   readonly keys: readonly ListedKey[];
   /** The place at which the next request continues; null if the listing is complete. */
-  readonly next: Place | null;
+  readonly next: ListPosition | null;
 };
 
 export const MOST_LISTED = 1000;

@@ -1,7 +1,7 @@
 /** The questions and commands that people and tools send to a node. Replies are plain data, ready for JSON. */
 
 import type { DiskSpace } from "../../storage/env/environment.ts";
-import type { ProcessFigures } from "../../storage/env/real/process.ts";
+import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import type { Span, TraceExportStatus } from "../runtime/tracing.ts";
 import type { AccessStatus, UserChange, UserOutcome } from "./access_protocol.ts";
 import { CONFLICT_POLICIES, type ConflictPolicy } from "../dynamo/object/conflicts.ts";
@@ -13,27 +13,27 @@ import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { ReplicaStoreStatus } from "./store_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { RoundsReport } from "../dynamo/recovery/gc_rounds.ts";
-import type { CollectionStatus } from "./collection_core.ts";
+import type { CollectionStatus } from "./collector_protocol.ts";
 import type { ItemsRequest, Listed, ListedItems, ListRequest } from "./listing_protocol.ts";
 import type { HintStoreStatus } from "./handoff_protocol.ts";
 import type { Move } from "../dynamo/ring/plan.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { Member, MemberUpdate } from "../dynamo/ring/ring.ts";
 import type { Explanation } from "./explain_answer.ts";
-import { type Overview, summaryShape } from "./overview.ts";
+import { type Overview, summarySchema } from "./overview.ts";
 import type { Verdict } from "./verdict.ts";
 import { hostAndPort } from "../../storage/env/address.ts";
 import {
   hexId,
+  type Infer,
   integer,
   nullable,
   oneOf,
   type ProtocolOf,
   real,
   record,
-  type Shaped,
   text,
-} from "../../storage/util/shape.ts";
+} from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** A member, as this node sees it. */
@@ -104,7 +104,7 @@ export type NodeStatus = {
   readonly space: DiskSpace | null;
   /**
    * `serving`, or a code for why the node does not serve normally: `draining`, `misplaced` (it belongs in another
-   * cluster), `joining`, `ring-changing`, `not-whole` (it may lack acknowledged writes), `moving`, `under-replicated`,
+   * cluster), `joining`, `ring-changing`, `incomplete` (it may lack acknowledged writes), `moving`, `under-replicated`,
    * `moved: …`, `full: …` or `poisoned: …` (a disk write or sync has failed).
    */
   readonly state: string;
@@ -123,7 +123,7 @@ export type NodeStatus = {
   readonly copies: CopyStatus;
   readonly collection: CollectionStatus;
   readonly hints: HintStoreStatus;
-  readonly process: ProcessFigures | null;
+  readonly process: ProcessMetrics | null;
   readonly traces: TraceExportStatus | null;
   readonly access: { readonly users: number; readonly ageMs: AccessStatus["ageMs"] };
   /** Messages that were lost: to actors that do not exist, and to members that could not be reached. */
@@ -262,7 +262,7 @@ export type OperatorProtocol = {
   background: [{ set: BudgetSettings | null }, BudgetStatus];
 };
 
-export const settingsShape = record({
+export const settingsSchema = record({
   zone: text(LIMITS.nameBytes),
   weight: real(0, Number.MAX_VALUE),
   conflicts: oneOf(...CONFLICT_POLICIES),
@@ -271,13 +271,13 @@ export const settingsShape = record({
 });
 
 /** The settings with which a member was started. `r` and `w` are the defaults of the requests that it coordinates. */
-export type MemberSettings = Shaped<typeof settingsShape>;
+export type MemberSettings = Infer<typeof settingsSchema>;
 
 export const OPERATOR_MESSAGES = {
   /** Returns a short report about this node. */
-  summary: { body: record({}), reply: summaryShape },
+  summary: { body: record({}), reply: summarySchema },
   /** Returns the settings of this node that concern the whole cluster. */
-  settings: { body: record({}), reply: settingsShape },
+  settings: { body: record({}), reply: settingsSchema },
   /** Connects to a node that wants to join. Returns null if it answers at its address, and otherwise the reason. */
   probe: { body: record({ id: hexId(16), address: hostAndPort }), reply: nullable(text(4_096)) },
 };

@@ -7,16 +7,16 @@ import type { ClusterState, MemberState, MovesView } from "./operator_protocol.t
 import { type Help, type Problem, type ProblemCode, type Severity, worstFirst } from "./verdict.ts";
 import {
   hexId,
+  type Infer,
   list,
   nullable,
   oneOf,
   real,
   record,
   type Same,
-  type Shape,
-  type Shaped,
+  type Schema,
   text,
-} from "../../storage/util/shape.ts";
+} from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** The maximum number of members that are asked for a report at one time. In a larger cluster, they take turns. */
@@ -56,7 +56,7 @@ const words = text(512 * 1024);
 
 /** A problem that a member reports. `code` may be any text, because newer releases may have new codes. */
 const problem = record({
-  code: text(64) as Shape<ProblemCode>,
+  code: text(64) as Schema<ProblemCode>,
   member: nullable(words),
   severity: oneOf("degraded", "failing"),
   message: words,
@@ -83,7 +83,7 @@ const report = record({
 });
 
 /** Validates the report of another member. This line compiles only if `report` has the same fields as `NodeSummary`. */
-export const summaryShape: Shape<NodeSummary> & Same<NodeSummary, Shaped<typeof report>> = report;
+export const summarySchema: Schema<NodeSummary> & Same<NodeSummary, Infer<typeof report>> = report;
 
 /** A problem, and the addresses of the members that report it. */
 export type ReportedProblem = Problem & { readonly by: readonly string[] };
@@ -133,7 +133,7 @@ export type Overview = Omit<ClusterState, "members"> & {
   readonly emptyNode: { readonly address: string; readonly help: Help };
 };
 
-export type Known = ClusterState & Pick<Overview, "node" | "change" | "emptyNode">;
+export type KnownCluster = ClusterState & Pick<Overview, "node" | "change" | "emptyNode">;
 
 export class Reports {
   readonly #askedAt = new Map<NodeId, number>();
@@ -157,7 +157,7 @@ export class Reports {
   }
 
   /** Builds the overview of the cluster from the members' reports. `nowMs` is monotonic time, `wallMs` wall time. */
-  overview(known: Known, nowMs: number, wallMs: number): Overview {
+  overview(known: KnownCluster, nowMs: number, wallMs: number): Overview {
     const staleMs = STALE_MS * Math.ceil(known.members.length / MOST_ASKED);
     const ids = new Set(known.members.map(({ id }) => id));
     for (const [id, { atMs }] of this.#last) {
@@ -171,7 +171,7 @@ export class Reports {
     });
     const problems = this.#problemsOf(members);
     const severity = problems[0]?.severity ?? "healthy";
-    return { ...known, severity, problems, members, sample: sampleOf(members, wallMs) };
+    return { ...known, severity, problems, members, sample: takeSample(members, wallMs) };
   }
 
   /** The problems of all members, the worst first. A problem that several members report is listed once. */
@@ -208,7 +208,7 @@ function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {
   };
 }
 
-function sampleOf(members: readonly MemberOverview[], atMs: number): Sample {
+function takeSample(members: readonly MemberOverview[], atMs: number): Sample {
   // Round the numbers to keep the samples small: every dashboard downloads all samples when it opens.
   const rounded = (value: number) => Math.round(100 * value) / 100;
   const sum = (of: (member: MemberOverview) => number | undefined) =>
@@ -225,7 +225,7 @@ function sampleOf(members: readonly MemberOverview[], atMs: number): Sample {
   };
 }
 
-export function flowsOf(moves: readonly Move[]): Flow[] {
+export function groupMoves(moves: readonly Move[]): Flow[] {
   const flows = Map.groupBy(moves, ({ from, to }) => `${from} ${to}`).values();
   return flows.map((some) => ({ from: some[0]!.from, to: some[0]!.to, partitions: some.length })).toArray();
 }

@@ -2,18 +2,18 @@ import { ringOf } from "../dynamo/ring/testing/rings.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
-import { History } from "../admin/recent_news.ts";
+import { RecentHistory } from "../admin/recent_news.ts";
 import type { Operator } from "../admin/options.ts";
-import { flowsOf, type Known, type NodeSummary, Reports } from "./overview.ts";
+import { groupMoves, type KnownCluster, type NodeSummary, Reports } from "./overview.ts";
 import type { MemberState } from "./operator_protocol.ts";
 import type { Problem } from "./verdict.ts";
 import { overview } from "../admin/views.ts";
 
 /** Makes overviews, and remembers them. */
 class Overviews extends Reports {
-  readonly past = new History(3_600);
+  readonly past = new RecentHistory(3_600);
 
-  next(known: Known, nowMs: number, wallMs: number) {
+  next(known: KnownCluster, nowMs: number, wallMs: number) {
     const now = this.overview(known, nowMs, wallMs);
     return { ...now, news: this.past.add(now) };
   }
@@ -22,7 +22,7 @@ class Overviews extends Reports {
 const member = (id: string, liveness: MemberState["liveness"] = "alive"): MemberState => (
   { id, address: `${id}:3001`, zone: "z", weight: 1, owns: 4, liveness, incarnation: 0, silentMs: 0 }
 );
-const known = (...members: MemberState[]): Known => ({
+const known = (...members: MemberState[]): KnownCluster => ({
   ...{ node: "a", cluster: "shop", clusterId: "0", ring: { epoch: 1, checksum: 1 }, underReplicated: false },
   ...{ quorum: { n: 3, r: 2, w: 2, sloppy: true }, members, change: null },
   emptyNode: {
@@ -90,7 +90,7 @@ Deno.test("overview: each change in the cluster is reported once", () => {
   const moves = { since: 2, leaving: null, isGone: false, copying: 1, settling: 0, bytesLeft: 1, away: [] };
   const change = { ...moves, joining: "c", hintsLeft: null, flows: [] };
   const full = problem("disk-full", null, "the store takes no writes");
-  const steps: [Known, readonly Problem[], string[]][] = [
+  const steps: [KnownCluster, readonly Problem[], string[]][] = [
     [known(member("a"), member("b")), [], []],
     [known(member("a"), member("b", "suspect")), [], ["b:3001 does not answer"]],
     [known(member("a"), member("b", "down")), [], ["b:3001 is down"]],
@@ -121,7 +121,7 @@ Deno.test("overview: a node remembers a limited number of measurements, and of c
 
 Deno.test("overview: moving partitions are counted for each pair of old and new owner", () => {
   const moves = [["a", "b"], ["a", "b"], [null, "b"]] as const;
-  assertEquals(flowsOf(moves.map(([from, to], partition) => ({ partition, from, to }))), [
+  assertEquals(groupMoves(moves.map(([from, to], partition) => ({ partition, from, to }))), [
     { from: "a", to: "b", partitions: 2 },
     { from: null, to: "b", partitions: 1 },
   ]);

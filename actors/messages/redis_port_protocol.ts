@@ -1,7 +1,7 @@
 /** The messages of the actor `redis_port`. */
 
 import { hostAndPort } from "../../storage/env/address.ts";
-import { bytes, integer, nullable, type ProtocolOf, record, text } from "../../storage/util/shape.ts";
+import { bytes, integer, nullable, type ProtocolOf, record, text } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { PortProtocol } from "./coordinator_protocol.ts";
 

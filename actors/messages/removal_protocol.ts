@@ -8,21 +8,21 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import {
   flag,
   hexId,
+  type Infer,
   integer,
   list,
   nullable,
   optional,
   type ProtocolOf,
   record,
-  type Shaped,
-} from "../../storage/util/shape.ts";
+} from "../../storage/util/schema.ts";
 
 /** The keys whose tombstones or old metadata (`actors/dynamo/object/history.ts`) can be removed, by partition. */
 export type RemovableKeys = readonly { readonly partition: number; readonly keys: readonly Uint8Array[] }[];
 
 /** An object's old metadata: unused version vector entries. */
 const history = record({
-  clock: list(record({ actor: hexId(16), counter: integer(1) }), LIMITS.clockEntries),
+  vector: list(record({ writerId: hexId(16), counter: integer(1) }), LIMITS.vectorEntries),
 });
 
 export const REMOVAL_MESSAGES = {
@@ -62,10 +62,10 @@ export const REMOVAL_MESSAGES = {
     }),
   },
 };
-export type Hashes = Shaped<typeof REMOVAL_MESSAGES.hashes.reply>;
-export type Removal = Shaped<typeof REMOVAL_MESSAGES.remove.body>;
+export type Hashes = Infer<typeof REMOVAL_MESSAGES.hashes.reply>;
+export type Removal = Infer<typeof REMOVAL_MESSAGES.remove.body>;
 export type RemovableKey = Removal["keys"][number];
-export type Standing = Shaped<typeof REMOVAL_MESSAGES.standing.reply>;
+export type Standing = Infer<typeof REMOVAL_MESSAGES.standing.reply>;
 
 /** The reply to a `hashes` request if this replica cannot take part in the garbage collection of tombstones now. */
 export const NO_HASHES: Hashes = { ok: false, hashes: [] };
@@ -82,7 +82,7 @@ export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   /** List at most `most` keys whose tombstones or old metadata can be removed. Never sent to a peer. */
   listRemovable: [{ most: number }, RemovableKeys];
   /** Rewrite the damaged files of the store. Never sent to a peer. */
-  mend: [Record<never, never>, void];
+  salvage: [Record<never, never>, void];
   /**
    * Tells the store what to do with a partition whose copy may be outdated. If `isRebuilt` is true, the store must drop
    * its copy and fetch the partition again. Otherwise it keeps the copy. Never sent to a peer.

@@ -16,7 +16,7 @@ export type RefillerProtocol = {
 export type PartitionHealth = {
   readonly partition: number;
   /** The time since the partition was last compared successfully with all other owners; null: not yet. */
-  readonly wholeMs: number | null;
+  readonly comparedMs: number | null;
 };
 
 /** The part of the node's status report about anti-entropy. The counters are 0 when the actor starts. */
@@ -27,7 +27,7 @@ export type RepairStatus = {
   /**
    * The longest time since any partition was last compared with all its other owners; null if none was compared yet.
    */
-  readonly oldestWholeMs: number | null;
+  readonly oldestComparedMs: number | null;
   /** How often differences between two owners were repaired. Comparisons without a difference do not count. */
   readonly exchanges: number;
   /** Failed comparisons and exchanges: an owner did not answer, the ring changed, or something was damaged. */

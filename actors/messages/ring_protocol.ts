@@ -1,7 +1,13 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { acceptReply, acceptRequest, prepareReply, prepareRequest, ringShape } from "../dynamo/ring/paxos.ts";
+import {
+  acceptReply,
+  acceptRequest,
+  prepareReply,
+  prepareRequest,
+  ringSchema,
+} from "../dynamo/ring/paxos.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
-import { flag, integer, type ProtocolOf, record } from "../../storage/util/shape.ts";
+import { flag, integer, type ProtocolOf, record } from "../../storage/util/schema.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 
 export interface CurrentRing {
@@ -10,14 +16,14 @@ export interface CurrentRing {
    * Whether this node blocks client writes until the members have agreed on the next ring: see
    * `actors/dynamo/ring/paxos.ts`.
    */
-  readonly isFenced: boolean;
+  readonly writesBlocked: boolean;
 }
 
 const digest = { epoch: integer(1), checksum: integer(0, 0xffff_ffff) };
 
 export const RING_MANAGER_MESSAGES = {
   /** Adopt a ring, if it is a valid, newer ring of the same cluster. */
-  learn: { body: record({ ring: ringShape }) },
+  learn: { body: record({ ring: ringSchema }) },
   prepare: { body: prepareRequest, reply: prepareReply },
   accept: { body: acceptRequest, reply: acceptReply },
   /** Return the epoch and the checksum of this member's ring, and whether the member may vote on the next ring. */

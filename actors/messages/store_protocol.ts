@@ -1,15 +1,16 @@
 /** The messages of the replica store. Those for reads and writes of keys are declared in `key_requests.ts`. */
 
 import { HASH_BYTES } from "../dynamo/object/hash.ts";
-import type { Seen } from "../dynamo/object/context.ts";
+import type { CausalContext } from "../dynamo/object/context.ts";
 import type { EngineStats } from "../../storage/engine/engine.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
-import type { ActorId, EncodedObject, RequestId } from "../dynamo/object/ids.ts";
+import type { EncodedObject, RequestId, WriterId } from "../dynamo/object/ids.ts";
 import type { Traced } from "../runtime/tracing.ts";
 import type { RemovalProtocol } from "./removal_protocol.ts";
 import type { TreeProtocol, TreeStatus } from "./tree_protocol.ts";
 import {
   bytes,
+  type Infer,
   integer,
   list,
   nullable,
@@ -18,15 +19,14 @@ import {
   type ProtocolOf,
   record,
   type RecordOf,
-  type Shape,
-  type Shaped,
+  type Schema,
   tagged,
   text,
-} from "../../storage/util/shape.ts";
+} from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { ReplicaRead, ReplicaWrite } from "./key_requests.ts";
 import type { ReadAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
-import type { Clock } from "../dynamo/object/version_vector.ts";
+import type { VersionVector } from "../dynamo/object/version_vector.ts";
 import type { Loss } from "../dynamo/recovery/incomplete.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
 
@@ -52,20 +52,20 @@ export const FIELD = {
 export const placement = { partition, epoch: integer(1) };
 
 /** A message field: the number of the sender's tombstone collection round when it read the message's objects. */
-export const stamped = { stamp: integer(0) };
-export type Stamped = RecordOf<typeof stamped>;
+export const gcTagged = { gcRound: integer(0) };
+export type GcTagged = RecordOf<typeof gcTagged>;
 
 /** A key of a partition, and its object. */
 export const partitionEntry = record({ key, object });
-export type PartitionEntry = Shaped<typeof partitionEntry>;
+export type PartitionEntry = Infer<typeof partitionEntry>;
 
-const held = { object: nullable(object), stamp: optional(stamped.stamp) };
+const held = { object: nullable(object), gcRound: optional(gcTagged.gcRound) };
 const refused = { epoch: optional(integer(1)) };
 /** Validates the reply to `inspect`. The reply has the same fields as the answer to a read. */
-const inspected: Shape<ReadAnswer> = outcome(
+const inspected: Schema<ReadAnswer> = outcome(
   record(held),
   tagged("code", {
-    "not-whole": held,
+    "incomplete": held,
     unreadable: refused,
     "wrong-epoch": refused,
     overloaded: refused,
@@ -91,7 +91,7 @@ export interface VersionRequest extends Placement, Traced {
   /** The media type of the value. */
   readonly contentType?: string | undefined;
   /** The Unix time at which the existing value was first written. Set only to change its expiry or to expire it. */
-  readonly ageMs?: number | undefined;
+  readonly writtenAtMs?: number | undefined;
   /** Whether the write is an increment. Then `value` is the amount, as decimal text. */
   readonly adds?: boolean | undefined;
   /** Set if the write is to replace all values: the latest write time that its read of R replicas has found. */
@@ -116,7 +116,7 @@ export interface VersionRequest extends Placement, Traced {
 
 /** The result of creating a version. `object` goes to the other replicas. `seen` becomes the client's new context. */
 export type VersionAnswer =
-  | ({ readonly ok: true; readonly object: EncodedObject; readonly seen: Seen } & Stamped)
+  | ({ readonly ok: true; readonly object: EncodedObject; readonly seen: CausalContext } & GcTagged)
   | {
     readonly ok: false;
     readonly code:
@@ -161,14 +161,14 @@ export const REPLICA_STORE_MESSAGES = {
       /** The partitions that the store still has to fetch. Older releases do not send this field. */
       incomplete: optional(FIELD.partitions),
       /** An id that changes when the store restarts or loses data (`runId`). Older releases do not send this field. */
-      life: optional(text(64)),
+      runId: optional(text(64)),
     }),
   },
   /** Report how many keys and about how many bytes this node holds of each partition. */
   weigh: { body: record({}), reply: record({ partitions: FIELD.partitions, keys: counts, bytes: counts }) },
 };
-export type MoveProgress = Shaped<typeof REPLICA_STORE_MESSAGES.progress.reply>;
-export type StoreWeights = Shaped<typeof REPLICA_STORE_MESSAGES.weigh.reply>;
+export type MoveProgress = Infer<typeof REPLICA_STORE_MESSAGES.progress.reply>;
+export type StoreWeights = Infer<typeof REPLICA_STORE_MESSAGES.weigh.reply>;
 
 type ControlProtocol = TreeProtocol & RemovalProtocol & ProtocolOf<typeof REPLICA_STORE_MESSAGES>;
 
@@ -211,12 +211,12 @@ export type ReplicaStoreProtocol = ControlProtocol & {
 export type ReplicaStoreStatus = {
   readonly engine: EngineStats;
   /** This store's present id in version vectors. */
-  readonly actorId: ActorId;
+  readonly writerId: WriterId;
   /**
    * The number of partitions whose local copy may lack acknowledged writes. Partitions that are copied only because the
    * ring changes do not count.
    */
-  readonly notWhole: number;
+  readonly incomplete: number;
   /** How many partitions this node still has to copy from other nodes because the ring changes. */
   readonly awaited: number;
   /** The number of damaged places that the store has found in its files since it began to open them. */
@@ -235,9 +235,9 @@ export type ReplicaStoreStatus = {
 export interface ExpiredKey {
   readonly key: Uint8Array;
   /** The version vector of the key. The delete replaces only the versions that this vector includes. */
-  readonly clock: Clock;
+  readonly vector: VersionVector;
   /** When the newest of the expired values was written, in milliseconds since 1970. */
-  readonly ageMs: number;
+  readonly writtenAtMs: number;
   readonly expiresMs: number;
 }
 

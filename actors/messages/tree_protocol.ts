@@ -9,10 +9,11 @@
  */
 
 import { type Cut, DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
-import { FIELD, PAGE_ENTRIES, partitionEntry, placement, stamped } from "./store_protocol.ts";
+import { FIELD, gcTagged, PAGE_ENTRIES, partitionEntry, placement } from "./store_protocol.ts";
 import {
   bytes,
   flag,
+  type Infer,
   integer,
   list,
   nullable,
@@ -21,8 +22,7 @@ import {
   type ProtocolOf,
   record,
   type RecordOf,
-  type Shaped,
-} from "../../storage/util/shape.ts";
+} from "../../storage/util/schema.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 
 /** The maximum number of partitions in a `treeRoots` request, and of range boundaries in a `treeDigests` request. */
@@ -37,7 +37,7 @@ export type Stretch = RecordOf<typeof stretch>;
 
 /** One digest (`encodeDigest`) for each requested partition or range; null if this store cannot provide it. */
 const digests = record({ ok: flag, digests: list(nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)), TREE_ITEMS) });
-export type Digests = Shaped<typeof digests>;
+export type Digests = Infer<typeof digests>;
 
 /** The digests of the subranges of a key range. `cuts` lists the boundary keys, including both ends of the range. */
 export interface CutDigests extends Digests {
@@ -66,32 +66,32 @@ export const TREE_MESSAGES = {
       /** The next page begins after this key; null if the range has no more keys. */
       next: cut,
       isDamaged: flag,
-      stamp: optional(stamped.stamp),
+      gcRound: optional(gcTagged.gcRound),
     }),
   },
   /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */
   treeObjects: {
     body: record({ ...placement, keys: FIELD.keys }),
-    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...stamped }),
+    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...gcTagged }),
   },
   /**
    * Merge these objects. `taken`: all were merged. `busy`: none was merged, because earlier objects are not durable
    * yet; send the objects again. `refused`: at least one object was not merged.
    */
   treeMerge: {
-    body: record({ ...placement, entries, ...stamped }),
+    body: record({ ...placement, entries, ...gcTagged }),
     reply: oneOf("taken", "busy", "refused"),
   },
 };
-export type KeyRequest = Shaped<typeof TREE_MESSAGES.treeKeys.body>;
-export type Objects = Shaped<typeof TREE_MESSAGES.treeObjects.reply>;
-export type MergeAnswer = Shaped<typeof TREE_MESSAGES.treeMerge.reply>;
+export type KeyRequest = Infer<typeof TREE_MESSAGES.treeKeys.body>;
+export type Objects = Infer<typeof TREE_MESSAGES.treeObjects.reply>;
+export type MergeAnswer = Infer<typeof TREE_MESSAGES.treeMerge.reply>;
 
 /** The empty replies that a store sends when it refuses a request. */
 export const NO_DIGESTS: Digests = { ok: false, digests: [] };
 export const NO_PIECES: CutDigests = { ok: false, digests: [], cuts: [] };
 export const NO_KEYS: KeyPage = { ok: false, keys: [], next: null, isDamaged: false };
-export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, stamp: 0 };
+export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, gcRound: 0 };
 
 export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
   /** Split a key range into at most `most` subranges, and return the digest of each subrange. */

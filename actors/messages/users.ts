@@ -8,7 +8,7 @@
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { decodeMsgpack, encodeMsgpack } from "../../storage/util/msgpack.ts";
-import { hexId, integer, list, nullable, oneOf, record, shape, text } from "../../storage/util/shape.ts";
+import { hexId, integer, list, nullable, oneOf, record, schema, text } from "../../storage/util/schema.ts";
 
 /** The rights of a user: `read` reads keys, `write` also writes them, `admin` may do everything. */
 export type Role = "read" | "write" | "admin";
@@ -69,9 +69,9 @@ export function mayDo({ role, prefixes }: User, needed: Role, key?: Uint8Array):
 /** Encodes all users. Equal sets of users give equal bytes, so that members can compare them by checksum. */
 export function encodeUsers(users: Users): Uint8Array {
   const sorted = [...users.values()].sort((a, b) => a.name < b.name ? -1 : 1);
-  return encodeMsgpack(sorted.map((user) => shape(USER, user))); // `shape` puts the fields in a fixed order
+  return encodeMsgpack(sorted.map((user) => schema(USER, user))); // `schema` puts the fields in a fixed order
 }
 
 export function decodeUsers(bytes: Uint8Array): Users {
-  return new Map(shape(TABLE, decodeMsgpack(bytes)).map((user) => [user.name, user]));
+  return new Map(schema(TABLE, decodeMsgpack(bytes)).map((user) => [user.name, user]));
 }

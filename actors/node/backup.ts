@@ -14,13 +14,13 @@
 import { isAbsolute, relative, resolve } from "node:path";
 import type { BackupOutcome } from "../messages/operator_protocol.ts";
 import { type Disk, DiskError, type Environment, type Lock } from "../../storage/env/environment.ts";
-import { namesIn } from "../../storage/env/tree_disk.ts";
-import { EngineError, type EngineStats } from "../../storage/engine/engine.ts";
+import { listDirectory } from "../../storage/env/tree_disk.ts";
+import { EngineError, type EngineStats, type OnProgress } from "../../storage/engine/engine.ts";
 import { storeDirectory } from "../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../storage/engine/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, type NewManifest, writeManifest } from "./backup_manifest.ts";
-import { claimEmpty, copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./directories.ts";
+import { claimEmpty, copyFiles, filesBelow, isEmpty, removeTree } from "./directories.ts";
 import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
 import { nestingProblem } from "./occupied.ts";
 import type { Settings } from "./options.ts";
@@ -46,7 +46,7 @@ export async function backUp(
   const { settings, environment: { disk, log } } = source;
   let claim: Lock | null = null;
   try {
-    const problem = problemOf(settings, disk, directory);
+    const problem = checkDestination(settings, disk, directory);
     if (problem !== null) return problem;
     await makeDurableDirectory(disk, directory);
     claim = claimEmpty(disk, directory);
@@ -88,7 +88,7 @@ function discard(
     } finally {
       claim?.release();
     }
-    if (namesIn(disk, directory)?.length === 0) disk.remove(directory);
+    if (listDirectory(disk, directory)?.length === 0) disk.remove(directory);
   } catch (error) {
     log.warn("an unfinished backup could not be removed", { directory, error: String(error) });
   }
@@ -104,7 +104,7 @@ export function clearSnapshot(
   }
 }
 
-function problemOf({ path, persist }: Settings, disk: Disk, directory: string): BackupOutcome | null {
+function checkDestination({ path, persist }: Settings, disk: Disk, directory: string): BackupOutcome | null {
   const refusal = (code: string, message: string) => ({ ok: false, code, message }) as const;
   const badPath = (why: string) => refusal("bad-path", `${directory}${why}`);
   if (!persist) return refusal("volatile", "this node keeps nothing on disk: there is nothing to back up");
@@ -115,7 +115,7 @@ function problemOf({ path, persist }: Settings, disk: Disk, directory: string): 
   }
   const nesting = nestingProblem(disk, directory);
   if (nesting !== null) return refusal("bad-path", nesting);
-  if (namesIn(disk, directory) === null && disk.exists(directory)) return badPath(" is a file");
+  if (listDirectory(disk, directory) === null && disk.exists(directory)) return badPath(" is a file");
   if (!isEmpty(disk, directory)) return refusal("not-empty", `${directory} is not empty`);
   return null;
 }

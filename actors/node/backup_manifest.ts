@@ -7,15 +7,15 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Disk } from "../../storage/env/environment.ts";
 import {
   hexId,
+  type Infer,
   integer,
   list,
   oneOf,
   optional,
   record,
-  shape,
-  type Shaped,
+  schema,
   text,
-} from "../../storage/util/shape.ts";
+} from "../../storage/util/schema.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
 import type { Damage } from "../../storage/engine/engine.ts";
 import { ENGINES } from "../../storage/engine/engines.ts";
@@ -41,7 +41,7 @@ const manifest = record({
   files: list(record({ path: text(SHORT, 1), sizeBytes: integer(0) }), MOST_FILES),
 });
 
-export type BackupManifest = Shaped<typeof manifest>;
+export type BackupManifest = Infer<typeof manifest>;
 export type NewManifest = Omit<BackupManifest, "format">;
 
 export async function writeManifest(disk: Disk, directory: string, contents: NewManifest): Promise<void> {
@@ -70,7 +70,7 @@ export function readManifest(disk: Disk, directory: string): BackupManifest {
     );
   }
   try {
-    return shape(manifest, value);
+    return schema(manifest, value);
   } catch (error) {
     throw new Error(`${path} is damaged: ${errorMessage(error)}`);
   }

@@ -5,9 +5,9 @@ import { HINT_STORE_CORE } from "../replica_store/hint_store.ts";
 import { LISTING_CORE } from "../coordinator/listing_core.ts";
 import { NODE_MEMORY_CORE } from "./stores.ts";
 import { ANTI_ENTROPY_CORE } from "../repair/anti_entropy.ts";
-import { COLLECTOR_CORE } from "../messages/collection_core.ts";
+import { COLLECTOR_CORE } from "../messages/collector_protocol.ts";
 import { EXPIRER_CORE } from "../repair/expirer.ts";
-import { MOVER_CORE } from "../membership/rebalancer.ts";
+import { REBALANCER_CORE } from "../membership/rebalancer.ts";
 import { REFILLER_CORE } from "../repair/refiller.ts";
 import { REPLICA_STORE_CORE } from "../replica_store/options.ts";
 import { RING_MANAGER_CORE } from "../membership/ring_manager.ts";
@@ -23,7 +23,7 @@ export const NODE_CORES = {
   antiEntropy: ANTI_ENTROPY_CORE,
   hintStore: HINT_STORE_CORE,
   handoff: HANDOFF_CORE,
-  mover: MOVER_CORE,
+  rebalancer: REBALANCER_CORE,
   collector: COLLECTOR_CORE,
   keyLister: LISTING_CORE,
   memory: NODE_MEMORY_CORE,

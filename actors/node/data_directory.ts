@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { type Acceptor, acceptorOf } from "../dynamo/ring/paxos.ts";
+import { type Acceptor, createAcceptor } from "../dynamo/ring/paxos.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { decodeAcceptor, encodeAcceptor } from "../dynamo/ring/paxos_codec.ts";
 import { applyUpdates, checkMember, createRing, type Ring } from "../dynamo/ring/ring.ts";
@@ -65,7 +65,7 @@ export async function beginCluster(
     "hex",
   );
   const ring = { ...old, clusterId: hash.slice(0, 32) };
-  await saveVote(journal, encodeAcceptor(acceptorOf(ring)));
+  await saveVote(journal, encodeAcceptor(createAcceptor(ring)));
   await forgetStarts(journal, ring.members.map(({ id }) => id));
   await journal.settle();
   const trust = inNewCluster(journal.get(WAS_COMPLETE)?.[0] === 1);
@@ -105,7 +105,7 @@ export async function saveVote(journal: NodeJournal, vote: Uint8Array): Promise<
 }
 
 /** Returns functions that load and save this node's pending request to join a cluster. */
-export function askedOf(journal: NodeJournal): OperatorOptions["asked"] {
+export function joinRequestStore(journal: NodeJournal): OperatorOptions["asked"] {
   return {
     load: () => {
       const known = journal.get(ASKED);
@@ -116,7 +116,7 @@ export function askedOf(journal: NodeJournal): OperatorOptions["asked"] {
 }
 
 /** Returns the ring from the journal. If there is none, creates and saves a ring with this node as the only member. */
-export async function ringOf(
+export async function loadOrCreateRing(
   settings: Settings,
   environment: Environment,
   journal: NodeJournal,
@@ -126,7 +126,7 @@ export async function ringOf(
   if (journal.get(VOTE) !== null) {
     const vote = loadVote(journal);
     const ring = checkKept(vote.ring, settings, journal, address);
-    if (ring !== vote.ring) await saveVote(journal, encodeAcceptor(acceptorOf(ring)));
+    if (ring !== vote.ring) await saveVote(journal, encodeAcceptor(createAcceptor(ring)));
     // A damaged journal may have lost the policy. If saving fails, the node tries again at its next start.
     if (journal.get(CONFLICTS) === null) await journal.set(...policy).catch(() => {});
     const self = applyUpdates(ring.members, ring.change?.updates).find(({ id }) => id === journal.identity);
@@ -142,7 +142,7 @@ export async function ringOf(
   const clusterId = toHex(environment.random.bytes(16));
   const member = { id: journal.identity, address, zone, weight };
   const ring = createRing({ clusterId, cluster, n, partitions, member });
-  await journal.setAll([[VOTE, encodeAcceptor(acceptorOf(ring))], policy]);
+  await journal.setAll([[VOTE, encodeAcceptor(createAcceptor(ring))], policy]);
   return ring;
 }
 

@@ -8,10 +8,9 @@ import {
   type Lock,
 } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
-import { namesIn, parentOf, sizeOf } from "../../storage/env/tree_disk.ts";
+import { listDirectory, parentOf, sizeOf } from "../../storage/env/tree_disk.ts";
 import { makeDurableDirectory, writeAll } from "../../storage/engine/files.ts";
-
-export type OnProgress = (fraction: number) => void;
+import type { OnProgress } from "../../storage/engine/engine.ts";
 
 /** A file in a directory or in one of its subdirectories. `path` is relative to the directory. */
 export interface FileBelow {
@@ -28,7 +27,7 @@ const VOLUMES_OWN = "lost+found";
 
 /** The names in a directory, without `lost+found`. Empty if the directory does not exist. */
 export function contentsOf(disk: Disk, directory: string): string[] {
-  return (namesIn(disk, directory) ?? []).filter((name) => name !== VOLUMES_OWN);
+  return (listDirectory(disk, directory) ?? []).filter((name) => name !== VOLUMES_OWN);
 }
 
 export function isEmpty(disk: Disk, directory: string): boolean {
@@ -73,21 +72,21 @@ export function claimEmpty(disk: Disk, directory: string, marker?: string): Lock
 /** All files in a directory and its subdirectories, ordered by name, without lock files and `lost+found`. */
 export function filesBelow(disk: Disk, directory: string): FileBelow[] {
   const walk = (below: string): FileBelow[] =>
-    (namesIn(disk, `${directory}/${below}`) ?? []).flatMap((name) => {
+    (listDirectory(disk, `${directory}/${below}`) ?? []).flatMap((name) => {
       const path = `${below}${name}`;
       if (path === VOLUMES_OWN) return []; // most users may not read this directory
-      if (namesIn(disk, `${directory}/${path}`) !== null) return walk(`${path}/`);
+      if (listDirectory(disk, `${directory}/${path}`) !== null) return walk(`${path}/`);
       return name === LOCK ? [] : [{ path, sizeBytes: sizeOf(disk, `${directory}/${path}`) }];
     });
   return walk("");
 }
 
 export function removeTree(disk: Disk, directory: string): void {
-  const names = namesIn(disk, directory);
+  const names = listDirectory(disk, directory);
   if (names === null) return;
   for (const name of names) {
     const path = `${directory}/${name}`;
-    if (namesIn(disk, path) !== null) removeTree(disk, path);
+    if (listDirectory(disk, path) !== null) removeTree(disk, path);
     else disk.remove(path);
   }
   disk.remove(directory);

@@ -15,7 +15,7 @@
  * {@link NodeJournalOptions.doubts}, which tell the node not to trust its votes and data.
  */
 
-import { array, bytesOf, hex, u64 } from "../../storage/util/binary.ts";
+import { array, encodeWhole, hex, u64 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
 import {
   concatBytes,
@@ -84,7 +84,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     const startNumber = decodeCount(facts.get(START_NUMBER)) + 1;
     const bootId = toHex(options.random.bytes(BOOT_BYTES));
     const boots = encodeBoots([bootId, ...decodeBoots(facts.get(BOOTS))]);
-    facts.set(IDENTITY, identity).set(START_NUMBER, bytesOf(u64, startNumber)).set(BOOTS, boots);
+    facts.set(IDENTITY, identity).set(START_NUMBER, encodeWhole(u64, startNumber)).set(BOOTS, boots);
     const birth = journal.birthMs === null ? null : encodeUtf8(String(journal.birthMs));
     if (startNumber === 1 && birth !== null) facts.set(BIRTH, birth);
     // Append a second copy of every current value to the journal, so that damage in one place cannot destroy a value.
@@ -172,8 +172,11 @@ export class NodeJournal implements AsyncDisposable {
     const next = Math.max(decodeCount(newest.get(START_NUMBER)), startNumber + 1);
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
     const boots = encodeBoots([...new Set([own!, bootId, ...past])]);
-    const outlived: Fact = [OUTLIVED, bytesOf(u64, Math.max(decodeCount(newest.get(OUTLIVED)), startNumber))];
-    await this.#set([outlived, [START_NUMBER, bytesOf(u64, next)], [BOOTS, boots]]);
+    const outlived: Fact = [
+      OUTLIVED,
+      encodeWhole(u64, Math.max(decodeCount(newest.get(OUTLIVED)), startNumber)),
+    ];
+    await this.#set([outlived, [START_NUMBER, encodeWhole(u64, next)], [BOOTS, boots]]);
   }
 
   /**
@@ -305,7 +308,7 @@ function encodeFact([name, bytes]: Fact): Uint8Array[] {
 
 /** Encode boot ids, the latest first. */
 function encodeBoots(bootIds: readonly string[]): Uint8Array {
-  return bytesOf(savedBoots, bootIds.slice(0, MOST_BOOTS));
+  return encodeWhole(savedBoots, bootIds.slice(0, MOST_BOOTS));
 }
 
 function decodeBoots(bytes: Uint8Array = new Uint8Array(0)): readonly string[] {

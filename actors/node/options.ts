@@ -4,7 +4,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { SyncPolicy } from "../../storage/engine/engine.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../storage/engine/engines.ts";
 import { isLoopback, isWildcard, parseAddress } from "../../storage/env/address.ts";
-import { validateOptions } from "./options_shape.ts";
+import { validateOptions } from "./options_schema.ts";
 
 /** The options of a node. Each of them has a default; see `cli/README.md`. */
 export interface NodeOptions {
@@ -118,10 +118,10 @@ export interface HttpOptions {
 }
 
 /** The options of a node (`NodeOptions`), with defaults for those that are absent. */
-export type Settings = Readonly<ReturnType<typeof settingsOf>>;
+export type Settings = Readonly<ReturnType<typeof resolveSettings>>;
 
 /** Fill in the defaults. Throws a `RangeError` if an option is not valid. */
-export function settingsOf(options: NodeOptions) {
+export function resolveSettings(options: NodeOptions) {
   validateOptions(options);
   const { host = "127.0.0.1", port = 3001, secrets = [], advertise, seeds = [], cluster = "denamo" } =
     options;

@@ -1,5 +1,5 @@
 import { assertThrows } from "../../storage/util/testing/assert.ts";
-import { type NodeOptions, settingsOf } from "./options.ts";
+import { type NodeOptions, resolveSettings } from "./options.ts";
 
 Deno.test("a node refuses an option that is unknown, misplaced or of the wrong kind, and names it", () => {
   for (
@@ -16,5 +16,5 @@ Deno.test("a node refuses an option that is unknown, misplaced or of the wrong k
       [{ storage: { reserve: 0 } }, "storage.reserve"],
       [{ http: { port: 80, cert: "" } }, "http.cert"],
     ] as const
-  ) assertThrows(() => settingsOf(options as NodeOptions), RangeError, `${name}: expected`);
+  ) assertThrows(() => resolveSettings(options as NodeOptions), RangeError, `${name}: expected`);
 });

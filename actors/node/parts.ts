@@ -3,7 +3,7 @@
 import { Access } from "../admin/access.ts";
 import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { backUp, type BackupSource } from "./backup.ts";
-import { askedOf, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
+import { joinRequestStore, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
 import type { ProcessStart } from "../dynamo/gossip/facts.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { expiryBudget } from "./reclaimer.ts";
@@ -13,11 +13,11 @@ import { openHintStore, openStore } from "./stores.ts";
 import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import { Budget } from "../runtime/budget.ts";
-import { Collection, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
+import { GcRounds, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
-import { processFigures } from "../../storage/env/real/process.ts";
+import { processMetrics } from "../../storage/env/real/process.ts";
 import type { NODE_CORES } from "./cores.ts";
 import { depart, end, type NodeState, REMOVED } from "./state.ts";
 import type { OperatorOptions } from "../admin/options.ts";
@@ -36,7 +36,7 @@ const OLDER_COPY = "the directory is an older copy: this node fetches all data a
 const MISSED_ROUND = "tombstones were collected without this joining node: it fetches all data again";
 
 /** The objects that the actors of a node share. */
-export interface Materials {
+export interface NodeServices {
   readonly settings: Settings;
   readonly env: Environment;
   readonly isSimulated: boolean;
@@ -44,7 +44,7 @@ export interface Materials {
   readonly journal: NodeJournal;
   readonly reserve: Reserve;
   readonly budget: Budget;
-  readonly collection: Collection;
+  readonly gcRounds: GcRounds;
   readonly access: Access;
   readonly state: NodeState;
   readonly tracer: Tracer;
@@ -52,7 +52,7 @@ export interface Materials {
 }
 
 /** The parts of a node that use the network. `net/server/socket_actors.ts` provides them. */
-export interface Outside
+export interface NetworkActors
   extends Pick<NodeParts, "peers" | "listeners">, Pick<OperatorOptions, "dashboard" | "others"> {
   /** Called with the duration of each client request, for the metrics. */
   onRequest(elapsedMs: number): void;
@@ -60,16 +60,16 @@ export interface Outside
 }
 
 /** Reads a node's identity, ring and users from its journal, and creates the objects that its actors share. */
-export function materialsOf(
-  prepared: Pick<Materials, "settings" | "env" | "isSimulated" | "cores" | "journal" | "reserve">,
+export function createServices(
+  prepared: Pick<NodeServices, "settings" | "env" | "isSimulated" | "cores" | "journal" | "reserve">,
   state: NodeState,
   authority: () => string | null,
-): Materials {
+): NodeServices {
   const { env, journal } = prepared;
   const { nodeId: node, bootId, address } = state.facts;
   const members = () => state.ring.members.map(({ id }) => id);
   const { trust } = state;
-  const collection = new Collection({
+  const gcRounds = new GcRounds({
     node,
     members,
     trust,
@@ -77,9 +77,9 @@ export function materialsOf(
     save: (rounds) => trust.save([roundsFact(state.ring, rounds)]),
   });
   trust.onOlderCopy = () => {
-    const facts = { startNumber: journal.startNumber, tombstoneRound: collection.announced };
+    const facts = { startNumber: journal.startNumber, tombstoneRound: gcRounds.announced };
     env.log.error(trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
-    collection.forgetReports();
+    gcRounds.forgetReports();
     const told = system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
     // The store must handle `loseAll` before it serves data again. If the store's mailbox is full, crash the store: a
     // restart also marks its partitions as outdated.
@@ -99,26 +99,26 @@ export function materialsOf(
     }
   };
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
-  return { ...prepared, state, collection, budget, tracer, system, access };
+  return { ...prepared, state, gcRounds, budget, tracer, system, access };
 }
 
-export function partsOf(materials: Materials, outside: Outside): NodeParts {
-  const { settings, access, cores, budget, collection, state, reserve, env } = materials;
+export function createParts(materials: NodeServices, outside: NetworkActors): NodeParts {
+  const { settings, access, cores, budget, gcRounds, state, reserve, env } = materials;
   const { wallMs, facts: { nodeId: node } } = state;
   const { conflicts, quorum } = settings;
   const ring = () => state.ring;
   return {
-    ...storesOf(materials),
+    ...storeOptions(materials),
     peers: outside.peers,
     listeners: outside.listeners,
     lead: { node, ring, wallMs },
-    gossiper: gossiperOf(materials),
+    gossiper: gossiperOptions(materials),
     expirer: { ring, wallMs, budget: expiryBudget(budget, reserve, env.clock), core: cores.expirer },
     refiller: { node, budget, core: cores.refiller },
     antiEntropy: { node, ring, budget, core: cores.antiEntropy },
     handoff: { node, ring, budget, core: cores.handoff },
-    mover: { node, ring, core: cores.mover },
-    collector: { node, ring, collection, core: cores.collector },
+    rebalancer: { node, ring, core: cores.rebalancer },
+    collector: { node, ring, gcRounds, core: cores.collector },
     access,
     coordinator: {
       node,
@@ -131,20 +131,22 @@ export function partsOf(materials: Materials, outside: Outside): NodeParts {
         },
         trySpend: (sizeBytes) => budget.trySpend(sizeBytes),
       },
-      collection,
+      gcRounds,
       quorum,
       core: cores.coordinator,
       onReach: (reached, needed) => state.isCutOff = reached < needed,
     },
     keyLister: { node, ring, r: quorum.r, conflicts, wallMs, core: cores.keyLister },
-    operator: operatorOf(materials, outside),
+    operator: operatorOptions(materials, outside),
   };
 }
 
-function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
-  const { settings: { conflicts }, cores, journal, collection, state } = materials;
+function storeOptions(
+  materials: NodeServices,
+): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
+  const { settings: { conflicts }, cores, journal, gcRounds, state } = materials;
   const { trust, wallMs, facts: { nodeId: node } } = state;
-  const common = { node, conflicts, wallMs, collection, current: () => state.current, trust };
+  const common = { node, conflicts, wallMs, gcRounds, current: () => state.current, trust };
   return {
     ringManager: {
       node,
@@ -155,7 +157,7 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
       onCurrent: (current) => {
         const isOtherCluster = current.ring.clusterId !== state.ring.clusterId;
         state.current = current;
-        if (isOtherCluster) collection.enter();
+        if (isOtherCluster) gcRounds.enter();
         void trust.note({ kind: "ring", ...state.placeInRing(), isOtherCluster });
       },
       onRemoved: (wasLeaving) => onRemoved(materials, wasLeaving),
@@ -176,14 +178,14 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
   };
 }
 
-function gossiperOf(materials: Materials): NodeParts["gossiper"] {
-  const { settings: { heartbeat }, cores, journal, collection, state, system } = materials;
+function gossiperOptions(materials: NodeServices): NodeParts["gossiper"] {
+  const { settings: { heartbeat }, cores, journal, gcRounds, state, system } = materials;
   const { addresses, clocks, trust, facts: { nodeId: node, bootId } } = state;
   return {
     node,
     bootId,
     clocks,
-    collection,
+    gcRounds,
     trust,
     addresses,
     heartbeat,
@@ -198,11 +200,14 @@ function gossiperOf(materials: Materials): NodeParts["gossiper"] {
   };
 }
 
-function operatorOf(materials: Materials, { dashboard, others, status }: Outside): NodeParts["operator"] {
-  const { settings, env, isSimulated, access, journal, budget, collection, state, system } = materials;
+function operatorOptions(
+  materials: NodeServices,
+  { dashboard, others, status }: NetworkActors,
+): NodeParts["operator"] {
+  const { settings, env, isSimulated, access, journal, budget, gcRounds, state, system } = materials;
   const { conflicts, quorum, seeds, path: directory } = settings;
   const { addresses, member, facts: { nodeId: node } } = state;
-  const backupSource = backupSourceOf(materials);
+  const backupSource = createBackupSource(materials);
   const clockAheadMs = () => {
     const clusterMs = state.wallMs();
     return clusterMs === null ? null : env.clock.wall() - clusterMs;
@@ -211,7 +216,7 @@ function operatorOf(materials: Materials, { dashboard, others, status }: Outside
     node,
     version: VERSION,
     dashboard,
-    collection,
+    gcRounds,
     access,
     quorum,
     seeds,
@@ -221,16 +226,16 @@ function operatorOf(materials: Materials, { dashboard, others, status }: Outside
     flags: settings.flags,
     conflicts,
     budget,
-    asked: askedOf(journal),
+    asked: joinRequestStore(journal),
     others,
     backUp: (directory, onProgress) => backUp(backupSource, directory, onProgress),
-    runtime: () => state.figures(system, { clockAheadMs: clockAheadMs(), ...status() }),
-    process: () => isSimulated ? null : processFigures(),
+    runtime: () => state.metrics(system, { clockAheadMs: clockAheadMs(), ...status() }),
+    process: () => isSimulated ? null : processMetrics(),
     setRefusing: (refusing, refusingWrites) => Object.assign(state, { refusing, refusingWrites }),
   };
 }
 
-function backupSourceOf({ settings, env, journal, state, system }: Materials): BackupSource {
+function createBackupSource({ settings, env, journal, state, system }: NodeServices): BackupSource {
   return {
     settings,
     environment: env,
@@ -257,7 +262,7 @@ function backupSourceOf({ settings, env, journal, state, system }: Materials): B
 // --- news about this node from other members -------------------------------------------------------------------
 
 /** Stop this node, because it is no longer in the ring. */
-export function onRemoved({ state, system }: Materials, wasLeaving: boolean): void {
+export function onRemoved({ state, system }: NodeServices, wasLeaving: boolean): void {
   if (wasLeaving) void depart(state, system);
   else end(state, system, REMOVED);
 }
@@ -271,7 +276,7 @@ export function duplicate({ facts }: NodeState): string {
  * then an older copy. So the node fetches all data again, and no longer votes on ring changes.
  */
 export async function onForgotten(
-  { env, journal, state, system }: Materials,
+  { env, journal, state, system }: NodeServices,
   start: ProcessStart,
 ): Promise<void> {
   const { startNumber, bootId } = start;

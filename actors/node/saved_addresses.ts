@@ -6,7 +6,7 @@
 import type { Announcement } from "../dynamo/gossip/addresses.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
-import { bytesOf, sentence, struct, u32 } from "../../storage/util/binary.ts";
+import { encodeWhole, sentence, struct, u32 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Settings } from "./options.ts";
@@ -15,17 +15,20 @@ import type { Facts } from "../dynamo/gossip/facts.ts";
 const savedAddress = struct({ startNumber: u32, address: sentence });
 
 export function loadAddress(journal: Pick<NodeJournal, "get">, node: NodeId): Announcement | null {
-  const bytes = journal.get(factOf(node));
+  const bytes = journal.get(journalKey(node));
   const saved = bytes && readWhole(bytes, savedAddress.read);
-  return saved?.address ? { node, life: saved.startNumber, address: saved.address } : null;
+  return saved?.address ? { node, startNumber: saved.startNumber, address: saved.address } : null;
 }
 
 /** Save a member's address, without waiting for the disk. If a crash loses it, the member announces it again. */
-export function saveAddress(journal: Pick<NodeJournal, "set">, { node, life, address }: Announcement): void {
-  journal.set(factOf(node), bytesOf(savedAddress, { startNumber: life, address })).catch(() => {});
+export function saveAddress(
+  journal: Pick<NodeJournal, "set">,
+  { node, startNumber, address }: Announcement,
+): void {
+  journal.set(journalKey(node), encodeWhole(savedAddress, { startNumber, address })).catch(() => {});
 }
 
-function factOf(node: NodeId): string {
+function journalKey(node: NodeId): string {
   return `address/${node}`;
 }
 

@@ -18,7 +18,7 @@
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { array, bytesOf } from "../../storage/util/binary.ts";
+import { array, encodeWhole } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { type Introduction, type ProcessStart, processStart } from "../dynamo/gossip/facts.ts";
@@ -61,13 +61,13 @@ export class Starts {
 
   async #remember(nodeId: NodeId, starts: readonly ProcessStart[]): Promise<void> {
     this.#known.set(nodeId, starts);
-    await this.journal.set(factOf(nodeId), bytesOf(savedStarts, starts)).catch(() => {});
+    await this.journal.set(journalKey(nodeId), encodeWhole(savedStarts, starts)).catch(() => {});
   }
 
   #of(nodeId: NodeId): readonly ProcessStart[] {
     let known = this.#known.get(nodeId);
     if (known === undefined) {
-      known = readWhole(this.journal.get(factOf(nodeId)) ?? new Uint8Array(0), savedStarts.read) ?? [];
+      known = readWhole(this.journal.get(journalKey(nodeId)) ?? new Uint8Array(0), savedStarts.read) ?? [];
       this.#known.set(nodeId, known);
     }
     return known;
@@ -75,9 +75,9 @@ export class Starts {
 }
 
 export async function forgetStarts(journal: NodeJournal, nodes: readonly NodeId[]): Promise<void> {
-  for (const node of nodes) await journal.set(factOf(node), new Uint8Array(0));
+  for (const node of nodes) await journal.set(journalKey(node), new Uint8Array(0));
 }
 
-function factOf(node: NodeId): string {
+function journalKey(node: NodeId): string {
   return `lives/${node}`;
 }

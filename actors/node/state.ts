@@ -1,6 +1,6 @@
 import { Addresses, type Announcement } from "../dynamo/gossip/addresses.ts";
 import { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
-import type { RuntimeFigures } from "../admin/options.ts";
+import type { RuntimeMetrics } from "../admin/options.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
@@ -16,7 +16,7 @@ import type { PortProtocol } from "../messages/coordinator_protocol.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import { loadAddress, saveAddress } from "./saved_addresses.ts";
 import type { About, Facts, NodeFacts } from "../dynamo/gossip/facts.ts";
-import type { Version } from "../../storage/util/protocol_version.ts";
+import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { Starts } from "./starts.ts";
 import { loadRounds } from "./data_directory.ts";
 import { atStart, type PlaceInRing } from "../dynamo/recovery/trust.ts";
@@ -54,7 +54,7 @@ export class NodeState {
   /** Returns the reason if this node refuses writes because it seems to be in the wrong cluster; otherwise null. */
   refusingWrites: () => string | null = () => null;
   /** Why the node stopped by itself; null if it did not. */
-  fenced: string | null = null;
+  stopReason: string | null = null;
   /** True if the node was leaving the cluster, is no longer a member, and is now stopping. */
   isDeparting = false;
   /** The names of the actors that serve clients. */
@@ -84,13 +84,13 @@ export class NodeState {
     journal: NodeJournal,
     address: string,
     ring: Ring,
-    version: Version,
+    version: ProtocolVersion,
   ) {
     const { clock } = environment;
     this.clocks = new ClusterClock(journal.identity);
     this.environment = environment;
     this.#journal = journal;
-    this.current = { ring, isFenced: false };
+    this.current = { ring, writesBlocked: false };
     const starts = this.starts = new Starts(journal);
     this.#startedAt = clock.now();
     this.member = { id: journal.identity, address, zone: settings.zone, weight: settings.weight };
@@ -126,7 +126,11 @@ export class NodeState {
       isRemoved: (id) => current().removed.includes(id),
       isMember: (id) => current().members.some((member) => member.id === id),
     };
-    const own = (): Announcement => ({ node: this.facts.nodeId, life: this.facts.startNumber, address });
+    const own = (): Announcement => ({
+      node: this.facts.nodeId,
+      startNumber: this.facts.startNumber,
+      address,
+    });
     this.addresses = new Addresses({
       own,
       ring: current,
@@ -158,7 +162,7 @@ export class NodeState {
 
   /** Record the address that a member has announced in its handshake. */
   onIntroduced({ nodeId: node, startNumber, address }: Facts): void {
-    if (parseAddress(address) !== null) this.addresses.onIntroduced({ node, life: startNumber, address });
+    if (parseAddress(address) !== null) this.addresses.onIntroduced({ node, startNumber, address });
   }
 
   /** Whether the member `node` has reported for {@link DUPLICATE_MS} that another process uses this node's id. */
@@ -198,11 +202,11 @@ export class NodeState {
     return this.about().refusing ?? (isStarting ? "this node is starting" : null);
   }
 
-  /** Returns the figures for the node's status report that concern the whole process, and not a single actor. */
-  figures(
+  /** Returns the metrics for the node's status report that concern the whole process, and not a single actor. */
+  metrics(
     system: ActorSystem,
     others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "certificates" | "traces">,
-  ): RuntimeFigures {
+  ): RuntimeMetrics {
     const { deadLetters, remoteLost, perActor } = system.stats();
     const { isConfirmed, mayVote } = this.trust.now;
     const isMoved = this.#journal.isCopy;
@@ -255,7 +259,7 @@ export async function drain(state: NodeState, system: ActorSystem, drainMs: numb
 
 /** Stop this node at once, because it would harm the cluster if it went on. */
 export function end(state: NodeState, system: ActorSystem, reason: string): void {
-  state.fenced = reason;
+  state.stopReason = reason;
   state.environment.log.error("this node stops", { reason });
   void system.stop();
 }
@@ -268,7 +272,7 @@ export async function depart(state: NodeState, system: ActorSystem): Promise<voi
   if (state.isDeparting) return;
   state.isDeparting = true;
   const isEmpty = await holdsNothing(system, null, 0);
-  state.fenced = isEmpty ? LEFT : REMOVED;
+  state.stopReason = isEmpty ? LEFT : REMOVED;
   const { log } = state.environment;
   if (isEmpty) log.info("this node has left the cluster and ends");
   else log.error(REMOVED);

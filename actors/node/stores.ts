@@ -13,7 +13,7 @@ import { hintsDirectory, journalDirectory } from "./data_directory.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
 import { reserveDisk } from "../../storage/env/reserve.ts";
-import type { Materials } from "./parts.ts";
+import type { NodeServices } from "./parts.ts";
 import { mayHaveLost, trustInStore } from "../dynamo/recovery/trust.ts";
 
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
@@ -71,13 +71,13 @@ export type NodeMemoryCore = typeof NODE_MEMORY_CORE;
  *
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
-export async function openStore(materials: Materials): Promise<Engine> {
+export async function openStore(materials: NodeServices): Promise<Engine> {
   const { settings: { path, engine: name }, cores: { memory: core }, journal, reserve, state: { trust } } =
     materials;
   const sizes = fileSizes(reserve.wantedBytes, memtableBytesOf(journal.identity));
   const open: typeof openEngine = (engine, options) =>
     core.openEngine(engine, { ...options, ...sizes } as OpenEngineOptions);
-  const opened = await openIn(materials, path, open, async (engine) => {
+  const opened = await openAndReport(materials, path, open, async (engine) => {
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
       const [data, own] = [storeDirectory(path, name), journalDirectory(path)];
@@ -103,9 +103,9 @@ export async function openStore(materials: Materials): Promise<Engine> {
  *
  * @throws {Error} when the directory has hints of another engine
  */
-export function openHintStore(materials: Materials): Promise<{ engine: Engine; lossy: boolean }> {
+export function openHintStore(materials: NodeServices): Promise<{ engine: Engine; lossy: boolean }> {
   const { settings: { path }, cores, journal } = materials;
-  return openIn(materials, hintsDirectory(path), cores.memory.openHints, async (engine) => {
+  return openAndReport(materials, hintsDirectory(path), cores.memory.openHints, async (engine) => {
     const { facts, hadStore, isTheSame } = compareId(journal, HINTS, engine);
     await journal.setAll(facts);
     const isDamaged = engine.damageAtOpen.some(({ kind }) => kind === "corrupt");
@@ -114,8 +114,8 @@ export function openHintStore(materials: Materials): Promise<{ engine: Engine; l
 }
 
 /** Opens a storage engine. Before clients can write, calls `note`, which records the store's state in the journal. */
-async function openIn<T>(
-  { settings: { engine: name, sync, persist }, env, reserve, budget, system }: Materials,
+async function openAndReport<T>(
+  { settings: { engine: name, sync, persist }, env, reserve, budget, system }: NodeServices,
   path: string,
   open: typeof openEngine,
   note: (engine: Engine) => Promise<T>,

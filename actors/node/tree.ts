@@ -20,7 +20,7 @@ import { collector, type CollectorOptions } from "../repair/collector.ts";
 import { expirer, type ExpirerOptions } from "../repair/expirer.ts";
 import { antiEntropy, type AntiEntropyOptions } from "../repair/anti_entropy.ts";
 import { refiller, type RefillerOptions } from "../repair/refiller.ts";
-import { mover, type MoverOptions } from "../membership/rebalancer.ts";
+import { rebalancer, type RebalancerOptions } from "../membership/rebalancer.ts";
 import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import { replicaStore } from "../replica_store/replica_store.ts";
 import { ringManager, type RingManagerOptions } from "../membership/ring_manager.ts";
@@ -39,7 +39,7 @@ export interface NodeParts {
   readonly antiEntropy: AntiEntropyOptions;
   readonly hintStore: HintStoreOptions;
   readonly handoff: HandoffOptions;
-  readonly mover: MoverOptions;
+  readonly rebalancer: RebalancerOptions;
   readonly collector: CollectorOptions;
   readonly access: Access;
   readonly coordinator: CoordinatorOptions;
@@ -64,7 +64,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec {
       expirer(parts.expirer), // deletes values that have expired
       antiEntropy(parts.antiEntropy), // compares replicas and repairs differences
       handoff(parts.handoff), // delivers hints when their members are back
-      mover(parts.mover), // drives membership changes until they are complete
+      rebalancer(parts.rebalancer), // drives membership changes until they are complete
       collector(parts.collector), // removes tombstones when no node has a copy of the deleted value any more
       access(parts.access), // the users of the cluster and their rights
       coordinator(parts.coordinator), // handles client requests

@@ -6,12 +6,12 @@
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import {
   after,
-  type Evidence,
+  decideTrust,
   isChecked,
   type Trust,
   type TrustEvent,
+  type TrustEvidence,
   type TrustKeeper,
-  trustOf,
 } from "../dynamo/recovery/trust.ts";
 import { trustRecord } from "./trust_record.ts";
 
@@ -23,16 +23,16 @@ export class JournalTrustKeeper implements TrustKeeper {
    * outdated, and report the event `storeChecked`.
    */
   onOlderCopy: () => void = () => {};
-  #evidence: Evidence;
+  #evidence: TrustEvidence;
   /** The latest journal write that `save` has begun; null if there was none, or if it failed. */
   #saving: Promise<void> | null = null;
   /** The `alongside` entries of calls to `save` that are not durable yet. Each `save` writes all of them again. */
   readonly #unsaved = new Map<string, Uint8Array>();
   #isSettling = false;
 
-  constructor(evidence: Evidence, readonly journal: Pick<NodeJournal, "setAll" | "settle">) {
+  constructor(evidence: TrustEvidence, readonly journal: Pick<NodeJournal, "setAll" | "settle">) {
     this.#evidence = evidence;
-    this.now = trustOf(evidence);
+    this.now = decideTrust(evidence);
     this.#settle();
   }
 
@@ -43,7 +43,7 @@ export class JournalTrustKeeper implements TrustKeeper {
   note(event: TrustEvent, alongside: readonly Fact[] = []): Promise<void> {
     const before = this.#evidence;
     const next = this.#evidence = after(before, event);
-    if (next !== before) this.now = trustOf(next);
+    if (next !== before) this.now = decideTrust(next);
     const isSame = next.remembersVotes === before.remembersVotes && next.missing === before.missing &&
       next.outdated === before.outdated && next.rounds === before.rounds && alongside.length === 0;
     const saving = isSame && this.#saving || this.save(alongside);

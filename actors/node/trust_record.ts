@@ -1,13 +1,13 @@
 /** Encodes the journal record that says which kinds of state a node may have lost. See `storage/FORMAT.md`. */
 
-import { array, bytesOf, u16 } from "../../storage/util/binary.ts";
+import { array, encodeWhole, u16 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import type { SavedTrust } from "../dynamo/recovery/trust.ts";
 
 /** The names of the record's fields. They are on disk, so they never change. */
 const VOTES = "abstains";
-const MISSING = "not-whole";
+const MISSING = "incomplete";
 const ROUNDS = "unsure";
 const OUTDATED = "suspects";
 /** The possible values of three journal fields. A field stores its value's index, or is empty for index 0. */
@@ -26,7 +26,7 @@ export function trustRecord({ remembersVotes, missing, rounds, outdated }: Saved
     [VOTES, field(VOTES_VALUES, remembersVotes)],
     [MISSING, field(MISSING_VALUES, missing)],
     [ROUNDS, field(ROUNDS_VALUES, rounds)],
-    [OUTDATED, outdated === "all" ? ALL : bytesOf(partitionList, outdated)],
+    [OUTDATED, outdated === "all" ? ALL : encodeWhole(partitionList, outdated)],
   ];
 }
 

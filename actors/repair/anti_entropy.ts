@@ -21,7 +21,7 @@ import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Budget } from "../runtime/budget.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
-import { between, exchange, isEqual, rootsOf } from "./exchange.ts";
+import { askForRoots, between, exchange, isEqual } from "./exchange.ts";
 import type { PartitionHealth, RepairStatus } from "../messages/repair_protocol.ts";
 
 export type AntiEntropyProtocol = {
@@ -32,10 +32,10 @@ export type AntiEntropyProtocol = {
 };
 
 /** The decision functions of anti-entropy. A test can replace one with a faulty version to simulate a bug. */
-export const ANTI_ENTROPY_CORE = { partnersOf, exchange, isEqual };
+export const ANTI_ENTROPY_CORE = { choosePartners, exchange, isEqual };
 
 /** Returns the owners to compare a partition with: none while the partition moves, because it is still being copied. */
-function partnersOf(ring: Ring, partition: number, node: NodeId): readonly NodeId[] {
+function choosePartners(ring: Ring, partition: number, node: NodeId): readonly NodeId[] {
   const placed = ownersOf(ring, partition);
   const owners = placed.others.length === 0 ? placed.owners.map(({ id }) => id) : [];
   return owners.includes(node) ? owners.filter((id) => id !== node) : [];
@@ -106,17 +106,17 @@ class AntiEntropy {
       if (at === -Infinity) unknown++;
       else oldestAt = Math.min(oldestAt, at);
     }
-    const oldestWholeMs = oldestAt === Infinity
+    const oldestComparedMs = oldestAt === Infinity
       ? null
       : Math.round(this.context.environment.clock.now() - oldestAt);
-    return { partitions: shared.length, unknown, oldestWholeMs, ...this.#counts };
+    return { partitions: shared.length, unknown, oldestComparedMs, ...this.#counts };
   }
 
   partitions(): PartitionHealth[] {
     const now = this.context.environment.clock.now();
     return this.#pairs().map((pairs) => {
       const at = this.#comparedWithAllAt(pairs);
-      return { partition: pairs[0]!.partition, wholeMs: at === -Infinity ? null : Math.round(now - at) };
+      return { partition: pairs[0]!.partition, comparedMs: at === -Infinity ? null : Math.round(now - at) };
     });
   }
 
@@ -132,7 +132,7 @@ class AntiEntropy {
     const ring = this.options.ring();
     if (this.#ring === ring) return this.#shared;
     this.#shared = ring.owners.map((_, partition) => {
-      const others = core.partnersOf(ring, partition, node);
+      const others = core.choosePartners(ring, partition, node);
       return others.map((owner) => ({ partition, owner, name: `${partition} ${owner}` }));
     }).filter((pairs) => pairs.length > 0);
     this.#ring = ring;
@@ -147,7 +147,7 @@ class AntiEntropy {
     const partitions = pairs.map(({ partition }) => partition);
     await budget.spend(partitions.length * DIGEST_BYTES);
     const startedAt = this.context.environment.clock.now();
-    const { ok, roots } = await rootsOf(this.context, owner, { epoch, partitions });
+    const { ok, roots } = await askForRoots(this.context, owner, { epoch, partitions });
     if (ok) this.#counts.bytesExchanged += partitions.length * DIGEST_BYTES;
     else this.#counts.failures++;
     for (const [i, pair] of pairs.entries()) {

@@ -25,10 +25,10 @@ const MOVING: Ring = {
 };
 
 Deno.test("anti-entropy: the owners of a partition compare their copies, except while the partition moves", () => {
-  const partnersOf = (partition: number) =>
-    [A, B, C].map((node) => ANTI_ENTROPY_CORE.partnersOf(MOVING, partition, node));
-  assertEquals(partnersOf(0), [[B], [A], []]);
-  assertEquals(partnersOf(1), [[], [], []]);
+  const choosePartners = (partition: number) =>
+    [A, B, C].map((node) => ANTI_ENTROPY_CORE.choosePartners(MOVING, partition, node));
+  assertEquals(choosePartners(0), [[B], [A], []]);
+  assertEquals(choosePartners(1), [[], [], []]);
 });
 
 /** Nodes a and b own partition 0, a and c own partitions 1 and 2, and b and c own partition 3. */
@@ -103,7 +103,7 @@ async function begin(ring = PAIRS) {
     lines,
     status: () => ref.ask("describe", {}, ASK),
     /** Milliseconds since each partition was last known to be complete. Null if that is not known. */
-    whole: async () => (await ref.ask("partitions", {}, ASK)).map(({ wholeMs }) => wholeMs),
+    whole: async () => (await ref.ask("partitions", {}, ASK)).map(({ comparedMs }) => comparedMs),
     async round(elapsedMs = ROUND_MS) {
       await clock.advance(elapsedMs);
       return done.splice(0);
@@ -121,10 +121,10 @@ Deno.test("anti-entropy: owners exchange data only in partitions whose digests d
     ...[`pay ${DIGEST_BYTES}`, "ask b of 1"],
     ...[`pay ${2 * DIGEST_BYTES}`, "ask c of 2", "begin 1", "ask c of 1", "exchange 1: 1 and 2"],
   ]);
-  const { oldestWholeMs, ...rest } = await status();
+  const { oldestComparedMs, ...rest } = await status();
   const [first, second, third] = await whole();
-  assertEquals([first, second, third], [oldestWholeMs, oldestWholeMs, null]);
-  assertEquals(oldestWholeMs! > 0 && oldestWholeMs! < ROUND_MS, true);
+  assertEquals([first, second, third], [oldestComparedMs, oldestComparedMs, null]);
+  assertEquals(oldestComparedMs! > 0 && oldestComparedMs! < ROUND_MS, true);
   const figures = { exchanges: 1, failures: 0, keysRepaired: 2, bytesExchanged: 100 + 3 * DIGEST_BYTES };
   assertEquals(rest, { partitions: 3, unknown: 1, ...figures });
   const logged = () => lines.filter((line) => line.includes("an exchange has ended")).length;

@@ -10,22 +10,22 @@
  * stand-in may still have a hint, and later send back the value or the tombstone. A tombstone that comes back may even
  * delete a new value that got the same version (Riak's doomstone).
  *
- * The idea: the members collect tombstones in numbered rounds. Every object travels with a stamp: the number of the
+ * The idea: the members collect tombstones in numbered rounds. Every object travels with a GC round: the number of the
  * last round that the sender had announced when it read or created the object. Members announce round E only when all
- * owners hold the tombstone. So any remaining copy of the deleted value was read earlier, and has a stamp lower than E.
- * Once all members refuse such stamps, the value cannot come back, and the tombstone can be removed. The member with
+ * owners hold the tombstone. So any remaining copy of the deleted value was read earlier, and has a GC round lower than
+ * E. Once all members refuse such stamps, the value cannot come back, and the tombstone can be removed. The member with
  * the lowest id leads the rounds. The steps are:
  *
  * 1. **list.** The first owner of each partition asks all owners for the hashes of keys that hold nothing but
  *    tombstones. It lists the keys whose hashes are the same everywhere and on disk.
  * 2. **announce.** The leader waits until the deadlines of all earlier writes have passed. Otherwise a late retry of a
- *    replaced write could become a hint with the new stamp. Then all members announce round E. From now on, E is the
- *    stamp of all objects that they read or create.
+ *    replaced write could become a hint with the new GC round. Then all members announce round E. From now on, E is the
+ *    GC round of all objects that they read or create.
  * 3. **wait.** The leader waits until all earlier requests and their retries have ended. Otherwise replicas would
- *    refuse these requests for their old stamp.
- * 4. **close.** Every hint store confirms that it has no hints with a lower stamp, and accepts none from now on. If a
- *    store has such a hint, the round is abandoned: after step 5 the owner would refuse this acknowledged write.
- * 5. **seal.** Every replica store refuses objects with a lower stamp.
+ *    refuse these requests for their old GC round.
+ * 4. **close.** Every hint store confirms that it has no hints with a lower GC round, and accepts none from now on. If
+ *    a store has such a hint, the round is abandoned: after step 5 the owner would refuse this acknowledged write.
+ * 5. **seal.** Every replica store refuses objects with a lower GC round.
  * 6. **collect.** The first owner of each partition asks all owners to remove the listed keys. Keys that have changed
  *    since step 1 stay.
  *
@@ -41,27 +41,27 @@
 
 import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { Collection } from "../dynamo/recovery/gc_rounds.ts";
+import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import { type Hashes, NO_HASHES, type RemovableKey } from "../messages/removal_protocol.ts";
 import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import {
+  chooseLeader,
   type CollectionStatus,
   type COLLECTOR_CORE,
   type CollectorProtocol,
-  leaderOf,
+  type GcReport,
+  type GcStep,
   nextRound,
-  type Report,
-  type Step,
-} from "../messages/collection_core.ts";
+} from "../messages/collector_protocol.ts";
 import { storeOf } from "../messages/directory.ts";
 
 export interface CollectorOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
-  readonly collection: Collection;
+  readonly gcRounds: GcRounds;
   readonly core: typeof COLLECTOR_CORE;
 }
 
@@ -76,15 +76,15 @@ export function collector(options: CollectorOptions): ActorSpec<CollectorProtoco
     // Make the actor reentrant, so that a request that times out fails only its handler and does not crash the actor.
     reentrant: true,
     start(context) {
-      const { core, collection } = options;
+      const { core, gcRounds } = options;
       const one = new Collector(options, context);
       const pauseMs = () => core.everyMs * (0.75 + context.environment.random.next() / 2);
       return {
         look: periodic(context, "look", () => one.lead(), pauseMs),
-        list: ({ ring }) => one.list(ring),
-        announce: (step) => one.step(step, () => collection.announce(step.epoch)),
-        close: (step) => one.step(step, () => one.close(step.epoch)),
-        seal: (step) => one.step(step, () => collection.seal(step.epoch)),
+        list: ({ epoch }) => one.list(epoch),
+        announce: (step) => one.step(step, () => gcRounds.announce(step.round)),
+        close: (step) => one.step(step, () => one.close(step.round)),
+        seal: (step) => one.step(step, () => gcRounds.seal(step.round)),
         collect: (step) => one.collect(step),
         describe: () => one.describe(),
       };
@@ -93,7 +93,7 @@ export function collector(options: CollectorOptions): ActorSpec<CollectorProtoco
 }
 
 /** Thrown to end a round of tombstone collection early. People see the message in the node's status. */
-class Ended extends Error {}
+class RoundAborted extends Error {}
 
 class Collector {
   /** For each partition: the keys that the latest tombstone collection has selected for cleanup. */
@@ -104,13 +104,18 @@ class Collector {
   constructor(readonly options: CollectorOptions, readonly context: ActorContext<CollectorProtocol>) {}
 
   describe(): CollectionStatus {
-    const { collection, ring } = this.options;
-    return { ...collection.report(), leader: leaderOf(ring()), says: this.#says, waitedFor: this.#waitedFor };
+    const { gcRounds, ring } = this.options;
+    return {
+      ...gcRounds.report(),
+      leader: chooseLeader(ring()),
+      says: this.#says,
+      waitedFor: this.#waitedFor,
+    };
   }
 
   async lead(): Promise<void> {
     const ring = this.options.ring();
-    const leader = leaderOf(ring);
+    const leader = chooseLeader(ring);
     if (leader !== this.options.node) {
       this.#waitedFor = [];
       this.#says = leader === null ? "paused during a membership change" : "led by another member";
@@ -119,7 +124,7 @@ class Collector {
     try {
       this.#says = await this.#round(ring);
     } catch (error) {
-      if (!(error instanceof Ended)) throw error;
+      if (!(error instanceof RoundAborted)) throw error;
       this.#says = error.message;
       this.context.log.debug("no tombstones are collected now", { why: this.#says });
     }
@@ -128,23 +133,23 @@ class Collector {
   /** Leads a round of tombstone collection. Returns a sentence about the result, for people. */
   async #round(ring: Ring): Promise<string> {
     const { core } = this.options;
-    const reports = await this.#ofAll(ring, "list", () => ({ ring: ring.epoch }), LONG);
+    const reports = await this.#ofAll(ring, "list", () => ({ epoch: ring.epoch }), LONG);
     this.#waitedFor = core.waitedFor(ring, reports);
-    if (this.#waitedFor.length > 0) throw new Ended("waiting for members that are down or incomplete");
+    if (this.#waitedFor.length > 0) throw new RoundAborted("waiting for members that are down or incomplete");
     const count = [...reports.values()].reduce((sum, { listed }) => sum + listed, 0);
     if (count === 0) return "there is nothing to collect";
     const round = nextRound(reports.values());
-    const stepOf = (id: NodeId): Step => ({
-      epoch: round,
-      ring: ring.epoch,
-      life: reports.get(id)?.life ?? "",
+    const stepOf = (id: NodeId): GcStep => ({
+      round,
+      epoch: ring.epoch,
+      runId: reports.get(id)?.runId ?? "",
     });
     /** Makes all members take the next step of tombstone collection. Abandons the round if a member cannot. */
     const takeAll = async (kind: "announce" | "close" | "seal") => {
       const answers = await this.#ofAll(ring, kind, stepOf, ASK);
       const taking = new Map([...reports].filter(([id]) => answers.get(id)?.ok === true));
       this.#waitedFor = core.waitedFor(ring, taking);
-      if (this.#waitedFor.length > 0) throw new Ended(`not all members completed the step "${kind}"`);
+      if (this.#waitedFor.length > 0) throw new RoundAborted(`not all members completed the step "${kind}"`);
     };
     const { clock } = this.context.environment;
     this.#says = `waiting ${
@@ -157,7 +162,7 @@ class Collector {
     await takeAll("seal");
     const collected = await this.#ofAll(ring, "collect", stepOf, LONG);
     const removed = [...collected.values()].reduce((sum, one) => sum + one.removed, 0);
-    this.context.log.info("tombstones and long histories were collected", { epoch: round, copies: removed });
+    this.context.log.info("tombstones and long histories were collected", { round, copies: removed });
     return `tombstones and long histories of ${removed} copies were collected`;
   }
 
@@ -177,8 +182,8 @@ class Collector {
   }
 
   /** Lists the keys whose tombstones or old metadata all owners can remove: step 1 of tombstone collection. */
-  async list(asked: number): Promise<Report> {
-    const { collection, ring: ringOf } = this.options;
+  async list(asked: number): Promise<GcReport> {
+    const { gcRounds, ring: ringOf } = this.options;
     const ring = ringOf();
     const store = storeOf(this.context, null);
     const { runId, isWell } = await store.ask("describeRun", {}, ASK);
@@ -191,8 +196,8 @@ class Collector {
       if (agreed.length > 0) this.#listed.set(partition, agreed);
       listed += agreed.length;
     }
-    const { announced, isSure } = collection.report();
-    return { ring: ring.epoch, isWell: canTakePart && isSure, announced, life: runId, listed };
+    const { announced, isSure } = gcRounds.report();
+    return { epoch: ring.epoch, isWell: canTakePart && isSure, announced, runId, listed };
   }
 
   async #agreed(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<RemovableKey[]> {
@@ -205,13 +210,13 @@ class Collector {
   }
 
   /** Takes a step of tombstone collection, unless this node's ring or store has changed since the round began. */
-  async step(step: Step, take: () => Promise<boolean>): Promise<{ ok: boolean }> {
+  async step(step: GcStep, take: () => Promise<boolean>): Promise<{ ok: boolean }> {
     return { ok: await this.#isSame(step) && await take() };
   }
 
-  async #isSame(step: Step): Promise<boolean> {
+  async #isSame(step: GcStep): Promise<boolean> {
     const { runId, isWell } = await storeOf(this.context, null).ask("describeRun", {}, ASK);
-    return isWell && runId === step.life && this.options.ring().epoch === step.ring;
+    return isWell && runId === step.runId && this.options.ring().epoch === step.epoch;
   }
 
   async close(round: number): Promise<boolean> {
@@ -219,14 +224,14 @@ class Collector {
     return (await hints.ask("close", { round }, ASK)).isClosed;
   }
 
-  async collect(step: Step): Promise<{ removed: number }> {
-    const { collection, ring } = this.options;
+  async collect(step: GcStep): Promise<{ removed: number }> {
+    const { gcRounds, ring } = this.options;
     const listed = this.#listed;
     this.#listed = new Map();
     let removed = 0;
-    if (collection.sealed !== step.epoch || !await this.#isSame(step)) return { removed };
+    if (gcRounds.sealed !== step.round || !await this.#isSame(step)) return { removed };
     for (const [partition, keys] of listed) {
-      const asked = { partition, epoch: step.ring, keys };
+      const asked = { partition, epoch: step.epoch, keys };
       const removeAt = ({ id }: Member) =>
         storeOf(this.context, id).ask("remove", asked, ASK).catch(() => ({ removed: 0 }));
       const answers = await Promise.all(preferenceList(ring(), partition).map(removeAt));

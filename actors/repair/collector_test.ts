@@ -6,7 +6,7 @@
 
 import { testTrust } from "../node/testing/trust.ts";
 import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
-import { Collection, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
+import { GcRounds, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { RemovalProtocol } from "../messages/removal_protocol.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
@@ -15,7 +15,7 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
-import { COLLECTOR_CORE, type CollectorProtocol, type Step } from "../messages/collection_core.ts";
+import { COLLECTOR_CORE, type CollectorProtocol, type GcStep } from "../messages/collector_protocol.ts";
 import { collector } from "./collector.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import type { Envelope } from "../runtime/messages.ts";
@@ -46,12 +46,12 @@ class Member {
   /** Whether the member's store crashes when it is asked about its state. */
   isCrashing = false;
   readonly trust = testTrust();
-  readonly collection: Collection;
+  readonly gcRounds: GcRounds;
   system!: ActorSystem;
 
   constructor(node: NodeId) {
     const save = () => Promise.resolve();
-    this.collection = new Collection({ node, known: NO_ROUNDS, trust: this.trust, members: () => IDS, save });
+    this.gcRounds = new GcRounds({ node, known: NO_ROUNDS, trust: this.trust, members: () => IDS, save });
   }
 
   /** Asks the member's collector. */
@@ -87,7 +87,7 @@ async function begin(
   };
   const core = { ...COLLECTOR_CORE, everyMs: LOOK_MS, waitMs: WAIT_MS, ...more };
   for (const [node, member] of all) {
-    const { collection, held } = member;
+    const { gcRounds, held } = member;
     const store: ActorSpec<StoreProtocol> = {
       name: "replica_store",
       start: () => ({
@@ -107,12 +107,12 @@ async function begin(
     const hints: ActorSpec<Pick<HintStoreProtocol, "close">> = {
       name: "hint_store",
       start: () => ({
-        close: async ({ round }) => ({ isClosed: !member.hasOldHints && await collection.close(round) }),
+        close: async ({ round }) => ({ isClosed: !member.hasOldHints && await gcRounds.close(round) }),
       }),
     };
     member.system = new ActorSystem({ node, environment, transport });
     await member.system.start(
-      oneForOne(store, hints, collector({ node, ring: () => world.ring, collection, core })),
+      oneForOne(store, hints, collector({ node, ring: () => world.ring, gcRounds, core })),
     );
   }
   const [first, second, last] = [...all.values()] as [Member, Member, Member];
@@ -192,8 +192,8 @@ Deno.test("tombstone collector: no tombstone is removed if a member's store cras
 Deno.test("tombstone collector: a request to remove tombstones is ignored if it belongs to another round of collection", async () => {
   const { pass, stop } = await begin(({ to, kind, body }, member) => {
     if (to.node !== SECOND || kind !== "announce") return;
-    const step = body as Step;
-    member.system.ref<CollectorProtocol>("collector").tell("collect", { ...step, epoch: step.epoch + 1 });
+    const step = body as GcStep;
+    member.system.ref<CollectorProtocol>("collector").tell("collect", { ...step, round: step.round + 1 });
   });
   assertEquals(await pass(WAIT_MS), 6);
   await stop();
@@ -216,7 +216,7 @@ Deno.test("tombstone collector: a member does not list its tombstones if its rin
   const { second, stop } = await begin();
   const { epoch } = RING;
   const said = async (ring: number) => {
-    const { isWell, listed } = await second.ask("list", { ring });
+    const { isWell, listed } = await second.ask("list", { epoch: ring });
     return [isWell, listed];
   };
   assertEquals([await said(epoch), await said(epoch + 1)], [[true, 2], [false, 0]]);

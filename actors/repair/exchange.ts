@@ -63,7 +63,7 @@ export function lacksMost([mine, theirs]: Roots): boolean {
 }
 
 /** Asks two owners for the root digests of up to `TREE_ITEMS` partitions. `ok` is false if one does not answer. */
-export async function rootsOf(
+export async function askForRoots(
   context: Pick<ActorContext<Protocol>, "ref">,
   owner: NodeId,
   asked: Body<TreeProtocol, "treeRoots">,
@@ -111,7 +111,7 @@ export interface ExchangeOptions {
   spend(sizeBytes: number): Promise<void>;
 }
 
-export interface Outcome {
+export interface ExchangeOutcome {
   /** Whether each replica got all objects that the other had at the start. With `isOneWay`, only this node counts. */
   readonly ok: boolean;
   /** Whether the exchange ran to its end. Unlike `ok`, this is also true if damaged objects were skipped. */
@@ -131,7 +131,7 @@ const BATCH_KEYS = 250;
 const LEAF_BYTES = 16 * 1024;
 
 /** Finds and repairs the differences between two replicas. The promise is never rejected. */
-export async function exchange(options: ExchangeOptions): Promise<Outcome> {
+export async function exchange(options: ExchangeOptions): Promise<ExchangeOutcome> {
   const one = new Exchange(options);
   let why: string | null = null;
   try {
@@ -167,12 +167,12 @@ class Exchange {
     do {
       await this.#pay();
       const request: KeyRequest = { ...placement, after, upTo: null, most: batchKeys, withObjects: true };
-      const { ok, keys, next, isDamaged, stamp } = await theirs.ask("treeKeys", request);
+      const { ok, keys, next, isDamaged, gcRound } = await theirs.ask("treeKeys", request);
       check(ok, "the other owner cannot list its keys");
       const entries = keys.flatMap(({ key, object }) => object === undefined ? [] : [{ key, object }]);
-      if (stamp === undefined || entries.length < keys.length) return false;
+      if (gcRound === undefined || entries.length < keys.length) return false;
       for (const { key, hash, object } of keys) this.#count([key, hash, object!]);
-      if (entries.length > 0) await this.#merge(mine, entries, stamp);
+      if (entries.length > 0) await this.#merge(mine, entries, gcRound);
       this.isDamaged ||= isDamaged;
       this.repaired += entries.length;
       after = next;
@@ -272,17 +272,17 @@ class Exchange {
       rest = rest.slice(page.done);
       const entries = page.entries.filter(isNeeded);
       for (const { key, object } of entries) this.#count([key, object]);
-      if (entries.length > 0) await this.#merge(to, entries, page.stamp);
+      if (entries.length > 0) await this.#merge(to, entries, page.gcRound);
     }
     return read === keys.length;
   }
 
-  async #merge(side: Side, entries: readonly PartitionEntry[], stamp: number): Promise<void> {
+  async #merge(side: Side, entries: readonly PartitionEntry[], gcRound: number): Promise<void> {
     const { placement, pause } = this.options;
     while (true) {
       // Send an empty list first, to learn whether the store is busy. A busy store would discard the objects.
       for (const some of [[], entries]) {
-        const answer: MergeAnswer = await side.ask("treeMerge", { ...placement, entries: some, stamp });
+        const answer: MergeAnswer = await side.ask("treeMerge", { ...placement, entries: some, gcRound });
         check(answer !== "refused", "an owner has refused objects");
         if (answer === "busy") break;
         if (some === entries) return;

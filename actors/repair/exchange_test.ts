@@ -4,7 +4,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import { EMPTY_DIGEST, encodeDigest } from "../dynamo/merkle/digest.ts";
-import { exchange, type ExchangeOptions, lacksMost, type Outcome, type Side } from "./exchange.ts";
+import { exchange, type ExchangeOptions, type ExchangeOutcome, lacksMost, type Side } from "./exchange.ts";
 import { objectOf, TestSide } from "./testing/side.ts";
 
 const P = 0;
@@ -17,7 +17,7 @@ async function contents(side: TestSide): Promise<Record<string, string>> {
   return Object.fromEntries(page.entries.map(({ key, record }) => [key.toHex(), record.toHex()]));
 }
 
-function meet(mine: Side, theirs: Side, more: Partial<ExchangeOptions> = {}): Promise<Outcome> {
+function meet(mine: Side, theirs: Side, more: Partial<ExchangeOptions> = {}): Promise<ExchangeOutcome> {
   const pause = () => Promise.resolve();
   return exchange({ placement: HERE, mine, theirs, pause, spend: pause, ...more });
 }

@@ -33,9 +33,9 @@ export const EXPIRER_CORE = {
    * Returns the causal context with which a delete removes only the expired values. Returns null if `read`, the answer
    * of a majority, does not confirm this node's copy.
    */
-  contextOf({ key, clock }: ExpiredKey, read: GetSuccess, clusterId: string): Uint8Array | null {
-    const seen = decodeSeen(read.context, key, clusterId)?.clock ?? [];
-    return read.values.length === 0 && descends(clock, seen) && descends(seen, clock) ? read.context : null;
+  contextOf({ key, vector }: ExpiredKey, read: GetSuccess, clusterId: string): Uint8Array | null {
+    const seen = decodeSeen(read.context, key, clusterId)?.vector ?? [];
+    return read.values.length === 0 && descends(vector, seen) && descends(seen, vector) ? read.context : null;
   },
 };
 
@@ -86,9 +86,9 @@ async function expire(
   coordinator: CoordinatorClient,
   due: ExpiredKey,
 ): Promise<void> {
-  const { key, ageMs, expiresMs } = due;
+  const { key, writtenAtMs, expiresMs } = due;
   const { n, members, clusterId } = options.ring();
   const read = await coordinator.get(key, { r: (Math.min(n, members.length) >> 1) + 1 });
   const context = read.ok ? options.core.contextOf(due, read, clusterId) : null;
-  if (context !== null) coordinator.submitPut(key, null, { context, ageMs, expiresMs }, () => {});
+  if (context !== null) coordinator.submitPut(key, null, { context, writtenAtMs, expiresMs }, () => {});
 }

@@ -6,7 +6,7 @@
  */
 
 import { encodeContext } from "../dynamo/object/context.ts";
-import type { Clock } from "../dynamo/object/version_vector.ts";
+import type { VersionVector } from "../dynamo/object/version_vector.ts";
 import type { ExpiryStep } from "../messages/store_protocol.ts";
 import type { CoordinatorProtocol, GetOutcome, OriginProtocol } from "../messages/coordinator_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
@@ -18,7 +18,7 @@ import { expirer, EXPIRER_CORE } from "./expirer.ts";
 
 const NODE = "ab".repeat(16);
 const CLUSTER = "ef".repeat(16);
-const CLOCK = [{ actor: NODE, counter: 3 }];
+const CLOCK = [{ writerId: NODE, counter: 3 }];
 const LOOK_MS = 1_000;
 
 type Get = CoordinatorProtocol["get"][0];
@@ -26,13 +26,13 @@ type Put = CoordinatorProtocol["put"][0];
 type Store = { expired: [{ nowMs: number }, ExpiryStep | null] };
 
 const stepOf = (...keys: string[]): ExpiryStep => ({
-  due: keys.map((key) => ({ key: encodeUtf8(key), clock: CLOCK, ageMs: 5, expiresMs: 6 })),
+  due: keys.map((key) => ({ key: encodeUtf8(key), vector: CLOCK, writtenAtMs: 5, expiresMs: 6 })),
   readBytes: 10 * (1 + keys.length),
 });
 
 /** The answer to a read that finds these versions, and no value that is still alive. */
-const expired = (key: Uint8Array, clock: Clock = CLOCK) =>
-  ({ ok: true, values: [], context: encodeContext({ clock }, key, CLUSTER) }) as const;
+const expired = (key: Uint8Array, vector: VersionVector = CLOCK) =>
+  ({ ok: true, values: [], context: encodeContext({ vector }, key, CLUSTER) }) as const;
 
 interface World {
   wallMs: number | null;
@@ -123,8 +123,8 @@ Deno.test("expirer: it deletes only the versions that have expired, and no newer
   await look();
   const [a, b] = puts as [Put, Put];
   assertEquals([a.value, a.w, a.forwarded], [null, 0, false]);
-  assertEquals(a.context, encodeContext({ clock: CLOCK }, encodeUtf8("a"), CLUSTER));
-  assertEquals([a.ageMs, a.expiresMs, a.sloppy, a.ticket === b.ticket], [5, 6, false, false]);
+  assertEquals(a.context, encodeContext({ vector: CLOCK }, encodeUtf8("a"), CLUSTER));
+  assertEquals([a.writtenAtMs, a.expiresMs, a.sloppy, a.ticket === b.ticket], [5, 6, false, false]);
   assertEquals([a.requestId.length, a.requestId === b.requestId, a.deadline > now()], [32, false, true]);
   await system.stop();
 });
@@ -152,10 +152,10 @@ Deno.test("expirer: before it deletes a key, it reads a majority of the owners, 
   }
 });
 
-const OTHER = { actor: "cd".repeat(16), counter: 1 };
+const OTHER = { writerId: "cd".repeat(16), counter: 1 };
 const UNCONFIRMED: Record<string, World["read"]> = {
   "has a version that this node lacks": (key) => expired(key, [...CLOCK, OTHER]),
-  "lacks a version that this node has": (key) => expired(key, [{ actor: NODE, counter: 2 }]),
+  "lacks a version that this node has": (key) => expired(key, [{ writerId: NODE, counter: 2 }]),
   "still shows the value": (key) => ({ ...expired(key), values: [{ value: key, crc32c: 0, writtenMs: 5 }] }),
   "fails": () => ({ ok: false, code: "quorum-unmet", message: "", definite: true }),
   "gets no answer": () => null,

@@ -36,7 +36,7 @@ import type {
 
 /** The functions that make the handoff's decisions. A test can replace one of them to simulate a bug. */
 export const HANDOFF_CORE = {
-  recipientsOf,
+  chooseRecipients,
   standInsFor,
   isDelivered: (fate: HintFate): boolean => fate === "arrived",
   costOf,
@@ -47,7 +47,7 @@ export const HANDOFF_CORE = {
  * `target` no longer owns the partition, all owners get the hint. While the partition moves, the old and the new owners
  * get it, because the new owners may already have copied the partition from `target`, without this write.
  */
-function recipientsOf(ring: Ring, partition: number, target: NodeId): NodeId[] {
+function chooseRecipients(ring: Ring, partition: number, target: NodeId): NodeId[] {
   const { owners, others } = ownersOf(ring, partition);
   const replicas = [...new Set([...owners, ...others].map(({ id }) => id))].filter((id) => !isGone(ring, id));
   return others.length === 0 && replicas.includes(target) ? [target] : replicas;
@@ -91,7 +91,7 @@ export function handoff(options: HandoffOptions): ActorSpec<HandoffProtocol> {
   };
 }
 
-interface Known {
+interface RingAndLiveness {
   readonly ring: Ring;
   readonly alive: ReadonlySet<NodeId>;
 }
@@ -117,7 +117,7 @@ class Handoff {
   }
 
   /** Delivers the hints for a target in batches. Stops after a batch in which a hint could not be delivered. */
-  async #deliverTo(target: NodeId, known: Known): Promise<void> {
+  async #deliverTo(target: NodeId, known: RingAndLiveness): Promise<void> {
     const { budget, core } = this.options;
     const store = this.context.ref<HintStoreProtocol>("hint_store");
     let after: Uint8Array | null = null;
@@ -145,8 +145,8 @@ class Handoff {
   }
 
   /** Sends a hint to its live recipients. For each recipient that is down, finds a node to keep the hint meanwhile. */
-  async #settle(target: NodeId, hint: Hint, known: Known): Promise<HintFate> {
-    const recipients = this.options.core.recipientsOf(known.ring, hint.partition, target);
+  async #settle(target: NodeId, hint: Hint, known: RingAndLiveness): Promise<HintFate> {
+    const recipients = this.options.core.chooseRecipients(known.ring, hint.partition, target);
     const present = recipients.filter((id) => known.alive.has(id));
     if (recipients.length === 0) return "failed";
     let fate: HintFate = "arrived";
@@ -159,7 +159,7 @@ class Handoff {
   }
 
   /** Sends a hint to another node that can keep it until `away` is back. If there is none, the hint stays here. */
-  async #handOn(target: NodeId, hint: Hint, away: NodeId, known: Known): Promise<HintFate> {
+  async #handOn(target: NodeId, hint: Hint, away: NodeId, known: RingAndLiveness): Promise<HintFate> {
     const { node, core } = this.options;
     for (const standIn of core.standInsFor(known.ring, hint.partition, node, away)) {
       if (standIn === node && away === target) return "failed"; // this node has the hint already

@@ -19,10 +19,10 @@ const seed = { clusterId: "00".repeat(16), cluster: "c", n: 2, partitions: 2, me
 const RING: Ring = { ...createRing(seed), members, owners: [[0, 1], [2, 3]] };
 
 Deno.test("handoff: a hint goes to its target, or to all owners if the target no longer owns the partition", () => {
-  const { recipientsOf } = HANDOFF_CORE;
-  assertEquals(recipientsOf(RING, 0, IDS[1]!), [IDS[1]]);
-  assertEquals(recipientsOf(RING, 1, IDS[1]!), [IDS[2], IDS[3]], "the target owns other partitions now");
-  assertEquals(recipientsOf(RING, 0, "ff".repeat(16)), [IDS[0], IDS[1]], "the target has left");
+  const { chooseRecipients } = HANDOFF_CORE;
+  assertEquals(chooseRecipients(RING, 0, IDS[1]!), [IDS[1]]);
+  assertEquals(chooseRecipients(RING, 1, IDS[1]!), [IDS[2], IDS[3]], "the target owns other partitions now");
+  assertEquals(chooseRecipients(RING, 0, "ff".repeat(16)), [IDS[0], IDS[1]], "the target has left");
 });
 
 Deno.test("handoff: a hint counts as delivered only if all its recipients have stored it", () => {
@@ -37,15 +37,19 @@ Deno.test("handoff: while a partition moves, a hint goes to all old and new owne
     epoch: 2,
     change: { since: 2, joining: null, leaving: null, gone: [], motions },
   };
-  const { recipientsOf } = HANDOFF_CORE;
+  const { chooseRecipients } = HANDOFF_CORE;
   assertEquals(
-    recipientsOf(moving, 0, IDS[0]!),
+    chooseRecipients(moving, 0, IDS[0]!),
     [IDS[0], IDS[1], IDS[2]],
     "the target's copy may have been read already",
   );
-  assertEquals(recipientsOf(moving, 1, IDS[3]!), [IDS[3]], "this partition does not move");
+  assertEquals(chooseRecipients(moving, 1, IDS[3]!), [IDS[3]], "this partition does not move");
   const without = { ...moving, change: { ...moving.change!, gone: [IDS[0]!] } };
-  assertEquals(recipientsOf(without, 0, IDS[0]!), [IDS[1], IDS[2]], "a member that is removed gets no hints");
+  assertEquals(
+    chooseRecipients(without, 0, IDS[0]!),
+    [IDS[1], IDS[2]],
+    "a member that is removed gets no hints",
+  );
 });
 
 Deno.test("handoff: a node keeps its hints until they are delivered, but a leaving node hands them to other members", () => {
@@ -86,7 +90,7 @@ interface World {
    * The result of sending a hint to a recipient. With `keepFor`, the recipient keeps the hint for that node. Null:
    * the coordinator never answers.
    */
-  readonly fateOf: ((key: string, recipient: NodeId, keepFor: NodeId | null) => HintFate) | null;
+  readonly chooseRecovery: ((key: string, recipient: NodeId, keepFor: NodeId | null) => HintFate) | null;
   readonly ring?: Ring;
   /** Replaces the budget for background work. The hints are sent when the returned promise resolves. */
   readonly spend?: (sizeBytes: number) => Promise<void>;
@@ -96,7 +100,8 @@ interface World {
 
 /** Start the handoff of the last member. Its hint store holds hints for one node, and returns two per page. */
 async function begin(
-  { target, keys, away = [], fateOf, ring = RING, spend = () => Promise.resolve(), room = 100 }: World,
+  { target, keys, away = [], chooseRecovery, ring = RING, spend = () => Promise.resolve(), room = 100 }:
+    World,
 ) {
   const node = IDS[3]!;
   const kept = new Map(keys.map((key) => [key, hint(key)]));
@@ -145,8 +150,8 @@ async function begin(
         const name = decodeUtf8(key);
         const to = recipients.map((id) => IDS.indexOf(id)).join(" and ");
         sent.push(`${name} to ${to}${keepFor === null ? "" : ` for ${IDS.indexOf(keepFor)}`}`);
-        if (fateOf === null) return new Promise(() => {});
-        const fates = recipients.map((id) => fateOf(name, id, keepFor));
+        if (chooseRecovery === null) return new Promise(() => {});
+        const fates = recipients.map((id) => chooseRecovery(name, id, keepFor));
         return fates.find((one) => one !== "arrived") ?? "arrived";
       },
     }),
@@ -182,7 +187,7 @@ const hint = (key: string): Hint => ({
   key: encodeUtf8(key),
   partition: 0,
   object: encodeUtf8("o"),
-  stamp: 0,
+  gcRound: 0,
 });
 /** A member that used to own partition 0. The first two members own it now. */
 const FORMER = IDS[2]!;
@@ -192,36 +197,51 @@ Deno.test("handoff: if a partition has new owners, a hint is kept until all of t
   const sent = ["k to 0 and 1"];
   const isFull = (id: NodeId) => id === IDS[1];
   assertEquals(
-    await deliver({ target: FORMER, keys, fateOf: (_, id) => isFull(id) ? "failed" : "arrived" }),
+    await deliver({ target: FORMER, keys, chooseRecovery: (_, id) => isFull(id) ? "failed" : "arrived" }),
     { left: ["k"], sent },
   );
-  assertEquals(await deliver({ target: FORMER, keys, fateOf: () => "arrived" }), { left: [], sent });
+  assertEquals(await deliver({ target: FORMER, keys, chooseRecovery: () => "arrived" }), { left: [], sent });
 });
 
 Deno.test("handoff: if a partition's new owner is down, a hint is copied to a substitute node before it is deleted here", async () => {
   const keys = ["k"];
   const away = [IDS[1]!];
   const sent = ["k to 0", "k to 3 for 1"];
-  assertEquals(await deliver({ target: FORMER, keys, away, fateOf: () => "arrived" }), { left: [], sent });
-  const fateOf = (_: string, __: NodeId, keepFor: NodeId | null) => keepFor === null ? "arrived" : "failed";
-  assertEquals(await deliver({ target: FORMER, keys, away, fateOf }), { left: ["k"], sent });
+  assertEquals(await deliver({ target: FORMER, keys, away, chooseRecovery: () => "arrived" }), {
+    left: [],
+    sent,
+  });
+  const chooseRecovery = (_: string, __: NodeId, keepFor: NodeId | null) =>
+    keepFor === null ? "arrived" : "failed";
+  assertEquals(await deliver({ target: FORMER, keys, away, chooseRecovery }), { left: ["k"], sent });
   const notThere = (_: string, __: NodeId, keepFor: NodeId | null) => keepFor === null ? "failed" : "arrived";
-  assertEquals(await deliver({ target: FORMER, keys, away, fateOf: notThere }), {
+  assertEquals(await deliver({ target: FORMER, keys, away, chooseRecovery: notThere }), {
     left: ["k"],
     sent: ["k to 0"],
   });
-  const both = await deliver({ target: FORMER, keys, away: IDS.slice(0, 2), fateOf: () => "arrived" });
+  const both = await deliver({
+    target: FORMER,
+    keys,
+    away: IDS.slice(0, 2),
+    chooseRecovery: () => "arrived",
+  });
   assertEquals(both, { left: [], sent: ["k to 3 for 0", "k to 3 for 1"] });
 });
 
 Deno.test("handoff: hints for a member that has left or was removed go to the remaining replicas", async () => {
   const keys = ["k"];
-  const fateOf = () => "arrived" as const;
-  const former = await deliver({ target: "ff".repeat(16), keys, fateOf });
+  const chooseRecovery = () => "arrived" as const;
+  const former = await deliver({ target: "ff".repeat(16), keys, chooseRecovery });
   assertEquals(former, { left: [], sent: ["k to 0 and 1"] });
   const without = (...gone: NodeId[]) => {
     const change = { since: 2, joining: null, leaving: null, gone, motions: [] };
-    return deliver({ target: IDS[0]!, keys, away: gone, fateOf, ring: { ...RING, epoch: 2, change } });
+    return deliver({
+      target: IDS[0]!,
+      keys,
+      away: gone,
+      chooseRecovery,
+      ring: { ...RING, epoch: 2, change },
+    });
   };
   assertEquals(await without(IDS[0]!), { left: [], sent: ["k to 1"] });
   assertEquals(
@@ -234,10 +254,10 @@ Deno.test("handoff: hints for a member that has left or was removed go to the re
 Deno.test("handoff: it delivers all pages of hints, and deletes exactly those hints that have arrived", async () => {
   const keys = ["a", "b", "c", "d", "e"];
   const target = IDS[0]!;
-  assertEquals((await deliver({ target, keys, fateOf: () => "arrived" })).left, []);
-  const fateOf = (key: string) => key === "d" ? "failed" : "arrived";
+  assertEquals((await deliver({ target, keys, chooseRecovery: () => "arrived" })).left, []);
+  const chooseRecovery = (key: string) => key === "d" ? "failed" : "arrived";
   assertEquals(
-    (await deliver({ target, keys, fateOf })).left,
+    (await deliver({ target, keys, chooseRecovery })).left,
     ["d", "e"],
     "hints after the failed one wait for the next round",
   );
@@ -245,23 +265,23 @@ Deno.test("handoff: it delivers all pages of hints, and deletes exactly those hi
 
 Deno.test("handoff: a hint is kept while its target is away, or if the result of its delivery is unknown", async () => {
   const [target, keys] = [IDS[0]!, ["k"]];
-  const isAway = await deliver({ target, keys, away: [target], fateOf: () => "arrived" });
+  const isAway = await deliver({ target, keys, away: [target], chooseRecovery: () => "arrived" });
   assertEquals(isAway, { left: ["k"], sent: [] });
-  assertEquals((await deliver({ target, keys, fateOf: null, elapsedMs: 10_000 })).left, ["k"]);
+  assertEquals((await deliver({ target, keys, chooseRecovery: null, elapsedMs: 10_000 })).left, ["k"]);
 });
 
 Deno.test("handoff: a leaving member hands its hints to other members, even if their target is away", async () => {
   const change = { since: 2, joining: null, leaving: IDS[3]!, gone: [], motions: [] };
   const ring: Ring = { ...RING, epoch: 2, change };
   const [target, keys] = [IDS[0]!, ["k"]];
-  const handed = await deliver({ target, keys, away: [target], ring, fateOf: () => "arrived" });
+  const handed = await deliver({ target, keys, away: [target], ring, chooseRecovery: () => "arrived" });
   assertEquals(handed, { left: [], sent: ["k to 2 for 0"] });
-  const all = await deliver({ target, keys, away: [target, IDS[2]!], ring, fateOf: () => "arrived" });
+  const all = await deliver({ target, keys, away: [target, IDS[2]!], ring, chooseRecovery: () => "arrived" });
   assertEquals(all, { left: [], sent: ["k to 1 for 0"] }, "a node that is away cannot keep a hint");
 });
 
 Deno.test("handoff: a hint is sent again only if no result of its delivery arrives within five seconds", async () => {
-  const { sent, round, clock, stop } = await begin({ target: IDS[0]!, keys: ["k"], fateOf: null });
+  const { sent, round, clock, stop } = await begin({ target: IDS[0]!, keys: ["k"], chooseRecovery: null });
   await clock.advance(1_000);
   await round();
   await clock.advance(4_900);
@@ -272,7 +292,7 @@ Deno.test("handoff: a hint is sent again only if no result of its delivery arriv
 });
 
 Deno.test("handoff: it looks for hints once a second, and also at once when a member returns", async () => {
-  const { world, round, clock, stop } = await begin({ target: IDS[0]!, keys: [], fateOf: null });
+  const { world, round, clock, stop } = await begin({ target: IDS[0]!, keys: [], chooseRecovery: null });
   for (let n = 1; n <= 5; n++) {
     await round();
     assertEquals(world.looks, n, "a message makes it look at once");
@@ -289,7 +309,12 @@ Deno.test("handoff: it sends no hints before the budget for background work allo
     paid.push(sizeBytes);
     return promise;
   };
-  const { sent, clock, stop } = await begin({ target: IDS[0]!, keys: ["k", "key"], fateOf: null, spend });
+  const { sent, clock, stop } = await begin({
+    target: IDS[0]!,
+    keys: ["k", "key"],
+    chooseRecovery: null,
+    spend,
+  });
   await clock.advance(1_500);
   assertEquals([paid, sent.length], [[6], 0], "two keys, and two objects of one byte");
   resolve();
@@ -301,8 +326,8 @@ Deno.test("handoff: it sends no hints before the budget for background work allo
 Deno.test("handoff: a hint that could revive a deleted value is discarded, and a warning is logged", async () => {
   const loggedOf = async (...fates: HintFate[]) => {
     const keys = fates.map((_, index) => `${index}`);
-    const fateOf = (key: string) => fates[Number(key)]!;
-    const { left, outdated, clock, lines, stop } = await begin({ target: IDS[0]!, keys, fateOf });
+    const chooseRecovery = (key: string) => fates[Number(key)]!;
+    const { left, outdated, clock, lines, stop } = await begin({ target: IDS[0]!, keys, chooseRecovery });
     await clock.advance(1_500);
     assertEquals(clock.pending, 1, "only the next round is due");
     await stop();
@@ -319,7 +344,7 @@ Deno.test("handoff: a hint that could revive a deleted value is discarded, and a
 });
 
 Deno.test("handoff: if the coordinator is too busy to send a hint, the hint is sent later", async () => {
-  const given = { target: IDS[0]!, keys: ["a", "b"], fateOf: () => "arrived" as const, room: 1 };
+  const given = { target: IDS[0]!, keys: ["a", "b"], chooseRecovery: () => "arrived" as const, room: 1 };
   assertEquals(await deliver({ ...given, elapsedMs: 2_500 }), { left: [], sent: ["a to 0", "b to 0"] });
 });
 
@@ -328,7 +353,7 @@ Deno.test("handoff: if the hint store fails to answer, the hints are sent later"
     const { world, left, clock, lines, stop } = await begin({
       target: IDS[0]!,
       keys: ["k"],
-      fateOf: () => "arrived",
+      chooseRecovery: () => "arrived",
     });
     world.failing = kind;
     await clock.advance(1_500);

@@ -2,7 +2,7 @@
  * The refiller fetches the data that this node should have, but lacks, from the other owners of each partition: after
  * it was lost, or because a membership change makes this node an owner.
  *
- * Until a partition is complete, this node's answers to reads are marked `not-whole` and do not count towards R. It is
+ * Until a partition is complete, this node's answers to reads are marked `incomplete` and do not count towards R. It is
  * complete when this node has everything that all other owners have, and has it on disk. No owner can be left out,
  * because an acknowledged write may be on any W of them. So if an owner is down, the refiller waits for it. If an
  * owner's copy is incomplete, too, the refiller fetches the data that this owner has.
@@ -32,12 +32,12 @@ import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Protocol } from "../runtime/messages.ts";
 import type { Budget } from "../runtime/budget.ts";
-import { between, exchange, isEqual, lacksMost, rootsOf } from "./exchange.ts";
+import { askForRoots, between, exchange, isEqual, lacksMost } from "./exchange.ts";
 import { storeOf } from "../messages/directory.ts";
 import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 
 /** Decisions that a test can replace to plant a bug. */
-export const REFILLER_CORE = { sourcesOf, exchange, fateOf, hasKeptAll };
+export const REFILLER_CORE = { sourcesOf, exchange, chooseRecovery, hasKeptAll };
 
 export interface RefillerOptions {
   readonly node: NodeId;
@@ -69,7 +69,7 @@ export function refiller(options: RefillerOptions): ActorSpec<RefillerProtocol> 
 }
 
 /** The state of another owner of a partition, from which this node may fetch data. */
-interface Source {
+interface RefillSource {
   /** The epoch of the owner's ring; -1 if the owner does not answer. */
   readonly epoch: number;
   /** The id that the owner's store had before the fetch began. The id changes if the store restarts or loses data. */
@@ -79,11 +79,11 @@ interface Source {
 }
 
 /** Whether a store has neither restarted nor lost data between two reports of its `runId`. */
-function hasKeptAll(before: Source["runId"], after: Source["runId"]): boolean {
+function hasKeptAll(before: RefillSource["runId"], after: RefillSource["runId"]): boolean {
   return before === after;
 }
 
-const SILENT: Source = { epoch: -1, same: new Set() };
+const SILENT: RefillSource = { epoch: -1, same: new Set() };
 
 class Refill {
   fetchedBytes = 0;
@@ -99,7 +99,7 @@ class Refill {
       const batch = losses.slice(from, from + TREE_ITEMS);
       const reports = new Map<NodeId, MoveProgress | null>();
       for (const owner of new Set(batch.flatMap(ownersOf))) reports.set(owner, await this.#progressOf(owner));
-      const sources = new Map<NodeId, Source>();
+      const sources = new Map<NodeId, RefillSource>();
       for (const [owner, progress] of reports) {
         const shared = batch.filter((loss) => ownersOf(loss).includes(owner));
         sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
@@ -121,9 +121,9 @@ class Refill {
     return storeOf(this.context, owner).ask("progress", {}, ASK).catch(() => null);
   }
 
-  async #hasKeptAll(owner: NodeId, runId: Source["runId"]): Promise<boolean> {
+  async #hasKeptAll(owner: NodeId, runId: RefillSource["runId"]): Promise<boolean> {
     const progress = await this.#progressOf(owner);
-    return progress !== null && this.options.core.hasKeptAll(runId, progress.life);
+    return progress !== null && this.options.core.hasKeptAll(runId, progress.runId);
   }
 
   /** Asks another owner in which partitions it has the same data as this node. */
@@ -132,22 +132,27 @@ class Refill {
     progress: MoveProgress | null,
     epoch: number,
     losses: readonly Loss[],
-  ): Promise<Source> {
+  ): Promise<RefillSource> {
     if (progress === null) return SILENT;
     const partitions = losses.map(({ partition }) => partition);
-    const { roots } = await rootsOf(this.context, owner, { epoch, partitions });
-    if (!await this.#hasKeptAll(owner, progress.life)) return SILENT;
+    const { roots } = await askForRoots(this.context, owner, { epoch, partitions });
+    if (!await this.#hasKeptAll(owner, progress.runId)) return SILENT;
     const same = new Set(partitions.filter((_, at) => isEqual(roots[at]!)));
-    return { epoch: progress.epoch, runId: progress.life, same };
+    return { epoch: progress.epoch, runId: progress.runId, same };
   }
 
   /** Fetches everything that an owner has in a partition. Returns false if data is still missing. */
-  async #fetch(owner: NodeId, epoch: number, { partition, since }: Loss, source: Source): Promise<boolean> {
+  async #fetch(
+    owner: NodeId,
+    epoch: number,
+    { partition, since }: Loss,
+    source: RefillSource,
+  ): Promise<boolean> {
     // Wait until this owner has the new ring. Before that, it may accept writes and not send them to the new owners.
     if (source.epoch < since) return false;
     if (source.same.has(partition)) return true;
     // Compare the Merkle roots again, because this node may just have fetched the same data from another owner.
-    const roots = (await rootsOf(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
+    const roots = (await askForRoots(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
     if (isEqual(roots)) return await this.#hasKeptAll(owner, source.runId);
     const { core, budget } = this.options;
     const { isThrough, bytes } = await core.exchange({
@@ -169,7 +174,7 @@ class Refill {
  * of the latest tombstone collection round that the local store enforces. `isOwnerGone` is true if another owner is
  * permanently lost and not replaced yet.
  */
-export function fateOf(
+export function chooseRecovery(
   partition: number,
   standings: readonly (Standing | undefined)[],
   sealed: number,
@@ -193,7 +198,7 @@ export function fateOf(
 export async function resolveOutdated(
   context: Pick<ActorContext<Protocol>, "ref">,
   node: NodeId,
-  core: { readonly fateOf: typeof fateOf },
+  core: { readonly chooseRecovery: typeof chooseRecovery },
   { ring, outdated, damaged }: Losses,
 ): Promise<void> {
   if (outdated.length + damaged.length === 0) return;
@@ -204,14 +209,14 @@ export async function resolveOutdated(
     const standing = await storeOf(context, id).ask("standing", {}, ASK).catch(() => null);
     if (standing !== null) standings.set(id, standing);
   }));
-  if (damaged.length > 0 && standings.size === others.size) store.tell("mend", {});
+  if (damaged.length > 0 && standings.size === others.size) store.tell("salvage", {});
   const own = await store.ask("standing", {}, ASK).catch(() => null);
   if (own === null) return;
   for (const partition of outdated) {
     const asked = sourcesOf(ring, partition, node).map((id) => standings.get(id));
     const owners = preferenceList(ring, partition).map(({ id }) => id);
     const isOwnerGone = owners.includes(node) && owners.some((id) => isGone(ring, id));
-    const fate = core.fateOf(partition, asked, own.sealed, isOwnerGone);
+    const fate = core.chooseRecovery(partition, asked, own.sealed, isOwnerGone);
     if (fate !== "wait") store.tell("resolve", { partition, isRebuilt: fate === "rebuild" });
   }
 }

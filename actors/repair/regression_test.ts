@@ -3,26 +3,26 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
 import type { Address } from "../runtime/messages.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { fateOf, resolveOutdated } from "./refiller.ts";
+import { chooseRecovery, resolveOutdated } from "./refiller.ts";
 
 const WELL: Standing = { isSerious: false, incomplete: [], sealed: 2 };
 
 Deno.test("refiller: an outdated copy of a partition is neither dropped nor merged before all other owners have answered", () => {
-  assertEquals(fateOf(7, [WELL, undefined], 0), "wait");
-  assertEquals(fateOf(7, [undefined], 5), "wait");
+  assertEquals(chooseRecovery(7, [WELL, undefined], 0), "wait");
+  assertEquals(chooseRecovery(7, [undefined], 5), "wait");
 });
 
 Deno.test("refiller: an outdated partition is dropped and refetched if any owner has purged tombstones", () => {
-  assertEquals(fateOf(7, [WELL, WELL], 0), "rebuild");
-  assertEquals(fateOf(7, [{ ...WELL, sealed: 0 }], 1), "rebuild");
-  assertEquals(fateOf(7, [{ ...WELL, sealed: 0 }, { ...WELL, sealed: 0 }], 0), "merge");
+  assertEquals(chooseRecovery(7, [WELL, WELL], 0), "rebuild");
+  assertEquals(chooseRecovery(7, [{ ...WELL, sealed: 0 }], 1), "rebuild");
+  assertEquals(chooseRecovery(7, [{ ...WELL, sealed: 0 }, { ...WELL, sealed: 0 }], 0), "merge");
 });
 
 Deno.test("refiller: an outdated copy of a partition is kept and merged if another owner may lack acknowledged writes", () => {
-  assertEquals(fateOf(7, [WELL, { ...WELL, isSerious: true, incomplete: [7] }], 2), "merge");
-  assertEquals(fateOf(7, [WELL, { ...WELL, isSerious: true, incomplete: [8] }], 2), "rebuild");
-  assertEquals(fateOf(7, [WELL, { ...WELL, isSerious: false, incomplete: [7] }], 2), "rebuild");
-  assertEquals(fateOf(7, [], 2), "merge", "nobody has another copy");
+  assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: true, incomplete: [7] }], 2), "merge");
+  assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: true, incomplete: [8] }], 2), "rebuild");
+  assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: false, incomplete: [7] }], 2), "rebuild");
+  assertEquals(chooseRecovery(7, [], 2), "merge", "nobody has another copy");
 });
 
 const IDS = ["a1", "b2", "c3"].map((name) => name.repeat(16));
@@ -51,7 +51,7 @@ async function resolved(
     tell: (kind: string, body: unknown) => void told.push([kind, body]),
   });
   const losses = { ring: RING, losses: [], outdated: [], damaged: [], ...found };
-  await resolveOutdated({ ref } as never, A, { fateOf }, losses);
+  await resolveOutdated({ ref } as never, A, { chooseRecovery }, losses);
   return { told, asked };
 }
 
@@ -71,7 +71,7 @@ Deno.test("refiller: a copy that may hold deleted values is merged if another ow
 Deno.test("refiller: a store is told to rewrite its damaged files only after all other owners of the damaged partitions have answered", async () => {
   const found = { damaged: [0, 1] };
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL })).told, []);
-  assertEquals((await resolved(found, { [A]: WELL, [B]: WELL, [C]: WELL })).told, [["mend", {}]]);
+  assertEquals((await resolved(found, { [A]: WELL, [B]: WELL, [C]: WELL })).told, [["salvage", {}]]);
 });
 
 Deno.test("refiller: nothing happens if no copy of a partition is outdated, or if this node's own store does not answer", async () => {

@@ -11,17 +11,17 @@
 
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { expiresAt } from "../dynamo/object/conflicts.ts";
-import { ageOf } from "../dynamo/object/tally.ts";
+import { writeTimeOf } from "../dynamo/object/tally.ts";
 import type { Records } from "./records.ts";
 import type { ExpiredKey, ExpiryStep } from "../messages/store_protocol.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner before it deletes an expired key. */
 const TURN_MS = 15_000;
 /** If an expired key still exists after this time, its delete may have failed, and is repeated. */
-const AGAIN_MS = 30_000;
+const DELETE_RETRY_MS = 30_000;
 const PAGE = { limit: 256, limitBytes: 512 * 1024 };
 
-export class Expiry {
+export class ExpiryIndex {
   /** Maps each partition to the earliest time at which a key in it may expire. */
   readonly #soonest = new Map<number, number>();
   /** The scan in progress: its partition, the last key read, and the earliest time to scan the partition again. */
@@ -65,10 +65,10 @@ export class Expiry {
       const at = expiresAt(object);
       const isDue = at <= patientMs;
       if (isDue) {
-        const ageMs = Math.max(...object.siblings.map(ageOf));
-        due.push({ key, clock: object.clock, ageMs, expiresMs: at });
+        const writtenAtMs = Math.max(...object.siblings.map(writeTimeOf));
+        due.push({ key, vector: object.vector, writtenAtMs, expiresMs: at });
       }
-      const again = isDue ? nowMs + AGAIN_MS : at <= nowMs ? nowMs + TURN_MS : at;
+      const again = isDue ? nowMs + DELETE_RETRY_MS : at <= nowMs ? nowMs + TURN_MS : at;
       current.soonest = Math.min(current.soonest, again);
     }
     current.after = done ? null : entries.at(-1)?.key ?? null;

@@ -1,7 +1,7 @@
 import type { Engine } from "../../storage/engine/engine.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
-import { Expiry } from "./expiry.ts";
+import { ExpiryIndex } from "./expiry.ts";
 import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -21,7 +21,7 @@ function objectOf(...expires: readonly number[]): StoredObject {
       crc32c: 0,
       requestId: n.toString(16).padStart(32, "0"),
       wallMs: 1,
-      dot: { actor: n.toString(16).padStart(32, "a"), counter: 1 },
+      dot: { writerId: n.toString(16).padStart(32, "a"), counter: 1 },
       ...(expiresMs < Infinity && { expiresMs }),
     });
     assert(outcome.ok);
@@ -29,12 +29,12 @@ function objectOf(...expires: readonly number[]): StoredObject {
   }).reduce((a, b) => merge(a, b));
 }
 
-/** An {@link Expiry} for four partitions. Only partition 2 has keys. */
+/** An {@link ExpiryIndex} for four partitions. Only partition 2 has keys. */
 class Stage {
   /** How many keys a page has. */
   pageKeys = 1;
   readonly objects = new Map<number, StoredObject>();
-  readonly expiry: Expiry;
+  readonly expiry: ExpiryIndex;
 
   constructor() {
     const scan = ({ partition, after }: { readonly partition: number; readonly after?: Uint8Array }) => {
@@ -47,7 +47,9 @@ class Stage {
       }));
       return { entries, done: keys.length <= this.pageKeys };
     };
-    this.expiry = new Expiry(new Records({ scan } as unknown as Engine, fake().environment.log, () => true));
+    this.expiry = new ExpiryIndex(
+      new Records({ scan } as unknown as Engine, fake().environment.log, () => true),
+    );
   }
 
   put(key: number, ...expires: readonly number[]): void {

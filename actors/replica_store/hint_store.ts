@@ -7,13 +7,13 @@
  * refuses new hints and deletes no old ones (FAULTS 58). Hints for the same target and key are merged.
  *
  * If no owner can be reached, the hint store creates the version for a client's write. A version is named by its
- * creator's id (the actor id) and a counter. A replica that holds a version must know what became of all earlier
- * versions of the key with the same actor id (`../dynamo/object/object.ts`, gap rule). But the hint store forgets the
- * versions that it has delivered. If the next version had the same actor id, all replicas would conclude that the
+ * creator's id (the writer id) and a counter. A replica that holds a version must know what became of all earlier
+ * versions of the key with the same writer id (`../dynamo/object/object.ts`, gap rule). But the hint store forgets the
+ * versions that it has delivered. If the next version had the same writer id, all replicas would conclude that the
  * earlier one was replaced, and would drop it. Therefore:
- * - the hint store has its own actor id, and takes a new one at each start, as the replica store does;
+ * - the hint store has its own writer id, and takes a new one at each start, as the replica store does;
  * - a new version is merged with all hints for the key, whatever their target is;
- * - if a hint was deleted, is damaged or cannot be merged, the hint store takes a new actor id before it creates the
+ * - if a hint was deleted, is damaged or cannot be merged, the hint store takes a new writer id before it creates the
  *   next version. This happens rarely.
  */
 
@@ -21,7 +21,7 @@ import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { counterOf } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { decodeSeen } from "../dynamo/object/context.ts";
-import { newActorId } from "../dynamo/object/dots.ts";
+import { newWriterId } from "../dynamo/object/dots.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "../dynamo/object/object.ts";
@@ -53,21 +53,21 @@ export const HINT_STORE_CORE = {
   createVersion,
   verifyValues,
   decodeSeen,
-  newActorId,
+  newWriterId,
   hasRoom,
   mustRenew,
   isStale,
 };
 
 /**
- * Whether the store needs a new actor id (its id in version vectors) after it drops a hint. `issued` is the number of
+ * Whether the store needs a new writer id (its id in version vectors) after it drops a hint. `issued` is the number of
  * versions that the store has created with its current id.
  */
 function mustRenew(issued: number): boolean {
   return issued > 0;
 }
 
-type Shared = "node" | "current" | "conflicts" | "wallMs" | "trust" | "collection" | "space";
+type Shared = "node" | "current" | "conflicts" | "wallMs" | "trust" | "gcRounds" | "space";
 
 export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
   /** Opens the storage engine. `lossy` is true if hints that were acknowledged earlier may be missing. */
@@ -75,7 +75,7 @@ export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
   readonly core: typeof HINT_STORE_CORE;
 }
 
-const COUNT_AGAIN_MS = 1_000;
+const COUNT_RETRY_MS = 1_000;
 const INVALID = "its partition, round number or object is not valid";
 
 export function hintStore(options: HintStoreOptions): ActorSpec<HintStoreProtocol> {
@@ -95,7 +95,7 @@ export function hintStore(options: HintStoreOptions): ActorSpec<HintStoreProtoco
 interface Kept {
   readonly object: StoredObject;
   readonly bytes: EncodedObject;
-  readonly stamp: number;
+  readonly gcRound: number;
   /** Whether the hint may hold a deleted value whose tombstone was collected. Such a hint is not read or merged. */
   readonly isOutdated: boolean;
 }
@@ -122,7 +122,7 @@ class HintStore {
       clock: context.environment.clock,
       isBarred: () => this.#isBarred || !options.trust.now.knowsCollected,
       ring: () => this.#ring,
-      isFenced: () => options.current().isFenced || this.#isLeaving,
+      writesBlocked: () => options.current().writesBlocked || this.#isLeaving,
       isMisplaced: ({ epoch }) => epoch < this.#ring.epoch,
       onDamaged: () => Promise.resolve(true),
     });
@@ -150,9 +150,9 @@ class HintStore {
       },
       left: () => ({ epoch: this.#ring.epoch, count: this.#hints.tally?.count ?? null }),
       close: async ({ round }) => {
-        const { core, collection } = this.options;
-        const hasOlder = await this.#hints.hasAny(({ stamp }) => core.isStale(stamp, round));
-        return { isClosed: !hasOlder && await collection.close(round) };
+        const { core, gcRounds } = this.options;
+        const hasOlder = await this.#hints.hasAny(({ gcRound }) => core.isStale(gcRound, round));
+        return { isClosed: !hasOlder && await gcRounds.close(round) };
       },
       describe: () => this.#describe(),
     };
@@ -165,7 +165,7 @@ class HintStore {
   async onCount(): Promise<void> {
     await this.#hints.count();
     if (this.#mending === "counting") this.#mending = "no";
-    if (this.#hints.tally === null) this.context.after(COUNT_AGAIN_MS, "count", {});
+    if (this.#hints.tally === null) this.context.after(COUNT_RETRY_MS, "count", {});
   }
 
   #describe(): HintStoreStatus {
@@ -179,7 +179,7 @@ class HintStore {
       damage: engine.damageAtOpen.length + damaged,
       lossy: this.lossy,
       refusing: this.#objects.refusing,
-      actorId: dots.actorId,
+      writerId: dots.writerId,
     };
   }
 
@@ -189,7 +189,7 @@ class HintStore {
     if (this.#mending !== "no") return;
     this.#mending = "rewriting";
     try {
-      await this.#hints.mend();
+      await this.#hints.salvage();
       this.#mending = "counting";
       // Count the hints in a separate message. Messages are handled one at a time, so no hint changes during the count.
       this.context.after(0, "count", {});
@@ -208,7 +208,7 @@ class HintStore {
    */
   #onForgotten(hint: Kept | null = null): void {
     const { dots } = this.#objects;
-    if (hint !== null && counterOf(hint.object.clock, dots.actorId) === 0) return;
+    if (hint !== null && counterOf(hint.object.vector, dots.writerId) === 0) return;
     if (this.options.core.mustRenew(dots.issued)) dots.renew();
   }
 
@@ -239,9 +239,9 @@ class HintStore {
 
   async #onKeep(body: Keep): Promise<void> {
     const { target, partition, key, object } = body;
-    const { collection, core } = this.options;
+    const { gcRounds, core } = this.options;
     const refusal = this.#misplaced(body) ??
-      (core.isStale(body.stamp, collection.closed) ? { code: "collected" } : null) ??
+      (core.isStale(body.gcRound, gcRounds.closed) ? { code: "collected" } : null) ??
       (this.#isBarred || this.#isLeaving ? { code: "unavailable" } : null);
     const incoming = this.#objects.accept(body, refusal);
     if (incoming === null) return;
@@ -256,8 +256,8 @@ class HintStore {
       : encodeObject(merge(kept.object, incoming));
     const isHeld = kept !== null && equalBytes(kept.bytes, merged);
     if (isHeld && this.#objects.groups.join(body)) return;
-    const stamp = Math.min(body.stamp, kept?.stamp ?? Infinity);
-    const code = this.#put({ target, partition, key, stamp, object: merged }, found, body);
+    const gcRound = Math.min(body.gcRound, kept?.gcRound ?? Infinity);
+    const code = this.#put({ target, partition, key, gcRound, object: merged }, found, body);
     if (code !== null) refuse(code, !isHeld);
     else if (found?.isOutdated) this.#onForgotten(found);
   }
@@ -294,16 +294,16 @@ class HintStore {
   ): Promise<Kept | null | typeof UNREADABLE> {
     const hint = await this.#hints.read(target, key, slot);
     if (hint === null || hint === UNREADABLE) return hint;
-    const { stamp, object: bytes } = hint;
-    const isOutdated = this.options.core.isStale(stamp, this.options.collection.sealed);
+    const { gcRound, object: bytes } = hint;
+    const isOutdated = this.options.core.isStale(gcRound, this.options.gcRounds.sealed);
     const object = this.#validate({ ...hint, key });
-    if (object !== null) return { object, bytes, stamp, isOutdated };
+    if (object !== null) return { object, bytes, gcRound, isOutdated };
     return slot === undefined ? null : await this.#hints.drop(slot, key, INVALID);
   }
 
   /** Returns the object of a stored hint. Returns null if the hint is not valid, so that no node would accept it. */
-  #validate({ key, partition, stamp, object }: Hint): StoredObject | null {
-    const isValid = partition === partitionOf(key, this.#ring.partitions) && Number.isSafeInteger(stamp);
+  #validate({ key, partition, gcRound, object }: Hint): StoredObject | null {
+    const isValid = partition === partitionOf(key, this.#ring.partitions) && Number.isSafeInteger(gcRound);
     return isValid ? this.#objects.decode(object) : null;
   }
 
@@ -331,8 +331,8 @@ class HintStore {
       if (found === null) found = kept;
       else if (!equalBytes(found.bytes, kept.bytes)) {
         const object = merge(found.object, kept.object);
-        const stamp = Math.min(found.stamp, kept.stamp);
-        found = { object, bytes: encodeObject(object), stamp, isOutdated: false };
+        const gcRound = Math.min(found.gcRound, kept.gcRound);
+        found = { object, bytes: encodeObject(object), gcRound, isOutdated: false };
       }
     }
     return found;
@@ -346,25 +346,25 @@ class HintStore {
     const isUnfit = this.#objects.groups.isPoisoned || this.#isBarred;
     const found = isUnfit ? UNREADABLE : await this.#findAll(read.key);
     if (found === UNREADABLE) return this.#objects.answerRead(read, { ok: false, code: "unreadable" });
-    const { announced } = this.options.collection;
+    const { announced } = this.options.gcRounds;
     const object = found?.bytes ?? null;
-    this.#objects.answerRead(read, { ok: true, object, stamp: found?.stamp ?? announced });
+    this.#objects.answerRead(read, { ok: true, object, gcRound: found?.gcRound ?? announced });
   }
 
   async #onCreateVersion(body: HintedVersionRequest): Promise<void> {
     const { target } = body;
-    // The stamp is the tombstone collection round in which an object's oldest data was read or created. The new object
-    // includes the key's stored hints, so it takes their stamp if that is lower.
-    let stamp = this.options.collection.announced;
+    // The GC round is the tombstone collection round in which an object's oldest data was read or created. The new
+    // object includes the key's stored hints, so it takes their GC round if that is lower.
+    let gcRound = this.options.gcRounds.announced;
     const found = await this.#find(target, body.key);
     const before = found === UNREADABLE ? null : found;
     const held = await this.#findAll(body.key);
-    if (held !== UNREADABLE) stamp = Math.min(stamp, held?.stamp ?? Infinity);
+    if (held !== UNREADABLE) gcRound = Math.min(gcRound, held?.gcRound ?? Infinity);
     await this.#creator.create(body, {
-      stamp: () => stamp,
+      gcRound: () => gcRound,
       read: () => held === UNREADABLE ? held : held?.bytes ?? null,
       write: ({ partition, key }, { record: object }, waiter) =>
-        this.#put({ target, partition, key, stamp, object }, before, waiter),
+        this.#put({ target, partition, key, gcRound, object }, before, waiter),
     });
   }
 }

@@ -2,7 +2,7 @@ import { testTrust } from "../node/testing/trust.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
-import { Collection, type CollectionOptions, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
+import { GcRounds, type GcRoundsOptions, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
 import type { Keep, ReplicaRead } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
@@ -48,8 +48,8 @@ function newEngine(): Promise<Engine> {
 const on = (engine: Engine, lossy = false) => ({ open: () => Promise.resolve({ engine, lossy }) });
 
 /** The rounds of tombstone collection that the node knows. */
-const collection = (more: Partial<CollectionOptions> = {}) =>
-  new Collection({
+const collection = (more: Partial<GcRoundsOptions> = {}) =>
+  new GcRounds({
     node: NODE,
     known: NO_ROUNDS,
     trust: testTrust(),
@@ -66,11 +66,11 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
   const store = hintStore({
     node: NODE,
     open: async () => ({ engine: await newEngine(), lossy: false }),
-    current: () => ({ ring: RING, isFenced: false }),
+    current: () => ({ ring: RING, writesBlocked: false }),
     conflicts: "siblings",
     wallMs: () => null,
     trust: testTrust(),
-    collection: collection(),
+    gcRounds: collection(),
     core: HINT_STORE_CORE,
     ...more,
   });
@@ -81,7 +81,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
       replicaWrote: ({ answer }) => void heard.push(answer.ok ? "ok" : answer.code),
       replicaRead: ({ answer }) => void read.push(answer),
       created: ({ answer }) =>
-        void heard.push(answer.ok ? `created, as old as ${answer.stamp}` : answer.code),
+        void heard.push(answer.ok ? `created, as old as ${answer.gcRound}` : answer.code),
     }),
   };
   const manager: ActorSpec<RingManager> = {
@@ -90,7 +90,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
   };
   const { system, clock, lines } = await stage(oneForOne(ears, manager, store), NODE);
   const ref = system.ref<HintStoreProtocol>("hint_store");
-  const placed = { target: AWAY, partition: 0, key: KEY, epoch: RING.epoch, stamp: 0, from: NODE };
+  const placed = { target: AWAY, partition: 0, key: KEY, epoch: RING.epoch, gcRound: 0, from: NODE };
   const page = async () => (await ref.ask("page", { target: AWAY, after: null }, ASK)).hints;
   return {
     heard,
@@ -98,11 +98,11 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     clock,
     lines,
     page,
-    keep: (object: EncodedObject, stamp = 0, more: Partial<Keep> = {}) =>
-      void ref.tell("keep", { ...placed, ticket: 1, object, stamp, ...more }),
+    keep: (object: EncodedObject, gcRound = 0, more: Partial<Keep> = {}) =>
+      void ref.tell("keep", { ...placed, ticket: 1, object, gcRound, ...more }),
     /** Read the key. Returns the answer; undefined when there is none. */
     async read(more: Partial<ReplicaRead> = {}) {
-      const { target: _, stamp: _stamp, ...question } = placed;
+      const { target: _, gcRound: _stamp, ...question } = placed;
       ref.tell("read", { ...question, ticket: 1, deadline: 1e9, ...more });
       await ref.ask("describe", {}, ASK);
       const answer = read.pop();
@@ -110,7 +110,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
       const held = answer.object === null ? [] : decodeObject(answer.object).siblings;
       return {
         texts: held.map(({ value }) => decodeUtf8(value)).sort(),
-        stamp: "stamp" in answer ? answer.stamp : undefined,
+        gcRound: "gcRound" in answer ? answer.gcRound : undefined,
       };
     },
     createVersion(requestId: string) {
@@ -148,9 +148,9 @@ Deno.test("hint store: a hint that changes during its delivery is kept until the
 Deno.test("hint store: after it deletes a hint whose version it created, it takes a new version vector id (Riak bug kv679)", async () => {
   const { createVersion, page, discard, describe, stop } = await begin();
   createVersion("01".repeat(16));
-  const { actorId } = await describe();
+  const { writerId } = await describe();
   discard(await page());
-  assert((await describe()).actorId !== actorId);
+  assert((await describe()).writerId !== writerId);
   await stop();
 });
 
@@ -158,7 +158,7 @@ Deno.test("hint store: a hint that merges several writes keeps the age of the ol
   const { keep, page, stop } = await begin();
   keep(objectOf(1, 1), 5);
   keep(objectOf(2, 1), 9);
-  assertEquals((await page()).map(({ stamp }) => stamp), [5]);
+  assertEquals((await page()).map(({ gcRound }) => gcRound), [5]);
   await stop();
 });
 
@@ -173,11 +173,11 @@ Deno.test("hint store: a hint that it refuses is not stored, and the answer give
       ["collected", deciding({ isStale: () => true })],
       ["unavailable", { trust: testTrust({ acceptedBy: [] }) }],
       ["unavailable", {
-        current: () => ({ ring: { ...RING, change: { leaving: NODE } } as never, isFenced: false }),
+        current: () => ({ ring: { ...RING, change: { leaving: NODE } } as never, writesBlocked: false }),
       }],
       ["corrupt", {}, encodeUtf8("rotten") as EncodedObject],
       ["hints-full", deciding({ hasRoom: () => false })],
-      ["future-dot", deciding({ newActorId: () => "1".padStart(32, "0") })],
+      ["future-dot", deciding({ newWriterId: () => "1".padStart(32, "0") })],
     ];
   for (const [code, more, sent = object, epoch = RING.epoch] of refusals) {
     const { heard, keep, texts, describe, stop } = await begin(more);
@@ -190,12 +190,12 @@ Deno.test("hint store: a hint that it refuses is not stored, and the answer give
 
 Deno.test("hint store: a read of a key merges the hints for all members, and returns the age of the oldest one", async () => {
   const { keep, read, clock, stop } = await begin();
-  assertEquals(await read(), { texts: [], stamp: 0 });
+  assertEquals(await read(), { texts: [], gcRound: 0 });
   keep(objectOf(1, 1, "a"), 7);
   keep(objectOf(2, 1, "b"), 5, { target: "12".repeat(16) });
   keep(objectOf(2, 1, "b"), 9, { target: "34".repeat(16) });
   keep(objectOf(3, 1, "c"), 1, { target: "56".repeat(16), key: encodeUtf8("another key") });
-  assertEquals(await read(), { texts: ["a", "b"], stamp: 5 });
+  assertEquals(await read(), { texts: ["a", "b"], gcRound: 5 });
   assertEquals(await read({ deadline: clock.now() }), undefined, "after the deadline there is no answer");
   await stop();
 });
@@ -203,11 +203,11 @@ Deno.test("hint store: a read of a key merges the hints for all members, and ret
 Deno.test("hint store: a read finds every hint for a member, even if damage has left them in two partitions of the store", async () => {
   const engine = await newEngine();
   for (const [slot, name, text] of [[0, "another key", "old"], [1, "k", "new"]] as const) {
-    const record = encodeHint({ target: AWAY, partition: 0, stamp: 0, object: objectOf(1, 1, text) });
+    const record = encodeHint({ target: AWAY, partition: 0, gcRound: 0, object: objectOf(1, 1, text) });
     await engine.write([{ partition: slot, key: encodeUtf8(name), record }]);
   }
   const { read, stop } = await begin(on(engine));
-  assertEquals(await read(), { texts: ["new"], stamp: 0 });
+  assertEquals(await read(), { texts: ["new"], gcRound: 0 });
   await stop();
 });
 
@@ -220,17 +220,17 @@ Deno.test("hint store: a node returns no hints until another member has confirme
 Deno.test("hint store: a hint that predates the last garbage collection of tombstones is hidden from reads, and a new hint replaces it", async () => {
   let oldest = 0;
   const { keep, createVersion, read, texts, describe, stop } = await begin(
-    deciding({ isStale: (stamp) => stamp < oldest }),
+    deciding({ isStale: (gcRound) => gcRound < oldest }),
   );
   keep(objectOf(1, 1, "old"), 0);
   createVersion("01".repeat(16));
   assertEquals(await texts(), ["created here", "old"]);
-  const { actorId } = await describe();
+  const { writerId } = await describe();
   oldest = 1;
-  assertEquals(await read(), { texts: [], stamp: 0 });
+  assertEquals(await read(), { texts: [], gcRound: 0 });
   keep(objectOf(2, 1, "new"), 1);
   assertEquals(await texts(), ["new"]);
-  assert((await describe()).actorId !== actorId, "the hint with a version created here is gone");
+  assert((await describe()).writerId !== writerId, "the hint with a version created here is gone");
   await stop();
 });
 
@@ -273,7 +273,7 @@ Deno.test("hint store: while the disk cannot be read, hints are neither returned
   createVersion("01".repeat(16));
   assertEquals([await read(), heard], ["unreadable", ["ok", "unreadable", "unreadable"]]);
   isFull = false;
-  assertEquals(await read(), { texts: ["kept"], stamp: 0 });
+  assertEquals(await read(), { texts: ["kept"], gcRound: 0 });
   await stop();
 });
 
@@ -294,54 +294,54 @@ Deno.test("hint store: after a start, it accepts new hints only when it has coun
   await stop();
 });
 
-Deno.test("hint store: if it may have forgotten versions that it created, it uses a new actor id in version vectors", async () => {
+Deno.test("hint store: if it may have forgotten versions that it created, it uses a new writer id in version vectors", async () => {
   const names = ["1", "2", "3", "4", "5"].map((name) => name.padStart(32, "0"));
   const engine = await newEngine();
   const { keep, createVersion, read, describe, lines, stop } = await begin({
-    ...deciding({ newActorId: () => names.shift()! }),
+    ...deciding({ newWriterId: () => names.shift()! }),
     ...on(engine),
   });
-  assertEquals(Number((await describe()).actorId), 1);
+  assertEquals(Number((await describe()).writerId), 1);
   keep(objectOf(1, 1));
-  assertEquals(Number((await describe()).actorId), 2);
+  assertEquals(Number((await describe()).writerId), 2);
   assert(
     lines.some((line) => line.startsWith("error a clock has versions that this store never issued")),
-    "another store uses the same actor id",
+    "another store uses the same writer id",
   );
   createVersion("01".repeat(16));
   assertEquals((await describe()).count, 1);
   await engine.write([{ partition: engine.partitions()[0]!, key: KEY, record: Uint8Array.of(0) }]);
-  assertEquals(await read(), { texts: [], stamp: 0 });
-  const { actorId, damage } = await describe();
-  assertEquals([Number(actorId), damage], [3, 1]);
+  assertEquals(await read(), { texts: [], gcRound: 0 });
+  const { writerId, damage } = await describe();
+  assertEquals([Number(writerId), damage], [3, 1]);
   await stop();
 });
 
 Deno.test("hint store: a new write is not merged with a stored hint that predates the last garbage collection of tombstones", async () => {
   let oldest = 0;
   const { createVersion, page, describe, stop } = await begin(
-    deciding({ isStale: (stamp) => stamp < oldest }),
+    deciding({ isStale: (gcRound) => gcRound < oldest }),
   );
   createVersion("01".repeat(16));
-  const { actorId } = await describe();
+  const { writerId } = await describe();
   oldest = 1;
   createVersion("02".repeat(16));
   const [hint] = await page();
-  const { clock, siblings } = decodeObject(hint!.object);
-  assertEquals([siblings.length, clock.some(({ actor }) => actor === actorId)], [1, false]);
+  const { vector, siblings } = decodeObject(hint!.object);
+  assertEquals([siblings.length, vector.some((entry) => entry.writerId === writerId)], [1, false]);
   await stop();
 });
 
 Deno.test("hint store: its version vector id does not change when it deletes hints whose versions were created by other nodes", async () => {
   const { keep, createVersion, page, discard, describe, stop } = await begin();
-  const { actorId } = await describe();
+  const { writerId } = await describe();
   keep(objectOf(1, 1));
   discard(await page());
-  assertEquals((await describe()).actorId, actorId, "no version was created under this id");
+  assertEquals((await describe()).writerId, writerId, "no version was created under this id");
   createVersion("01".repeat(16));
   keep(objectOf(2, 1));
   discard([]);
-  assertEquals((await describe()).actorId, actorId);
+  assertEquals((await describe()).writerId, writerId);
   await stop();
 });
 
@@ -349,27 +349,27 @@ Deno.test("hint store: its id in version vectors does not change when a read fin
   let oldest = 0;
   const known = { ...NO_ROUNDS, announced: 1 };
   const { keep, createVersion, read, describe, stop } = await begin({
-    ...deciding({ isStale: (stamp) => stamp < oldest }),
-    collection: collection({ known }),
+    ...deciding({ isStale: (gcRound) => gcRound < oldest }),
+    gcRounds: collection({ known }),
   });
   keep(objectOf(1, 1, "old"), 0, { target: "12".repeat(16) });
-  const { actorId, count } = await describe();
+  const { writerId, count } = await describe();
   assertEquals(count, 1);
   oldest = 1;
   for (const requestId of ["01", "02", "03"]) {
     createVersion(requestId.repeat(16));
     await read();
   }
-  assertEquals((await describe()).actorId, actorId);
+  assertEquals((await describe()).writerId, writerId);
   await stop();
 });
 
 Deno.test("hint store: when a new write is merged into an older hint, the hint keeps its age", async () => {
   const known = { ...NO_ROUNDS, announced: 9 };
-  const { heard, keep, createVersion, page, stop } = await begin({ collection: collection({ known }) });
+  const { heard, keep, createVersion, page, stop } = await begin({ gcRounds: collection({ known }) });
   keep(objectOf(1, 1), 5);
   createVersion("01".repeat(16));
-  assertEquals([(await page()).map(({ stamp }) => stamp), heard], [[5], [
+  assertEquals([(await page()).map(({ gcRound }) => gcRound), heard], [[5], [
     "ok",
     "created, as old as 5",
     "ok",
@@ -380,7 +380,7 @@ Deno.test("hint store: when a new write is merged into an older hint, the hint k
 Deno.test("hint store: it creates no versions while its node is leaving, or has not yet learned which tombstones were garbage-collected", async () => {
   const isLeaving = { ...RING, change: { leaving: NODE } } as never;
   const refusals: [code: string, more: Partial<HintStoreOptions>][] = [
-    ["ring-changing", { current: () => ({ ring: isLeaving, isFenced: false }) }],
+    ["ring-changing", { current: () => ({ ring: isLeaving, writesBlocked: false }) }],
     ["unavailable", { trust: testTrust({ rounds: "new" }) }],
   ];
   for (const [code, more] of refusals) {
@@ -437,7 +437,7 @@ const FULL = new EngineError("full", "the test says so");
 
 Deno.test("hint store: at the start it counts its hints, and logs an error if some may be lost", async () => {
   const engine = await newEngine();
-  const record = encodeHint({ target: AWAY, partition: 0, stamp: 0, object: objectOf(1, 1) });
+  const record = encodeHint({ target: AWAY, partition: 0, gcRound: 0, object: objectOf(1, 1) });
   await engine.write([{ partition: 0, key: KEY, record }]);
   const scan: Engine["scan"] = async (options) => {
     await macrotask();
@@ -507,9 +507,9 @@ Deno.test("hint store: a hint whose object is damaged is removed", async () => {
   const { keep, read, describe, stop } = await begin(on(engine));
   keep(objectOf(1, 1));
   assertEquals((await describe()).count, 1);
-  const record = encodeHint({ target: AWAY, partition: 0, stamp: 0, object: encodeUtf8("rotten") });
+  const record = encodeHint({ target: AWAY, partition: 0, gcRound: 0, object: encodeUtf8("rotten") });
   await engine.write([{ partition: engine.partitions()[0]!, key: KEY, record }]);
-  assertEquals(await read(), { texts: [], stamp: 0 });
+  assertEquals(await read(), { texts: [], gcRound: 0 });
   const { count, damage } = await describe();
   assertEquals([count, damage], [0, 1]);
   await stop();
@@ -524,8 +524,8 @@ Deno.test("hint store: a hint that arrives while the stored hints are being reco
     return page;
   };
   const mended = Promise.withResolvers<void>();
-  const mend = () => mended.promise;
-  const { ref, keep, read, describe, clock, stop } = await begin(on(withChanges(engine, { scan, mend })));
+  const salvage = () => mended.promise;
+  const { ref, keep, read, describe, clock, stop } = await begin(on(withChanges(engine, { scan, salvage })));
   keep(objectOf(1, 1));
   keep(objectOf(1, 1), 0, { key: encodeUtf8("another key") });
   await describe();
@@ -546,8 +546,8 @@ Deno.test("hint store: a hint that arrives while the stored hints are being reco
 Deno.test("hint store: damaged files are rewritten by only one task at a time, and again after a failure", async () => {
   const engine = await newEngine();
   const mends: PromiseWithResolvers<void>[] = [];
-  const mend = () => mends[mends.push(Promise.withResolvers<void>()) - 1]!.promise;
-  const { keep, read, describe, clock, lines, stop } = await begin(on(withChanges(engine, { mend })));
+  const salvage = () => mends[mends.push(Promise.withResolvers<void>()) - 1]!.promise;
+  const { keep, read, describe, clock, lines, stop } = await begin(on(withChanges(engine, { salvage })));
   const damage = async () => {
     keep(objectOf(1, 1));
     await describe();

@@ -20,18 +20,18 @@ export function hasRoom({ targetBytes, totalBytes, addedBytes }: Room): boolean 
     (targetBytes + addedBytes <= LIMITS.hintTargetBytes && totalBytes + addedBytes <= LIMITS.hintBytes);
 }
 
-interface Entry {
+interface TargetUsage {
   readonly target: NodeId;
   readonly slot: number;
   count: number;
   bytes: number;
 }
 
-export class HintTally {
+export class HintUsage {
   bytes = 0;
   count = 0;
   /** The count and size of the hints for each target node. Disk damage can leave several entries for one node. */
-  readonly #entries: Entry[] = [];
+  readonly #entries: TargetUsage[] = [];
 
   slotOf(target: NodeId): number | undefined {
     return this.#entries.find((entry) => entry.target === target)?.slot;

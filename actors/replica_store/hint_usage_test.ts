@@ -7,7 +7,7 @@
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { hasRoom, HintTally } from "./hint_usage.ts";
+import { hasRoom, HintUsage } from "./hint_usage.ts";
 import { decodeHint, encodeHint } from "./hint_record.ts";
 
 Deno.test("FAULTS 58: a hint is refused if it exceeds the limit for its target or the limit for all hints", () => {
@@ -21,7 +21,7 @@ Deno.test("FAULTS 58: a hint is refused if it exceeds the limit for its target o
 });
 
 Deno.test("hint counts: each target node gets its own partition of the hint store, which is freed when its last hint is deleted", () => {
-  const tally = new HintTally();
+  const tally = new HintUsage();
   const add = (target: string, count: number, bytes: number) =>
     tally.add(target, tally.claim(target), count, bytes);
   add("a", 1, 10);
@@ -37,7 +37,7 @@ Deno.test("hint counts: each target node gets its own partition of the hint stor
 });
 
 Deno.test("hint counts: if the hints for a member are in two partitions of the store, all of them are counted", () => {
-  const tally = new HintTally();
+  const tally = new HintUsage();
   tally.add("a", 1, 1, 10);
   tally.add("a", 0, 2, 5);
   assertEquals([tally.slotOf("a"), tally.bytesOf("a"), tally.claim("b")], [1, 15, 2]);
@@ -50,7 +50,7 @@ Deno.test("hint record: it can be decoded at any position of a buffer; an invali
   const hint = {
     target: "ab".repeat(16),
     partition: 65_535,
-    stamp: 2 ** 53 - 1,
+    gcRound: 2 ** 53 - 1,
     object: encodeUtf8("object"),
   };
   const bytes = encodeHint(hint);

@@ -11,7 +11,7 @@ import type { Log } from "../../storage/env/environment.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { decodeHint, type HintRecord } from "./hint_record.ts";
-import { HintTally } from "./hint_usage.ts";
+import { HintUsage } from "./hint_usage.ts";
 import type { Hint, HintPage } from "../messages/handoff_protocol.ts";
 
 /** The maximum number of hints, and their maximum total size, in one batch that is read for delivery. */
@@ -22,7 +22,7 @@ export const UNREADABLE = "unreadable";
 
 export class KeptHints {
   /** The number and size of the hints for each target node. Null if counting failed: then no new hints are accepted. */
-  tally: HintTally | null = null;
+  tally: HintUsage | null = null;
   damaged = 0;
   #isDamaged = false;
   /** Whether the hint counts in `tally` still include deleted hints, because their deletion is not durable yet. */
@@ -32,7 +32,7 @@ export class KeptHints {
 
   /** Counts the hints. The caller makes sure that no hint is stored or deleted meanwhile. */
   async count(): Promise<void> {
-    const tally = new HintTally();
+    const tally = new HintUsage();
     try {
       for await (const { slot, entries } of this.#pages()) {
         for (const { key, record } of entries) {
@@ -137,8 +137,8 @@ export class KeptHints {
    *
    * @throws {EngineError} rejects when the files cannot be rewritten now
    */
-  async mend(): Promise<void> {
-    await this.engine.mend?.(() => Promise.resolve(true));
+  async salvage(): Promise<void> {
+    await this.engine.salvage?.(() => Promise.resolve(true));
     this.#isDamaged = false;
   }
 
@@ -150,8 +150,8 @@ export class KeptHints {
       const hints = entries.flatMap(({ key, record }): Hint[] => {
         const hint = decodeHint(record);
         if (hint?.target !== target) return [];
-        const { partition, object, stamp } = hint;
-        return [{ key, partition, object, stamp }];
+        const { partition, object, gcRound } = hint;
+        return [{ key, partition, object, gcRound }];
       });
       return { hints, next: done ? null : entries.at(-1)?.key ?? null };
     } catch (error) {

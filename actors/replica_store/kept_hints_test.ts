@@ -16,17 +16,17 @@ const MANY = 1_010;
 const keyOf = (n: number) => Uint8Array.of(n >> 8, n & 255);
 
 /**
- * Store hints for one target, with the keys 0 to `count` - 1. The last one has the stamp `lastStamp`, the others 5.
+ * Store hints for one target, with the keys 0 to `count` - 1. The last one has the GC round `lastStamp`, the others 5.
  */
 async function keep(count: number, lastStamp = 5): Promise<{ engine: Engine; hints: KeptHints }> {
   const options = { directory: "d", persist: false, sync: "always" } as const;
   const engine = await openMemoryEngine({ ...new Simulation({ seed: 1 }).environment("n"), ...options });
   const changes = Array.from({ length: count }, (_, n) => {
-    const stamp = n === count - 1 ? lastStamp : 5;
+    const gcRound = n === count - 1 ? lastStamp : 5;
     return {
       partition: 0,
       key: keyOf(n),
-      record: encodeHint({ target: TARGET, partition: 3, stamp, object: keyOf(n) }),
+      record: encodeHint({ target: TARGET, partition: 3, gcRound, object: keyOf(n) }),
     };
   });
   await engine.write(changes);
@@ -35,8 +35,8 @@ async function keep(count: number, lastStamp = 5): Promise<{ engine: Engine; hin
   return { engine, hints };
 }
 
-/** Whether a hint has a stamp lower than `least`. */
-const isOlderThan = (least: number) => ({ stamp }: { readonly stamp: number }) => stamp < least;
+/** Whether a hint has a GC round lower than `least`. */
+const isOlderThan = (least: number) => ({ gcRound }: { readonly gcRound: number }) => gcRound < least;
 
 Deno.test("kept hints: all hints for a member are counted, and can be read page by page", async () => {
   const { hints } = await keep(MANY);
@@ -61,7 +61,7 @@ Deno.test("kept hints: a search for outdated hints finds a single outdated hint,
 Deno.test("kept hints: a delivered hint is deleted only if it has not changed since it was read", async () => {
   const { engine, hints } = await keep(4);
   const page = await hints.page(TARGET, null);
-  const grown = encodeHint({ target: TARGET, partition: 3, stamp: 5, object: keyOf(900) });
+  const grown = encodeHint({ target: TARGET, partition: 3, gcRound: 5, object: keyOf(900) });
   await engine.write([{ partition: 0, key: keyOf(1), record: grown }]);
   await engine.write([{ partition: 0, key: keyOf(2), record: Uint8Array.of(0) }]);
   assertEquals(await hints.discard(TARGET, page.hints.slice(0, 3)), 1);
@@ -99,7 +99,8 @@ const slowScan = (engine: Engine): Engine["scan"] => async (options) => {
   return await engine.scan(options);
 };
 
-const hintFor = (target: string, stamp = 5) => encodeHint({ target, partition: 3, stamp, object: keyOf(0) });
+const hintFor = (target: string, gcRound = 5) =>
+  encodeHint({ target, partition: 3, gcRound, object: keyOf(0) });
 
 Deno.test("kept hints: the hints for all members are counted, but each is returned only for its own target", async () => {
   const { engine } = await keep(2);
@@ -145,7 +146,7 @@ Deno.test("kept hints: a read distinguishes a missing hint from a hint that cann
   hints.tally = null;
   assertEquals(await hints.read(TARGET, keyOf(0)), UNREADABLE);
   assertEquals([await hints.hasAny(isOlderThan(0)), await hints.discard(TARGET, [])], [true, 0]);
-  await hints.mend();
+  await hints.salvage();
   await hints.count();
   assertEquals(hints.tally, (await hintsIn(engine)).hints.tally);
 });
@@ -189,16 +190,16 @@ Deno.test("kept hints: if a deletion of hints is not durable, all hints are coun
 
 Deno.test("kept hints: after damaged files were rewritten, all hints are counted again, even on a slow disk", async () => {
   const { engine } = await keep(3);
-  const mend = async () => {
+  const salvage = async () => {
     for (let turn = 0; turn < 3; turn++) await macrotask();
     await engine.write([{ partition: 0, key: keyOf(1), record: hintFor(TARGET) }]);
   };
-  const { hints } = await hintsIn(withChanges(engine, { mend, scan: slowScan(engine) }));
+  const { hints } = await hintsIn(withChanges(engine, { salvage, scan: slowScan(engine) }));
   assertEquals(hints.tally?.count, 3);
   await engine.write([{ partition: 0, key: keyOf(1), record: Uint8Array.of(0) }]);
   await hints.read(TARGET, keyOf(1));
   assertEquals(hints.tally?.count, 2);
-  await hints.mend();
+  await hints.salvage();
   await hints.count();
   assertEquals(hints.tally?.count, 3, "the rewrite has brought back an older hint");
 });
@@ -214,7 +215,7 @@ Deno.test("kept hints: a damaged hint that cannot be deleted is logged once, and
     return lines.filter((line) => line.startsWith("error")).length;
   };
   assertEquals([await logged(), await logged()], [1, 1]);
-  await hints.mend();
+  await hints.salvage();
   await hints.count();
   assertEquals([await logged(), told.damage], [2, 3]);
 });

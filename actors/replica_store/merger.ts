@@ -15,7 +15,7 @@ import type { MergeAnswer } from "../messages/tree_protocol.ts";
 export type Incoming = Waiter & Pick<ReplicaWrite, "partition" | "key" | "object">;
 
 /** Merges an object into the stored object. Returns false if the store refused it. */
-export type Merge = (
+export type MergeIntoStore = (
   body: Incoming,
   local: EncodedObject | null,
   incoming: StoredObject,
@@ -27,7 +27,7 @@ export class Merger {
 
   constructor(
     readonly objects: Records & Pick<ObjectStore, "groups" | "renewIfAhead">,
-    readonly one: Merge,
+    readonly one: MergeIntoStore,
   ) {}
 
   /** Merges objects one by one. Stops as soon as `isWanted` returns false, or an object is refused. */
@@ -41,7 +41,7 @@ export class Merger {
     for (const { key, object } of entries) {
       if (!isWanted()) return "refused";
       const incoming = objects.decode(object);
-      if (incoming === null || objects.renewIfAhead(incoming.clock)) return "refused";
+      if (incoming === null || objects.renewIfAhead(incoming.vector)) return "refused";
       const body = { partition, key, object, ticket: 0, from: "" };
       const local = objects.read(partition, key);
       const stored = typeof local !== "string" && this.one(body, local, incoming);

@@ -5,13 +5,13 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { CommitGroups } from "./commit_groups.ts";
 import { verifyValues } from "../dynamo/object/object.ts";
-import { type Merge, Merger } from "./merger.ts";
+import { type MergeIntoStore, Merger } from "./merger.ts";
 import { Records } from "./records.ts";
 import { KEY, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
 
 const LOSSY = { others: ["b0".repeat(16), "c0".repeat(16)], lossy: true };
 const ASK = { timeoutMs: 1_000 };
-const OBJECTS = { partition: 0, epoch: 1, entries: [{ key: KEY, object: objectOf("v") }], stamp: 0 };
+const OBJECTS = { partition: 0, epoch: 1, entries: [{ key: KEY, object: objectOf("v") }], gcRound: 0 };
 
 Deno.test("refill: if the engine is too busy to store fetched data, the merge is refused, and a later retry succeeds", async () => {
   const stage = await storeStage(LOSSY);
@@ -34,7 +34,7 @@ Deno.test("refill: a fetched batch is refused until the previous one is durable;
   assertEquals(await store.ask("treeMerge", OBJECTS, ASK), "taken");
   assertEquals(await store.ask("treeMerge", OBJECTS, ASK), "busy");
   await stage.read(stage.now() + 1, 1);
-  assertEquals(stage.heard, ["1 read not-whole"]);
+  assertEquals(stage.heard, ["1 read incomplete"]);
   slow.resolve();
   await settled();
   assertEquals(await store.ask("treeMerge", OBJECTS, ASK), "taken");
@@ -95,7 +95,7 @@ Deno.test("refill: a partition counts as complete only when the fetched data is 
   const refill = async () => {
     store.tell("refilled", (await store.ask("listIncomplete", {}, ASK)).losses[0]!);
     await settled();
-    return (await store.ask("describe", {}, ASK)).notWhole;
+    return (await store.ask("describe", {}, ASK)).incomplete;
   };
   assertEquals(await refill(), 4);
   sync.reject(new EngineError("io", "the disk says no"));
@@ -105,7 +105,7 @@ Deno.test("refill: a partition counts as complete only when the fetched data is 
   assertEquals(await refill(), 4);
   sync.resolve();
   await settled();
-  assertEquals((await store.ask("describe", {}, ASK)).notWhole, 3);
+  assertEquals((await store.ask("describe", {}, ASK)).incomplete, 3);
   await stage.stop();
 });
 
@@ -113,7 +113,11 @@ Deno.test("refill: a partition counts as complete only when the fetched data is 
 const THREE = ["a", "b", "c"].map((name) => ({ key: encodeUtf8(name), object: objectOf(name) }));
 
 Deno.test("refill: fetched objects are merged one by one, until one of them cannot be merged", async () => {
-  const merge = async (given: { one?: Merge; isAhead?: boolean } = {}, entries = THREE, wanted = 9) => {
+  const merge = async (
+    given: { one?: MergeIntoStore; isAhead?: boolean } = {},
+    entries = THREE,
+    wanted = 9,
+  ) => {
     const { engine } = await TestSide.open();
     const { environment: { log } } = fake();
     const groups = new CommitGroups(engine, log, () => {});

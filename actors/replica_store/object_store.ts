@@ -5,7 +5,7 @@
 
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
-import { type Clock, counterOf } from "../dynamo/object/version_vector.ts";
+import { counterOf, type VersionVector } from "../dynamo/object/version_vector.ts";
 import { Dots } from "../dynamo/object/dots.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
@@ -19,7 +19,7 @@ import type { ReadAnswer, WriteAnswer, WriteRefusal } from "../dynamo/quorum/ans
 import { Records } from "./records.ts";
 
 /** Why a store refuses a write. `epoch` is the epoch of the store's ring, and only set for the code `wrong-epoch`. */
-export interface Refusal {
+export interface StoreRefusal {
   readonly code: WriteRefusal;
   readonly epoch?: number;
 }
@@ -35,12 +35,12 @@ export class ObjectStore extends Records {
     readonly node: NodeId,
     engine: Engine,
     readonly context: Pick<ActorContext<Protocol>, "environment" | "log" | "ref">,
-    core: Pick<ReplicaStoreCore, "newActorId" | "verifyValues">,
+    core: Pick<ReplicaStoreCore, "newWriterId" | "verifyValues">,
     space?: Space,
   ) {
     const { log, environment: { random } } = context;
     super(engine, log, core.verifyValues);
-    this.dots = new Dots(() => core.newActorId(random, node));
+    this.dots = new Dots(() => core.newWriterId(random, node));
     this.groups = new CommitGroups(engine, log, (...group) => this.#answerGroup(...group), space);
   }
 
@@ -56,22 +56,22 @@ export class ObjectStore extends Records {
   }
 
   /**
-   * Gives the store a new actor id if the version vector `seen` counts more versions for the current id than the store
+   * Gives the store a new writer id if the version vector `seen` counts more versions for the current id than the store
    * has created. Otherwise the store could issue the same version id twice. Returns whether the id was changed.
    */
-  renewIfAhead(seen: Clock): boolean {
+  renewIfAhead(seen: VersionVector): boolean {
     if (!this.dots.isAhead(seen)) return false;
-    const { actorId: actor, issued } = this.dots;
-    const message = "a clock has versions that this store never issued; the store takes a new actor id";
+    const { writerId: actor, issued } = this.dots;
+    const message = "a clock has versions that this store never issued; the store takes a new writer id";
     this.alarm(message, { actor, issued, seen: counterOf(seen, actor) });
     this.dots.renew();
     return true;
   }
 
   /** Decodes the object of a write. If it is damaged or `refusal` is not null, refuses the write and returns null. */
-  accept(body: ReplicaWrite, refusal: Refusal | null): StoredObject | null {
+  accept(body: ReplicaWrite, refusal: StoreRefusal | null): StoredObject | null {
     const object = refusal === null ? this.decode(body.object) : null;
-    if (object !== null && !this.renewIfAhead(object.clock)) return object;
+    if (object !== null && !this.renewIfAhead(object.vector)) return object;
     const reason = refusal ?? { code: object === null ? "corrupt" : "future-dot" };
     this.answerWrite(body, { ok: false, definite: true, ...reason });
     return null;

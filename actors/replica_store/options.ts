@@ -3,7 +3,7 @@
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import { decodeSeen } from "../dynamo/object/context.ts";
-import { newActorId } from "../dynamo/object/dots.ts";
+import { newWriterId } from "../dynamo/object/dots.ts";
 import { objectHash } from "../dynamo/object/hash.ts";
 import { hasLongHistory, withoutHistory, withoutOldHistory } from "../dynamo/object/history.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
@@ -12,7 +12,7 @@ import { createVersion, type StoredObject, verifyValues } from "../dynamo/object
 import { isSimple } from "../dynamo/object/simple.ts";
 import { HashTree } from "../dynamo/merkle/hash_tree.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
-import { type Collection, isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { type GcRounds, isStale } from "../dynamo/recovery/gc_rounds.ts";
 import type { Space } from "./commit_groups.ts";
 import { mayDrop } from "../dynamo/ring/ownership.ts";
 import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
@@ -23,7 +23,7 @@ export const REPLICA_STORE_CORE = {
   merge,
   verifyValues,
   decodeSeen,
-  newActorId,
+  newWriterId,
   objectHash,
   newTree: (isEmpty: boolean): HashTree => new HashTree(isEmpty),
   mayDrop,
@@ -43,7 +43,7 @@ export interface ReplicaStoreOptions {
   /** Tracks whether the data directory may lack writes or hold deleted data. The store reports losses and repairs. */
   readonly trust: TrustKeeper;
   /** This node's progress in tombstone collection. The store needs it to refuse objects that could undo a delete. */
-  readonly collection: Collection;
+  readonly gcRounds: GcRounds;
   /** Returns the newest ring, and whether client writes must wait until the members have agreed on the next ring. */
   readonly current: () => CurrentRing;
   readonly conflicts: ConflictPolicy;

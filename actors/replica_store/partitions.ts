@@ -6,7 +6,7 @@
  * (`actors/dynamo/recovery/outdated.ts`). It accepts no writes, and the store sends nothing from it, until the refiller
  * replaces it or accepts it as it is.
  *
- * Whenever the store may have lost versions that it created, it takes a new id in version vectors (its actor id).
+ * Whenever the store may have lost versions that it created, it takes a new id in version vectors (its writer id).
  * Otherwise it might use the same version number twice (`object.ts`, "The gap rule").
  */
 
@@ -17,7 +17,7 @@ import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import type { ActorContext } from "../runtime/actor.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
-import type { KeyIndex } from "./upkeep_index.ts";
+import type { UpkeepKeys } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 import { OutdatedCopies } from "../dynamo/recovery/outdated.ts";
@@ -26,31 +26,31 @@ import type { Losses, MoveProgress, ReplicaStoreProtocol, StoreWeights } from ".
 import type { Standing, StoreRun } from "../messages/removal_protocol.ts";
 
 const LOSS_ID_BYTES = 8;
-const DROP_AGAIN_MS = 10_000;
+const DROP_RETRY_MS = 10_000;
 
 export class Partitions {
   readonly ownership: Ownership;
   readonly incomplete: IncompletePartitions;
   readonly outdated: OutdatedCopies;
   /** Whether client writes are refused until the members have agreed on the next ring. */
-  isFenced: boolean;
+  writesBlocked: boolean;
   damaged = 0;
   readonly #dropping = new Set<number>();
   #isSerious: boolean;
   #runId = "";
-  #isMending = false;
+  #isSalvaging = false;
 
   constructor(
     readonly options: ReplicaStoreOptions,
     readonly context: ActorContext<ReplicaStoreProtocol>,
     readonly objects: ObjectStore,
-    readonly index: KeyIndex,
+    readonly index: UpkeepKeys,
   ) {
     const { trust } = options;
     const { missing, outdated } = trust.now;
     this.#isSerious = missing === "any";
-    const { ring, isFenced } = options.current();
-    this.isFenced = isFenced;
+    const { ring, writesBlocked } = options.current();
+    this.writesBlocked = writesBlocked;
     this.ownership = new Ownership(options.node, ring);
     this.outdated = new OutdatedCopies(
       outdated === "all" ? [] : outdated,
@@ -86,7 +86,7 @@ export class Partitions {
 
   /** Whether an answer from this node's copy counts towards R, the number of replicas that a read needs. */
   isSure(partition: number): boolean {
-    return !this.objects.groups.isPoisoned && !this.incomplete.has(partition) && !this.isFenced &&
+    return !this.objects.groups.isPoisoned && !this.incomplete.has(partition) && !this.writesBlocked &&
       this.options.trust.now.isConfirmed;
   }
 
@@ -100,7 +100,7 @@ export class Partitions {
     const { ring } = this.ownership;
     const isAtRest = ring.epoch === epoch && ring.change === null && this.ownership.has(partition);
     const isComplete = !this.incomplete.lacks(partition) && !this.isBarred(partition);
-    return isAtRest && isComplete && !this.objects.groups.isPoisoned && !this.isFenced;
+    return isAtRest && isComplete && !this.objects.groups.isPoisoned && !this.writesBlocked;
   }
 
   /** The position of this node among the owners of a partition; -1 if this node is not an owner. */
@@ -116,7 +116,7 @@ export class Partitions {
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
     // Make the reported id change whenever new damage is found. The new id signals that this store has lost data.
     const runId = `${this.#runId} ${this.index.trees.damagedPlaces}`;
-    return { epoch: ring.epoch, since, ready, incomplete, life: runId };
+    return { epoch: ring.epoch, since, ready, incomplete, runId };
   }
 
   weigh(): StoreWeights {
@@ -137,12 +137,12 @@ export class Partitions {
 
   standing(): Standing {
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
-    return { isSerious: this.#isSerious, incomplete, sealed: this.options.collection.sealed };
+    return { isSerious: this.#isSerious, incomplete, sealed: this.options.gcRounds.sealed };
   }
 
   losses(): Losses {
     // Hide damaged files during a membership change: reporting them starts a rewrite, which would delay the change.
-    const mayMend = this.ownership.ring.change === null && !this.#isMending;
+    const mayMend = this.ownership.ring.change === null && !this.#isSalvaging;
     const damaged = mayMend ? this.objects.engine.damaged?.() ?? [] : [];
     return { ...this.incomplete.list(), outdated: this.outdated.list(), damaged };
   }
@@ -200,7 +200,7 @@ export class Partitions {
     } catch (error) {
       if (this.objects.isClosed) return false;
       log.warn("a partition could not be dropped yet", { partition, error: String(error) });
-      this.context.after(DROP_AGAIN_MS, "tidy", {});
+      this.context.after(DROP_RETRY_MS, "tidy", {});
       return false;
     } finally {
       this.#dropping.delete(partition);
@@ -233,20 +233,20 @@ export class Partitions {
   }
 
   /** Tells the engine to rewrite its damaged files. Records that get lost by this are fetched from the other owners. */
-  async mend(): Promise<void> {
+  async salvage(): Promise<void> {
     const { engine, log } = this.objects;
-    if (this.#isMending) return;
-    this.#isMending = true;
+    if (this.#isSalvaging) return;
+    this.#isSalvaging = true;
     let lost: readonly number[] = [];
     try {
-      await engine.mend?.((partitions) => this.#loseSome(lost = partitions));
+      await engine.salvage?.((partitions) => this.#loseSome(lost = partitions));
     } catch (error) {
       if (!(error instanceof EngineError)) return this.context.crash(error);
       if (!this.objects.isClosed) {
         log.warn("damaged files could not be rebuilt yet", { error: String(error) });
       }
     } finally {
-      this.#isMending = false;
+      this.#isSalvaging = false;
     }
     if (this.objects.isClosed) return;
     for (const partition of lost) this.index.trees.resurvey(partition);

@@ -16,14 +16,14 @@ Deno.test("partitions: after a store drops partitions, it uses a new id in versi
   const sizeBytes = KEY.length + RECORD.length;
   const all = { partitions: [1, 2, 3], keys: [1, 1, 1], bytes: [sizeBytes, sizeBytes, sizeBytes] };
   assertEquals(await store.ask("weigh", {}, ASK), all);
-  const before = (await store.ask("describe", {}, ASK)).actorId;
+  const before = (await store.ask("describe", {}, ASK)).writerId;
   isMoved = true;
   store.tell("tidy", {});
   assertEquals(await store.ask("weigh", {}, ASK), { partitions: [3], keys: [1], bytes: [sizeBytes] });
-  const { actorId } = await store.ask("describe", {}, ASK);
-  assertNotEquals(actorId, before);
+  const { writerId } = await store.ask("describe", {}, ASK);
+  assertNotEquals(writerId, before);
   store.tell("tidy", {});
-  assertEquals((await store.ask("describe", {}, ASK)).actorId, actorId, "nothing more was dropped");
+  assertEquals((await store.ask("describe", {}, ASK)).writerId, writerId, "nothing more was dropped");
   await stop();
 });
 

@@ -7,11 +7,11 @@
 
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { encodeHash } from "../dynamo/object/hash.ts";
-import { type History, historyOf, isDeleted } from "../dynamo/object/history.ts";
+import { findObsoleteMetadata, isDeleted, type ObsoleteMetadata } from "../dynamo/object/history.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { KeyIndex } from "./upkeep_index.ts";
+import type { UpkeepKeys } from "./upkeep_index.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type { Partitions } from "./partitions.ts";
 import { PAGE_ENTRIES } from "../messages/store_protocol.ts";
@@ -28,14 +28,14 @@ export interface RemoverParts {
   >;
   readonly objects: Records;
   readonly dots: Pick<Dots, "renew">;
-  readonly index: Pick<KeyIndex, "tombstones" | "histories"> & {
+  readonly index: Pick<UpkeepKeys, "tombstones" | "histories"> & {
     readonly trees: Pick<Trees, "onCommit" | "doubt">;
   };
   readonly partitions: Pick<Partitions, "positionIn" | "isSound" | "onDamaged">;
 }
 
 /** A record with tombstones or other removable metadata. If the record is damaged, `object` and `hash` are null. */
-type Found =
+type RemovableRecord =
   | { readonly record: EncodedObject; readonly object: StoredObject; readonly hash: Uint8Array }
   | { readonly record: EncodedObject; readonly object: null; readonly hash: null };
 
@@ -66,14 +66,14 @@ export class Remover {
     const { objects, partitions } = this.parts;
     if (!partitions.isSound(placement) || objects.isClosed) return NO_HASHES;
     const hashes: (Uint8Array | null)[] = [];
-    const histories: (History | null)[] = [];
+    const histories: (ObsoleteMetadata | null)[] = [];
     let room = withHistories ? HISTORY_ENTRIES : 0;
     for (const key of keys) {
       const found = this.#find(placement.partition, key);
       if (found?.object === null) await partitions.onDamaged(placement.partition);
       hashes.push(found?.hash ?? null);
-      const history = room > 0 && found?.object ? historyOf(found.object) : null;
-      if (history !== null) room -= history.clock.length;
+      const history = room > 0 && found?.object ? findObsoleteMetadata(found.object) : null;
+      if (history !== null) room -= history.vector.length;
       histories.push(history);
     }
     try {
@@ -90,7 +90,7 @@ export class Remover {
   async remove({ partition, epoch, keys }: Removal): Promise<{ removed: number }> {
     const { core, objects, index: { trees, tombstones, histories }, partitions } = this.parts;
     if (!partitions.isSound({ partition, epoch })) return { removed: 0 };
-    const gone: { key: Uint8Array; found: Found; left: StoredObject | null }[] = [];
+    const gone: { key: Uint8Array; found: RemovableRecord; left: StoredObject | null }[] = [];
     for (const { key, hash, history } of keys) {
       const found = this.#find(partition, key);
       if (found === null) continue;
@@ -102,7 +102,7 @@ export class Remover {
       }
     }
     // Removing a damaged record loses its versions. So first mark the partition as incomplete, to fetch them from other
-    // replicas. Also take a new actor id: a new version with the old id would seem to have overwritten them.
+    // replicas. Also take a new writer id: a new version with the old id would seem to have overwritten them.
     const isDamaged = gone.some(({ found }) => found.object === null);
     if (isDamaged) this.parts.dots.renew();
     if (gone.length === 0 || isDamaged && !await partitions.onDamaged(partition)) return { removed: 0 };
@@ -125,7 +125,7 @@ export class Remover {
     return { removed: gone.length };
   }
 
-  #find(partition: number, key: Uint8Array): Found | null {
+  #find(partition: number, key: Uint8Array): RemovableRecord | null {
     const { objects, core } = this.parts;
     const record = objects.read(partition, key);
     if (record === null || typeof record === "string") return null;

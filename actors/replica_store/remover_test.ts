@@ -20,7 +20,7 @@ const [TOMBSTONE, NEWER] = [tombstoneOf(1), tombstoneOf(2)];
 const GARBAGE = encodeUtf8("not an object");
 
 function tombstoneOf(counter: number): EncodedObject {
-  const dot = { actor: "0d".repeat(16), counter };
+  const dot = { writerId: "0d".repeat(16), counter };
   const write = { context: [], value: null, crc32c: 0, requestId: "0e".repeat(16), wallMs: 1, dot };
   const created = createVersion(null, write);
   assert(created.ok);
@@ -56,7 +56,7 @@ async function open(
   const remover = new Remover({
     core: REPLICA_STORE_CORE,
     objects: records,
-    dots: { renew: () => void told.push("new actor id") },
+    dots: { renew: () => void told.push("new writer id") },
     index: { tombstones, histories, trees },
     partitions: {
       positionIn: () => 0,
@@ -129,8 +129,8 @@ function overwritten(times: number): StoredObject {
   let object: StoredObject | null = null;
   for (let n = 1; n <= times; n++) {
     const id = `${n}`.padStart(32, "0");
-    const [value, dot] = [Uint8Array.of(n), { actor: id, counter: n }];
-    const context = object?.clock ?? [];
+    const [value, dot] = [Uint8Array.of(n), { writerId: id, counter: n }];
+    const context = object?.vector ?? [];
     const created = createVersion(object, {
       context,
       value,
@@ -154,7 +154,7 @@ Deno.test("tombstone remover: it prunes the metadata of an often overwritten key
   assert(hash && none === null);
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 1 });
   const left = decodeObject(engine.get(0, a) as EncodedObject);
-  assertEquals([left.siblings, left.clock.length], [long.siblings, 1]);
+  assertEquals([left.siblings, left.vector.length], [long.siblings, 1]);
   assertEquals([told, remover.list(9), histories.collected], [["changed a"], [], 1]);
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 0 });
 });
@@ -171,7 +171,7 @@ Deno.test("tombstone remover: a damaged record is removed only after its loss wa
     const { remover, engine, told } = await open({ a: GARBAGE }, { onDamaged });
     const { removed } = await remover.remove({ ...HERE, keys: [removableOf("a")] });
     assertEquals([removed, engine.get(0, encodeUtf8("a")) === null], [Number(isRemembered), isRemembered]);
-    assertEquals(told, isRemembered ? ["new actor id", "doubted a"] : ["new actor id"]);
+    assertEquals(told, isRemembered ? ["new writer id", "doubted a"] : ["new writer id"]);
   }
 });
 
@@ -189,7 +189,7 @@ Deno.test("tombstone remover: if a key is written after its owners agreed to pru
   const asked = { ...HERE, keys: [{ ...agreed, history: histories![0]! }] };
   assertEquals(await remover.remove(asked), { removed: 1 });
   const left = decodeObject(engine.get(0, key) as EncodedObject);
-  assertEquals([left.siblings, left.clock.length], [overwritten(30).siblings, 14]);
+  assertEquals([left.siblings, left.vector.length], [overwritten(30).siblings, 14]);
   assertEquals(await remover.remove(asked), { removed: 0 });
 });
 

@@ -12,13 +12,13 @@ import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { type StoredObject, withoutValues } from "../dynamo/object/object.ts";
-import { counterIn, replaces } from "../dynamo/object/simple.ts";
+import { readCounter, replaces } from "../dynamo/object/simple.ts";
 import { compareDots } from "../dynamo/object/version_vector.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import type { Handlers } from "../runtime/messages.ts";
-import { KeyIndex } from "./upkeep_index.ts";
+import { UpkeepKeys } from "./upkeep_index.ts";
 import { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 import { Partitions } from "./partitions.ts";
@@ -50,7 +50,7 @@ const SHORT_BYTES = 1_024;
 
 class ReplicaStore {
   readonly #objects: ObjectStore;
-  readonly #index: KeyIndex;
+  readonly #index: UpkeepKeys;
   readonly #partitions: Partitions;
   readonly #merger: Merger;
   readonly #remover: Remover;
@@ -63,7 +63,7 @@ class ReplicaStore {
   ) {
     const { node, core } = options;
     const objects = this.#objects = new ObjectStore(node, engine, context, core, options.space);
-    const index = this.#index = new KeyIndex(core, objects, context);
+    const index = this.#index = new UpkeepKeys(core, objects, context);
     const partitions = this.#partitions = new Partitions(options, context, objects, index);
     this.#merger = new Merger(objects, (...merged) => this.#merge(...merged));
     this.#remover = new Remover({ core, objects, dots: objects.dots, index, partitions });
@@ -72,7 +72,7 @@ class ReplicaStore {
       store: objects,
       clock: context.environment.clock,
       ring: () => partitions.ownership.ring,
-      isFenced: () => partitions.isFenced,
+      writesBlocked: () => partitions.writesBlocked,
       isBarred: (partition) => partitions.isBarred(partition),
       isMisplaced: (placement) => partitions.ownership.isMisplaced(placement),
       onDamaged: (partition) => partitions.onDamaged(partition),
@@ -113,7 +113,7 @@ class ReplicaStore {
       refilled: (loss) => void partitions.onRefilled(loss),
       fence: ({ raised, ifEmpty }) => {
         const holdsData = !this.#objects.isClosed && engine.partitions().length > 0;
-        if (!ifEmpty || !holdsData) partitions.isFenced = raised;
+        if (!ifEmpty || !holdsData) partitions.writesBlocked = raised;
         return { holdsData };
       },
       copyStore: ({ directory, onProgress }) => {
@@ -132,7 +132,7 @@ class ReplicaStore {
   #treeHandlers(): Handlers<TreeProtocol> {
     const { trees } = this.#index;
     const { groups } = this.#objects;
-    const { collection, core } = this.options;
+    const { gcRounds, core } = this.options;
     const partitions = this.#partitions;
     return {
       treeRoots: ({ epoch, partitions: asked }) => {
@@ -144,15 +144,15 @@ class ReplicaStore {
       treePieces: (body) => partitions.mayCompare(body) ? trees.pieces(body, body.most) : NO_PIECES,
       treeDigests: (body) =>
         partitions.mayCompare(body) ? trees.digests(body.partition, body.cuts) : NO_DIGESTS,
-      treeKeys: (body) => partitions.mayCompare(body) ? trees.keys(body, collection.announced) : NO_KEYS,
+      treeKeys: (body) => partitions.mayCompare(body) ? trees.keys(body, gcRounds.announced) : NO_KEYS,
       treeObjects: (body) =>
         partitions.mayCompare(body)
-          ? trees.objects(body.partition, body.keys, collection.announced)
+          ? trees.objects(body.partition, body.keys, gcRounds.announced)
           : NO_OBJECTS,
       treeMerge: (body) => {
         const mayMerge = () =>
           !groups.isPoisoned && partitions.mayCompare(body) && !partitions.isBarred(body.partition) &&
-          !core.isStale(body.stamp, collection.sealed);
+          !core.isStale(body.gcRound, gcRounds.sealed);
         return mayMerge() ? this.#merger.merge(body.partition, body.entries, mayMerge) : "refused";
       },
       survey: () => this.#index.survey(),
@@ -172,7 +172,7 @@ class ReplicaStore {
       },
       standing: () => partitions.standing(),
       // Do not await the rewrite of damaged files. It takes long, and the store must answer clients meanwhile.
-      mend: () => void partitions.mend(),
+      salvage: () => void partitions.salvage(),
       resolve: ({ partition, isRebuilt }) =>
         isRebuilt ? partitions.rebuild(partition) : partitions.outdated.clear(partition),
     };
@@ -184,8 +184,8 @@ class ReplicaStore {
     const { tombstones, trees } = this.#index;
     return {
       engine: { ...engine.stats(), refusing },
-      actorId: dots.actorId,
-      notWhole: incomplete.size,
+      writerId: dots.writerId,
+      incomplete: incomplete.size,
       awaited: incomplete.awaited,
       damage: engine.damageAtOpen.length + damaged,
       alarms,
@@ -246,10 +246,10 @@ class ReplicaStore {
   }
 
   #answer(partition: number, object: EncodedObject | null): ReadAnswer {
-    if (!this.#partitions.maySend(partition)) return { ok: false, code: "not-whole", object: null };
-    const stamp = this.options.collection.announced;
-    if (!this.#partitions.isSure(partition)) return { ok: false, code: "not-whole", object, stamp };
-    return { ok: true, object, stamp };
+    if (!this.#partitions.maySend(partition)) return { ok: false, code: "incomplete", object: null };
+    const gcRound = this.options.gcRounds.announced;
+    if (!this.#partitions.isSure(partition)) return { ok: false, code: "incomplete", object, gcRound };
+    return { ok: true, object, gcRound };
   }
 
   #inspect(partition: number, key: Uint8Array): ReadAnswer | Promise<ReadAnswer> {
@@ -261,7 +261,7 @@ class ReplicaStore {
 
   /** Reads and writes the records of this store for the {@link VersionCreator}. */
   readonly #storage: KeyStorage = {
-    stamp: () => this.options.collection.announced,
+    gcRound: () => this.options.gcRounds.announced,
     read: ({ partition, key }) => this.#objects.read(partition, key),
     write: (body, { object, record, before }, waiter) => {
       const refusal = this.#objects.groups.write(
@@ -277,15 +277,15 @@ class ReplicaStore {
   };
 
   #onWrite(body: ReplicaWrite): void | Promise<void> {
-    const { collection, core } = this.options;
+    const { gcRounds, core } = this.options;
     const objects = this.#objects;
     const refusal = this.#misplaced(body) ??
-      (core.isStale(body.stamp, collection.sealed) ? { code: "collected" } : null) ??
+      (core.isStale(body.gcRound, gcRounds.sealed) ? { code: "collected" } : null) ??
       (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
     // Fast path: do not decode an object with a single plain value (`simple.ts`). Exception: the object's version
     // vector has a higher counter for this store than the store has issued. The slow path handles that case.
     const isSimple = refusal === null && core.isSimple(body.object) &&
-      counterIn(body.object, objects.dots.actorId) <= objects.dots.issued;
+      readCounter(body.object, objects.dots.writerId) <= objects.dots.issued;
     const incoming = isSimple ? null : objects.accept(body, refusal);
     if (incoming === null && !isSimple) return;
     const local = objects.read(body.partition, body.key);

@@ -111,13 +111,13 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     const stage = await storeStage({ others: OTHERS, onIncomplete });
     const { store } = stage;
     await damage(stage);
-    const { actorId } = await store.ask("describe", {}, ASK);
+    const { writerId } = await store.ask("describe", {}, ASK);
     await stage.write(objectOf("v"), 1);
     await stage.read(stage.now() + 1, 2);
-    assertEquals(stage.heard, ["1 wrote ok", "2 read not-whole"]);
+    assertEquals(stage.heard, ["1 wrote ok", "2 read incomplete"]);
     const status = await store.ask("describe", {}, ASK);
-    assertEquals([status.notWhole, status.damage, remembered], [1, 1, 1]);
-    assert(status.actorId !== actorId);
+    assertEquals([status.incomplete, status.damage, remembered], [1, 1, 1]);
+    assert(status.writerId !== writerId);
     const { losses } = await store.ask("listIncomplete", {}, ASK);
     store.tell("refilled", losses[0]!);
     await settled();
@@ -166,7 +166,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     assert(loss!.lossId !== again!.lossId);
     const entries = [{ key: KEY, object: objectOf("v") }];
     // Merging replaces the damaged record, but the damage counts as another loss. So the refill must begin again.
-    assertEquals(await store.ask("treeMerge", { ...HERE, entries, stamp: 0 }, ASK), "taken");
+    assertEquals(await store.ask("treeMerge", { ...HERE, entries, gcRound: 0 }, ASK), "taken");
     const { losses: [last] } = await store.ask("listIncomplete", {}, ASK);
     assert(last!.lossId !== again!.lossId);
     assertEquals(stage.engine().get(0, KEY), entries[0]!.object);
@@ -183,7 +183,7 @@ Deno.test("replica store: an engine that fails or is closed does not crash the s
     const object = await store.ask("inspect", { partition: 0, key: KEY }, ASK);
     const page = await store.ask("treeKeys", { ...HERE, after: null, upTo: null }, ASK);
     const entries = [{ key: KEY, object: objectOf("v") }];
-    const merged = await store.ask("treeMerge", { ...HERE, entries, stamp: 0 }, ASK);
+    const merged = await store.ask("treeMerge", { ...HERE, entries, gcRound: 0 }, ASK);
     await stage.write(objectOf("v"), 1);
     await stage.read(stage.now() + 1, 2);
     await stage.createVersion(stage.now() + 1, 3);
@@ -205,9 +205,9 @@ Deno.test("replica store: an engine that fails or is closed does not crash the s
   await engine.close();
   await everything("unreadable false 0 refused");
   assertEquals(stage.heard.filter((line) => / (wrote|created|read) unreadable/.test(line)).length, 9);
-  const { alarms, notWhole } = await store.ask("describe", {}, ASK);
+  const { alarms, incomplete } = await store.ask("describe", {}, ASK);
   // A disk that cannot be read raises no alarm, and all four partitions are still incomplete.
-  assertEquals([alarms, notWhole], [0, 4]);
+  assertEquals([alarms, incomplete], [0, 4]);
   await stage.stop();
 });
 
@@ -216,7 +216,7 @@ Deno.test("replica store: an object that it refuses is not stored, and the answe
     [
       ["collected", 0, { isStale: () => true }],
       ["corrupt", 1, {}, GARBAGE as EncodedObject],
-      ["future-dot", 1, { newActorId: () => "cd".repeat(16) }],
+      ["future-dot", 1, { newWriterId: () => "cd".repeat(16) }],
     ];
   for (const [code, alarms, core = {}, object = objectOf("v")] of refusals) {
     const stage = await storeStage({ core });
@@ -246,7 +246,7 @@ const HERE = { partition: 0, epoch: 1 };
 /** An object with one version: a value of this size, which may expire, or a tombstone if the size is null. */
 function objectWith(sizeBytes: number | null, expiresMs?: number): EncodedObject {
   const value = sizeBytes === null ? null : new Uint8Array(sizeBytes);
-  const dot = { actor: "0d".repeat(16), counter: 1 };
+  const dot = { writerId: "0d".repeat(16), counter: 1 };
   const write = {
     context: [],
     value,
@@ -272,7 +272,7 @@ Deno.test("replica store: a node that sends a request with an older ring is sent
     ...HERE,
     key: KEY,
     object: objectOf("v"),
-    stamp: 0,
+    gcRound: 0,
     ticket: 3,
     from: OTHERS[1]!,
   });
@@ -289,7 +289,7 @@ Deno.test("replica store: a read with `withoutValues` omits the values of large 
     return stage.answers.slice(-2).map((answer) => answer.ok && answer.object!.length);
   };
   await stage.read(stage.now() + 1, 1, { withoutValues: true });
-  assertEquals<unknown>(stage.answers, [{ ok: true, object: null, stamp: 0 }]);
+  assertEquals<unknown>(stage.answers, [{ ok: true, object: null, gcRound: 0 }]);
   const [small, large] = [objectWith(1_524 - objectWith(500).length), objectWith(5_000)];
   assertEquals(await sizes(small), [1_024, 1_024]);
   const [short, whole] = await sizes(large);
@@ -306,8 +306,8 @@ Deno.test("replica store: after any loss of data, the store changes its random i
       await store.ask("inspect", { partition: 0, key: KEY }, ASK);
     },
     "files are made anew": ({ engine, store }) => {
-      Object.assign(engine(), { mend: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
-      store.tell("mend", {});
+      Object.assign(engine(), { salvage: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
+      store.tell("salvage", {});
     },
   };
   for (const [what, lose] of Object.entries(losses)) {
@@ -325,8 +325,8 @@ Deno.test("replica store: after any loss of data, the store changes its random i
 
 Deno.test("replica store: a damaged partition is not marked as outdated if this node is its only owner", async () => {
   const stage = await storeStage();
-  Object.assign(stage.engine(), { mend: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
-  stage.store.tell("mend", {});
+  Object.assign(stage.engine(), { salvage: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
+  stage.store.tell("salvage", {});
   await settled();
   assertEquals((await stage.store.ask("listIncomplete", {}, ASK)).outdated, []);
   await stage.stop();
@@ -374,15 +374,15 @@ Deno.test("replica store: it refuses anti-entropy requests and writes for a part
   assertEquals((await store.ask("treeKeys", { ...all, partition: 1 }, ASK)).ok, true);
   await stage.write(objectOf("v"), 1);
   await stage.read(stage.now() + 1, 2);
-  assertEquals(stage.heard, ["1 wrote unavailable", "2 read not-whole"]);
-  assertEquals(stage.answers.at(-1), { ok: false, code: "not-whole", object: null });
+  assertEquals(stage.heard, ["1 wrote unavailable", "2 read incomplete"]);
+  assertEquals(stage.answers.at(-1), { ok: false, code: "incomplete", object: null });
   await stage.stop();
 });
 
 Deno.test("replica store: anti-entropy refuses objects that could revive a deleted value", async () => {
   const stage = await storeStage({ core: { isStale: () => true } });
   const entries = [{ key: KEY, object: objectOf("v") }];
-  assertEquals(await stage.store.ask("treeMerge", { ...HERE, entries, stamp: 0 }, ASK), "refused");
+  assertEquals(await stage.store.ask("treeMerge", { ...HERE, entries, gcRound: 0 }, ASK), "refused");
   await stage.stop();
 });
 
@@ -396,7 +396,7 @@ Deno.test("replica store: it finds expired keys, and counts the keys that hold o
     ...HERE,
     key: encodeUtf8("gone"),
     object: objectWith(null),
-    stamp: 0,
+    gcRound: 0,
     ticket: 0,
     from: "",
   });

@@ -13,7 +13,7 @@ const HERE = { partition: 0, epoch: 1 };
 /** Partition 0 belongs to the two other members. The other partitions belong to all three members. */
 const GIVEN_AWAY = { owners: [[1, 2], [0, 1, 2], [0, 1, 2], [0, 1, 2]] };
 
-const actorOf = async ({ store }: StoreStage) => (await store.ask("describe", {}, ASK)).actorId;
+const actorOf = async ({ store }: StoreStage) => (await store.ask("describe", {}, ASK)).writerId;
 const lossesOf = async ({ store }: StoreStage) => (await store.ask("listIncomplete", {}, ASK)).losses;
 const suspectsOf = async ({ store }: StoreStage) => (await store.ask("listIncomplete", {}, ASK)).outdated;
 
@@ -24,11 +24,11 @@ const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
     store.tell("resolve", { partition: 3, isRebuilt: true }),
   "a partition now belongs to other members": (stage) => stage.ring(2, GIVEN_AWAY),
   "damaged files are rewritten": ({ engine, store }) => {
-    Object.assign(engine(), { mend: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
-    store.tell("mend", {});
+    Object.assign(engine(), { salvage: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
+    store.tell("salvage", {});
   },
   "another node knows a version that was never created here": async (stage) => {
-    const dot = { actor: await actorOf(stage), counter: 9 };
+    const dot = { writerId: await actorOf(stage), counter: 9 };
     const value = Uint8Array.of(1);
     const write = { context: [], value, crc32c: crc32c(value), requestId: "07".repeat(16), wallMs: 1, dot };
     const created = createVersion(null, write);
@@ -39,7 +39,7 @@ const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
 };
 
 for (const [what, happen] of Object.entries(LOSSES)) {
-  Deno.test(`replica store: it uses a new actor id in version vectors when ${what} (kv679)`, async () => {
+  Deno.test(`replica store: it uses a new writer id in version vectors when ${what} (kv679)`, async () => {
     const stage = await storeStage({ others: OTHERS, suspects: [3] });
     await stage.write(objectOf("v"), 1);
     const before = await actorOf(stage);
@@ -72,10 +72,10 @@ Deno.test("replica store: after a failed disk sync, the replica neither counts t
   stage.fail(null, () => Promise.reject(new EngineError("poisoned", "poisoned: sync")));
   await stage.write(objectOf("v"), 1);
   await stage.read(stage.now() + 1, 2);
-  assertEquals(stage.heard, ["1 wrote unavailable, in doubt", "2 read not-whole"]);
+  assertEquals(stage.heard, ["1 wrote unavailable, in doubt", "2 read incomplete"]);
   assertEquals([await isWell(), await hashes()], [false, false]);
   const entries = [{ key: KEY, object: objectOf("w") }];
-  assertEquals(await store.ask("treeMerge", { ...HERE, entries, stamp: 0 }, ASK), "refused");
+  assertEquals(await store.ask("treeMerge", { ...HERE, entries, gcRound: 0 }, ASK), "refused");
   assertEquals((await store.ask("treeRoots", { epoch: 1, partitions: [0] }, ASK)).ok, false);
   await stage.stop();
 });
@@ -95,7 +95,7 @@ Deno.test("replica store: a request to block client writes with `ifEmpty` takes 
   await empty.read(empty.now() + 1, 2);
   await empty.store.ask("fence", { raised: false, ifEmpty: false }, ASK);
   await empty.createVersion(empty.now() + 1, 3);
-  assertEquals(empty.heard.slice(0, 3), ["1 created ring-changing", "2 read not-whole", "3 created ok"]);
+  assertEquals(empty.heard.slice(0, 3), ["1 created ring-changing", "2 read incomplete", "3 created ok"]);
   await empty.stop();
 
   const full = await storeStage({ others: OTHERS });
@@ -129,11 +129,11 @@ Deno.test("replica store: damaged files are rewritten only after the node has du
     const stage = await storeStage({ others: OTHERS, onIncomplete });
     let mayGoOn: boolean | null = null;
     Object.assign(stage.engine(), {
-      async mend(onLoss: (lost: number[]) => Promise<boolean>) {
+      async salvage(onLoss: (lost: number[]) => Promise<boolean>) {
         mayGoOn = await onLoss([0]);
       },
     });
-    stage.store.tell("mend", {});
+    stage.store.tell("salvage", {});
     await settled();
     assertEquals(mayGoOn, isRemembered);
     assertEquals([await suspectsOf(stage), (await lossesOf(stage)).length], [[0], 1]);
@@ -226,7 +226,7 @@ Deno.test("replica store: it refuses to merge objects from an owner that has an 
   await stage.ring(3);
   const entries = [{ key: KEY, object: objectOf("v") }];
   const merge = (epoch: number) =>
-    stage.store.ask("treeMerge", { partition: 0, epoch, entries, stamp: 0 }, ASK);
+    stage.store.ask("treeMerge", { partition: 0, epoch, entries, gcRound: 0 }, ASK);
   assertEquals([await merge(1), await merge(3)], ["refused", "taken"]);
   await stage.stop();
 });
@@ -290,10 +290,10 @@ Deno.test("replica store: the hash tree is corrected after an object replaces a 
 Deno.test("replica store: damaged files are rewritten by one task at a time, and not reported as damaged meanwhile", async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
   let times = 0;
-  const engine: Partial<Engine> = { damaged: () => [2], mend: () => (times++, promise) };
+  const engine: Partial<Engine> = { damaged: () => [2], salvage: () => (times++, promise) };
   const stage = await storeStage({ others: OTHERS, engine });
   const damaged = async () => (await stage.store.ask("listIncomplete", {}, ASK)).damaged;
-  for (let n = 0; n < 2; n++) stage.store.tell("mend", {});
+  for (let n = 0; n < 2; n++) stage.store.tell("salvage", {});
   assertEquals([await damaged(), times], [[], 1]);
   resolve();
   await settled();
@@ -304,16 +304,16 @@ Deno.test("replica store: damaged files are rewritten by one task at a time, and
 Deno.test("replica store: after damaged files were rewritten, the hash trees of their partitions are built again", async () => {
   for (const isClosed of [false, true]) {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const mend: Engine["mend"] = async (onLoss) => {
+    const salvage: Engine["salvage"] = async (onLoss) => {
       await onLoss([0, 1]);
       await promise;
     };
     const held = [0, 1].map((partition) => ({ partition, key: KEY, record: objectOf("v") }));
-    const stage = await storeStage({ held, engine: { mend } });
+    const stage = await storeStage({ held, engine: { salvage } });
     await stage.advance(10);
     const unknown = async () => (await stage.store.ask("describe", {}, ASK)).trees.unknown;
     assertEquals(await unknown(), 0);
-    stage.store.tell("mend", {});
+    stage.store.tell("salvage", {});
     await settled();
     if (isClosed) await stage.stop();
     resolve();
@@ -326,8 +326,8 @@ Deno.test("replica store: after damaged files were rewritten, the hash trees of 
 
 Deno.test("replica store: if damaged files cannot be rewritten because of a disk error, the store continues", async () => {
   for (const error of [new EngineError("io", "the disk says no"), new Error("a bug")]) {
-    const stage = await storeStage({ engine: { mend: () => Promise.reject(error) } });
-    stage.store.tell("mend", {});
+    const stage = await storeStage({ engine: { salvage: () => Promise.reject(error) } });
+    stage.store.tell("salvage", {});
     await settled();
     const isLogged = (message: string) => stage.lines.some((line) => line.includes(message));
     const isBug = !(error instanceof EngineError);

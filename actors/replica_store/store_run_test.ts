@@ -15,7 +15,7 @@ function heldOf(count: number, record: EncodedObject): Change[] {
 }
 
 function tombstone(): EncodedObject {
-  const dot = { actor: "0d".repeat(16), counter: 1 };
+  const dot = { writerId: "0d".repeat(16), counter: 1 };
   const created = createVersion(null, {
     context: [],
     value: null,

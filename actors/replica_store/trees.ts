@@ -172,7 +172,7 @@ export class Trees {
     return { ok: true, digests: this.#of(partition).digests(cuts).map(encoded) };
   }
 
-  async keys(request: KeyRequest, stamp = 0): Promise<KeyPage> {
+  async keys(request: KeyRequest, gcRound = 0): Promise<KeyPage> {
     const { partition, after, upTo, most = PAGE_ENTRIES, withObjects } = request;
     const tree = this.#of(partition);
     const expected = tree.pieces(after, upTo, 1).digests[0]?.keys ?? UNKNOWN_ENTRIES;
@@ -190,7 +190,13 @@ export class Trees {
     const end = isAll || most < PAGE_ENTRIES ? -1 : inside.findLastIndex(({ key }) => tree.hasEnd(key));
     const keys = (end < 0 ? inside : inside.slice(0, end + 1))
       .map(({ key, hash, object }) => ({ key, hash: encodeHash(hash), ...withObjects && { object } }));
-    return { ok: true, keys, next: isAll ? null : keys.at(-1)!.key, isDamaged, ...withObjects && { stamp } };
+    return {
+      ok: true,
+      keys,
+      next: isAll ? null : keys.at(-1)!.key,
+      isDamaged,
+      ...withObjects && { gcRound },
+    };
   }
 
   /**
@@ -203,7 +209,7 @@ export class Trees {
     return slice !== null && !slice.isDamaged && !slice.keys.some(({ key }) => isWithin(key, upTo));
   }
 
-  objects(partition: number, keys: readonly Uint8Array[], stamp: number): Objects {
+  objects(partition: number, keys: readonly Uint8Array[], gcRound: number): Objects {
     const { objects } = this.parts;
     const entries: PartitionEntry[] = [];
     let sizeBytes = 0;
@@ -216,7 +222,7 @@ export class Trees {
       entries.push({ key, object });
       sizeBytes += object.length;
     }
-    return { ok: true, entries, done, stamp };
+    return { ok: true, entries, done, gcRound };
   }
 
   /** The number of distinct damaged records and blocks that scans have found. */

@@ -213,7 +213,7 @@ Deno.test("trees: objects are sent in pages of 512 KiB, and missing or damaged o
   const { trees } = treesOver(engine);
   const page = trees.objects(LEFT, keys, 7);
   const entries = keys.slice(0, 4).map((key) => ({ key, object: quarter }));
-  assertEquals(page, { ok: true, entries, done: 4, stamp: 7 });
+  assertEquals(page, { ok: true, entries, done: 4, gcRound: 7 });
   const rest = trees.objects(LEFT, [damaged!, missing!, keys[4]!], 7);
   assertEquals([rest.entries.length, rest.done], [1, 3]);
 });

@@ -9,7 +9,7 @@ import { isDeleted } from "../dynamo/object/history.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { fromHex, toHex } from "../../storage/util/bytes.ts";
 import type { ActorContext } from "../runtime/actor.ts";
-import { Expiry } from "./expiry.ts";
+import { ExpiryIndex } from "./expiry.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
@@ -19,18 +19,18 @@ import { Trees } from "./trees.ts";
 const MOST_OF_ONE = 1_000;
 const MOST = 65_536;
 
-/** The pause between two steps of building the hash trees. A failed step is retried after `SURVEY_AGAIN_MS`. */
+/** The pause between two steps of building the hash trees. A failed step is retried after `SURVEY_RETRY_MS`. */
 const SURVEY_PAUSE_MS = 1;
-const SURVEY_AGAIN_MS = 1_000;
+const SURVEY_RETRY_MS = 1_000;
 
-export class KeyIndex {
+export class UpkeepKeys {
   /** Keys that hold only tombstones. */
   readonly tombstones = new KnownKeys(isDeleted);
   /**
    * Live keys whose objects have enough outdated metadata to be worth a cleanup (`actors/dynamo/object/history.ts`).
    */
   readonly histories: KnownKeys;
-  readonly expiry: Expiry;
+  readonly expiry: ExpiryIndex;
   readonly trees: Trees;
   #isSurveying = false;
 
@@ -40,7 +40,7 @@ export class KeyIndex {
     readonly context: Pick<ActorContext<ReplicaStoreProtocol>, "after">,
   ) {
     this.histories = new KnownKeys(core.hasLongHistory);
-    this.expiry = new Expiry(objects);
+    this.expiry = new ExpiryIndex(objects);
     this.trees = new Trees({
       core,
       objects,
@@ -81,7 +81,7 @@ export class KeyIndex {
   async survey(): Promise<void> {
     const result = await this.trees.survey();
     this.#isSurveying = false;
-    if (result !== "done") this.#surveyAfter(result === "more" ? SURVEY_PAUSE_MS : SURVEY_AGAIN_MS);
+    if (result !== "done") this.#surveyAfter(result === "more" ? SURVEY_PAUSE_MS : SURVEY_RETRY_MS);
   }
 
   #surveyAfter(delayMs: number): void {

@@ -6,12 +6,12 @@
  * one message, so that no other write comes in between.
  */
 
-import { covers, descends, EMPTY_CLOCK } from "../dynamo/object/version_vector.ts";
+import { covers, descends, EMPTY_VECTOR } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { canExpire, replacedBy, unseen } from "../dynamo/object/conflicts.ts";
-import type { Seen } from "../dynamo/object/context.ts";
+import type { CausalContext } from "../dynamo/object/context.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { seenAfter, seenIn, type StoredObject } from "../dynamo/object/object.ts";
+import { causalContextOf, seenAfter, type StoredObject } from "../dynamo/object/object.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { Clock as Time } from "../../storage/env/environment.ts";
 import type { Waiter } from "./commit_groups.ts";
@@ -25,15 +25,15 @@ import type { RecordTrouble } from "./records.ts";
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */
 export interface KeyStorage {
   /** Returns the number of the current round of tombstone garbage collection. It is sent with each new version. */
-  stamp(): number;
+  gcRound(): number;
   /** Returns the record of the key, null if there is none, or why it cannot be read. */
   read(body: VersionRequest): EncodedObject | null | RecordTrouble;
   /** Stores a version, and answers `waiter` when it is durable. Returns null, or why the store refuses the version. */
-  write(body: VersionRequest, version: Version, waiter: Waiter): WriteRefusal | null;
+  write(body: VersionRequest, version: CreatedVersion, waiter: Waiter): WriteRefusal | null;
 }
 
 /** The result of a client write: the key's new object, both decoded and encoded. */
-export interface Version {
+export interface CreatedVersion {
   readonly object: StoredObject;
   /** The encoded object. */
   readonly record: EncodedObject;
@@ -48,7 +48,7 @@ export interface CreatorOptions
   readonly clock: Time;
   ring(): Ring;
   /** Whether client writes are refused until the members have agreed on the next ring. */
-  isFenced(): boolean;
+  writesBlocked(): boolean;
   /** Whether the store refuses writes to a partition for now, because its copy of the partition may be outdated. */
   isBarred(partition: number): boolean;
   /** Whether the request must be refused, because its sender used a ring in which the partition has other owners. */
@@ -57,7 +57,7 @@ export interface CreatorOptions
   onDamaged(partition: number): Promise<boolean>;
 }
 
-type Refusal = VersionAnswer & { readonly ok: false };
+type VersionRefusal = VersionAnswer & { readonly ok: false };
 
 export class VersionCreator {
   /** How many values `last-write-wins` has discarded although the overwriting client had never read them. */
@@ -71,13 +71,13 @@ export class VersionCreator {
     if (refused !== null) return this.#refuse(body, ...refused);
     const { core, store, ring } = this.options;
     const seen = body.context === null
-      ? { clock: EMPTY_CLOCK }
+      ? { vector: EMPTY_VECTOR }
       : core.decodeSeen(body.context, body.key, ring().clusterId);
     if (seen === null) {
       const message = "the context is damaged, or belongs to another key or cluster";
       return this.#refuse(body, "bad-context", message);
     }
-    if (store.renewIfAhead(seen.clock) || seen.own && store.renewIfAhead([seen.own])) {
+    if (store.renewIfAhead(seen.vector) || seen.own && store.renewIfAhead([seen.own])) {
       return this.#refuse(body, "bad-context", "the context names a version that this node never issued");
     }
     const local = storage.read(body);
@@ -86,40 +86,40 @@ export class VersionCreator {
   }
 
   /** Returns why this store cannot create any version now; null if it can. */
-  #refusalOf(body: VersionRequest): [Refusal["code"], message: string] | null {
-    const { clock, isMisplaced, refusing, isFenced, isBarred } = this.options;
+  #refusalOf(body: VersionRequest): [VersionRefusal["code"], message: string] | null {
+    const { clock, isMisplaced, refusing, writesBlocked, isBarred } = this.options;
     if (clock.now() >= body.createBy) return ["late", "the write waited too long at this node; try again"];
     if (isMisplaced(body)) return ["wrong-epoch", "the ring changed while the request was on its way"];
     const reason = refusing?.() ?? null;
     if (reason !== null) return ["unavailable", reason];
-    if (isFenced()) return ["ring-changing", "the ring is being changed; try again"];
+    if (writesBlocked()) return ["ring-changing", "the ring is being changed; try again"];
     if (!isBarred(body.partition)) return null;
     return ["unavailable", "this node does not know yet whether its copy of the partition is outdated"];
   }
 
   #merge(
     body: VersionRequest,
-    given: Seen,
+    given: CausalContext,
     local: EncodedObject | null,
     storage: KeyStorage,
   ): void | Promise<void> {
     const { core, store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
-    const { partition, requestId, attempt, ticket, span, adds, ageMs, readMs } = body;
+    const { partition, requestId, attempt, ticket, span, adds, writtenAtMs, readMs } = body;
     const held = local === null ? null : store.decode(local);
-    const seen = body.replace && held !== null ? seenIn(held) : given;
-    const { clock: context, own } = seen;
+    const seen = body.replace && held !== null ? causalContextOf(held) : given;
+    const { vector: context, own } = seen;
     if (local !== null && held === null) {
       this.#refuse(body, "unreadable", "the local replica of the key is damaged");
       return onDamaged(partition).then(() => {});
     }
-    const known = held?.clock ?? EMPTY_CLOCK;
+    const known = held?.vector ?? EMPTY_VECTOR;
     const isBehind = !descends(known, context) || own !== undefined && !covers(known, own);
     if (isBehind && !body.caughtUp) {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
     }
     // This copy of a counter may lack a change of its expiry time, or increments that its tombstone must keep.
-    const isExpiry = ageMs !== undefined && body.value === null;
+    const isExpiry = writtenAtMs !== undefined && body.value === null;
     if (isBehind && (isExpiry || adds && held?.siblings.some(canExpire))) {
       return this.#refuse(body, "unavailable", "this node's copy of the key is not up to date");
     }
@@ -130,7 +130,7 @@ export class VersionCreator {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");
     }
     // An expiry, or a change of its time, writes no new value. So it never wins against a write that it has not seen.
-    const policy = ageMs === undefined ? conflicts : "siblings";
+    const policy = writtenAtMs === undefined ? conflicts : "siblings";
     const created = core.createVersion(held, {
       context: replacedBy(policy, context, held),
       own,
@@ -143,14 +143,14 @@ export class VersionCreator {
       wallMs: clock.wall(),
       expiresMs,
       contentType: body.contentType,
-      ageMs,
+      writtenAtMs,
       adds,
       nowMs: readMs,
       isImport: body.isImport,
       dot: dots.next(),
     });
     if (!created.ok) {
-      if (created.code === "future-dot") store.renewIfAhead(held?.clock ?? context);
+      if (created.code === "future-dot") store.renewIfAhead(held?.vector ?? context);
       return this.#refuse(body, created.code, created.message, created.code !== "superseded");
     }
     dots.issued++;
@@ -163,7 +163,7 @@ export class VersionCreator {
     }
     if (!adds) this.overwritten += unseen(policy, seen, held);
     const newSeen = seenAfter(object, seen, dot);
-    store.answerCreated(ticket, { ok: true, object: record, stamp: storage.stamp(), seen: newSeen });
+    store.answerCreated(ticket, { ok: true, object: record, gcRound: storage.gcRound(), seen: newSeen });
   }
 
   /** Returns when the value expires: undefined if never, null if this node does not know the current time yet. */
@@ -173,7 +173,12 @@ export class VersionCreator {
     return nowMs === null ? null : nowMs + ttlMs;
   }
 
-  #refuse({ ticket, span }: VersionRequest, code: Refusal["code"], message: string, definite = true): void {
+  #refuse(
+    { ticket, span }: VersionRequest,
+    code: VersionRefusal["code"],
+    message: string,
+    definite = true,
+  ): void {
     span?.end(code);
     this.options.store.answerCreated(ticket, { ok: false, code, message, definite });
   }

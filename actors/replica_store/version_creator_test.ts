@@ -14,7 +14,7 @@ import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { KEY, objectOf, settled, storeStage } from "./testing/store_stage.ts";
 
 /** The dot of the version that `objectOf` creates. */
-const DOT: Dot = { actor: "cd".repeat(16), counter: 1 };
+const DOT: Dot = { writerId: "cd".repeat(16), counter: 1 };
 
 Deno.test("version creator: a replica must first fetch the writes that it lacks and the client has seen", async () => {
   const stage = await storeStage();
@@ -28,8 +28,8 @@ Deno.test("version creator: a replica must first fetch the writes that it lacks 
     return stage.heard.find((line) => line.startsWith(`${ticket} created`));
   };
   const clusterId = "ef".repeat(16);
-  const seen = encodeContext({ clock: [DOT] }, KEY, clusterId);
-  const own = encodeContext({ clock: [], own: DOT }, KEY, clusterId); // only the client's own last write
+  const seen = encodeContext({ vector: [DOT] }, KEY, clusterId);
+  const own = encodeContext({ vector: [], own: DOT }, KEY, clusterId); // only the client's own last write
   assertEquals([await createVersion(seen), await createVersion(own)], [
     "1 created behind",
     "2 created behind",
@@ -72,14 +72,14 @@ async function createAt(
     conflicts: "siblings",
     wallMs: () => 2_000,
     ring: () => ({ clusterId: CLUSTER }) as Ring,
-    isFenced: () => false,
+    writesBlocked: () => false,
     isBarred: () => false,
     isMisplaced: () => false,
     onDamaged: () => Promise.resolve(told.push("damaged") > 0),
     ...more,
   });
   const storage: KeyStorage = {
-    stamp: () => 3,
+    gcRound: () => 3,
     read: () => local,
     write(_, { record, before }) {
       if (more.refusal !== undefined) return more.refusal;
@@ -103,7 +103,7 @@ async function createAt(
 }
 
 Deno.test("version creator: every refusal of a write has its error code, and nothing is written", async () => {
-  const neverIssued = { actor: "ab".repeat(16), counter: 1 };
+  const neverIssued = { writerId: "ab".repeat(16), counter: 1 };
   const refusals: [
     code: string,
     write: Partial<VersionRequest>,
@@ -113,11 +113,11 @@ Deno.test("version creator: every refusal of a write has its error code, and not
     ["late", { createBy: NOW_MS }],
     ["wrong-epoch", {}, { isMisplaced: () => true }],
     ["unavailable", {}, { refusing: () => "it is no member" }],
-    ["ring-changing", {}, { isFenced: () => true }],
+    ["ring-changing", {}, { writesBlocked: () => true }],
     ["unavailable", {}, { isBarred: () => true }],
     ["bad-context", { context: encodeUtf8("no context") }],
-    ["bad-context", { context: encodeContext({ clock: [neverIssued] }, KEY, CLUSTER) }, {}, ["future dot"]],
-    ["bad-context", { context: encodeContext({ clock: [], own: neverIssued }, KEY, CLUSTER) }, {}, [
+    ["bad-context", { context: encodeContext({ vector: [neverIssued] }, KEY, CLUSTER) }, {}, ["future dot"]],
+    ["bad-context", { context: encodeContext({ vector: [], own: neverIssued }, KEY, CLUSTER) }, {}, [
       "future dot",
     ]],
     ["unavailable", { ttlMs: 5 }, { wallMs: () => null }],
@@ -137,7 +137,7 @@ Deno.test("version creator: a damaged record is reported, and no version is crea
 Deno.test("version creator: a new version becomes a sibling of the values that the client has not seen", async () => {
   const { answer, told, written: [object] } = await createAt(objectOf("held"));
   assert(answer.ok);
-  assertEquals([answer.stamp, told, object!.siblings.length], [3, ["stored", "another"], 2]);
+  assertEquals([answer.gcRound, told, object!.siblings.length], [3, ["stored", "another"], 2]);
   assertEquals((await createAt(null)).told, ["stored", "first"]);
 });
 
@@ -168,19 +168,19 @@ Deno.test("version creator: a re-sent write replaces its first attempt, and no o
     1,
   );
   assert(answer.ok);
-  const marker = { actor: requestId, counter: 256 };
-  assertEquals(answer.seen, { clock: [], own: marker });
-  assertEquals(object!.siblings.map(({ dot }) => dot), [marker, { actor: "ab".repeat(16), counter: 1 }]);
+  const marker = { writerId: requestId, counter: 256 };
+  assertEquals(answer.seen, { vector: [], own: marker });
+  assertEquals(object!.siblings.map(({ dot }) => dot), [marker, { writerId: "ab".repeat(16), counter: 1 }]);
 });
 
 Deno.test("version creator: under last-write-wins, expiry and PERSIST replace no unseen write", async () => {
   const keepsHeld = async (write: Partial<VersionRequest>) => {
     const { written: [object] } = await createAt(objectOf("held"), write, { conflicts: "last-write-wins" });
-    return object!.siblings.some(({ dot }) => dot.actor === DOT.actor);
+    return object!.siblings.some(({ dot }) => dot.writerId === DOT.writerId);
   };
   const deletes = { value: null, crc32c: 0 };
-  assertEquals(await keepsHeld({ ...deletes, ageMs: 0, expiresMs: 5 }), true, "the expirer's delete");
-  assertEquals(await keepsHeld({ ageMs: 0 }), true, "PERSIST");
+  assertEquals(await keepsHeld({ ...deletes, writtenAtMs: 0, expiresMs: 5 }), true, "the expirer's delete");
+  assertEquals(await keepsHeld({ writtenAtMs: 0 }), true, "PERSIST");
   assertEquals([await keepsHeld(deletes), await keepsHeld({})], [false, false], "a client's delete and put");
 });
 
@@ -197,7 +197,7 @@ Deno.test("version creator: a stale copy of a counter that can expire takes no i
     const { answer } = await createAt(encodeObject(counter!), { ...increment, context }, {}, 1);
     return answer.ok || answer.code;
   };
-  assertEquals([await outcomeOf(null), await outcomeOf(encodeContext({ clock: [DOT] }, KEY, CLUSTER))], [
+  assertEquals([await outcomeOf(null), await outcomeOf(encodeContext({ vector: [DOT] }, KEY, CLUSTER))], [
     true,
     "unavailable",
   ]);

@@ -170,7 +170,7 @@ const BUCKETS_PER_DOUBLING = 4;
 const LEAST_MS = 1 / 16;
 const BUCKETS = 80;
 /** The minimum number of requests that is needed to compute the 99th percentile of latency. */
-const FEW = 20;
+const PERCENTILE_SAMPLES_MIN = 20;
 
 /** Limits for {@link nextRate}. */
 export interface PaceSettings {
@@ -210,7 +210,7 @@ export class LatencyWindow {
     const latest = Math.floor(nowMs / 1000);
     const recent = this.#seconds.filter(({ second }) => second > latest - WINDOW_S && second <= latest);
     const total = recent.reduce((sum, { counts }) => counts.reduce((sum, count) => sum + count, sum), 0);
-    if (total < FEW) return null;
+    if (total < PERCENTILE_SAMPLES_MIN) return null;
     let slower = 0;
     for (let bucket = BUCKETS - 1; bucket >= 0; bucket--) {
       for (const { counts } of recent) slower += counts[bucket]!;

@@ -18,7 +18,7 @@ import { type Child, errorMessage } from "./supervisor.ts";
 export const CRASHED = "actor crashed";
 
 /** A message in a mailbox. */
-export interface Message {
+export interface QueuedMessage {
   readonly kind: string;
   readonly body: unknown;
   /** The actor that sent the message. Undefined if the sender is not an actor. */
@@ -73,7 +73,7 @@ export class Cell implements Child, Runnable {
   readonly #host: Host;
   readonly #spec: AnyActorSpec;
   readonly #log: Log;
-  readonly #mailbox: Mailbox<Message>;
+  readonly #mailbox: Mailbox<QueuedMessage>;
   #instance: Instance | undefined;
   #onCrash: (error: unknown) => void = () => {};
   /** Whether the scheduler has this actor in its queue, or is running it now. */
@@ -106,7 +106,7 @@ export class Cell implements Child, Runnable {
   }
 
   /** Put a message into the mailbox, unless it is full. */
-  accept(message: Message): TellResult {
+  accept(message: QueuedMessage): TellResult {
     if (this.#closed) {
       this.#host.deadLetters.add(this.address, message.kind, "no-actor");
       return "dead";
@@ -120,7 +120,7 @@ export class Cell implements Child, Runnable {
   }
 
   /** Put a message into the mailbox, even if it is full. */
-  force(message: Message): void {
+  force(message: QueuedMessage): void {
     if (this.#closed) return this.#host.deadLetters.add(this.address, message.kind, "no-actor");
     this.#mailbox.force(message);
     this.#wake();
@@ -194,7 +194,7 @@ export class Cell implements Child, Runnable {
     this.#host.scheduler.ready(this);
   }
 
-  #handle(instance: Instance, message: Message): void {
+  #handle(instance: Instance, message: QueuedMessage): void {
     const { kind, asker = null } = message;
     if (asker !== null && !asker.waiting()) {
       this.#expired++;

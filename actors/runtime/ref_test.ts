@@ -3,7 +3,7 @@ import type { Envelope } from "./messages.ts";
 import { ActorSystem } from "./system.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { fake } from "./testing/fake.ts";
-import { oneForOne, outcome, puppet, type PuppetProtocol, type Stage, stage } from "./testing/stage.ts";
+import { type ActorStage, oneForOne, outcome, puppet, type PuppetProtocol, stage } from "./testing/stage.ts";
 
 const soon = { timeoutMs: 100 };
 
@@ -11,8 +11,8 @@ const soon = { timeoutMs: 100 };
 async function pair(mailboxCapacity = 10) {
   const diary: string[] = [];
   const envelopes: Envelope[] = [];
-  const one: Stage = await stage(oneForOne(puppet("a", diary)), "n1");
-  const two: Stage = await stage(oneForOne(puppet("b", diary, { mailboxCapacity })), "n2");
+  const one: ActorStage = await stage(oneForOne(puppet("a", diary)), "n1");
+  const two: ActorStage = await stage(oneForOne(puppet("b", diary, { mailboxCapacity })), "n2");
   const link = { up: true };
   for (const [from, to] of [[one, two], [two, one]] as const) {
     from.system.setTransport({

@@ -8,7 +8,7 @@ import {
   assertThrows,
 } from "../../storage/util/testing/assert.ts";
 import type { DiskFaults, SimulatedDisk } from "./disk.ts";
-import { type Fate, SimulatedFile } from "./file.ts";
+import { type CrashOutcome, SimulatedFile } from "./file.ts";
 import { Names } from "./names.ts";
 import { SimulatedRandom } from "./random.ts";
 import { Simulation } from "./simulation.ts";
@@ -123,7 +123,7 @@ Deno.test("simulated file: planted bugs: bytes are lost, invented or moved; the 
     override synced(): void {}
   }
   class Inventing extends SimulatedFile {
-    override crash(random: SimulatedRandom): Fate {
+    override crash(random: SimulatedRandom): CrashOutcome {
       const fate = super.crash(random);
       if (this.view().length > 0) this.view()[0]! ^= 0x55;
       return fate;
@@ -169,7 +169,7 @@ Deno.test("simulated file: a crash can lose, keep, cut, tear or reorder writes t
 
 Deno.test("simulated file: planted bug: a crash keeps all unsynced writes; the test detects it", () => {
   class Keeping extends SimulatedFile {
-    override crash(): Fate {
+    override crash(): CrashOutcome {
       return "kept";
     }
   }

@@ -2,7 +2,7 @@
  * The kinds of faults of a simulated cluster. `timetable.ts` chooses them, and `net/cluster/nemesis.ts` causes them.
  */
 
-import { exact, integer, list, oneOf, real, type Shape, ShapeError } from "../../storage/util/shape.ts";
+import { exact, integer, list, oneOf, real, type Schema, SchemaError } from "../../storage/util/schema.ts";
 
 /** Describes a kind of fault: its effect, and how severe it can be. */
 export type KindFacts = {
@@ -190,7 +190,7 @@ export function describeFault({ kind, nodes, lastsMs, amount }: Fault): string {
 }
 
 /** Create a validator for a hand-written fault. `time` is the validator for its fields `atMs` and `lastsMs`. */
-export function faultShape(machines: number, time: Shape<number>): Shape<Fault> {
+export function faultSchema(machines: number, time: Schema<number>): Schema<Fault> {
   const fields = exact({
     kind: oneOf(...FAULT_KINDS),
     atMs: time,
@@ -205,10 +205,10 @@ export function faultShape(machines: number, time: Shape<number>): Shape<Fault> 
     const { unit, range: [least, most], on } = FAULTS[kind];
     if (amount < least || amount > most) {
       const expected = `for ${kind} a number from ${least} to ${most} (${unit})`;
-      throw new ShapeError(`${path}.amount`, expected, amount);
+      throw new SchemaError(`${path}.amount`, expected, amount);
     }
     if (on !== "all" && nodes.length === 0) {
-      throw new ShapeError(`${path}.nodes`, "at least one node", nodes);
+      throw new SchemaError(`${path}.nodes`, "at least one node", nodes);
     }
     return fault;
   };

@@ -17,7 +17,7 @@ import type { SimulatedRandom } from "./random.ts";
 /** A disk usually writes whole sectors of this size. */
 const SECTOR_BYTES = 512;
 
-type Change =
+type UnsyncedWrite =
   | {
     readonly kind: "write";
     readonly sequence: number;
@@ -30,7 +30,7 @@ type Change =
  * A crash affects a file's unsynced writes in one of four ways. It loses all, keeps all, keeps only a prefix (`torn`),
  * or keeps a prefix and random sectors of the later writes (`reordered`).
  */
-export type Fate = "lost" | "kept" | "torn" | "reordered";
+export type CrashOutcome = "lost" | "kept" | "torn" | "reordered";
 
 const FATES = ["lost", "kept", "torn", "reordered"] as const;
 
@@ -40,7 +40,7 @@ type Piece = { readonly moment: number; readonly at: number; readonly bytes: Uin
 export class SimulatedFile {
   #visible = new GrowingBytes();
   #durable = new GrowingBytes();
-  #pending: Change[] = [];
+  #pending: UnsyncedWrite[] = [];
   #sequence = 0;
 
   constructor(readonly birthMs = 0) {}
@@ -85,7 +85,7 @@ export class SimulatedFile {
   }
 
   /** Cut the power. Returns what happened to the changes that were not synced. */
-  crash(random: SimulatedRandom): Fate {
+  crash(random: SimulatedRandom): CrashOutcome {
     const fate = this.#settle(this.#take(Infinity), random);
     this.#visible = new GrowingBytes();
     this.#visible.write(0, this.#durable.view());
@@ -98,17 +98,17 @@ export class SimulatedFile {
     }
   }
 
-  #change(change: Change): void {
+  #change(change: UnsyncedWrite): void {
     apply(this.#visible, change);
     this.#pending.push(change);
   }
 
-  #take(mark: number): Change[] {
+  #take(mark: number): UnsyncedWrite[] {
     const later = this.#pending.findIndex((change) => change.sequence > mark);
     return this.#pending.splice(0, later < 0 ? this.#pending.length : later);
   }
 
-  #settle(changes: readonly Change[], random: SimulatedRandom): Fate {
+  #settle(changes: readonly UnsyncedWrite[], random: SimulatedRandom): CrashOutcome {
     const fate = random.pick(FATES);
     if (changes.length === 0) return "kept";
     if (fate === "lost") return fate;
@@ -126,7 +126,7 @@ export class SimulatedFile {
    * Simulate out-of-order writeback: for each sector, persist a random prefix of the writes to that sector. A
    * truncation and all changes after it are lost.
    */
-  #scatter(changes: readonly Change[], random: SimulatedRandom): void {
+  #scatter(changes: readonly UnsyncedWrite[], random: SimulatedRandom): void {
     const truncation = changes.findIndex((change) => change.kind === "truncate");
     const writes = truncation < 0 ? changes : changes.slice(0, truncation);
     let size = this.#durable.size; // the file also gets the size that it had at a random moment
@@ -163,7 +163,7 @@ export class SimulatedFile {
   }
 }
 
-function apply(contents: GrowingBytes, change: Change): void {
+function apply(contents: GrowingBytes, change: UnsyncedWrite): void {
   if (change.kind === "write") contents.write(change.position, change.bytes);
   else contents.resize(change.sizeBytes);
 }

@@ -8,28 +8,28 @@
  * another is atomic: after a crash it has happened in both or in neither.
  */
 
-import { type Entry as AnyEntry, parentOf, type Tree } from "../../storage/env/tree_disk.ts";
+import { type FileTree, parentOf, type TreeEntry as AnyEntry } from "../../storage/env/tree_disk.ts";
 import type { SimulatedFile } from "./file.ts";
 import type { SimulatedRandom } from "./random.ts";
 
-type Entry = AnyEntry<SimulatedFile>;
+type NameEntry = AnyEntry<SimulatedFile>;
 
-interface Change {
+interface NameChange {
   readonly sequence: number;
   readonly directories: readonly string[];
   readonly from?: string;
   readonly to?: string;
-  readonly entry?: Entry;
+  readonly entry?: NameEntry;
 }
 
 /** All names on one disk. Paths must be normalized. */
-export class Names implements Tree<SimulatedFile> {
-  #visible = new Map<string, Entry>([["", "directory"]]);
-  #durable = new Map<string, Entry>([["", "directory"]]);
-  #pending: Change[] = [];
+export class Names implements FileTree<SimulatedFile> {
+  #visible = new Map<string, NameEntry>([["", "directory"]]);
+  #durable = new Map<string, NameEntry>([["", "directory"]]);
+  #pending: NameChange[] = [];
   #sequence = 0;
 
-  get(path: string): Entry | undefined {
+  get(path: string): NameEntry | undefined {
     return this.#visible.get(path);
   }
 
@@ -51,11 +51,11 @@ export class Names implements Tree<SimulatedFile> {
     return files;
   }
 
-  entries(): IterableIterator<[string, Entry]> {
+  entries(): IterableIterator<[string, NameEntry]> {
     return this.#visible.entries();
   }
 
-  set(to: string, entry: Entry): void {
+  set(to: string, entry: NameEntry): void {
     this.#change({ sequence: ++this.#sequence, directories: [parentOf(to)], to, entry });
   }
 
@@ -63,7 +63,7 @@ export class Names implements Tree<SimulatedFile> {
     this.#change({ sequence: ++this.#sequence, directories: [parentOf(from)], from });
   }
 
-  rename(from: string, to: string, entry: Entry): void {
+  rename(from: string, to: string, entry: NameEntry): void {
     const directories = [parentOf(to), parentOf(from)];
     this.#change({ sequence: ++this.#sequence, directories, from, to, entry });
   }
@@ -91,7 +91,7 @@ export class Names implements Tree<SimulatedFile> {
     this.#visible = new Map(this.#durable);
   }
 
-  #change(change: Change): void {
+  #change(change: NameChange): void {
     apply(this.#visible, change);
     this.#pending.push(change);
   }
@@ -101,7 +101,7 @@ export class Names implements Tree<SimulatedFile> {
    * durable. A rename across directories is atomic, so it also makes the earlier changes of both directories durable.
    */
   #commit(moments: Map<string, number>): void {
-    const kept = new Set<Change>();
+    const kept = new Set<NameChange>();
     for (const change of this.#pending.toReversed()) {
       const { directories, sequence } = change;
       if (!directories.some((directory) => (moments.get(directory) ?? 0) >= sequence)) continue;
@@ -115,7 +115,7 @@ export class Names implements Tree<SimulatedFile> {
   }
 }
 
-function apply(names: Map<string, Entry>, change: Change): void {
+function apply(names: Map<string, NameEntry>, change: NameChange): void {
   if (change.from !== undefined) names.delete(change.from);
   if (change.to !== undefined && change.entry !== undefined) names.set(change.to, change.entry);
 }

@@ -14,9 +14,9 @@ import {
   SIMULATED_DOMAIN,
 } from "../../storage/env/environment.ts";
 import type { Events, Process } from "./events.ts";
-import { type Lane, type LinkFaults, Links, NO_DETAIL, type SeenMessage } from "./wires.ts";
+import { type Lane, type LinkFaults, NO_DETAIL, type SeenMessage, SimulatedLinks } from "./wires.ts";
 import type { SimulatedRandom } from "./random.ts";
-import { never, Stream } from "./stream.ts";
+import { never, SimulatedStream } from "./stream.ts";
 
 /** How many connections may wait to be accepted. Further attempts to connect get no answer. */
 const BACKLOG = 128;
@@ -39,9 +39,9 @@ export class SimulatedNetwork {
 
   readonly #events: Events;
   readonly #random: SimulatedRandom;
-  readonly #links: Links;
+  readonly #links: SimulatedLinks;
   readonly #listeners = new Map<string, SimulatedListener>();
-  readonly #streams = new Map<Process, Set<Stream>>();
+  readonly #streams = new Map<Process, Set<SimulatedStream>>();
   readonly #sockets = new Map<string, SocketFaults>();
   #connections = 0;
   #nextPort = FIRST_EPHEMERAL_PORT;
@@ -54,7 +54,7 @@ export class SimulatedNetwork {
   ) {
     this.#events = events;
     this.#random = random.fork("sockets");
-    this.#links = new Links(events, random, onMessage);
+    this.#links = new SimulatedLinks(events, random, onMessage);
     this.faults = this.#links.faults;
   }
 
@@ -70,14 +70,14 @@ export class SimulatedNetwork {
     return faults;
   }
 
-  /** Hold all data from one machine to another, until {@link SimulatedNetwork.mend} is called. */
+  /** Hold all data from one machine to another, until {@link SimulatedNetwork.reconnect} is called. */
   cut(from: string, to: string): void {
     this.#links.cut(from, to);
   }
 
   /** Undo {@link SimulatedNetwork.cut}. */
-  mend(from: string, to: string): void {
-    this.#links.mend(from, to);
+  reconnect(from: string, to: string): void {
+    this.#links.reconnect(from, to);
   }
 
   /** Cut both directions between two groups of machines. */
@@ -121,7 +121,7 @@ export class SimulatedNetwork {
     return Promise.resolve(listener);
   }
 
-  #acceptError({ node }: Process, connection: Stream): NetworkError | null {
+  #acceptError({ node }: Process, connection: SimulatedStream): NetworkError | null {
     const { scanRate } = this.sockets(node);
     if (this.#isExhausted(node)) return new NetworkError("exhausted", "too many open files");
     if (connection.isReset) return new NetworkError("reset", "the client closed the connection too early");
@@ -166,7 +166,7 @@ export class SimulatedNetwork {
         const isOrdered = this.orderedPorts.has(remote.port);
         const mine = this.#stream(process, remote, there, isOrdered);
         const theirs = this.#stream(listener.process, local, back, isOrdered);
-        Stream.join(mine, theirs);
+        SimulatedStream.join(mine, theirs);
         listener.onConnection(theirs);
         this.#links.travel(back, "welcome", () => {
           if (!process.alive) mine.abort();
@@ -177,12 +177,12 @@ export class SimulatedNetwork {
     });
   }
 
-  #stream(process: Process, remote: Endpoint, lane: Lane, isOrdered: boolean): Stream {
+  #stream(process: Process, remote: Endpoint, lane: Lane, isOrdered: boolean): SimulatedStream {
     const own = this.#streams.get(process) ?? new Set();
     this.#streams.set(process, own);
-    const onEnd = (stream: Stream) => void own.delete(stream);
+    const onEnd = (stream: SimulatedStream) => void own.delete(stream);
     const parts = { process, remote, lane, isOrdered, links: this.#links, events: this.#events, onEnd };
-    const stream = new Stream(parts);
+    const stream = new SimulatedStream(parts);
     own.add(stream);
     return stream;
   }
@@ -204,13 +204,13 @@ function keyOf(machine: string, port: number): string {
 
 interface Sockets {
   /** The error with which `accept` fails for a connection; null if it succeeds. */
-  readonly errorOf: (connection: Stream) => NetworkError | null;
+  readonly errorOf: (connection: SimulatedStream) => NetworkError | null;
   readonly missing: () => number;
   readonly onClose: () => void;
 }
 
 class SimulatedListener implements Listener {
-  readonly #backlog: Stream[] = [];
+  readonly #backlog: SimulatedStream[] = [];
   /** The calls of `accept` that wait for a connection. */
   readonly #acceptors: PromiseWithResolvers<Connection>[] = [];
   #closed = false;
@@ -249,7 +249,7 @@ class SimulatedListener implements Listener {
     for (const { reject } of this.#acceptors.splice(0)) reject(error);
   }
 
-  onConnection(stream: Stream): void {
+  onConnection(stream: SimulatedStream): void {
     this.#backlog.push(stream);
     this.events.wake(this.process, "accept", () => this.#serve());
   }

@@ -185,7 +185,7 @@ Deno.test("simulated network: data sent while a direction is cut arrives later, 
   assertEquals(pair.heard, [0, 1, 2]);
   await other.write(Uint8Array.of(1)); // the other direction still works
   assertEquals(await simulation.complete(connection.read(new Uint8Array(5))), 1);
-  simulation.network.mend("a", "b");
+  simulation.network.reconnect("a", "b");
   await pair.send(20, 30, 0.01);
   await simulation.runFor(5);
   assertEquals(pair.heard, range(0, 30));

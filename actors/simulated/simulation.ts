@@ -43,7 +43,7 @@ export interface SimulationOptions {
 }
 
 /** A machine. It outlives the processes that run on it. */
-interface Machine {
+interface SimulatedMachine {
   readonly clock: SimulatedClock;
   readonly disk: SimulatedDisk;
   starts: number;
@@ -82,7 +82,7 @@ export class Simulation {
   readonly #events: Events;
   readonly #root: SimulatedRandom;
   readonly #onLog: ((line: LogLine) => void) | null;
-  readonly #machines = new Map<string, Machine>();
+  readonly #machines = new Map<string, SimulatedMachine>();
   #running = false;
 
   /** Create a simulation without machines. Each machine is created when it is first used. */
@@ -248,7 +248,7 @@ export class Simulation {
     }
   }
 
-  #machine(node: string): Machine {
+  #machine(node: string): SimulatedMachine {
     let machine = this.#machines.get(node);
     if (!machine) {
       const disk = new SimulatedDisk(this.#events, this.#root.fork(`disk/${node}`));
@@ -258,7 +258,7 @@ export class Simulation {
     return machine;
   }
 
-  #start(node: string, machine: Machine): { process: Process; environment: Environment } {
+  #start(node: string, machine: SimulatedMachine): { process: Process; environment: Environment } {
     const process = new Process(node, ++machine.starts);
     const random = this.#root.fork(`node/${node}/${process.start}`);
     const environment: Environment = {

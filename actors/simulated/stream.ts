@@ -8,7 +8,7 @@
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { type Connection, type Endpoint, NetworkError } from "../../storage/env/environment.ts";
 import type { Events, Process } from "./events.ts";
-import type { Detail, Lane, Links, Travelling } from "./wires.ts";
+import type { Detail, Lane, SimulatedLinks, Travelling } from "./wires.ts";
 
 /** How many bytes one end of a connection may write before the other end has read any of them. */
 const WINDOW_BYTES = 256 * 1024;
@@ -20,7 +20,7 @@ interface Chunk {
 }
 
 /** A blocked call of `read` or `write`. `bytes` is the buffer that was passed to the call. */
-interface Call<Result> extends PromiseWithResolvers<Result> {
+interface BlockedCall<Result> extends PromiseWithResolvers<Result> {
   readonly bytes: Uint8Array;
 }
 
@@ -30,9 +30,9 @@ interface StreamParts {
   readonly lane: Lane;
   /** Whether all bytes arrive once and in order. */
   readonly isOrdered: boolean;
-  readonly links: Links;
+  readonly links: SimulatedLinks;
   readonly events: Events;
-  readonly onEnd: (stream: Stream) => void;
+  readonly onEnd: (stream: SimulatedStream) => void;
 }
 
 /** A promise that never settles: the result of calls by a process that has ended. */
@@ -40,14 +40,14 @@ export function never<T>(): Promise<T> {
   return new Promise(() => {});
 }
 
-export class Stream implements Connection {
+export class SimulatedStream implements Connection {
   readonly remote: Endpoint;
   readonly process: Process;
 
-  #peer: Stream | null = null;
+  #peer: SimulatedStream | null = null;
   #chunks: Chunk[] = [];
-  #readers: Call<number | null>[] = [];
-  #writers: Call<number>[] = [];
+  #readers: BlockedCall<number | null>[] = [];
+  #writers: BlockedCall<number>[] = [];
   #inFlightBytes = 0;
   #ended = false; // true when the peer has closed its end
   #closed = false; // true when this end is closed
@@ -58,7 +58,7 @@ export class Stream implements Connection {
     this.process = parts.process;
   }
 
-  static join(a: Stream, b: Stream): void {
+  static join(a: SimulatedStream, b: SimulatedStream): void {
     a.#peer = b;
     b.#peer = a;
   }

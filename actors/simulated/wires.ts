@@ -59,13 +59,13 @@ export interface Lane {
   readonly connection: number;
   readonly from: string;
   readonly to: string;
-  readonly link: Link;
+  readonly link: MachineLink;
   /** The arrival time of the latest in-order message. Later in-order messages must not arrive before this time. */
   lastArrival: number;
 }
 
 /** The path from one machine to another. */
-interface Link {
+interface MachineLink {
   /** Fault settings for this link alone. Null if the link uses the network's default fault settings. */
   faults: LinkFaults | null;
   cut: boolean;
@@ -81,12 +81,12 @@ export interface Detail {
 
 export const NO_DETAIL: Detail = { label: "", bytes: new Uint8Array(0) };
 
-export class Links {
+export class SimulatedLinks {
   /** The default fault settings, for links that have no settings of their own. Loopback traffic is not affected. */
   readonly faults: LinkFaults = new LinkFaults();
 
   /** Maps each sending machine to its links, by receiving machine. */
-  readonly #links = new Map<string, Map<string, Link>>();
+  readonly #links = new Map<string, Map<string, MachineLink>>();
 
   constructor(
     readonly events: Events,
@@ -107,7 +107,7 @@ export class Links {
   }
 
   /** End the network partition in this direction. The data that was held during the partition arrives now. */
-  mend(from: string, to: string): void {
+  reconnect(from: string, to: string): void {
     const link = this.#link(from, to);
     if (!link.cut) return;
     link.cut = false;
@@ -122,7 +122,7 @@ export class Links {
     for (const [from, links] of this.#links) {
       for (const [to, link] of links) {
         if (link.faults) Object.assign(link.faults, new LinkFaults());
-        this.mend(from, to);
+        this.reconnect(from, to);
       }
     }
   }
@@ -170,7 +170,7 @@ export class Links {
     return this.events.occurs("delay", random, slowRate) ? delayMs + random.between(0, slowMs) : delayMs;
   }
 
-  #link(from: string, to: string): Link {
+  #link(from: string, to: string): MachineLink {
     let links = this.#links.get(from);
     if (!links) this.#links.set(from, links = new Map());
     let link = links.get(to);

@@ -6,10 +6,10 @@ import { type Context, EXIT } from "../common/command.ts";
 import { inOrder } from "../common/in_order.ts";
 import { connectTo, isRequestFailure } from "../common/node_client.ts";
 import { Progress } from "../common/progress.ts";
-import { Records } from "./workload_records.ts";
-import { type Measured, measuredOf, type Report } from "./report.ts";
+import { WorkloadRecords } from "./workload_records.ts";
+import { type BenchReport, type Measured, summarize } from "./report.ts";
 import { Streams } from "./streams.ts";
-import { type Letter, senderOf, type Stage, WORKLOADS } from "./workloads.ts";
+import { type BenchContext, createSender, type Letter, WORKLOADS } from "./workloads.ts";
 
 /** Each workload runs for this long before it is measured, so that connections are open and caches are filled. */
 const WARM_UP_MS = 1_000;
@@ -29,7 +29,7 @@ interface Options {
 }
 
 export class Benchmark {
-  readonly #records: Records;
+  readonly #records: WorkloadRecords;
   readonly #progress: Progress;
   readonly #stopped = Promise.withResolvers<void>();
   #isStopped = false;
@@ -37,7 +37,7 @@ export class Benchmark {
   constructor(readonly options: Options, readonly context: Context, readonly environment: Environment) {
     const { clock, random } = environment;
     const prefix = `denamo-bench-${random.bytes(4).toHex()}-`;
-    this.#records = new Records(prefix, options["value-bytes"], random);
+    this.#records = new WorkloadRecords(prefix, options["value-bytes"], random);
     this.#progress = new Progress(context.terminal, () => clock.now());
   }
 
@@ -52,7 +52,7 @@ export class Benchmark {
     this.#stopped.resolve();
   }
 
-  async run(): Promise<Report> {
+  async run(): Promise<BenchReport> {
     const { workloads, keep, keys, concurrency, rate = null, "value-bytes": valueBytes } = this.options;
     await using connections = new AsyncDisposableStack();
     const stage = await this.#connect(connections);
@@ -74,7 +74,7 @@ export class Benchmark {
   }
 
   /** Connect to all members. They are disconnected when `connections` is disposed of. */
-  async #connect(connections: AsyncDisposableStack): Promise<Stage> {
+  async #connect(connections: AsyncDisposableStack): Promise<BenchContext> {
     const first = connections.use(await connectTo(this.options, this.context));
     const { members, owners } = await first.admin("ring", {});
     const addresses = [...new Set([formatAddress(this.options), ...members.map(({ address }) => address)])];
@@ -96,10 +96,10 @@ export class Benchmark {
     };
   }
 
-  async #measure(workload: Letter, stage: Stage): Promise<Measured> {
+  async #measure(workload: Letter, stage: BenchContext): Promise<Measured> {
     const { seconds, rate = null } = this.options;
     const streams = new Streams(this.environment.clock, rate);
-    const send = senderOf(WORKLOADS[workload], stage);
+    const send = createSender(WORKLOADS[workload], stage);
     for (let stream = 0; stream < stage.concurrency; stream++) streams.add(send);
     await this.#pause(WARM_UP_MS);
     streams.take();
@@ -107,12 +107,12 @@ export class Benchmark {
     const elapsed = () => (this.environment.clock.now() - beganAt) / 1000;
     while (elapsed() < seconds && !this.#isStopped) {
       await this.#pause(Math.min(TICK_MS, 1000 * (seconds - elapsed())));
-      const { perSecond, requests } = measuredOf(workload, streams.outcomes, elapsed(), 0);
+      const { perSecond, requests } = summarize(workload, streams.outcomes, elapsed(), 0);
       const slowest = Math.max(0, ...Object.values(requests).map(({ p99Ms }) => p99Ms));
       const text = `${Math.round(perSecond).toLocaleString("en")} requests/s, p99 ${slowest.toFixed(1)} ms`;
       this.#progress.show(elapsed() / seconds, `${WORKLOADS[workload].name}: ${text}`);
     }
-    const measured = measuredOf(workload, streams.take(), elapsed(), streams.overdue);
+    const measured = summarize(workload, streams.take(), elapsed(), streams.overdue);
     await streams.stop();
     this.#progress.clear();
     return measured;
@@ -127,7 +127,7 @@ export class Benchmark {
   }
 
   /** Delete all keys, but give up after a few failures: the cluster is probably down. Returns how many are left. */
-  async #remove({ client, records, concurrency }: Stage): Promise<number> {
+  async #remove({ client, records, concurrency }: BenchContext): Promise<number> {
     let [left, failures] = [0, 0];
     await this.#each(records.count, "removed", async (number) => {
       if (failures >= concurrency) return void left++;

@@ -4,7 +4,7 @@ import { createHistogram } from "node:perf_hooks";
 
 const MOST_US = 2 ** 31 - 1;
 
-export class Histogram {
+export class LatencyHistogram {
   readonly #counts = createHistogram({ lowest: 1, highest: MOST_US, figures: 3 });
 
   get count(): number {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { Histogram } from "./histogram.ts";
+import { LatencyHistogram } from "./histogram.ts";
 
 Deno.test("histogram: quantiles differ from those of a sorted list by at most one part in 1,000", () => {
   const latency = fc.oneof(
@@ -12,7 +12,7 @@ Deno.test("histogram: quantiles differ from those of a sorted list by at most on
       fc.array(latency, { minLength: 1 }),
       fc.double({ min: 0.01, max: 1, noNaN: true }),
       (all, q) => {
-        const histogram = new Histogram();
+        const histogram = new LatencyHistogram();
         for (const ms of all) histogram.add(ms);
         const sorted = all.map((ms) => Math.round(ms * 1000) / 1000).sort((a, b) => a - b);
         const exact = sorted[Math.ceil(q * all.length) - 1]!;
@@ -25,7 +25,7 @@ Deno.test("histogram: quantiles differ from those of a sorted list by at most on
 });
 
 Deno.test("histogram: without latencies every quantile is 0; latencies above half an hour count as half an hour", () => {
-  const histogram = new Histogram();
+  const histogram = new LatencyHistogram();
   assertEquals(histogram.quantile(0.99), 0);
   histogram.add(1e12);
   assertEquals(histogram.quantile(1), (2 ** 31 - 1) / 1000);

@@ -2,9 +2,9 @@ import { counted, type Paint, table } from "../common/paint.ts";
 import type { Outcomes } from "./streams.ts";
 import { type Letter, WORKLOADS } from "./workloads.ts";
 
-export type Measured = ReturnType<typeof measuredOf>;
+export type Measured = ReturnType<typeof summarize>;
 
-export interface Report {
+export interface BenchReport {
   readonly keys: number;
   readonly valueBytes: number;
   readonly concurrency: number;
@@ -16,7 +16,7 @@ export interface Report {
   readonly workloads: readonly Measured[];
 }
 
-export function measuredOf(
+export function summarize(
   workload: Letter,
   outcomes: ReadonlyMap<string, Outcomes>,
   seconds: number,
@@ -45,7 +45,7 @@ const LATE = 0.01;
 const HEADINGS = "workload,request,>per second,>p50 ms,>p95 ms,>p99 ms,>p99.9 ms,>max ms,failed".split(",");
 
 export function reportInWords(
-  { keys, valueBytes, concurrency, rate, kept, workloads }: Report,
+  { keys, valueBytes, concurrency, rate, kept, workloads }: BenchReport,
   paint: Paint,
 ): string {
   const rows = workloads.flatMap(({ workload, perSecond, requests }) => {

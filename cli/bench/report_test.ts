@@ -1,20 +1,20 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { paint } from "../common/paint.ts";
-import { measuredOf, type Report, reportInWords } from "./report.ts";
-import { Histogram } from "./histogram.ts";
+import { type BenchReport, reportInWords, summarize } from "./report.ts";
+import { LatencyHistogram } from "./histogram.ts";
 
 Deno.test("bench: the table has a row for each kind of request, and says whether the cluster fell behind the target rate", () => {
-  const latencies = new Histogram();
+  const latencies = new LatencyHistogram();
   for (let ms = 1; ms <= 100; ms++) latencies.add(ms);
   const outcomes = new Map([
     ["read", { latencies, failures: new Map() }],
     ["update", { latencies, failures: new Map([["timeout", 3]]) }],
   ]);
-  const report: Report = {
+  const report: BenchReport = {
     ...{ keys: 10_000, valueBytes: 1_000, concurrency: 8, rate: 100, kept: null, left: 0 },
     workloads: [
-      measuredOf("a", outcomes, 10, 700),
-      measuredOf("c", new Map([["read", outcomes.get("read")!]]), 1, 0),
+      summarize("a", outcomes, 10, 700),
+      summarize("c", new Map([["read", outcomes.get("read")!]]), 1, 0),
     ],
   };
   assertEquals(reportInWords(report, paint(false)).split("\n"), [

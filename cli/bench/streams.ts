@@ -10,20 +10,20 @@
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
-import { Histogram } from "./histogram.ts";
+import { LatencyHistogram } from "./histogram.ts";
 
 /** After a failure, a stream waits for this long, so that it does not flood an overloaded cluster with requests. */
 const PAUSE_MS = 10;
 
 /** Called when a request has ended. `failure` is its error code; null if it succeeded. */
-export type Ended = (operation: string, failure: string | null) => void;
+export type OnEnded = (operation: string, failure: string | null) => void;
 
 /** Sends a request, and calls `ended` once, when the request has ended. */
-export type Send = (ended: Ended) => void;
+export type Send = (ended: OnEnded) => void;
 
 /** The results of all requests of one kind: their latencies, and how often each error occurred. */
 export interface Outcomes {
-  readonly latencies: Histogram;
+  readonly latencies: LatencyHistogram;
   readonly failures: Map<string, number>;
 }
 
@@ -60,7 +60,7 @@ export class Streams {
       // The request is not due yet. Its latency counts from when the timer fires, so that timer lag is not measured.
       else this.clock.after(waitMs, () => this.#isOver || begin(this.clock.now()));
     };
-    const ended: Ended = (operation, failure) => {
+    const ended: OnEnded = (operation, failure) => {
       this.#count(operation, failure, this.clock.now() - startedAt);
       if (--this.#inFlight === 0 && this.#isOver) this.#idle.resolve();
       if (failure === null) next();
@@ -72,7 +72,7 @@ export class Streams {
   #count(operation: string, failure: string | null, elapsedMs: number): void {
     let outcomes = this.outcomes.get(operation);
     if (outcomes === undefined) {
-      outcomes = { latencies: new Histogram(), failures: new Map() };
+      outcomes = { latencies: new LatencyHistogram(), failures: new Map() };
       this.outcomes.set(operation, outcomes);
     }
     const { latencies, failures } = outcomes;

@@ -1,10 +1,10 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { FakeClock } from "../../actors/runtime/testing/fake.ts";
-import { type Ended, type Send, Streams } from "./streams.ts";
+import { type OnEnded, type Send, Streams } from "./streams.ts";
 
 /** Answers requests after this many milliseconds. */
 function answering(clock: FakeClock, latencyMs: () => number, failure: string | null = null): Send {
-  return (ended: Ended) => void clock.after(latencyMs(), () => ended("read", failure));
+  return (ended: OnEnded) => void clock.after(latencyMs(), () => ended("read", failure));
 }
 
 Deno.test("benchmark: with no target rate, a client sends its next request when the last one is answered", async () => {

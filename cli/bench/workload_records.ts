@@ -5,7 +5,7 @@ const KEY_DIGITS = 9;
 /** Benchmark values are slices of one random buffer. Each slice starts at a random offset below this number. */
 const NOISE_BYTES = 1 << 16;
 
-export class Records {
+export class WorkloadRecords {
   /** How many keys were created. The newest ones may not be written to the cluster yet. */
   count = 0;
   readonly #noise: Uint8Array;

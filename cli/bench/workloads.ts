@@ -6,17 +6,17 @@
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import type { Random } from "../../storage/env/environment.ts";
 import { isRequestFailure, type NodeClient } from "../common/node_client.ts";
-import type { Records } from "./workload_records.ts";
+import type { WorkloadRecords } from "./workload_records.ts";
 import type { Send } from "./streams.ts";
 
 export type Letter = "a" | "b" | "c" | "d" | "e" | "f";
 
-export type Operation = "read" | "read latest" | "update" | "insert" | "modify" | "scan";
+export type BenchOperation = "read" | "read latest" | "update" | "insert" | "modify" | "scan";
 
 export interface Workload {
   readonly name: string;
   /** The kinds of requests, each with its share in percent. */
-  readonly mix: readonly (readonly [Operation, number])[];
+  readonly mix: readonly (readonly [BenchOperation, number])[];
 }
 
 export const WORKLOADS: Readonly<Record<Letter, Workload>> = {
@@ -31,20 +31,22 @@ export const WORKLOADS: Readonly<Record<Letter, Workload>> = {
 const MOST_SCANNED = 100;
 const SCAN_MS = 4_000;
 
-export interface Stage {
+export interface BenchContext {
   /** A client that uses all members. */
   readonly client: NodeClient;
   /** A client for each member, for requests that only a certain member can answer. */
   readonly members: readonly NodeClient[];
   readonly partitions: number;
-  readonly records: Records;
+  readonly records: WorkloadRecords;
   readonly random: Random;
   readonly concurrency: number;
 }
 
-type Outcome = { readonly ok: true } | { readonly ok: false; readonly code: string };
+type BenchOutcome = { readonly ok: true } | { readonly ok: false; readonly code: string };
 
-const SEND: Readonly<Record<Operation, (stage: Stage, done: (outcome: Outcome) => void) => void>> = {
+const SEND: Readonly<
+  Record<BenchOperation, (stage: BenchContext, done: (outcome: BenchOutcome) => void) => void>
+> = {
   read: ({ client, records }, done) => client.submitGet(records.any(), {}, done),
   "read latest": ({ client, records, concurrency }, done) =>
     client.submitGet(records.latest(concurrency), {}, done),
@@ -69,7 +71,7 @@ const SEND: Readonly<Record<Operation, (stage: Stage, done: (outcome: Outcome) =
   },
 };
 
-async function scan({ client, members, partitions, records, random }: Stage): Promise<Outcome> {
+async function scan({ client, members, partitions, records, random }: BenchContext): Promise<BenchOutcome> {
   const after = records.any();
   const listed = await members[random.integer(members.length)]!.admin("keys", {
     place: { partition: partitionOf(after, partitions), after },
@@ -81,7 +83,7 @@ async function scan({ client, members, partitions, records, random }: Stage): Pr
   return listed;
 }
 
-export function senderOf({ mix }: Workload, stage: Stage): Send {
+export function createSender({ mix }: Workload, stage: BenchContext): Send {
   return (ended) => {
     let drawn = stage.random.integer(100);
     const [operation] = mix.find(([, share]) => (drawn -= share) < 0)!;

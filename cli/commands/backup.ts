@@ -12,6 +12,7 @@ import { sleep } from "../common/local_node.ts";
 import { accepted, connectTo, isRequestFailure, messageOf, type NodeClient } from "../common/node_client.ts";
 import { counted, type Paint, size, table } from "../common/paint.ts";
 import { Progress } from "../common/progress.ts";
+import type { OnProgress } from "../../storage/engine/engine.ts";
 
 export const backup = command({
   name: "backup",
@@ -80,12 +81,10 @@ function showClusterBackup(backup: ClusterBackup, directory: string, paint: Pain
 
 const POLL_MS = 100;
 
-type OnProgress = (fraction: number) => void;
-
 export type ClusterBackup = ReturnType<typeof combine>;
 
 /** The backup of one member, and the state of the member at that time. */
-export interface Part {
+export interface MemberBackup {
   readonly member: { readonly node: string; readonly address: string } & BackupOutcome;
   /** The epochs of the member's ring before and after the backup. */
   readonly epochs: readonly number[];
@@ -126,8 +125,8 @@ async function backUpMember(
   directory: string,
   connect: (address: string) => Promise<NodeClient>,
   onProgress: OnProgress,
-): Promise<Part> {
-  const failed = (code: string, message: string): Part => {
+): Promise<MemberBackup> {
+  const failed = (code: string, message: string): MemberBackup => {
     return { member: { node, address, ok: false, code, message }, epochs: [], isComplete: false, owes: [] };
   };
   try {
@@ -140,7 +139,7 @@ async function backUpMember(
     return {
       member: { node, address, ...outcome },
       epochs: [before.epoch, after.epoch],
-      isComplete: before.store.notWhole + after.store.notWhole === 0,
+      isComplete: before.store.incomplete + after.store.incomplete === 0,
       owes: before.hints.targets.map(({ node }) => node),
     };
   } catch (error) {
@@ -153,7 +152,7 @@ async function backUpMember(
 export function combine(
   { epoch, members, owners }: Pick<RingView, "epoch" | "members" | "owners">,
   w: number,
-  parts: readonly Part[],
+  parts: readonly MemberBackup[],
 ) {
   const saved = parts.filter(({ member }) => member.ok);
   const isSaved = new Set(saved.map(({ member }) => member.node));

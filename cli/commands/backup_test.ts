@@ -7,16 +7,16 @@ import { Node } from "../../net/server/node.ts";
 import { type EngineName, ENGINES } from "../../storage/engine/engines.ts";
 import type { NodeClient } from "../common/node_client.ts";
 import { run } from "../run.ts";
-import { World } from "../testing/world.ts";
+import { CliWorld } from "../testing/world.ts";
 
 /** A world whose commands connect to real nodes. */
-class Reaching extends World {
+class Reaching extends CliWorld {
   override connect(addresses: string | string[]): Promise<NodeClient> {
     return Client.connect(addresses);
   }
 }
 
-async function denamo(words: string[], interactive = false): Promise<World & { code: number }> {
+async function denamo(words: string[], interactive = false): Promise<CliWorld & { code: number }> {
   const world = new Reaching({ interactive });
   return Object.assign(world, { code: await run(words, world) });
 }

@@ -2,10 +2,10 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import type { Environment } from "../../storage/env/environment.ts";
 import { RealRandom } from "../../storage/env/real/random.ts";
 import { FakeClock } from "../../actors/runtime/testing/fake.ts";
-import type { Report } from "../bench/report.ts";
+import type { BenchReport } from "../bench/report.ts";
 import { run } from "../run.ts";
 import { MEMBERS } from "../testing/states.ts";
-import { Refused, World } from "../testing/world.ts";
+import { CliWorld, FakeRequestError } from "../testing/world.ts";
 
 const SMALL = ["--keys", "1000", "--concurrency", "2"];
 
@@ -14,11 +14,11 @@ async function bench(
   args: readonly string[],
   options: {
     readonly interactive?: boolean;
-    readonly during?: (world: World, ms: number) => void;
+    readonly during?: (world: CliWorld, ms: number) => void;
     /** How many deletes succeed. Default: all. */
     readonly deletes?: number;
   } = {},
-): Promise<World & { code: number }> {
+): Promise<CliWorld & { code: number }> {
   const clock = new FakeClock();
   let { deletes = Infinity } = options;
   const environment = { clock, random: new RealRandom() } as unknown as Environment;
@@ -26,7 +26,7 @@ async function bench(
     ring: { members: MEMBERS, owners: [[0], [1]] },
     keys: { ok: true, keys: [{ key: new TextEncoder().encode("own") }], next: null },
   };
-  const world = new World({ environment, admin, interactive: options.interactive ?? false });
+  const world = new CliWorld({ environment, admin, interactive: options.interactive ?? false });
   // Every answer takes a moment. Otherwise a request without a pause would follow the other, and no time would pass.
   const connect = world.connect.bind(world);
   world.connect = async (addresses) => {
@@ -35,7 +35,8 @@ async function bench(
     return {
       ...client,
       admin: (kind, body) => later().then(() => client.admin(kind, body)),
-      delete: (key) => deletes-- > 0 ? client.delete(key) : Promise.reject(new Refused("denied", true)),
+      delete: (key) =>
+        deletes-- > 0 ? client.delete(key) : Promise.reject(new FakeRequestError("denied", true)),
     };
   };
   world.store.set("own", [new Uint8Array()]);
@@ -52,7 +53,7 @@ async function bench(
 Deno.test("bench: it measures each workload with the requests that YCSB defines, and removes its keys", async () => {
   const world = await bench(["--seconds", "2"]);
   assertEquals([world.code, [...world.store.keys()]], [0, ["own"]]);
-  const { workloads } = JSON.parse(world.stdout) as Report;
+  const { workloads } = JSON.parse(world.stdout) as BenchReport;
   const kinds = workloads.map(({ workload, perSecond, requests }) => {
     const shares = Object.entries(requests).map(([operation, one]) =>
       [operation, one.perSecond / perSecond] as const
@@ -73,7 +74,7 @@ Deno.test("bench: it measures each workload with the requests that YCSB defines,
 
 Deno.test("bench --rate: it sends the given number of requests per second", async () => {
   const world = await bench(["--seconds", "10", "--workloads", "c", "--rate", "200"]);
-  const { workloads: [measured], rate } = JSON.parse(world.stdout) as Report;
+  const { workloads: [measured], rate } = JSON.parse(world.stdout) as BenchReport;
   assertEquals([rate, measured!.unsent], [200, 0]);
   assert(Math.abs(measured!.perSecond - 200) <= 1);
 });
@@ -91,10 +92,10 @@ Deno.test("bench --keep: the keys stay, and all begin with the prefix that the r
 });
 
 Deno.test("bench: after Ctrl-C it removes its keys, and reports what it has measured", async () => {
-  const during = (world: World, ms: number) => ms === 3_000 && world.signal();
+  const during = (world: CliWorld, ms: number) => ms === 3_000 && world.signal();
   const world = await bench(["--seconds", "60"], { during });
   assertEquals([world.code, world.store.size], [0, 1]);
-  const { workloads } = JSON.parse(world.stdout) as Report;
+  const { workloads } = JSON.parse(world.stdout) as BenchReport;
   assertEquals(workloads.map(({ workload }) => workload), ["a"]);
   assert(workloads[0]!.seconds < 3);
 });
@@ -106,7 +107,7 @@ Deno.test("bench: if keys cannot be removed, it says so, prints the results, and
     world.stderr,
     /^denamo bench: 1000 keys that begin with denamo-bench-\w+- could not be removed\n$/,
   );
-  const { workloads, left } = JSON.parse(world.stdout) as Report;
+  const { workloads, left } = JSON.parse(world.stdout) as BenchReport;
   assertEquals([workloads.length, left], [1, 1_000]);
 });
 

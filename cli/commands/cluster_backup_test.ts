@@ -1,5 +1,5 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { combine, type Part } from "./backup.ts";
+import { combine, type MemberBackup } from "./backup.ts";
 
 const [A, B, C, D] = ["a", "b", "c", "d"] as const;
 const RING = {
@@ -9,7 +9,7 @@ const RING = {
 };
 
 /** A member's part of a backup. It has no problems unless `but` adds some. */
-function part(node: string, but: Partial<Part> = {}): Part {
+function part(node: string, but: Partial<MemberBackup> = {}): MemberBackup {
   const outcome = { ok: true, directory: `/${node}`, files: 1, sizeBytes: 1, keys: 1 } as const;
   return {
     member: { node, address: `${node}:1`, ...outcome },
@@ -20,13 +20,13 @@ function part(node: string, but: Partial<Part> = {}): Part {
   };
 }
 
-function failed(node: string): Part {
+function failed(node: string): MemberBackup {
   const member = { node, address: `${node}:1`, ok: false, code: "connect", message: "nobody" } as const;
   return { member, epochs: [], isComplete: false, owes: [] };
 }
 
 /** Whether a backup is complete, how many partitions are missing, and how many may lack writes. */
-function holds(...parts: Part[]): [complete: boolean, missing: number, unsure: number] {
+function holds(...parts: MemberBackup[]): [complete: boolean, missing: number, unsure: number] {
   const { complete, missing, unsure } = combine(RING, 2, parts);
   return [complete, missing, unsure];
 }

@@ -1,7 +1,7 @@
 import { command, CommandError, type Context, EXIT } from "../common/command.ts";
 import { defaulted, toggled } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
-import { Load, type Tally } from "../common/load.ts";
+import { Load, type LoadCounts } from "../common/load.ts";
 import { freePorts, type LocalNode, settled, sleep, startNumbered } from "../common/local_node.ts";
 import type { NodeClient } from "../common/node_client.ts";
 import { type Paint, paint } from "../common/paint.ts";
@@ -30,7 +30,7 @@ export const demo = command({
     const ports = freePorts(3, 3001);
     const start = (index: number) => startNumbered(index, ports, directory, colours, print);
     const nodes = ports.map((_, index) => start(index));
-    const story = new Story(context, colours);
+    const story = new DemoStory(context, colours);
     const tell = async () => {
       await story.beginning(nodes);
       await story.conflict(nodes);
@@ -52,7 +52,7 @@ export const demo = command({
   },
 });
 
-class Story {
+class DemoStory {
   constructor(readonly context: Context, readonly paint: Paint) {}
 
   async beginning(nodes: readonly LocalNode[]): Promise<void> {
@@ -132,7 +132,7 @@ class Story {
     this.context.terminal.out(`  ${what.padEnd(40)} ${this.paint.dim("→")} ${outcome}\n`);
   }
 
-  #tell(phase: string, tally: Tally): void {
+  #tell(phase: string, tally: LoadCounts): void {
     const perSecond = (count: number) => Math.round(count / (tally.ms / 1000)).toLocaleString("en");
     const failed = tally.failed === 0
       ? "none failed"

@@ -19,7 +19,7 @@ const POLL_MS = 300;
 const JOIN = { timeoutMs: LIMITS.deadlineMs };
 
 /** Find a member by its address, by its id, or by the beginning of its id. Returns the id. */
-async function memberOf(client: NodeClient, name: string): Promise<string> {
+async function findMember(client: NodeClient, name: string): Promise<string> {
   const { members } = await client.admin("clusterState", {});
   const found = members.filter(({ id, address }) => address === name || name !== "" && id.startsWith(name));
   if (found.length === 1) return found[0]!.id;
@@ -157,7 +157,7 @@ export const replace = command({
   async run(flags, context, [name]) {
     const known = flags["known-cluster-node"];
     await using member = await context.connect(known);
-    const id = await memberOf(member, name!);
+    const id = await findMember(member, name!);
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "replace", id, known });
     const outcome = await client.admin("replace", { known, old: id }, JOIN);
@@ -182,7 +182,7 @@ export const forceRemove = command({
   flags: { ...WHERE, ...CHANGE, alive: toggled("Remove it even if it is alive; data may be lost") },
   async run(flags, context, [name]) {
     await using client = await connectTo(flags, context);
-    const id = await memberOf(client, name!);
+    const id = await findMember(client, name!);
     if (flags.plan) return await showPlan(client, context, { kind: "force-remove", id });
     const { epoch, partitions } = accepted(await client.admin("forceRemove", { id, alive: flags.alive }));
     await finish(flags, client, context, { epoch, partitions });

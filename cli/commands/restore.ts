@@ -1,5 +1,5 @@
 import type { Restoration } from "../../actors/node/offline/restore.ts";
-import { machineOf, replaceAt, restoreVotes, split } from "../../actors/admin/advice.ts";
+import { describeMachine, replaceAt, restoreVotes, split } from "../../actors/admin/advice.ts";
 import { serverCommand, trialFlags } from "../../actors/admin/server_command.ts";
 import { command, CommandError, EXIT, JSON_FLAG, show } from "../common/command.ts";
 import { FIELDS } from "../common/config.ts";
@@ -96,7 +96,7 @@ function showRestoration({ manifest, damage, path, ring }: Restored, isTrial: bo
   const start = serverCommand(isTrial ? trialFlags(before, production) : before);
   return [
     `${paint.green("● restored")} ${path}: node ${node} of ${cluster}, ${what}, as of ${takenAt}`,
-    `start it ${isTrial ? "for the trial" : "as before"}${machineOf(address)}: ${typed(start)}`,
+    `start it ${isTrial ? "for the trial" : "as before"}${describeMachine(address)}: ${typed(start)}`,
     "",
   ].join("\n");
 }

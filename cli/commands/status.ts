@@ -1,7 +1,7 @@
 import type { HintStoreStatus } from "../../actors/messages/handoff_protocol.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import type { BudgetStatus } from "../../actors/runtime/budget.ts";
-import { COLLECTOR_CORE } from "../../actors/messages/collection_core.ts";
+import { COLLECTOR_CORE } from "../../actors/messages/collector_protocol.ts";
 import type { EngineStats } from "../../storage/engine/engine.ts";
 import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { MIB } from "../common/config.ts";
@@ -66,7 +66,7 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
       `${engine.engine}, ${keys}, ${size(engine.liveBytes)} live` +
       (engine.refusing === null ? "" : "  " + paint.red(engine.refusing)) +
       alarm(store.suspects, `${counted(store.suspects, "partition")} to be fetched again`) +
-      alarm(store.notWhole, `${counted(store.notWhole, "partition")} incomplete`) +
+      alarm(store.incomplete, `${counted(store.incomplete, "partition")} incomplete`) +
       alarm(store.damage, `${counted(store.damage, "damaged place")} found`) +
       alarm(store.alarms, counted(store.alarms, "alarm")) +
       alarm(store.trees.wrong, counted(store.trees.wrong, "wrong hash tree")),
@@ -96,11 +96,11 @@ const OLD_USERS_MS = 60_000;
 
 function usersKnown({ users, ageMs }: NodeStatus["access"], paint: Paint): string {
   const isNew = ageMs !== null && ageMs < OLD_USERS_MS;
-  return `${counted(users, "user")}, ${isNew ? asOf(ageMs) : paint.yellow(asOf(ageMs))}`;
+  return `${counted(users, "user")}, ${isNew ? describeAge(ageMs) : paint.yellow(describeAge(ageMs))}`;
 }
 
 /** Describe how long ago the node synchronized its user table with other members. `ageMs` is null if it never did. */
-export function asOf(ageMs: number | null): string {
+export function describeAge(ageMs: number | null): string {
   return ageMs === null ? "not compared with other members yet" : `as of ${duration(ageMs)} ago`;
 }
 
@@ -143,11 +143,11 @@ function showBackground(background: BudgetStatus, paint: Paint): string {
 }
 
 function repaired(repair: NodeStatus["repair"]): string {
-  const { partitions, unknown, oldestWholeMs, exchanges, failures, keysRepaired, bytesExchanged } = repair;
+  const { partitions, unknown, oldestComparedMs, exchanges, failures, keysRepaired, bytesExchanged } = repair;
   if (partitions === 0) return "no other owners";
   return [
     `${partitions - unknown} of ${counted(partitions, "partition")} compared with all other owners` +
-    (oldestWholeMs === null ? "" : `, all in the last ${duration(oldestWholeMs)}`),
+    (oldestComparedMs === null ? "" : `, all in the last ${duration(oldestComparedMs)}`),
     `${counted(exchanges, "exchange")} (${size(bytesExchanged)})`,
     `${counted(keysRepaired, "key")} repaired`,
     `${failures} failed`,

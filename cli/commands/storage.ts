@@ -3,7 +3,7 @@ import type { DumpedKey } from "../../actors/node/offline/dump.ts";
 import type { Sibling } from "../../actors/dynamo/object/object.ts";
 import { ITEM_TYPES, readStoredKey } from "../../actors/dynamo/object/stored_key.ts";
 import { DiskError, type Environment } from "../../storage/env/environment.ts";
-import { type Damage, EngineError } from "../../storage/engine/engine.ts";
+import { type Damage, EngineError, type OnProgress } from "../../storage/engine/engine.ts";
 import { command, CommandError, type Context, EXIT, JSON_FLAG, show, wantsJson } from "../common/command.ts";
 import { optional } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
@@ -11,8 +11,6 @@ import { brief, counted, type Paint, paint, size } from "../common/paint.ts";
 import { Progress } from "../common/progress.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { disk } from "./status.ts";
-
-type OnProgress = (fraction: number) => void;
 
 /** Run a task on a directory and show its progress. Exits with 2 if the task refuses to start, and 1 if it fails. */
 export async function onFiles<T>(
@@ -26,8 +24,8 @@ export async function onFiles<T>(
   try {
     return await task(await context.environment(), path, onProgress);
   } catch (error) {
-    const { Refused } = await import("../../actors/node/offline/directory.ts");
-    if (error instanceof Refused) throw new CommandError(error, EXIT.usage);
+    const { DirectoryError } = await import("../../actors/node/offline/directory.ts");
+    if (error instanceof DirectoryError) throw new CommandError(error, EXIT.usage);
     if (error instanceof EngineError || error instanceof DiskError) throw new CommandError(error);
     throw error;
   } finally {
@@ -147,7 +145,7 @@ export const storageDump = command({
     const { terminal } = context;
     const colours = paint(terminal.coloured);
     const line = wantsJson(flags, context)
-      ? (key: DumpedKey) => `${JSON.stringify(jsonOf(key))}\n`
+      ? (key: DumpedKey) => `${JSON.stringify(formatKey(key))}\n`
       : (key: DumpedKey) => showKey(key, colours);
     let damaged = 0;
     const print = (keys: readonly DumpedKey[]) => {
@@ -163,35 +161,35 @@ export const storageDump = command({
 });
 
 /** Decode a storage key into the key that clients use. For an item (e.g. a Redis hash field), add its type and name. */
-function namesOf({ key: stored }: DumpedKey): Record<string, string> {
+function decodeNames({ key: stored }: DumpedKey): Record<string, string> {
   const { key, item } = readStoredKey(stored) ?? { key: stored };
   const [type] = Object.entries(ITEM_TYPES).find(([, type]) => type === item?.type) ?? [String(item?.type)];
   return { ...shownBytes("key", key), ...(item && { type, ...shownBytes("item", item.name) }) };
 }
 
-function jsonOf(dumped: DumpedKey): Record<string, unknown> {
+function formatKey(dumped: DumpedKey): Record<string, unknown> {
   const { partition, object } = dumped;
-  const named = { partition, ...namesOf(dumped) };
+  const named = { partition, ...decodeNames(dumped) };
   if ("damaged" in object) return { ...named, damaged: object.damaged };
-  return { ...named, clock: object.clock, siblings: object.siblings.map(siblingOf) };
+  return { ...named, clock: object.vector, siblings: object.siblings.map(formatSibling) };
 }
 
-function siblingOf({ dot, requestId, tombstone, value, crc32c, wallMs }: Sibling) {
+function formatSibling({ dot, requestId, tombstone, value, crc32c, wallMs }: Sibling) {
   const content = tombstone ? { tombstone } : { ...shownBytes("value", value), crc32c };
   return { dot, request: requestId, wallMs, ...content };
 }
 
 function showKey(dumped: DumpedKey, paint: Paint): string {
   const { partition, object } = dumped;
-  const { type, item, item_base64, ...key } = namesOf(dumped);
+  const { type, item, item_base64, ...key } = decodeNames(dumped);
   const name = item === undefined ? { item_base64: item_base64 ?? "" } : { item };
-  const ofItem = type === undefined ? "" : `  ${type} ${textOf(name)}`;
-  const head = `${paint.bold(textOf(key))}${ofItem}  ${paint.dim(`partition ${partition}`)}`;
+  const ofItem = type === undefined ? "" : `  ${type} ${formatText(name)}`;
+  const head = `${paint.bold(formatText(key))}${ofItem}  ${paint.dim(`partition ${partition}`)}`;
   if ("damaged" in object) return `${head}  ${paint.red(object.damaged)}\n`;
   const lines = object.siblings.map(({ dot, tombstone, value }) => {
-    const name = paint.dim(`${brief(dot.actor)}:${dot.counter}`);
+    const name = paint.dim(`${brief(dot.writerId)}:${dot.counter}`);
     if (tombstone) return `  ${name}  ${paint.yellow("deleted")}\n`;
-    return `  ${name}  ${textOf(shownBytes("value", value))}  ${paint.dim(size(value.length))}\n`;
+    return `  ${name}  ${formatText(shownBytes("value", value))}  ${paint.dim(size(value.length))}\n`;
   });
   return `${head}\n${lines.join("")}`;
 }
@@ -199,7 +197,7 @@ function showKey(dumped: DumpedKey, paint: Paint): string {
 /** Longer keys and values are cut to this length in text output. */
 const SHOWN_CHARACTERS = 60;
 
-function textOf(shown: Record<string, string>): string {
+function formatText(shown: Record<string, string>): string {
   const [[name, text]] = Object.entries(shown) as [[string, string]];
   const part = text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)}…` : text;
   return name.endsWith("_base64") ? `base64 ${part}` : JSON.stringify(part);

@@ -9,7 +9,7 @@ import { Node } from "../../net/server/node.ts";
 import { ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
 import { openEngine } from "../../storage/open.ts";
 import { run } from "../run.ts";
-import { World, type WorldOptions } from "../testing/world.ts";
+import { CliWorld, type WorldOptions } from "../testing/world.ts";
 
 type Engine = (typeof ENGINES)[number];
 
@@ -18,8 +18,8 @@ async function denamo(
   line: string,
   path: string,
   options: WorldOptions = {},
-): Promise<World & { code: number }> {
-  const world = new World(options);
+): Promise<CliWorld & { code: number }> {
+  const world = new CliWorld(options);
   const code = await run([...line.split(" "), path], world);
   return Object.assign(world, { code });
 }
@@ -227,7 +227,7 @@ withDirectory("dump prints every key with all its versions", async (path) => {
 });
 
 withDirectory("dump stops when the reader of its output has gone", async (path) => {
-  const world = new World();
+  const world = new CliWorld();
   Object.defineProperty(world, "abandoned", { get: () => world.stdout !== "" });
   assertEquals(await run(["storage", "dump", path], world), 0);
   const printed = world.stdout.split("\n").length - 1;

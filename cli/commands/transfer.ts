@@ -16,7 +16,7 @@ import {
   show,
   WHERE,
 } from "../common/command.ts";
-import { type ExportedKey, type ExportedName, lineOf, readLine } from "../common/exported.ts";
+import { type ExportedKey, type ExportedName, formatLine, readLine } from "../common/exported.ts";
 import { defaulted, optional } from "../common/flags.ts";
 import { inOrder } from "../common/in_order.ts";
 import * as kind from "../common/kinds.ts";
@@ -69,18 +69,20 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
   const { owners: { length: partitions } } = await client.admin("ring", {});
   const progress = new Progress(terminal);
   const sum = { keys: 0, values: 0, sizeBytes: 0 };
-  const read = async ({ found, ...name }: Listed) => (
+  const read = async ({ found, ...name }: ExportEntry) => (
     { name, found: found ?? await patiently(clock, () => client.get(name.key, REQUEST)) }
   );
   let last: Uint8Array | null = null;
   // The size of a key is unknown before it is read. So begin with one read, and judge by the recent lines.
   let weight = MOST_AT_ONCE;
   try {
-    for await (const { name, found } of inOrder(listedIn(client, prefix), MOST_AT_ONCE, read, () => weight)) {
+    for await (
+      const { name, found } of inOrder(listEntries(client, prefix), MOST_AT_ONCE, read, () => weight)
+    ) {
       if (terminal.abandoned) break;
       if (found.values.length === 0) continue; // the key was deleted meanwhile
       const { key } = name;
-      const line = `${lineOf(name, found)}\n`;
+      const line = `${formatLine(name, found)}\n`;
       out(line);
       weight = Math.max(requestsFor(line), weight >> 1);
       if (last === null || !equalBytes(last, key)) sum.keys++;
@@ -101,11 +103,11 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
  * One thing to export: a key, or an item of a key (such as a Redis hash field). The listing of items already returns
  * their values, in `found`. The values of a key have to be read separately.
  */
-interface Listed extends ExportedName {
+interface ExportEntry extends ExportedName {
   readonly found?: GetResult;
 }
 
-async function* listedIn(client: NodeClient, prefix: string): AsyncGenerator<Listed, void> {
+async function* listEntries(client: NodeClient, prefix: string): AsyncGenerator<ExportEntry, void> {
   const options = { timeoutMs: PATIENCE_MS };
   for await (const { key, hasValue, itemType = Infinity } of client.listed({ prefix, ...options })) {
     if (hasValue) yield { key };

@@ -7,14 +7,14 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import { Client } from "../../net/client/client.ts";
 import { GetResult } from "../../net/client/found.ts";
 import { Node } from "../../net/server/node.ts";
-import { lineOf } from "../common/exported.ts";
+import { formatLine } from "../common/exported.ts";
 import type { NodeClient } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { RealTerminal } from "../common/terminal.ts";
-import { Refused, World, type WorldOptions } from "../testing/world.ts";
+import { CliWorld, FakeRequestError, type WorldOptions } from "../testing/world.ts";
 
 /** A world whose commands use real nodes and real files. */
-class Reaching extends World {
+class Reaching extends CliWorld {
   readonly #terminal = new RealTerminal();
 
   override connect(addresses: string | string[]): Promise<NodeClient> {
@@ -28,7 +28,10 @@ class Reaching extends World {
   }
 }
 
-async function denamo(words: string[], world: World = new Reaching()): Promise<World & { code: number }> {
+async function denamo(
+  words: string[],
+  world: CliWorld = new Reaching(),
+): Promise<CliWorld & { code: number }> {
   return Object.assign(world, { code: await run(words, world) });
 }
 
@@ -153,7 +156,7 @@ Deno.test("import and export keep a delete that was concurrent with a value, so 
 Deno.test("export: of values with the same write time, the value that readers get comes last", () => {
   const values = ["a", "b"].map((text) => ({ value: encodeUtf8(text), crc32c: 0, writtenMs: 5 }));
   const found = new GetResult({ values, context: new Uint8Array(0) });
-  assertEquals(JSON.parse(lineOf({ key: Uint8Array.of(1) }, found)).values.at(-1).value, found.text());
+  assertEquals(JSON.parse(formatLine({ key: Uint8Array.of(1) }, found)).values.at(-1).value, found.text());
 });
 
 Deno.test("export: two exports cannot write the same file at the same time", async () => {
@@ -173,7 +176,7 @@ const line = (key: string, ...values: object[]) => JSON.stringify({ key, values 
 const LINES = ["a", "b", "c", "d"].map((key) => line(key, { value: key })).join("");
 
 function importing(text: string, options: WorldOptions = {}, ...more: string[]) {
-  return denamo(["import", "keys", ...more], new World({ files: { keys: text }, ...options }));
+  return denamo(["import", "keys", ...more], new CliWorld({ files: { keys: text }, ...options }));
 }
 
 Deno.test("import: a line that is not valid ends the import, which says how to go on", async () => {
@@ -215,14 +218,16 @@ Deno.test("import: imported values overwrite a key's existing values, and expire
 });
 
 /** A world in which the first `failures` writes fail. */
-class Shaky extends World {
+class Shaky extends CliWorld {
   constructor(options: WorldOptions, public failures: number, readonly code = "quorum-unmet") {
     super(options);
   }
   override async connect(addresses: string | string[]): Promise<NodeClient> {
     const client = await super.connect(addresses);
     const put: NodeClient["put"] = (key, value, options) =>
-      this.failures-- > 0 ? Promise.reject(new Refused(this.code, false)) : client.put(key, value, options);
+      this.failures-- > 0
+        ? Promise.reject(new FakeRequestError(this.code, false))
+        : client.put(key, value, options);
     return { ...client, put };
   }
 }
@@ -249,7 +254,7 @@ Deno.test("import: a permanent failure ends the import, with the exit code of th
 });
 
 Deno.test("import: after a signal, it completes the writes under way, and ends", async () => {
-  const world = new World({ files: { keys: LINES } });
+  const world = new CliWorld({ files: { keys: LINES } });
   const connect = world.connect.bind(world);
   world.connect = async (addresses) => {
     const client = await connect(addresses);
@@ -262,7 +267,7 @@ Deno.test("import: after a signal, it completes the writes under way, and ends",
 
 Deno.test("import: large values are written a few at a time, so that they do not time out behind each other", async () => {
   const value = "v".repeat(3 << 20);
-  const world = new World({
+  const world = new CliWorld({
     files: { keys: ["a", "b", "c", "d", "e"].map((key) => line(key, { value })).join("") },
   });
   const connect = world.connect.bind(world);
@@ -282,7 +287,7 @@ Deno.test("import: large values are written a few at a time, so that they do not
 
 Deno.test("export: large values are read a few at a time, and small values many at a time", async () => {
   for (const [sizeBytes, keys, expected] of [[3 << 20, 5, 2], [1, 100, 32]] as const) {
-    const world = new World({ admin: { ring: { owners: [[0]] } } });
+    const world = new CliWorld({ admin: { ring: { owners: [[0]] } } });
     const value = new Uint8Array(sizeBytes).fill(97);
     for (let n = 0; n < keys; n++) world.store.set(`k${n}`, [value]);
     let [written, most] = [0, 0];

@@ -14,7 +14,7 @@ import { defaulted, optional, type Values } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { accepted, connectTo, isRequestFailure } from "../common/node_client.ts";
 import { type Paint, table } from "../common/paint.ts";
-import { asOf } from "./status.ts";
+import { describeAge } from "./status.ts";
 
 /** Options of requests that change a user. The timeout is long, because several members have to answer. */
 const CHANGE = { timeoutMs: 15_000 };
@@ -110,5 +110,5 @@ export const userList = command({
 
 function showUsers({ users, ageMs }: Pick<AccessStatus, "users" | "ageMs">, paint: Paint): string {
   const rows = users.map(({ name, role, prefixes }) => [name, role ?? "", prefixes.join(", ") || "any key"]);
-  return `${table(paint, ["user", "role", "keys"], rows)}${asOf(ageMs)}\n`;
+  return `${table(paint, ["user", "role", "keys"], rows)}${describeAge(ageMs)}\n`;
 }

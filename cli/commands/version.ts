@@ -57,11 +57,11 @@ export const COMMIT_FILE = "dist/commit";
 /** Returns the commit from which this program was made; null if it is unknown. */
 function ownCommit(): string | null {
   const root = new URL("../../", import.meta.url);
-  return Deno.build.standalone ? read(new URL(COMMIT_FILE, root)) || null : commitOf(root);
+  return Deno.build.standalone ? read(new URL(COMMIT_FILE, root)) || null : readCommit(root);
 }
 
 /** Returns the commit of a checkout, from the files of git. Null if the directory is not a checkout. */
-export function commitOf(root: URL): string | null {
+export function readCommit(root: URL): string | null {
   const git = new URL(".git/", root);
   const head = read(new URL("HEAD", git));
   if (!head.startsWith("ref: ")) return head || null;

@@ -1,7 +1,7 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { run } from "../run.ts";
-import { World } from "../testing/world.ts";
-import { commitOf, LICENCES } from "./version.ts";
+import { CliWorld } from "../testing/world.ts";
+import { LICENCES, readCommit } from "./version.ts";
 
 /** The part of the output of `deno info --json` that is used here. */
 interface Info {
@@ -30,7 +30,7 @@ Deno.test("version --verbose: the list of licences names every package in the pr
 
 Deno.test("version: --verbose adds the commit and the licences, also as JSON", async () => {
   const output = async (line: string) => {
-    const world = new World();
+    const world = new CliWorld();
     assertEquals(await run(line.split(" "), world), 0, world.stderr);
     return world.stdout;
   };
@@ -45,16 +45,16 @@ Deno.test("the commit of a checkout is found, whether git has packed the branch 
   const root = new URL(`file://${directory}/`);
   const write = (path: string, text: string) => Deno.writeTextFileSync(new URL(`.git/${path}`, root), text);
   try {
-    assertEquals(commitOf(root), null);
+    assertEquals(readCommit(root), null);
     Deno.mkdirSync(`${directory}/.git/refs/heads`, { recursive: true });
     write("HEAD", `${commit}\n`);
-    assertEquals(commitOf(root), commit);
+    assertEquals(readCommit(root), commit);
     write("HEAD", "ref: refs/heads/main\n");
-    assertEquals(commitOf(root), null);
+    assertEquals(readCommit(root), null);
     write("packed-refs", `# pack-refs\n${commit} refs/heads/old/refs/heads/main\n${older} refs/heads/main\n`);
-    assertEquals(commitOf(root), older);
+    assertEquals(readCommit(root), older);
     write("refs/heads/main", `${commit}\n`);
-    assertEquals(commitOf(root), commit);
+    assertEquals(readCommit(root), commit);
   } finally {
     Deno.removeSync(directory, { recursive: true });
   }

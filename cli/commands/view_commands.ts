@@ -143,6 +143,6 @@ export function showExplanation(key: string, explanation: Explanation, paint: Pa
 
 function answered(answer: ReplicaExplanation["answer"], paint: Paint): string {
   if (answer === "found" || answer === "missing") return answer;
-  if (answer === "not-whole") return paint.yellow("incomplete");
+  if (answer === "incomplete") return paint.yellow("incomplete");
   return answer === "silent" || answer === "unreadable" ? paint.red(answer) : paint.yellow(answer);
 }

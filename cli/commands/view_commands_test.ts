@@ -4,7 +4,7 @@ import type { RingView } from "../../actors/messages/operator_protocol.ts";
 import { paint, width } from "../common/paint.ts";
 import { run } from "../run.ts";
 import { MEMBERS as members, STATE, STATUS, WELL } from "../testing/states.ts";
-import { World } from "../testing/world.ts";
+import { CliWorld } from "../testing/world.ts";
 import { showStatus } from "./status.ts";
 import { showClusterState, showExplanation, showRing } from "./view_commands.ts";
 
@@ -63,8 +63,8 @@ Deno.test("explain: it lists the answers of the replicas in the order of the pre
   assertEquals(cells[5]!.slice(3), ["○ down", "silent"]);
 });
 
-Deno.test("explain: the answer `not-whole` is shown as incomplete", () => {
-  const replicas = EXPLANATION.replicas.map((replica) => ({ ...replica, answer: "not-whole" as const }));
+Deno.test("explain: the answer `incomplete` is shown as incomplete", () => {
+  const replicas = EXPLANATION.replicas.map((replica) => ({ ...replica, answer: "incomplete" as const }));
   assertEquals(showExplanation("a", { ...EXPLANATION, replicas }, plain).match(/ incomplete\b/g)?.length, 3);
 });
 
@@ -108,11 +108,11 @@ Deno.test("commands print tables on a terminal, and otherwise JSON; colours do n
   for (const [command, value] of Object.entries(json)) {
     const line = command === "explain" ? [command, "-k", "a"] : [command];
     for (const [interactive, more] of [[false, []], [true, ["--json"]]] as const) {
-      const world = new World({ interactive, admin });
+      const world = new CliWorld({ interactive, admin });
       assertEquals(await run([...line, ...more], world), 0);
       assertEquals(JSON.parse(world.stdout), value);
     }
-    const world = new World({ interactive: true, admin });
+    const world = new CliWorld({ interactive: true, admin });
     assertEquals(await run(line, world), 0);
     assert(!world.stdout.startsWith("{") && world.stdout.includes("epoch 3"));
   }

@@ -16,7 +16,7 @@ import { Socket } from "node:net";
 const PIECE_BYTES = 4096;
 const NEWLINE = 10;
 
-export interface Stream {
+export interface SyncWriter {
   /** Write some of the bytes. Returns their number. */
   writeSync(bytes: Uint8Array): number;
 }
@@ -45,7 +45,7 @@ export function makeBlocking(descriptor: 1 | 2): boolean {
 }
 
 /** Returns standard output (1) or standard error (2) as a stream whose writes wait while its pipe is full. */
-export function blockingStream(descriptor: 1 | 2): Stream {
+export function blockingStream(descriptor: 1 | 2): SyncWriter {
   const stream = descriptor === 1 ? Deno.stdout : Deno.stderr;
   return {
     writeSync(bytes) {

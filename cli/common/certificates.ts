@@ -26,7 +26,7 @@ export async function newAuthority(): Promise<Signed> {
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true),
     ],
   });
-  return { certificate: certificate.toString("pem"), key: await pemOf(keys.privateKey) };
+  return { certificate: certificate.toString("pem"), key: await encodePem(keys.privateKey) };
 }
 
 /** Create a certificate for the names and addresses of one machine. It is valid for servers and clients. */
@@ -48,7 +48,7 @@ export async function signedBy(authority: Signed, hosts: readonly string[], days
       new x509.ExtendedKeyUsageExtension([serverAuth, clientAuth]),
     ],
   });
-  return { certificate: certificate.toString("pem"), key: await pemOf(keys.privateKey) };
+  return { certificate: certificate.toString("pem"), key: await encodePem(keys.privateKey) };
 }
 
 function validFor(days: number) {
@@ -60,6 +60,6 @@ function typeOf(host: string): "ip" | "dns" {
   return host.includes(":") || /^[\d.]+$/.test(host) ? "ip" : "dns";
 }
 
-async function pemOf(key: CryptoKey): Promise<string> {
+async function encodePem(key: CryptoKey): Promise<string> {
   return x509.PemConverter.encode(await crypto.subtle.exportKey("pkcs8", key), "PRIVATE KEY");
 }

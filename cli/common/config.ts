@@ -19,7 +19,7 @@ import { didYouMean } from "../../storage/util/suggest.ts";
 export const MIB = 1024 * 1024;
 
 /** Declares a setting that has no default value. The help text prints `shown` in place of a default. */
-function unset<T>(kind: kind.Kind<T>, shown: string, help: string): Flag<T | undefined> {
+function unset<T>(kind: kind.ValueKind<T>, shown: string, help: string): Flag<T | undefined> {
   return { ...optional(kind, help), shown };
 }
 
@@ -141,7 +141,7 @@ export type Config = {
 export type PartialConfig = { readonly [P in FieldPath]?: Config[P] | undefined };
 
 /** Fields that are accepted but ignored, so that config files of RLDB (another key-value store) also work here. */
-const RLDB_ONLY = new Map<string, kind.Kind<unknown>>([
+const RLDB_ONLY = new Map<string, kind.ValueKind<unknown>>([
   ["storage_engine", kind.choice("in_memory")],
   ["partitioning_scheme", kind.choice("consistent_hashing")],
 ]);

@@ -15,7 +15,7 @@ import { VERSION } from "../../net/server/node.ts";
 import * as config from "./config.ts";
 import { parseFlags } from "./flags.ts";
 import { PERMISSIONS, V8_FLAGS } from "./local_node.ts";
-import { textOf } from "./terminal.ts";
+import { decodeText } from "./terminal.ts";
 
 const KEY_FILES = ["secret.path", "http.certificate", "http.key", "http.authority"];
 
@@ -270,7 +270,7 @@ Deno.test("FAULTS 73: a configuration file may have a byte order mark, CR LF lin
     ...[true, false].flatMap((isLittle) => [source, `\ufeff${source}`].map((text) => utf16(text, isLittle))),
   ];
   for (const bytes of files) {
-    assertEquals(readFile(textOf(bytes)), { values: { port: 4001, zone: "é" }, problems: [] });
+    assertEquals(readFile(decodeText(bytes)), { values: { port: 4001, zone: "é" }, problems: [] });
   }
   // The error names the invisible character.
   assertMatch(

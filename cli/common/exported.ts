@@ -14,7 +14,7 @@
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
-import { exact, flag, integer, list, oneOf, optional, shape, text } from "../../storage/util/shape.ts";
+import { exact, flag, integer, list, oneOf, optional, schema, text } from "../../storage/util/schema.ts";
 import type { GetResult } from "../../net/client/found.ts";
 import { readShownBytes, shownBytes } from "../../storage/util/shown_bytes.ts";
 
@@ -26,7 +26,7 @@ export interface ExportedName {
 export type ExportedKey = ReturnType<typeof readLine>;
 
 /** Formats a key or an item, with its values, as one JSON line of an export file. Adds no line break. */
-export function lineOf(
+export function formatLine(
   { key, item }: ExportedName,
   { values, expiresMs, writtenMs, contentTypes, deletedMs }: GetResult,
 ): string {
@@ -60,25 +60,27 @@ const LINE = exact({
   values: list(VALUE, LIMITS.importedSiblings),
 });
 
-/** Reads a line that {@link lineOf} has made. A null `value` is a delete. Throws an error that says what is wrong. */
+/**
+ * Reads a line that {@link formatLine} has made. A null `value` is a delete. Throws an error that says what is wrong.
+ */
 export function readLine(line: string) {
-  const fields = shape(LINE, JSON.parse(line));
+  const fields = schema(LINE, JSON.parse(line));
   const values = fields.values.map(({ deleted = false, ...one }) => {
     if (deleted && Object.values(one).some((field) => field !== undefined)) {
       throw new Error("a delete has no other field");
     }
     const { expiresMs = null, contentType = null } = one;
-    return { value: deleted ? null : bytesOf("value", one), expiresMs, contentType };
+    return { value: deleted ? null : parseBytes("value", one), expiresMs, contentType };
   });
   const { type } = fields;
   if (type === undefined && (fields.item ?? fields.item_base64) !== undefined) {
     throw new Error('an item needs a "type"');
   }
-  const item = type && { type, name: bytesOf("item", fields) };
-  return { key: bytesOf("key", fields), ...(item && { item }), values };
+  const item = type && { type, name: parseBytes("item", fields) };
+  return { key: parseBytes("key", fields), ...(item && { item }), values };
 }
 
-function bytesOf(name: string, fields: Readonly<Record<string, unknown>>): Uint8Array {
+function parseBytes(name: string, fields: Readonly<Record<string, unknown>>): Uint8Array {
   const bytes = readShownBytes(name, fields);
   if (bytes === null) throw new Error(`expected either "${name}" with text, or "${name}_base64" with base64`);
   return bytes;

@@ -1,10 +1,10 @@
 /** Parses command lines, and describes their flags. Each command has a table of its flags. Other flags are refused. */
 
 import { didYouMean } from "../../storage/util/suggest.ts";
-import { boolean, type Kind } from "./kinds.ts";
+import { boolean, type ValueKind } from "./kinds.ts";
 
 export interface Flag<T> {
-  readonly kind: Kind<T>;
+  readonly kind: ValueKind<T>;
   readonly short?: string | undefined;
   readonly help: string;
   /** The text that help shows as the default. */
@@ -19,15 +19,15 @@ export type Values<F extends Flags> = {
   readonly [K in keyof F]: F[K] extends Flag<infer T> ? T : never;
 };
 
-export function required<T>(kind: Kind<T>, help: string, short?: string): Flag<T> {
+export function required<T>(kind: ValueKind<T>, help: string, short?: string): Flag<T> {
   return { kind, help, absent: null, short };
 }
 
-export function optional<T>(kind: Kind<T>, help: string, short?: string): Flag<T | undefined> {
+export function optional<T>(kind: ValueKind<T>, help: string, short?: string): Flag<T | undefined> {
   return { kind, help, absent: { value: undefined }, short };
 }
 
-export function defaulted<T>(kind: Kind<T>, value: T, help: string, short?: string): Flag<T> {
+export function defaulted<T>(kind: ValueKind<T>, value: T, help: string, short?: string): Flag<T> {
   return { kind, help, shown: String(value), absent: { value }, short };
 }
 

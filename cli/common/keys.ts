@@ -5,7 +5,7 @@
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Log } from "../../storage/env/environment.ts";
-import { record, shape, text } from "../../storage/util/shape.ts";
+import { record, schema, text } from "../../storage/util/schema.ts";
 import type { ConnectOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
@@ -58,7 +58,7 @@ export function connectOptionsFrom(terminal: Terminal, addresses: string | strin
 
 function readUser(content: string, source: string): ConnectOptions {
   try {
-    return shape(record({ user: string, password: string, authority: string }), JSON.parse(content));
+    return schema(record({ user: string, password: string, authority: string }), JSON.parse(content));
   } catch {
     // Do not include the parser's error message: it may show a part of the password.
     throw new Error(`${source}: expected a file that "denamo user add" has written`);

@@ -4,7 +4,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 
 /** A kind of value. Its parsers return `undefined` if the input is not valid. */
-export interface Kind<T> {
+export interface ValueKind<T> {
   /** Describes the expected values. An error message shows this text after the word "expected". */
   readonly expected: string;
   /** The name of the value in help, for example `PORT`; empty for a flag without a value. */
@@ -21,16 +21,20 @@ function parsed<T>(expected: string, placeholder: string, fromText: (text: strin
   return { expected, placeholder, fromText, fromJson };
 }
 
-function textThat(expected: string, placeholder: string, isValid: (text: string) => boolean): Kind<string> {
+function textThat(
+  expected: string,
+  placeholder: string,
+  isValid: (text: string) => boolean,
+): ValueKind<string> {
   return parsed(expected, placeholder, (text) => isValid(text) ? text : undefined);
 }
 
-export function text(placeholder = "TEXT"): Kind<string> {
+export function text(placeholder = "TEXT"): ValueKind<string> {
   return textThat("text", placeholder, () => true);
 }
 
 /** The name of a cluster or a zone: a short text without control characters, so that it fits in a line of a log. */
-export function label(placeholder = "NAME"): Kind<string> {
+export function label(placeholder = "NAME"): ValueKind<string> {
   const expected = `text of 1 to ${LIMITS.nameBytes} bytes without control characters`;
   return textThat(expected, placeholder, (text) => {
     const fits = text !== "" && new TextEncoder().encode(text).length <= LIMITS.nameBytes;
@@ -38,7 +42,7 @@ export function label(placeholder = "NAME"): Kind<string> {
   });
 }
 
-export function name(placeholder = "NAME"): Kind<string> {
+export function name(placeholder = "NAME"): ValueKind<string> {
   return textThat("text that is not empty", placeholder, (text) => text !== "");
 }
 
@@ -54,16 +58,16 @@ function numberThat(expected: string, placeholder: string, isValid: (value: numb
 }
 const DECIMAL = /^-?\d*\.?\d+(e-?\d+)?$/i;
 
-export function integer(least: number, most: number, placeholder = "NUMBER"): Kind<number> {
+export function integer(least: number, most: number, placeholder = "NUMBER"): ValueKind<number> {
   const isValid = (value: number) => Number.isInteger(value) && value >= least && value <= most;
   const kind = numberThat(`an integer from ${least} to ${most}`, placeholder, isValid);
   return { ...kind, fromText: (text) => /^-?\d{1,15}$/.test(text) ? kind.fromText(text) : undefined };
 }
 
 /** A TCP port. Port 0, which stands for any free port, is not allowed. */
-export const port: Kind<number> = integer(1, 65535, "PORT");
+export const port: ValueKind<number> = integer(1, 65535, "PORT");
 
-export function number(least: number, most: number): Kind<number> {
+export function number(least: number, most: number): ValueKind<number> {
   const isValid = (value: number) => value >= least && value <= most;
   return numberThat(`a number from ${least} to ${most}`, "NUMBER", isValid);
 }
@@ -71,7 +75,7 @@ export function number(least: number, most: number): Kind<number> {
 /** A URL that begins with `http://`. Other protocols, such as HTTPS, are refused. */
 export const http = textThat("http://HOST:PORT/PATH", "URL", (text) => URL.parse(text)?.protocol === "http:");
 
-export const boolean: Kind<boolean> = {
+export const boolean: ValueKind<boolean> = {
   expected: "true or false",
   placeholder: "true|false",
   // Also accept `True`, as Python writes it.
@@ -80,7 +84,7 @@ export const boolean: Kind<boolean> = {
 };
 
 /** One of several words. Case does not matter. */
-export function choice<const W extends string>(...words: readonly W[]): Kind<W> {
+export function choice<const W extends string>(...words: readonly W[]): ValueKind<W> {
   const expected = words.length === 1
     ? `"${words[0]}"`
     : `one of ${words.map((word) => `"${word}"`).join(", ")}`;
@@ -91,20 +95,20 @@ export function choice<const W extends string>(...words: readonly W[]): Kind<W> 
 }
 
 /** The version information (context) that `denamo get` prints, in hex. It is empty for a key that does not exist. */
-export const context: Kind<Uint8Array> = parsed(
+export const context: ValueKind<Uint8Array> = parsed(
   "bytes in hexadecimal, an even number of digits 0-9 and a-f",
   "HEX",
   (text) => /^([0-9a-f]{2})*$/i.test(text) ? Uint8Array.fromHex(text) : undefined,
 );
 
 /** An address as `host:port`. An IPv6 host is in brackets. */
-export const address: Kind<string> = textThat("host:port", "HOST:PORT", (text) => {
+export const address: ValueKind<string> = textThat("host:port", "HOST:PORT", (text) => {
   const [, port] = /^(?:\[[0-9a-f:.]+\]|[^:\s[\]]+):(\d{1,5})$/i.exec(text) ?? [];
   return Number(port) >= 1 && Number(port) <= 65535;
 });
 
 /** A host without a port. An IPv6 address may be in brackets. */
-export const host: Kind<string> = {
+export const host: ValueKind<string> = {
   ...parsed("a host name or address without a port", "HOST", (text) => {
     const bare = /^\[(.*:.*)\]$/.exec(text)?.[1] ?? text;
     return /^([^\s:/[\]]+|[0-9a-f.]*:[0-9a-f.]*:[0-9a-f:.]*(%\w+)?)$/i.test(bare) ? bare : undefined;
@@ -116,7 +120,7 @@ export const host: Kind<string> = {
 };
 
 /** An address that other nodes can connect to. Wildcards such as 0.0.0.0 are refused. */
-export const reachable: Kind<string> = textThat(
+export const reachable: ValueKind<string> = textThat(
   "host:port of one host, no wildcard like 0.0.0.0 or [::]",
   address.placeholder,
   (text) =>
@@ -125,7 +129,7 @@ export const reachable: Kind<string> = textThat(
 );
 
 /** A list of values that contain no spaces: an array in JSON, or text separated by commas or spaces. */
-export function list<T>(item: Kind<T>): Kind<readonly T[]> {
+export function list<T>(item: ValueKind<T>): ValueKind<readonly T[]> {
   const whole = (items: (T | undefined)[]) =>
     items.some((item) => item === undefined) ? undefined : items as T[];
   const parts = (text: string) => text.split(/[,\s]+/).filter((part) => part !== "");
@@ -145,7 +149,7 @@ export function list<T>(item: Kind<T>): Kind<readonly T[]> {
 }
 
 /** When a write is synced: before its acknowledgement (`always`), a number of milliseconds after it, or `never`. */
-export const sync: Kind<"always" | "never" | number> = {
+export const sync: ValueKind<"always" | "never" | number> = {
   expected: '"always", "never", or milliseconds from 1 to 60000',
   placeholder: "always|never|MS",
   fromText: (text) => text === "always" || text === "never" ? text : intervalMs.fromText(text),

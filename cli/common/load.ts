@@ -6,7 +6,7 @@
 import type { Context } from "./command.ts";
 import type { NodeClient } from "./node_client.ts";
 
-export type Tally = ReturnType<Load["take"]>;
+export type LoadCounts = ReturnType<Load["take"]>;
 
 /** Creates a fresh set of request counters. `failures` collects the timestamp of each failed request. */
 const NONE = () => ({ puts: 0, gets: 0, slowestMs: 0, failures: [] as number[] });

@@ -1,13 +1,13 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Load } from "./load.ts";
-import { Refused, World } from "../testing/world.ts";
+import { CliWorld, FakeRequestError } from "../testing/world.ts";
 
 /** Let other tasks run, for this many turns of the microtask queue. */
 async function turns(count: number): Promise<void> {
   for (let turn = 0; turn < count; turn++) await Promise.resolve();
 }
 
-async function loaded(world: World): Promise<Load> {
+async function loaded(world: CliWorld): Promise<Load> {
   const load = new Load(world, 2, ["a:1", "b:2"]);
   await turns(500);
   await load.stop();
@@ -16,7 +16,7 @@ async function loaded(world: World): Promise<Load> {
 }
 
 Deno.test("load generator: every acknowledged write can be read afterwards", async () => {
-  const world = new World();
+  const world = new CliWorld();
   const load = await loaded(world);
   const tally = load.take();
   assert(tally.puts > 10 && tally.gets > 10 && tally.failed === 0);
@@ -25,7 +25,7 @@ Deno.test("load generator: every acknowledged write can be read afterwards", asy
 });
 
 Deno.test("load generator: its final check detects a lost value, an outdated value and an extra sibling (planted bugs)", async () => {
-  const world = new World();
+  const world = new CliWorld();
   const load = await loaded(world);
   const [first, second, third] = [...world.store.keys()];
   world.store.delete(first!);
@@ -37,11 +37,11 @@ Deno.test("load generator: its final check detects a lost value, an outdated val
 });
 
 Deno.test("load generator: failed writes are counted as failed, not as acknowledged", async () => {
-  const world = new World();
+  const world = new CliWorld();
   const connect = world.connect.bind(world);
   world.connect = async (addresses) => {
     const client = await connect(addresses);
-    return { ...client, put: () => Promise.reject(new Refused("timeout", false)) };
+    return { ...client, put: () => Promise.reject(new FakeRequestError("timeout", false)) };
   };
   const load = await loaded(world);
   assertEquals([load.take().failed > 0, load.acknowledged], [true, 0]);

@@ -4,7 +4,7 @@
  */
 
 import { type Disk, DiskError } from "../../storage/env/environment.ts";
-import { namesIn } from "../../storage/env/tree_disk.ts";
+import { listDirectory } from "../../storage/env/tree_disk.ts";
 import { journalDirectory } from "../../actors/node/data_directory.ts";
 import { isBackup } from "../../actors/node/occupied.ts";
 
@@ -12,7 +12,7 @@ import { isBackup } from "../../actors/node/occupied.ts";
 export function stoppedBeside(directory: string, disk: Disk): string[] {
   if (disk.exists(directory)) return [];
   const parent = directory.slice(0, directory.lastIndexOf("/"));
-  return (namesIn(disk, parent) ?? [])
+  return (listDirectory(disk, parent) ?? [])
     .filter((name) => /^\d+$/.test(name))
     .map((name) => `${parent}/${name}`)
     .filter((path) => isStopped(path, disk));
@@ -21,7 +21,7 @@ export function stoppedBeside(directory: string, disk: Disk): string[] {
 /** Whether a directory contains the data of a node, and no process uses it now. */
 function isStopped(path: string, disk: Disk): boolean {
   try {
-    const names = namesIn(disk, journalDirectory(path)) ?? [];
+    const names = listDirectory(disk, journalDirectory(path)) ?? [];
     return names.some((name) => name !== "lock") && !isBackup(disk, path) && !isInUse(path, disk);
   } catch (error) {
     if (error instanceof DiskError) return false; // this user has no permission to read the files

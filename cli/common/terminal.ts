@@ -3,7 +3,7 @@
 import { standardError, standardOutput } from "../../storage/env/real/output.ts";
 import { CommandError, EXIT, reasonOf } from "./command.ts";
 import { endEarlyStop, STOPS } from "./before_loading.ts";
-import { blockingStream, makeBlocking, type Stream } from "./blocking.ts";
+import { blockingStream, makeBlocking, type SyncWriter } from "./blocking.ts";
 import { Lines, NewFile } from "./text_files.ts";
 
 /** The bits of a file's mode that give rights to users other than the owner. */
@@ -27,15 +27,19 @@ export class RealTerminal {
   readonly coloured: boolean = this.interactive && !Deno.noColor;
   /** Whether the program that reads standard output has closed the pipe, so that further output is useless. */
   abandoned = false;
-  readonly #stdout: Stream;
-  readonly #stderr: Stream;
+  readonly #stdout: SyncWriter;
+  readonly #stderr: SyncWriter;
   readonly #program: string;
   #neverWaits = false;
   /** Called when the size of the window changes. Null while this process does not use the whole window. */
   #onResize: (() => void) | null = null;
 
   /** @param program the program's name in error messages */
-  constructor(stdout: Stream = blockingStream(1), stderr: Stream = blockingStream(2), program = "denamo") {
+  constructor(
+    stdout: SyncWriter = blockingStream(1),
+    stderr: SyncWriter = blockingStream(2),
+    program = "denamo",
+  ) {
     this.#stdout = stdout;
     this.#stderr = stderr;
     this.#program = program;
@@ -105,7 +109,7 @@ export class RealTerminal {
   }
 
   readFile(path: string): string {
-    return textOf(Deno.readFileSync(path));
+    return decodeText(Deno.readFileSync(path));
   }
 
   /** Open a text file to read it line by line; `-` is standard input. Throws a {@link CommandError} on failure. */
@@ -215,7 +219,7 @@ export class RealTerminal {
 }
 
 /** Decode a text file as UTF-8 or UTF-16. The encoding is detected from a BOM or from an ASCII first character. */
-export function textOf(bytes: Uint8Array): string {
+export function decodeText(bytes: Uint8Array): string {
   const [first, second] = bytes; // a 0 in one of them means UTF-16
   const isLittle = first === 0xff && second === 0xfe || second === 0;
   const isBig = first === 0xfe && second === 0xff || first === 0;
@@ -223,7 +227,7 @@ export function textOf(bytes: Uint8Array): string {
 }
 
 /** Write all of `bytes`, with as many calls as necessary. Returns the error if one was thrown. */
-function writeAll(stream: Stream, bytes: Uint8Array): unknown {
+function writeAll(stream: SyncWriter, bytes: Uint8Array): unknown {
   try {
     for (let written = 0; written < bytes.length;) written += stream.writeSync(bytes.subarray(written));
   } catch (error) {

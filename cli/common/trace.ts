@@ -70,8 +70,8 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
   const ids = new Set(spans.map(({ id }) => id));
   const roots = spans.filter(({ parentId }) => parentId === null || !ids.has(parentId));
   const first = Math.min(...roots.map(({ startMs }) => startMs));
-  const wholeMs = Math.max(...roots.map(({ startMs, durationMs }) => startMs + durationMs)) - first;
-  const scale = BAR_COLUMNS / Math.max(wholeMs, 0.001);
+  const comparedMs = Math.max(...roots.map(({ startMs, durationMs }) => startMs + durationMs)) - first;
+  const scale = BAR_COLUMNS / Math.max(comparedMs, 0.001);
   const rows: string[][] = [];
   /** For each table row, the lines with its span's attributes and error. As cells, they would widen the table. */
   const below: string[][] = [];

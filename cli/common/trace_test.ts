@@ -3,7 +3,7 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";
 import { paint, width } from "./paint.ts";
 import { run } from "../run.ts";
-import { World } from "../testing/world.ts";
+import { CliWorld } from "../testing/world.ts";
 import { waterfall } from "./trace.ts";
 
 function span(id: string, parentId: string | null, startMs: number, durationMs: number): Span {
@@ -60,7 +60,7 @@ Deno.test("--trace: the answer comes first, and a member that hangs delays the t
     const { environment, clock } = fake();
     const members = [{ address: "well:1" }, { address: "hung:1" }];
     const admin = { ring: { members }, trace: [span("replica", null, 0, 1)] };
-    const world = new World({ environment, admin });
+    const world = new CliWorld({ environment, admin });
     const connect = world.connect.bind(world);
     world.connect = (address) => address === "hung:1" ? new Promise(() => {}) : connect(address);
     await import("../commands.ts"); // `run` loads them, which takes real time

@@ -77,7 +77,7 @@ export const STATUS: NodeStatus = {
     damage: 0,
     lossy: false,
     refusing: null,
-    actorId: "4".repeat(32),
+    writerId: "4".repeat(32),
   },
   store: {
     engine: {
@@ -92,8 +92,8 @@ export const STATUS: NodeStatus = {
       writesPerSync: 3.25,
       refusing: "poisoned: a sync failed",
     },
-    actorId: "a".repeat(32),
-    notWhole: 0,
+    writerId: "a".repeat(32),
+    incomplete: 0,
     awaited: 0,
     damage: 0,
     alarms: 1,
@@ -114,7 +114,7 @@ export const STATUS: NodeStatus = {
   repair: {
     partitions: 256,
     unknown: 1,
-    oldestWholeMs: 61_000,
+    oldestComparedMs: 61_000,
     exchanges: 3,
     failures: 4,
     keysRepaired: 5,

@@ -11,7 +11,7 @@ import type { NodeClient } from "../common/node_client.ts";
 import type { Terminal } from "../common/terminal.ts";
 import { Lines, type NewFile } from "../common/text_files.ts";
 
-/** Options of a {@link World}. */
+/** Options of a {@link CliWorld}. */
 export interface WorldOptions {
   readonly interactive?: boolean;
   readonly input?: Uint8Array;
@@ -37,7 +37,7 @@ export class Exited extends Error {
 }
 
 /** The error of a failed request. It has the same fields as the client's own error. */
-export class Refused extends Error {
+export class FakeRequestError extends Error {
   constructor(
     readonly code: string,
     readonly definite: boolean,
@@ -49,7 +49,7 @@ export class Refused extends Error {
 }
 
 /** A context that records everything that a command does. */
-export class World implements Context, Terminal {
+export class CliWorld implements Context, Terminal {
   readonly terminal = this;
   readonly interactive: boolean;
   readonly watched = false;

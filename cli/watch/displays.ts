@@ -3,21 +3,21 @@
 import type { Clock } from "../../storage/env/environment.ts";
 import { paint } from "../common/paint.ts";
 import type { Terminal } from "../common/terminal.ts";
-import type { Look, Observer } from "./observer.ts";
-import { drawPage, lineOf, timeOf } from "./page.ts";
+import type { ClusterSnapshot, Observer } from "./observer.ts";
+import { drawPage, formatStatusLine, formatTime } from "./page.ts";
 
 /** When not in full-screen mode, `denamo watch` prints the cluster's state this often, and each event at once. */
 const LINE_MS = 10_000;
 
 /** Prints the state of the cluster at intervals, and a line for each event. */
-export class Lines {
+export class LineDisplay {
   #isSilent = false;
   #printedAt = -Infinity;
 
   constructor(readonly terminal: Terminal, readonly clock: Clock) {}
 
   /** Show the latest state of the cluster. `look` is null if no member answers. */
-  show(look: Look | null): void {
+  show(look: ClusterSnapshot | null): void {
     if (look === null) {
       if (!this.#isSilent) this.#print("no member answers");
       this.#isSilent = true;
@@ -26,14 +26,14 @@ export class Lines {
     for (const { text } of look.news) this.#print(text);
     const now = this.clock.now();
     if (this.#isSilent || now >= this.#printedAt + LINE_MS) {
-      this.#print(lineOf(look));
+      this.#print(formatStatusLine(look));
       this.#printedAt = now;
     }
     this.#isSilent = false;
   }
 
   #print(text: string): void {
-    this.terminal.out(`${timeOf(this.clock.wall())}  ${text}\n`);
+    this.terminal.out(`${formatTime(this.clock.wall())}  ${text}\n`);
   }
 }
 
@@ -53,8 +53,8 @@ const STEPS: Readonly<Record<string, number>> = {
 const QUIT: readonly string[] = ["q", "Q", "\x03"];
 
 /** Draws a page in the whole window again and again. Only lines that have changed are written, so nothing flickers. */
-export class Window {
-  #last: Look | null = null;
+export class WindowDisplay {
+  #last: ClusterSnapshot | null = null;
   #answeredAt: number;
   #skipped = 0;
   #drawn: readonly string[] = [];
@@ -75,7 +75,7 @@ export class Window {
     this.terminal.takeWindow(onKey, onResize);
   }
 
-  show(look: Look | null): void {
+  show(look: ClusterSnapshot | null): void {
     if (look !== null) {
       this.#last = look;
       this.#answeredAt = this.observer.clock.now();

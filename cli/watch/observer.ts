@@ -1,6 +1,6 @@
 /** Asks a member for an overview of the cluster, again and again. If it does not answer, other members are asked. */
 
-import { History, type News } from "../../actors/admin/recent_news.ts";
+import { type News, RecentHistory } from "../../actors/admin/recent_news.ts";
 import { messageOf, type Overview } from "../../actors/messages/overview.ts";
 import type { MovesView } from "../../actors/messages/operator_protocol.ts";
 import type { Clock } from "../../storage/env/environment.ts";
@@ -20,7 +20,7 @@ const SAMPLES = 60;
 const WINDOW_MS = 30_000, LEAST_MS = 5_000;
 
 /** The cluster at one moment. */
-export type Look = Overview & {
+export type ClusterSnapshot = Overview & {
   /** The address of the member that was asked. */
   readonly asked: string;
   readonly news: readonly News[];
@@ -29,21 +29,21 @@ export type Look = Overview & {
 };
 
 export class Observer {
-  readonly history: History = new History(SAMPLES);
+  readonly history: RecentHistory = new RecentHistory(SAMPLES);
   readonly #estimate = new Estimate();
   /** The addresses of the members, in the order in which they are tried if the polled member stops answering. */
   #addresses: string[];
   #client: NodeClient | null = null;
   /** The cluster of the first member that has answered. The observer asks no node of another cluster. */
   #clusterId: string | undefined;
-  #last: Look | null = null;
+  #last: ClusterSnapshot | null = null;
 
   /** @param named the address that the user has given; the cluster may know this node by another address */
   constructor(readonly named: string, readonly context: Context, readonly clock: Clock) {
     this.#addresses = [named];
   }
 
-  async look(): Promise<Look | null> {
+  async look(): Promise<ClusterSnapshot | null> {
     const overview = this.#client && await this.#ask([this.#client]) || await this.#askOthers();
     if (overview === null) return null;
     const { members, node, change, sample: { atMs }, problems } = overview;

@@ -3,11 +3,11 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { FakeClock } from "../../actors/runtime/testing/fake.ts";
 import type { NodeClient } from "../common/node_client.ts";
 import { OVERVIEW } from "../testing/states.ts";
-import { Refused, World } from "../testing/world.ts";
+import { CliWorld, FakeRequestError } from "../testing/world.ts";
 import { Estimate, Observer } from "./observer.ts";
 
 /** A cluster whose members answer, hang, or are dead. */
-class Cluster extends World {
+class Cluster extends CliWorld {
   readonly clock: FakeClock;
   readonly #members: (typeof OVERVIEW)["members"];
   /** Members that do not answer, by address. */
@@ -26,11 +26,11 @@ class Cluster extends World {
 
   override async connect(addresses: string | string[]): Promise<NodeClient> {
     const address = String(addresses);
-    if (this.silent.get(address) === "dead") throw new Refused("connect", true);
+    if (this.silent.get(address) === "dead") throw new FakeRequestError("connect", true);
     const client = await super.connect(address);
     const admin = (): Promise<unknown> => {
       if (this.silent.get(address) === "hangs") return new Promise(() => {});
-      if (this.silent.has(address)) return Promise.reject(new Refused("unreachable", true));
+      if (this.silent.has(address)) return Promise.reject(new FakeRequestError("unreachable", true));
       return Promise.resolve({ ...OVERVIEW, node: address.slice(2), members: this.#members });
     };
     return { ...client, admin: admin as NodeClient["admin"] };
@@ -110,7 +110,7 @@ Deno.test("watch: it asks only members of its first cluster, and ends if another
   Object.assign(cluster, {
     async connect(address: string, _zone?: string, clusterId = current) {
       if (clusterId === current) return { ...await connect(address), clusterId };
-      throw Object.assign(new Refused("wrong-cluster", true), {
+      throw Object.assign(new FakeRequestError("wrong-cluster", true), {
         message: `${address} belongs to another one`,
       });
     },
@@ -119,5 +119,5 @@ Deno.test("watch: it asks only members of its first cluster, and ends if another
   await observer.look();
   cluster.silent.set("m:1", "dead");
   current = "restored";
-  await assertRejects(() => observer.look(), Refused, "m:1 belongs to another one");
+  await assertRejects(() => observer.look(), FakeRequestError, "m:1 belongs to another one");
 });

@@ -15,13 +15,13 @@ import {
   wrap,
 } from "../common/paint.ts";
 import { movesInWords } from "../commands/member_commands.ts";
-import type { History } from "../../actors/admin/recent_news.ts";
+import type { RecentHistory } from "../../actors/admin/recent_news.ts";
 import type { Terminal } from "../common/terminal.ts";
-import type { Look } from "./observer.ts";
+import type { ClusterSnapshot } from "./observer.ts";
 
 export interface Page {
-  readonly look: Look;
-  readonly history: Pick<History, "samples" | "news">;
+  readonly look: ClusterSnapshot;
+  readonly history: Pick<RecentHistory, "samples" | "news">;
   /** For how many milliseconds no member has answered. */
   readonly silentMs: number;
   /** How many rows of the table of members are hidden above the visible ones. */
@@ -58,7 +58,7 @@ export function drawPage(page: Page, { columns, rows }: Pick<Terminal, "columns"
     ...memberTable(look.members, columns, paint, first, first + room),
     "",
     ...latest.length === 0 ? [paint.dim("no events yet")] : [],
-    ...latest.map(({ atMs, text }) => `${paint.dim(timeOf(atMs))}  ${text}`),
+    ...latest.map(({ atMs, text }) => `${paint.dim(formatTime(atMs))}  ${text}`),
   ].slice(0, rows - 1);
   const scrolling = hidden === 0 ? "" : `   ↑ ↓ show the other ${hidden} members`;
   const keys = `asking ${look.asked}   q quits${scrolling}`;
@@ -67,7 +67,7 @@ export function drawPage(page: Page, { columns, rows }: Pick<Terminal, "columns"
   return { lines: all, skipped: first };
 }
 
-function verdict(look: Look, columns: number, most: number, paint: Paint): string[] {
+function verdict(look: ClusterSnapshot, columns: number, most: number, paint: Paint): string[] {
   const lines = showVerdict(look, paint, columns).trimEnd().split("\n");
   if (lines.length <= most) return lines;
   const left = lines.slice(most - 1).filter((line) => line.includes("●")).length;
@@ -110,7 +110,13 @@ function perSecond(rate: number): string {
 const HEADINGS = ",node,>partitions,>reads/s,>writes/s,>p99 ms,>hints,>cpu,>memory,zone".split(",");
 
 /** Formats the rows `from` to `to` (exclusive) of the member table. Members that are not alive come first. */
-function memberTable(members: Look["members"], columns: number, paint: Paint, from: number, to: number) {
+function memberTable(
+  members: ClusterSnapshot["members"],
+  columns: number,
+  paint: Paint,
+  from: number,
+  to: number,
+) {
   const rank = { down: 0, suspect: 1, alive: 2 };
   const sorted = members.toSorted((a, b) =>
     rank[a.liveness] - rank[b.liveness] || a.address.localeCompare(b.address, "en", { numeric: true })
@@ -135,7 +141,7 @@ function memberTable(members: Look["members"], columns: number, paint: Paint, fr
   }
 }
 
-export function lineOf({ members, severity, sample }: Look): string {
+export function formatStatusLine({ members, severity, sample }: ClusterSnapshot): string {
   const { reads, writes, failures, p99Ms, hints } = sample;
   const alive = members.filter(({ liveness }) => liveness === "alive").length;
   return [
@@ -149,6 +155,6 @@ export function lineOf({ members, severity, sample }: Look): string {
 }
 
 /** The local time of day, as `08:01:22`. */
-export function timeOf(ms: number): string {
+export function formatTime(ms: number): string {
   return new Date(ms).toTimeString().slice(0, 8);
 }

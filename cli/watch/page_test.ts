@@ -2,8 +2,8 @@ import fc from "fast-check";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { paint, width } from "../common/paint.ts";
 import { OVERVIEW } from "../testing/states.ts";
-import type { Look } from "./observer.ts";
-import { drawPage, lineOf, type Page } from "./page.ts";
+import type { ClusterSnapshot } from "./observer.ts";
+import { drawPage, formatStatusLine, type Page } from "./page.ts";
 
 const HELP = [
   { purpose: "start it again, and then check it with", command: "denamo health --host 10.0.0.7 -p 3001" },
@@ -16,7 +16,7 @@ const HELP = [
 /** A cluster of this size. Its seventh member is down, if it has so many. */
 function pageOf(count: number, isChanging = false): Page {
   const [own] = OVERVIEW.members;
-  const members: Look["members"] = Array.from({ length: count }, (_, index) => ({
+  const members: ClusterSnapshot["members"] = Array.from({ length: count }, (_, index) => ({
     ...own!,
     id: String(index).padStart(32, "0"),
     address: `10.0.0.${index + 1}:3001`,
@@ -35,7 +35,7 @@ function pageOf(count: number, isChanging = false): Page {
     ...{ since: 3, joining: "4".repeat(32), leaving: null, isGone: false, copying: 182, settling: 10 },
     ...{ bytesLeft: 70_000_000, away: [], hintsLeft: null, flows: [] },
   };
-  const look: Look = {
+  const look: ClusterSnapshot = {
     ...OVERVIEW,
     asked: "10.0.0.1:3001",
     members,
@@ -109,7 +109,7 @@ Deno.test("denamo watch: the page is never larger than the terminal, and colours
 
 Deno.test("denamo watch: if the output is not a terminal, one line describes the state of the cluster", () => {
   assertEquals(
-    lineOf(pageOf(3).look),
+    formatStatusLine(pageOf(3).look),
     "healthy: 3 of 3 alive, 3,000 reads/s, 0.8 writes/s, 0 failures/s, p99 2.5 ms, 6 hints",
   );
 });

@@ -2,7 +2,7 @@ import { formatAddress } from "../../storage/env/address.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { command, WHERE } from "../common/command.ts";
 import { connectTo } from "../common/node_client.ts";
-import { Lines, Window } from "./displays.ts";
+import { LineDisplay, WindowDisplay } from "./displays.ts";
 import { Observer } from "./observer.ts";
 
 const LOOK_MS = 1_000;
@@ -26,8 +26,8 @@ export const watch = command({
     const { promise: quit, resolve: end } = Promise.withResolvers<"quit">();
     const unlisten = terminal.onStop(() => end("quit"));
     const display = terminal.interactive
-      ? new Window(terminal, observer, () => end("quit"))
-      : new Lines(terminal, clock);
+      ? new WindowDisplay(terminal, observer, () => end("quit"))
+      : new LineDisplay(terminal, clock);
     try {
       while (!terminal.abandoned) {
         const nextAt = clock.now() + LOOK_MS;

@@ -4,13 +4,13 @@ import { FakeClock } from "../../actors/runtime/testing/fake.ts";
 import "../commands.ts"; // loads the commands now, and not while the test waits for them
 import { run } from "../run.ts";
 import { OVERVIEW } from "../testing/states.ts";
-import { Refused, World } from "../testing/world.ts";
+import { CliWorld, FakeRequestError } from "../testing/world.ts";
 
 function started(interactive: boolean) {
   const clock = new FakeClock();
   const environment = { clock } as unknown as Environment;
   const admin: Record<string, unknown> = { overview: OVERVIEW };
-  const world = new World({ interactive, environment, admin });
+  const world = new CliWorld({ interactive, environment, admin });
   return { clock, admin, world, ended: run(["watch"], world) };
 }
 
@@ -44,6 +44,6 @@ Deno.test("watch: without a terminal it prints one line after the other, and a s
 });
 
 Deno.test("watch: if no node answers at the address, it exits with 6", async () => {
-  const world = new World({ unreachable: new Refused("connect", true), interactive: true });
+  const world = new CliWorld({ unreachable: new FakeRequestError("connect", true), interactive: true });
   assertEquals([await run(["watch"], world), world.press], [6, null]);
 });

@@ -55,7 +55,7 @@ export type { ClientEnvironment } from "../client/client_core.ts";
 export { type ClientErrorCode, type ClientFailure, DenamoError } from "../client/errors.ts";
 export { GetResult, type Written } from "../client/found.ts";
 export { Item, Items } from "../client/items.ts";
-export type { Merge } from "../client/verbs.ts";
+export type { Merge } from "../client/retrier.ts";
 export type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 export type { FailureCode } from "../../actors/dynamo/quorum/failure.ts";
 export { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";

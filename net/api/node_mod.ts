@@ -43,10 +43,10 @@ export type {
   ListedItem,
   ListedItems,
   ListedKey,
+  ListPosition,
   ListRequest,
-  Place,
 } from "../../actors/messages/listing_protocol.ts";
-export type { ActorId, NodeId } from "../../actors/dynamo/object/ids.ts";
+export type { NodeId, WriterId } from "../../actors/dynamo/object/ids.ts";
 export type {
   ActorStatus,
   AdmitOutcome,
@@ -70,7 +70,7 @@ export type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
 export type { Help, Problem, ProblemCode, Severity, Verdict } from "../../actors/messages/verdict.ts";
 export type { PartitionHealth, RepairStatus } from "../../actors/messages/repair_protocol.ts";
 export type { BudgetSettings, BudgetStatus } from "../../actors/runtime/budget.ts";
-export type { CollectionStatus } from "../../actors/messages/collection_core.ts";
+export type { CollectionStatus } from "../../actors/messages/collector_protocol.ts";
 export type { CopyStatus } from "../../actors/messages/repair_protocol.ts";
 export type { Rounds, RoundsReport } from "../../actors/dynamo/recovery/gc_rounds.ts";
 export type { ReplicaStoreStatus } from "../../actors/messages/store_protocol.ts";
@@ -80,6 +80,6 @@ export type { Move } from "../../actors/dynamo/ring/plan.ts";
 export type { Member, MemberUpdate, Motion, Ring, RingChange } from "../../actors/dynamo/ring/ring.ts";
 export type { HttpOptions, RespOptions } from "../../actors/node/options.ts";
 export type { EngineStats, SyncPolicy } from "../../storage/engine/engine.ts";
-export type { ProcessFigures } from "../../storage/env/real/process.ts";
+export type { ProcessMetrics } from "../../storage/env/real/process.ts";
 export type { TraceExportStatus } from "../../actors/runtime/tracing.ts";
 export type { DiskSpace } from "../../storage/env/environment.ts";

@@ -54,4 +54,4 @@ export type { LinkFaults, SeenMessage, Travelling } from "../../actors/simulated
 export type { Trouble } from "../cluster/nemesis.ts";
 export type { SimulatedNetwork, SocketFaults } from "../../actors/simulated/network.ts";
 export type { SimulatedRandom } from "../../actors/simulated/random.ts";
-export type { Version as ProtocolVersion } from "../../storage/util/protocol_version.ts";
+export type { ProtocolVersion } from "../../storage/util/protocol_version.ts";

@@ -1,5 +1,5 @@
 import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
-import type { Listed, ListedKey, Place } from "../../actors/messages/listing_protocol.ts";
+import type { Listed, ListedKey, ListPosition } from "../../actors/messages/listing_protocol.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
@@ -7,9 +7,9 @@ import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import { RealRandom } from "../../storage/env/real/random.ts";
-import { Calls } from "./calls.ts";
+import { Router } from "./router.ts";
 import { CLIENT_CORE, type ClientSettings } from "./client_core.ts";
-import { DenamoError, type Done, resultOf } from "./errors.ts";
+import { DenamoError, type OnOutcome, unwrap } from "./errors.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import {
   type Bytes,
@@ -27,8 +27,8 @@ import { type ItemType, storedKeyOf } from "../../actors/dynamo/object/stored_ke
 import { Home } from "./home.ts";
 import { readAdminBody, readOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";
-import { Requests, type WriteOptions } from "./client_requests.ts";
-import { type Merge, Verbs } from "./verbs.ts";
+import { RequestBuilder, type WriteOptions } from "./request_builder.ts";
+import { type Merge, Retrier } from "./retrier.ts";
 import { secured } from "../wire/secured.ts";
 
 /**
@@ -39,22 +39,22 @@ export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
   readonly address: string;
   readonly #home: Home;
-  readonly #calls: Calls;
+  readonly #calls: Router;
   /** Sends `ping` and `admin` calls, which always go to the node at `address`. */
-  readonly #operator: Calls;
-  readonly #requests: Requests;
-  readonly #verbs: Verbs;
+  readonly #operator: Router;
+  readonly #requests: RequestBuilder;
+  readonly #verbs: Retrier;
 
   /** @ignore */
-  private constructor(addresses: readonly string[], calls: Calls, settings: ClientSettings) {
+  private constructor(addresses: readonly string[], calls: Router, settings: ClientSettings) {
     const { discover, environment } = settings;
     const address = this.address = addresses[0]!;
     this.#home = settings.home;
     this.#calls = calls;
     const isOnlyNode = addresses.length === 1 && !discover;
-    this.#operator = isOnlyNode ? calls : new Calls([address], { ...settings, discover: false });
-    this.#requests = new Requests(calls, this.#operator, environment);
-    this.#verbs = new Verbs(this.#requests, environment);
+    this.#operator = isOnlyNode ? calls : new Router([address], { ...settings, discover: false });
+    this.#requests = new RequestBuilder(calls, this.#operator, environment);
+    this.#verbs = new Retrier(this.#requests, environment);
   }
 
   /**
@@ -90,7 +90,7 @@ export class Client implements AsyncDisposable {
       environment,
       core: { ...CLIENT_CORE, ...options.core },
     };
-    const calls = new Calls(all, settings);
+    const calls = new Router(all, settings);
     const failure = await calls.connect();
     if (failure) {
       calls.close();
@@ -110,7 +110,7 @@ export class Client implements AsyncDisposable {
   /** Read a key. */
   async get(key: Bytes, options: GetOptions = {}): Promise<GetResult> {
     options = readOptions("get", options);
-    return new GetResult(resultOf(await this.#verbs.get(keyOf(key), options)));
+    return new GetResult(unwrap(await this.#verbs.get(keyOf(key), options)));
   }
 
   /**
@@ -120,15 +120,15 @@ export class Client implements AsyncDisposable {
    */
   async set(key: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
     options = readOptions("set", options);
-    const terms = { ...options, replace: true };
-    return written(await this.#verbs.write(keyOf(key), toBytes(value), terms));
+    const requestOptions = { ...options, replace: true };
+    return written(await this.#verbs.write(keyOf(key), toBytes(value), requestOptions));
   }
 
   /** Delete a key. With the `context` of a read, deletes only the values that were read: a concurrent write stays. */
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<Written> {
     options = readOptions("delete", options);
-    const terms = options.context ? options : { ...options, replace: true };
-    return written(await this.#verbs.write(keyOf(key), null, terms));
+    const requestOptions = options.context ? options : { ...options, replace: true };
+    return written(await this.#verbs.write(keyOf(key), null, requestOptions));
   }
 
   /**
@@ -174,7 +174,7 @@ export class Client implements AsyncDisposable {
         message: `cannot add ${amount} to the key ${name}: ${outcome.message}`,
       });
     }
-    return Number(new GetResult(resultOf(outcome)).text());
+    return Number(new GetResult(unwrap(outcome)).text());
   }
 
   /**
@@ -205,9 +205,9 @@ export class Client implements AsyncDisposable {
    * @ignore
    */
   async *listed({ prefix = "", ...options }: KeysOptions): AsyncIterableIterator<ListedKey> {
-    let place: Place | null = null;
+    let place: ListPosition | null = null;
     do {
-      const { keys, next }: Listed = resultOf(await this.#verbs.list(place, toBytes(prefix), options));
+      const { keys, next }: Listed = unwrap(await this.#verbs.list(place, toBytes(prefix), options));
       yield* keys;
       place = next;
     } while (place !== null);
@@ -216,7 +216,7 @@ export class Client implements AsyncDisposable {
   /** Resolve when the node at {@link Client.address} answers. */
   async ping(options: CallOptions = {}): Promise<void> {
     options = readOptions("ping", options);
-    resultOf(await this.#requests.ping(options));
+    unwrap(await this.#requests.ping(options));
   }
 
   /** Send an administrative question or command to the node at {@link Client.address}. The reply is not validated. */
@@ -228,7 +228,7 @@ export class Client implements AsyncDisposable {
     options = readOptions("admin", options);
     body = readAdminBody(kind, body);
     if (kind === "join" || kind === "replace") this.#home.onJoin();
-    return resultOf(await this.#requests.admin(kind, body, options)).reply as Reply<OperatorProtocol, K>;
+    return unwrap(await this.#requests.admin(kind, body, options)).reply as Reply<OperatorProtocol, K>;
   }
 
   /** Close all connections. Calls that are under way reject with code `closed`. */
@@ -249,7 +249,7 @@ export class Client implements AsyncDisposable {
    *
    * @ignore
    */
-  submitGet(key: Uint8Array, options: GetOptions, done: Done<GetSuccess>): void {
+  submitGet(key: Uint8Array, options: GetOptions, done: OnOutcome<GetSuccess>): void {
     this.#requests.get(key, options, done);
   }
 
@@ -258,7 +258,12 @@ export class Client implements AsyncDisposable {
    *
    * @ignore
    */
-  submitPut(key: Uint8Array, value: Uint8Array | null, options: WriteOptions, done: Done<PutSuccess>): void {
+  submitPut(
+    key: Uint8Array,
+    value: Uint8Array | null,
+    options: WriteOptions,
+    done: OnOutcome<PutSuccess>,
+  ): void {
     this.#requests.put(this.#requests.bodyOf(key, value, options), options, done);
   }
 }

@@ -27,7 +27,7 @@ export type ClientFailure = Omit<Failure, "code"> & { readonly code: ClientError
 export type Outcome<T> = T | ClientFailure;
 
 /** Takes the outcome of a request; called exactly once. */
-export type Done<T> = (outcome: Outcome<T>) => void;
+export type OnOutcome<T> = (outcome: Outcome<T>) => void;
 
 /** The error with which a failed call rejects. */
 export class DenamoError extends Error {
@@ -55,7 +55,7 @@ export class DenamoError extends Error {
 export const ABORTED: ClientFailure = definitely("aborted", "the caller gave up before the request was sent");
 
 /** Returns the result of a call. If the call failed, throws its error. */
-export function resultOf<T extends { readonly ok: true }>(outcome: Outcome<T>): T {
+export function unwrap<T extends { readonly ok: true }>(outcome: Outcome<T>): T {
   if (!outcome.ok) throw new DenamoError(outcome);
   return outcome;
 }

@@ -1,7 +1,7 @@
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
-import { type Outcome, resultOf } from "./errors.ts";
+import { type Outcome, unwrap } from "./errors.ts";
 
 /** The values of a key: none, one, or several if clients wrote at the same time. */
 export class GetResult {
@@ -69,6 +69,6 @@ export interface Written {
 }
 
 export function written(outcome: Outcome<PutSuccess>): Written {
-  const { context, sloppy = false } = resultOf(outcome);
+  const { context, sloppy = false } = unwrap(outcome);
   return { context, sloppy };
 }

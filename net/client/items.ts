@@ -11,14 +11,16 @@ import {
   type SetOptions,
   toBytes,
 } from "./client_options.ts";
-import { type Outcome, resultOf } from "./errors.ts";
+import { type Outcome, unwrap } from "./errors.ts";
 import { readOptions, refuse } from "./read_options.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
-import type { WriteOptions } from "./client_requests.ts";
+import type { WriteOptions } from "./request_builder.ts";
 
-/** The methods that `Items` calls on the class in `verbs.ts`. This interface keeps that class out of the public API. */
-interface Verbs {
+/**
+ * The methods that `Items` calls on the class in `retrier.ts`. This interface keeps that class out of the public API.
+ */
+interface ItemRequests {
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>>;
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>>;
   items(
@@ -59,12 +61,12 @@ export class Item extends GetResult {
  * ```
  */
 export class Items {
-  readonly #verbs: Verbs;
+  readonly #verbs: ItemRequests;
   readonly #key: Uint8Array;
   readonly #type: number;
 
   /** @ignore */
-  constructor(verbs: Verbs, key: Uint8Array, type: ItemType) {
+  constructor(verbs: ItemRequests, key: Uint8Array, type: ItemType) {
     if (typeof type !== "string" || !Object.hasOwn(ITEM_TYPES, type)) {
       refuse(`items has no type ${String(type)}; it knows ${Object.keys(ITEM_TYPES).join(", ")}`);
     }
@@ -76,14 +78,14 @@ export class Items {
   /** Read an item; see `Client.get`. */
   async get(item: Bytes, options: GetOptions = {}): Promise<GetResult> {
     options = readOptions("get", options);
-    return new GetResult(resultOf(await this.#verbs.get(this.#storedOf(item), options)));
+    return new GetResult(unwrap(await this.#verbs.get(this.#storedOf(item), options)));
   }
 
   /** Write the value with the name `item` under this key. It replaces earlier writes, as `Client.set` does. */
   async set(item: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
     options = readOptions("set", options);
-    const terms = { ...options, replace: true };
-    return written(await this.#verbs.write(this.#storedOf(item), toBytes(value), terms));
+    const requestOptions = { ...options, replace: true };
+    return written(await this.#verbs.write(this.#storedOf(item), toBytes(value), requestOptions));
   }
 
   /** Write an item and resolve siblings yourself; see `Client.put`. */
@@ -95,8 +97,8 @@ export class Items {
   /** Delete an item; see `Client.delete`. */
   async delete(item: Bytes, options: DeleteOptions = {}): Promise<Written> {
     options = readOptions("delete", options);
-    const terms = options.context ? options : { ...options, replace: true };
-    return written(await this.#verbs.write(this.#storedOf(item), null, terms));
+    const requestOptions = options.context ? options : { ...options, replace: true };
+    return written(await this.#verbs.write(this.#storedOf(item), null, requestOptions));
   }
 
   /** List items by name. An item that exists during the whole loop is returned exactly once. */
@@ -114,7 +116,7 @@ export class Items {
     let left = limit;
     while (next !== null && left > 0 && (last === null || compareBytes(next, last) < 0)) {
       const request = { key: this.#key, type: this.#type, from: next, to: last };
-      const listed: ListedItems = resultOf(await this.#verbs.items(request, rest));
+      const listed: ListedItems = unwrap(await this.#verbs.items(request, rest));
       for (const item of listed.items.slice(0, left)) yield new Item(item);
       left -= listed.items.length;
       next = listed.next;

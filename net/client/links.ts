@@ -8,9 +8,9 @@
  */
 
 import { NetworkError } from "../../storage/env/environment.ts";
-import { Channel, reasonOf } from "../wire/channel.ts";
+import { Channel, describeEnd } from "../wire/channel.ts";
 import { connectTo, HandshakeRefused } from "../wire/greet.ts";
-import type { Calls } from "./calls.ts";
+import type { Router } from "./router.ts";
 import type { ClientSettings } from "./client_core.ts";
 import type { ClientFailure } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
@@ -18,7 +18,7 @@ import { isUndecided, lastingFailure, type Rejection } from "./home.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { ABOUT } from "../wire/messages/handshake_messages.ts";
-import type { Place } from "../../actors/dynamo/gossip/facts.ts";
+import type { MemberLocation } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
 /** The maximum number of connections of a client, not counting those that it opens to reach a key's owners. */
@@ -60,7 +60,7 @@ export class Links {
   #whyNone: string | null = null;
   isClosed = false;
 
-  constructor(readonly given: readonly string[], readonly settings: ClientSettings, readonly calls: Calls) {}
+  constructor(readonly given: readonly string[], readonly settings: ClientSettings, readonly calls: Router) {}
 
   /** The failure of a call while the client has no connection to any node. */
   get whyNone(): ClientFailure {
@@ -80,7 +80,7 @@ export class Links {
     const isClusterGiven = this.settings.home.clusterId !== null;
     const attempts = await this.#tryAll(this.given, isUnserved);
     if (this.open.length === 0) {
-      const reasons = await Promise.any(attempts).then(() => null, reasonsOf);
+      const reasons = await Promise.any(attempts).then(() => null, describeFailures);
       if (reasons !== null) return this.lastingFailure ?? definitely("connect", reasons);
     }
     const mixed = isClusterGiven ? null : await this.#checkGiven(attempts);
@@ -146,7 +146,7 @@ export class Links {
 
   #onNoneFound(error: unknown): void {
     if (this.open.length > 0) return;
-    this.#whyNone = reasonsOf(error);
+    this.#whyNone = describeFailures(error);
     this.calls.onNoneFound(this.whyNone);
   }
 
@@ -219,7 +219,7 @@ export class Links {
       if (this.isClosed || !isWanted(address)) continue;
       const attempt = this.#try(address);
       attempts.push(attempt);
-      await this.#awaitAtMost(HEAD_START_MS, attempt.catch(reasonOf));
+      await this.#awaitAtMost(HEAD_START_MS, attempt.catch(describeEnd));
     }
     return attempts;
   }
@@ -246,7 +246,7 @@ export class Links {
       link = await Link.over(channel, address, this.settings.core);
       this.#adopt(link, isAdditional);
     } catch (error) {
-      const reason = reasonOf(error);
+      const reason = describeEnd(error);
       if (link === null) this.#noteRejection(address, this.#loginRejection(address, error));
       throw reason.includes(address) ? error : new NetworkError("failed", `${address}: ${reason}`);
     } finally {
@@ -257,7 +257,7 @@ export class Links {
   /** Returns the rejection if a handshake has failed because of the client's credentials; otherwise null. */
   #loginRejection(address: string, error: unknown): Rejection | null {
     const code = "unauthenticated";
-    const message = `${address}: ${reasonOf(error)}`;
+    const message = `${address}: ${describeEnd(error)}`;
     // A node that refuses a user has proved that it is a member, and all members have the same users.
     if (error instanceof HandshakeRefused && error.refusal === "stranger") {
       return { code, message, addresses: this.given };
@@ -320,7 +320,7 @@ export class Links {
     else this.#rejections.set(address, rejection);
   }
 
-  #learnMembers(members: readonly Place[]): void {
+  #learnMembers(members: readonly MemberLocation[]): void {
     if (this.settings.discover) {
       const before = this.#members.join();
       this.#members = members.map(({ address }) => address);
@@ -355,7 +355,7 @@ export class Links {
 const CLOSED = "the client is closed";
 
 /** Returns the reasons of all failed connection attempts as one text. Rethrows `error` if it comes from a bug. */
-function reasonsOf(error: unknown): string {
+function describeFailures(error: unknown): string {
   if (!(error instanceof AggregateError)) throw error;
-  return error.errors.map(reasonOf).join("; ");
+  return error.errors.map(describeEnd).join("; ");
 }

@@ -8,7 +8,7 @@ import type { Frame } from "../wire/frames/frame.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
-import type { ClientFailure, Done } from "./errors.ts";
+import type { ClientFailure, OnOutcome } from "./errors.ts";
 import type { Link } from "./link.ts";
 
 /**
@@ -21,7 +21,7 @@ import type { Link } from "./link.ts";
 type CallKind = "read" | "write" | "once";
 
 /** A request of the client: how it is sent, and how its answer is read. */
-export interface Call<T extends { readonly ok: true }> {
+export interface ClientCall<T extends { readonly ok: true }> {
   /** The key of the request; null if it has none. The client prefers to send the request to a replica of this key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
@@ -56,7 +56,7 @@ export class Retries extends Attempts {
 }
 
 /** A failure with which a node answered a call. */
-interface Refusal {
+interface NodeFailure {
   readonly link: Link;
   readonly failure: ClientFailure;
   /** How long the node took to answer. */
@@ -68,7 +68,7 @@ export class Pending {
   sentAt = 0;
   /** The nodes that may still answer. */
   readonly awaited: Link[] = [];
-  refusals: readonly Refusal[] = [];
+  refusals: readonly NodeFailure[] = [];
   /** Whether a node may have executed the call, although no node has confirmed that. */
   inDoubt = false;
   /** The length of the lease that this call has given to its newest attempt; 0 if it has given none. */
@@ -79,10 +79,10 @@ export class Pending {
   constructor(
     /** The id of the call on the wire. Each attempt of a write has a new one, so that older answers are ignored. */
     public number: number,
-    readonly call: Call<{ readonly ok: true }>,
+    readonly call: ClientCall<{ readonly ok: true }>,
     /** When the call ends at the latest, on the client's clock. */
     readonly deadline: number,
-    readonly done: Done<{ readonly ok: true }>,
+    readonly done: OnOutcome<{ readonly ok: true }>,
   ) {}
 
   /** Whether the call was already sent to the node of `link`: its answer is outstanding, or was a failure. */
@@ -101,13 +101,13 @@ export class Pending {
 }
 
 /** The reply of the actor `operator` to a request that has succeeded. */
-type Answered = Extract<AdminReply, { readonly ok: true }>;
+type OperatorSuccess = Extract<AdminReply, { readonly ok: true }>;
 
 /** If a request to the actor `operator` fails with one of these codes, it has certainly changed nothing. */
 const NOT_DONE: readonly ClientFailure["code"][] = ["bad-request", "forbidden", "dead", "overloaded"];
 
 /** Make a request to the actor `operator` of a node. */
-export function adminCall(kind: AskKind<OperatorProtocol>, body: unknown): Call<Answered> {
+export function adminCall(kind: AskKind<OperatorProtocol>, body: unknown): ClientCall<OperatorSuccess> {
   const isChange = ADMIN_REQUESTS[kind].isChange === true;
   return {
     kind: isChange ? "once" : "read",

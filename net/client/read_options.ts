@@ -7,7 +7,7 @@
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
-import { flag, hexId, integer, list, nullable, type Shape, ShapeError } from "../../storage/util/shape.ts";
+import { flag, hexId, integer, list, nullable, type Schema, SchemaError } from "../../storage/util/schema.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import {
   type Bytes,
@@ -32,11 +32,11 @@ export function refuse(message: string): never {
   throw new DenamoError(definitely("bad-request", message));
 }
 
-/** A shape that accepts the values for which `isRight` is true. */
-function satisfying<T>(expected: string, isRight: (value: unknown) => boolean): Shape<T> {
+/** A schema that accepts the values for which `isRight` is true. */
+function satisfying<T>(expected: string, isRight: (value: unknown) => boolean): Schema<T> {
   return (value, path) => {
     if (isRight(value)) return value as T;
-    throw new ShapeError(path, expected, value);
+    throw new SchemaError(path, expected, value);
   };
 }
 
@@ -51,13 +51,13 @@ const someBytes = satisfying<Bytes>(
   (value) => value instanceof Uint8Array || isText(value),
 );
 const someContext = satisfying<Uint8Array>("the bytes of a context", (value) => value instanceof Uint8Array);
-const bytes: Shape<Uint8Array> = (value, path) => toBytes(someBytes(value, path));
+const bytes: Schema<Uint8Array> = (value, path) => toBytes(someBytes(value, path));
 const context = nullable((value, path) => toBytes(someContext(value, path)));
 
-/** One shape for each option, so that the compiler reports an option that has none. */
-type Shapes<Options> = { readonly [Name in keyof Options]-?: Shape<Options[Name]> };
+/** One schema for each option, so that the compiler reports an option that has none. */
+type Schemas<Options> = { readonly [Name in keyof Options]-?: Schema<Options[Name]> };
 
-const CALL: Shapes<CallOptions> = {
+const CALL: Schemas<CallOptions> = {
   timeoutMs: satisfying(
     `a number of at most ${LIMITS.deadlineMs}`,
     (value) => typeof value === "number" && !(value > LIMITS.deadlineMs),
@@ -65,7 +65,7 @@ const CALL: Shapes<CallOptions> = {
   signal: satisfying("an AbortSignal", hasMembers("aborted", "addEventListener", "removeEventListener")),
   trace: text,
 };
-const SET: Shapes<SetOptions> = {
+const SET: Schemas<SetOptions> = {
   ...CALL,
   ttlMs: number,
   expiresAtMs: number,
@@ -89,22 +89,22 @@ const KNOWN = {
       hasMembers("clock", "network", "random"),
     ),
     core: satisfying("an object", hasMembers()),
-  } satisfies Shapes<ConnectOptions>,
-  get: { ...CALL, r: number, sloppy: flag } satisfies Shapes<GetOptions>,
+  } satisfies Schemas<ConnectOptions>,
+  get: { ...CALL, r: number, sloppy: flag } satisfies Schemas<GetOptions>,
   set: SET,
-  delete: { ...CALL, w: number, sloppy: flag, context, isImport: flag } satisfies Shapes<DeleteOptions>,
-  put: { ...SET, context, isImport: flag } satisfies Shapes<PutOptions>,
-  update: { ...CALL, ttlMs: nullable(number), w: number, sloppy: flag, r: number } satisfies Shapes<
+  delete: { ...CALL, w: number, sloppy: flag, context, isImport: flag } satisfies Schemas<DeleteOptions>,
+  put: { ...SET, context, isImport: flag } satisfies Schemas<PutOptions>,
+  update: { ...CALL, ttlMs: nullable(number), w: number, sloppy: flag, r: number } satisfies Schemas<
     UpdateOptions
   >,
-  keys: { ...CALL, prefix: bytes } satisfies Shapes<KeysOptions>,
+  keys: { ...CALL, prefix: bytes } satisfies Schemas<KeysOptions>,
   range: {
     ...CALL,
     from: bytes,
     to: bytes,
     prefix: bytes,
     limit: (value, path) => value === Infinity ? value : integer(0)(value, path),
-  } satisfies Shapes<RangeOptions>,
+  } satisfies Schemas<RangeOptions>,
   increment: CALL,
   ping: CALL,
   admin: CALL,
@@ -112,7 +112,7 @@ const KNOWN = {
 
 /** Returns a copy of the options of the method `verb`, without undefined ones. Throws if one cannot be honoured. */
 export function readOptions<T extends object>(verb: keyof typeof KNOWN, options: T): T {
-  const known: Readonly<Record<string, Shape<unknown>>> = KNOWN[verb];
+  const known: Readonly<Record<string, Schema<unknown>>> = KNOWN[verb];
   if (options instanceof GetResult && "context" in known) return { context: toBytes(options.context) } as T;
   // A promise, a map or a signal has no fields to enumerate, so it would pass for empty options.
   const kind = Object.prototype.toString.call(options).slice("[object ".length, -1);
@@ -123,12 +123,12 @@ export function readOptions<T extends object>(verb: keyof typeof KNOWN, options:
     const value = options[name as keyof T];
     if (value !== undefined) copy[name] = checked(verb, known[name]!, value, name);
   }
-  const conflict = conflictIn(copy);
+  const conflict = findConflict(copy);
   return conflict === null ? copy as T : refuse(`${verb}: ${conflict}`);
 }
 
 /** Returns why one of these options would be ignored because of the others; null if none would. */
-function conflictIn(options: SetOptions & ConnectOptions): string | null {
+function findConflict(options: SetOptions & ConnectOptions): string | null {
   const { ttlMs, expiresAtMs, user, password, authority, secrets = [] } = options;
   if (ttlMs !== undefined && expiresAtMs !== undefined) return "give ttlMs or expiresAtMs, not both";
   if (user !== undefined) return secrets.length > 0 ? "give secrets or a user, not both" : null;
@@ -141,11 +141,11 @@ export function readAdminBody<T>(kind: AskKind<OperatorProtocol>, body: T): T {
   return structuredClone(checked<object>(kind, ADMIN_REQUESTS[kind].body, body, "")) as T;
 }
 
-function checked<T>(verb: string, expected: Shape<T>, value: unknown, path: string): T {
+function checked<T>(verb: string, expected: Schema<T>, value: unknown, path: string): T {
   try {
     return expected(value, path);
   } catch (error) {
-    if (error instanceof ShapeError) refuse(`${verb}: ${error.message}`);
+    if (error instanceof SchemaError) refuse(`${verb}: ${error.message}`);
     throw error;
   }
 }

@@ -4,10 +4,10 @@ import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Client } from "./client.ts";
 import type { ConnectOptions } from "./client_options.ts";
-import { PROTOCOL_VERSION, type Version } from "../../storage/util/protocol_version.ts";
+import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { addressOf, ringOf, TestNode } from "../testing/harness.ts";
 
-const NEWER: Version = { ...PROTOCOL_VERSION, minor: PROTOCOL_VERSION.minor + 1 };
+const NEWER: ProtocolVersion = { ...PROTOCOL_VERSION, minor: PROTOCOL_VERSION.minor + 1 };
 const ZONES = ["east", "west", "north"];
 
 function zoneOf(node: number): string {
@@ -25,14 +25,14 @@ class Zones {
   readonly nodes: TestNode[] = [];
 
   /** Start nodes 1 to `count`. */
-  static async start(count: number, versionOf: (node: number) => Version = () => PROTOCOL_VERSION) {
+  static async start(count: number, versionOf: (node: number) => ProtocolVersion = () => PROTOCOL_VERSION) {
     const zones = new Zones();
     for (let i = 1; i <= count; i++) await zones.begin(i, count, versionOf(i));
     return zones;
   }
 
   /** Start node `i` of `count`, for the first time or again. */
-  async begin(i: number, count: number, version: Version = PROTOCOL_VERSION): Promise<void> {
+  async begin(i: number, count: number, version: ProtocolVersion = PROTOCOL_VERSION): Promise<void> {
     const members = ringOf(count).members.map(({ address }, at) => ({ address, zone: zoneOf(at + 1) }));
     const node = new TestNode(i, this.simulation.environment(`n${i}`), { version });
     node.about = { refusing: null, members };

@@ -19,7 +19,7 @@ import { LEFT, Node, type NodeOptions, REMOVED } from "../server/node.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import { Machine, SIMULATED_PATH } from "./machine.ts";
 import { Nemesis, type Trouble } from "./nemesis.ts";
-import { settingsOf } from "../../actors/node/options.ts";
+import { resolveSettings } from "../../actors/node/options.ts";
 import { storeDirectory } from "../../storage/engine/engines.ts";
 import { Recovery } from "./recovery.ts";
 
@@ -84,7 +84,7 @@ export class Cluster implements AsyncDisposable {
     const { seed, onLog, onMessage } = options;
     this.#options = options;
     this.#directory = directory;
-    this.#store = storeDirectory(SIMULATED_PATH, settingsOf(options.node ?? {}).engine);
+    this.#store = storeDirectory(SIMULATED_PATH, resolveSettings(options.node ?? {}).engine);
     const least = LEVELS.indexOf(options.node?.logLevel ?? "debug");
     const hear = onLog && ((line: LogLine) => LEVELS.indexOf(line.level) >= least && onLog(line));
     const watch = { ...(hear && { onLog: hear }), ...(onMessage && { onMessage }) };

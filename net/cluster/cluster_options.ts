@@ -1,5 +1,5 @@
-import { real } from "../../storage/util/shape.ts";
-import { type Fault, FAULT_KINDS, type FaultKind, faultShape } from "../../actors/simulated/faults.ts";
+import { real } from "../../storage/util/schema.ts";
+import { type Fault, FAULT_KINDS, type FaultKind, faultSchema } from "../../actors/simulated/faults.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { LogLine } from "../../actors/simulated/simulation.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
@@ -73,7 +73,7 @@ export function validateOptions(options: ClusterOptions): void {
   if (!Array.isArray(faults)) {
     throw new TypeError("faults: expected a list of kinds of faults, or a list of faults with times");
   }
-  const timetable = faultShape(machines, real(0, MOST_MS));
+  const timetable = faultSchema(machines, real(0, MOST_MS));
   for (const [index, fault] of (faults as readonly (FaultKind | Fault)[]).entries()) {
     if (typeof fault !== "string") timetable(fault, `faults[${index}]`);
     else if (!FAULT_KINDS.includes(fault)) {

@@ -37,7 +37,7 @@ const ACTORS = [
   "gossiper",
   "coordinator",
   "refiller",
-  "mover",
+  "rebalancer",
   "operator",
   "listener",
 ];
@@ -332,7 +332,7 @@ export class Nemesis {
     const ways = active.flatMap((fault) => cutsOf(fault, machines, this.clients()));
     const cuts = new Map(ways.map((way) => [way.join(">"), way]));
     for (const way of ways) network.cut(...way);
-    for (const [name, way] of this.#cuts) if (!cuts.has(name)) network.mend(...way);
+    for (const [name, way] of this.#cuts) if (!cuts.has(name)) network.reconnect(...way);
     this.#cuts = cuts;
   }
 }

@@ -3,30 +3,30 @@ import { toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   exact,
+  type Infer,
   integer,
   list,
   oneOf,
   optional,
-  shape,
-  type Shaped,
-  ShapeError,
+  schema,
+  SchemaError,
   text,
-} from "../../storage/util/shape.ts";
-import type { Requests } from "../../actors/kv/kv.ts";
+} from "../../storage/util/schema.ts";
+import type { Kv } from "../../actors/kv/kv.ts";
 import { readShownBytes } from "../../storage/util/shown_bytes.ts";
 import {
   contentTypeOf,
-  contextOf,
   contextText,
-  READ_TERMS,
+  parseContext,
+  parseRequestOptions,
+  READ_OPTIONS,
   shownValues,
-  termsOf,
-  WRITE_TERMS,
+  WRITE_OPTIONS,
 } from "./key_routes.ts";
 import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./http_message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
-import { answerOf, jsonOf, MOST_OPERATIONS } from "./openapi.ts";
+import { describeAnswer, describeJson, MOST_OPERATIONS } from "./openapi.ts";
 
 /** How many keys one batch reads or writes at the same time. */
 const AT_ONCE = 16;
@@ -56,24 +56,24 @@ const FIELDS_READ: Readonly<Record<"get" | "put" | "delete", readonly string[]>>
   delete: ["context"],
 };
 
-type Operation = ReturnType<typeof operationsIn>[number];
+type BatchOperation = ReturnType<typeof parseOperations>[number];
 
-export function batchRoute(requests: Pick<Requests, "get" | "put">): Route {
+export function batchRoute(requests: Pick<Kv, "get" | "put">): Route {
   return route("POST /v1/batch", {
     summary: "Read, write and delete many keys",
     description: "This is not a transaction: some operations may fail while others succeed. Operations on " +
       "the same key are made in their order, and all others at the same time. The answer has one result " +
       "for each operation.",
-    query: { ...READ_TERMS, ...WRITE_TERMS },
-    body: { description: "The operations.", content: jsonOf("Operations") },
-    answers: answerOf("Results"),
+    query: { ...READ_OPTIONS, ...WRITE_OPTIONS },
+    body: { description: "The operations.", content: describeJson("Operations") },
+    answers: describeAnswer("Results"),
     async answer({ request, user, query: { r, w, ...both } }) {
-      const operations = operationsIn(await readJson(request));
-      const common = termsOf(both);
+      const operations = parseOperations(await readJson(request));
+      const common = parseRequestOptions(both);
       let answerBytes = 0;
-      const make = async ({ op, key, value, terms }: Operation): Promise<object> => {
+      const make = async ({ op, key, value, options }: BatchOperation): Promise<object> => {
         if (op !== "get") {
-          const all = { ...common, ...(w !== undefined && { w }), ...terms };
+          const all = { ...common, ...(w !== undefined && { w }), ...options };
           const outcome = await requests.put(user, storedKeyOf(key), value, all);
           if (!outcome.ok) return shownFailure(outcome);
           return { context: contextText(outcome.context), ...("sloppy" in outcome && { sloppy: true }) };
@@ -89,19 +89,19 @@ export function batchRoute(requests: Pick<Requests, "get" | "put">): Route {
           `the values of this answer have more than ${ANSWER_BYTES} bytes: read this key with another request`;
         return shownFailure({ code: "too-large", message, definite: true });
       };
-      const results = await resultsOf(operations, make, request.hold);
+      const results = await formatResults(operations, make, request.hold);
       const headers = { "content-type": "application/json" };
       return { status: 200, headers, body: `[${results.join(",")}]\n` };
     },
   });
 }
 
-function operationsIn(body: unknown) {
-  let listed: Shaped<typeof OPERATIONS>;
+function parseOperations(body: unknown) {
+  let listed: Infer<typeof OPERATIONS>;
   try {
-    listed = shape(OPERATIONS, body);
+    listed = schema(OPERATIONS, body);
   } catch (error) {
-    if (!(error instanceof ShapeError)) throw error;
+    if (!(error instanceof SchemaError)) throw error;
     throw refusal("bad-request", error.message);
   }
   return listed.map((fields, at) => {
@@ -116,17 +116,17 @@ function operationsIn(body: unknown) {
       if (bytes !== null) return bytes;
       throw refusal("bad-request", `[${at}]: expected ${name} as text, or ${name}_base64`);
     };
-    const replaced = context === undefined ? { replace: true } : { context: contextOf(context) };
+    const replaced = context === undefined ? { replace: true } : { context: parseContext(context) };
     const lifetime = ttl === undefined ? {} : { ttlMs: ttl * 1000 };
-    const terms = { ...replaced, ...contentTypeOf(contentType), ...lifetime };
-    return { at, op, key: bytes("key"), value: op === "put" ? bytes("value") : null, terms };
+    const options = { ...replaced, ...contentTypeOf(contentType), ...lifetime };
+    return { at, op, key: bytes("key"), value: op === "put" ? bytes("value") : null, options };
   });
 }
 
 /** Returns the results in the order of the operations, as JSON. */
-async function resultsOf(
-  operations: readonly Operation[],
-  make: (operation: Operation) => Promise<object>,
+async function formatResults(
+  operations: readonly BatchOperation[],
+  make: (operation: BatchOperation) => Promise<object>,
   hold: HttpRequest["hold"],
 ): Promise<readonly string[]> {
   const results: string[] = [];

@@ -7,7 +7,7 @@ import { type HttpAnswer, refusal } from "./http_message.ts";
  *
  * @throws {HttpError} if `range` is not one range of bytes, or names no byte of the value
  */
-export function partOf(value: Uint8Array, range: string, headers: HttpAnswer["headers"]): HttpAnswer {
+export function selectRange(value: Uint8Array, range: string, headers: HttpAnswer["headers"]): HttpAnswer {
   const [, from = "", to = ""] = /^bytes=(\d{0,16})-(\d{0,16})$/i.exec(range) ?? [];
   if (from === "" && to === "") {
     throw refusal("bad-request", "Range: expected one range, such as bytes=0-99, bytes=100- or bytes=-100");

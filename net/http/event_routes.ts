@@ -1,6 +1,6 @@
 /** The routes that send events (https://html.spec.whatwg.org/multipage/server-sent-events.html). */
 
-import { History } from "../../actors/admin/recent_news.ts";
+import { RecentHistory } from "../../actors/admin/recent_news.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { sleep } from "../../storage/env/sleep.ts";
@@ -37,7 +37,7 @@ function event(name: string, data: unknown): string {
 
 /** Collects overviews of the cluster even while no dashboard is open, so that a dashboard can show the last hours. */
 export class Watcher {
-  readonly #history = new History(SAMPLES);
+  readonly #history = new RecentHistory(SAMPLES);
   readonly #dashboards = new Set<SendText>();
   /** The last overview, as the text of an event. Empty before the first overview. */
   #last = "";
@@ -71,7 +71,7 @@ export function overviewRoute(watcher: Watcher, look: () => void): Route {
   return route("GET /v1/overview", {
     summary: "Follow the whole cluster",
     description:
-      "Sends the event `past` with the figures and changes of the last hours, and then every three seconds the " +
+      "Sends the event `past` with the metrics and changes of the last hours, and then every three seconds the " +
       "event `overview` with the members, their reports about themselves, and all problems.",
     answers: STREAM,
     answer: () =>

@@ -7,8 +7,8 @@ import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { ContextSeal } from "../../actors/kv/context_seal.ts";
 import { parseAddress } from "../../storage/env/address.ts";
-import type { RequestFigures } from "../../actors/kv/request_metrics.ts";
-import { Requests } from "../../actors/kv/kv.ts";
+import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
+import { Kv } from "../../actors/kv/kv.ts";
 import type { PortProtocol } from "../../actors/messages/coordinator_protocol.ts";
 import { type Admission, admit } from "./admission.ts";
 import { batchRoute } from "./batch_route.ts";
@@ -40,7 +40,7 @@ export interface HttpActorOptions {
   readonly version: string;
   readonly address: string;
   readonly access: Pick<Access, "logIn" | "isCurrent">;
-  readonly figures: RequestFigures;
+  readonly metrics: RequestMetrics;
   /** Returns why a load balancer should prefer other nodes; null if there is no reason. */
   readonly whyNotReady: () => string | null;
   /** Returns the keys that sign the contexts for clients (`context_seal.ts`). Empty if the cluster has no secret. */
@@ -53,7 +53,7 @@ const RECENT_MS = 2_500;
 const ASK = { timeoutMs: 2_000 };
 
 export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
-  const { port, access, address, version, figures, sealKeys, whyNotReady } = options;
+  const { port, access, address, version, metrics, sealKeys, whyNotReady } = options;
   const { host, authority } = port.options;
   const names = [host, parseAddress(address)?.host, port.publicUrl?.hostname].flatMap((name) =>
     name?.toLowerCase() ?? []
@@ -64,19 +64,19 @@ export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
     start(context) {
       const operator = context.ref<OperatorProtocol>("operator");
       const { clock, random } = context.environment;
-      const requests = new Requests(context, new ContextSeal(sealKeys), figures);
+      const requests = new Kv(context, new ContextSeal(sealKeys), metrics);
       const { delays, stop } = measureDelays(clock);
       context.onStop(stop);
       const operators = new Operators(context, (user) => access.isCurrent(user));
       const slow = new SlowRequests(context);
-      const metrics = async () => metricsText(nodeMetrics(await operator.ask("status", {}, ASK)));
-      const recentMetrics = cached(clock, RECENT_MS, metrics);
+      const readMetrics = async () => metricsText(nodeMetrics(await operator.ask("status", {}, ASK)));
+      const recentMetrics = cached(clock, RECENT_MS, readMetrics);
       const watcher = new Watcher(operator);
       const api: readonly Route[] = [
         ...monitoringRoutes({
           whyNotReady,
           onlyCertified: authority !== undefined,
-          metrics: async () => await recentMetrics() + metricsText(portMetrics(figures, delays)),
+          metrics: async () => await recentMetrics() + metricsText(portMetrics(metrics, delays)),
         }),
         ...keyRoutes(requests, random),
         ...nodeRoutes(operators),

@@ -18,10 +18,16 @@ import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
 import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
-import { clientOf, doubtIn, type HttpClient, requestOf, writeAnswer } from "./socket_exchange.ts";
+import {
+  createRequest,
+  describeClient,
+  findFramingAmbiguity,
+  type HttpClient,
+  writeAnswer,
+} from "./socket_exchange.ts";
 import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
 import { secureOptions } from "./http_options.ts";
-import { certificatesOf, validate } from "../sockets/certificates.ts";
+import { listCertificates, validateCertificate } from "../sockets/certificates.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY } from "./http_message.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
@@ -56,7 +62,7 @@ const SMALL_BYTES = 64 * 1024;
 /** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
 const UNREAD_BYTES = 1024 * 1024;
 
-interface Connection {
+interface HttpConnection {
   readonly client: HttpClient;
   /** The limits for a client that has not logged in. Null if the client need not log in. */
   readonly stranger: Stranger | null;
@@ -80,7 +86,7 @@ export class HttpPort {
   readonly #server: Server;
   readonly #secure: SecureServer | null;
   /** The open connections. The first one has been unused for the longest time. */
-  readonly #connections = new Map<Socket, Connection>();
+  readonly #connections = new Map<Socket, HttpConnection>();
   readonly #streams = new Set<ServerResponse>();
   #heldBytes = 0;
   #unguard = () => {};
@@ -90,7 +96,7 @@ export class HttpPort {
     readonly log: Log,
     { headersMs, requestMs }: typeof REQUEST_LIMITS,
   ) {
-    this.certificates = certificatesOf(options);
+    this.certificates = listCertificates(options);
     this.publicUrl = options.url === undefined ? null : readPublicUrl(options.url);
     const limits = {
       headersTimeout: headersMs,
@@ -118,7 +124,7 @@ export class HttpPort {
   }
 
   static async open(options: HttpOptions, log: Log, limits = REQUEST_LIMITS): Promise<HttpPort> {
-    validate(options);
+    validateCertificate(options);
     const { port, host = "127.0.0.1" } = options;
     const opened = new HttpPort(options, log, limits);
     const server = opened.#server.listen(port, host);
@@ -147,8 +153,8 @@ export class HttpPort {
   /** Use another certificate for new connections. */
   renew(options: HttpOptions): void {
     if (this.#secure === null) return;
-    validate(options);
-    const certificates = certificatesOf(options);
+    validateCertificate(options);
+    const certificates = listCertificates(options);
     this.#secure.setSecureContext(secureOptions(options));
     this.certificates = certificates;
   }
@@ -163,7 +169,7 @@ export class HttpPort {
     socket.on("error", () => {}); // after an error, the socket closes by itself
     const isFull = this.#connections.size >= MOST_CONNECTIONS || !spareDescriptors.keepOneFree();
     if (isFull && !this.#closeUnused()) return void socket.destroy();
-    const client = clientOf(socket);
+    const client = describeClient(socket);
     const isTrusted = client.isCertified || client.isLocal && !this.hasUsers;
     const stranger = isTrusted ? null : new Stranger(socket, (error) => this.#onBadRequest(error, socket));
     this.#connections.set(socket, {
@@ -194,7 +200,7 @@ export class HttpPort {
     if (connection === undefined || connection.waiting.size >= MOST_WAITING) return void socket.destroy();
     if (connection.isOver) return;
     connection.stranger?.onRequest();
-    const doubt = doubtIn(request);
+    const doubt = findFramingAmbiguity(request);
     connection.isOver = doubt !== null;
     this.#connections.delete(socket);
     this.#connections.set(socket, connection);
@@ -216,7 +222,7 @@ export class HttpPort {
   async #serve(
     request: IncomingMessage,
     response: ServerResponse,
-    { client, stranger }: Connection,
+    { client, stranger }: HttpConnection,
     mustContinue: boolean,
   ): Promise<void> {
     if (stranger?.isAnswered) return; // the connection is closing
@@ -236,7 +242,7 @@ export class HttpPort {
     };
     try {
       const answer = await this.#answerTo({
-        ...requestOf(request, client, hold, onRead),
+        ...createRequest(request, client, hold, onRead),
         onLogin: () => stranger?.onLogin(),
       });
       if (stranger?.isLoggedIn === false) {
@@ -310,7 +316,7 @@ export class HttpPort {
   }
 }
 
-function unanswered({ waiting, stranger }: Connection): number {
+function unanswered({ waiting, stranger }: HttpConnection): number {
   if (stranger?.isLingering) return 0;
   return [...waiting].filter(({ writableFinished }) => !writableFinished).length;
 }

@@ -7,16 +7,16 @@ import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/byte
 import type { Random } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
-import { type PutTerms, refusalOf, type Requests } from "../../actors/kv/kv.ts";
+import { checkAccess, type Kv, type PutRequestOptions } from "../../actors/kv/kv.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
-import { partOf } from "./byte_range.ts";
+import { selectRange } from "./byte_range.ts";
 import type { HttpAnswer, HttpRequest } from "./http_message.ts";
 import { accepts, failed, json, matches, refusal, tagOf } from "./http_message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
-import { type Call, type Content, type Route, route } from "./route.ts";
-import { jsonOf } from "./openapi.ts";
+import { type BodyDescription, type Route, route, type RouteCall } from "./route.ts";
+import { describeJson } from "./openapi.ts";
 
-export const TERMS = {
+export const OPTIONS = {
   timeout: whole(
     1,
     LIMITS.deadlineMs,
@@ -27,14 +27,14 @@ export const TERMS = {
   ),
 };
 
-export const READ_TERMS = {
+export const READ_OPTIONS = {
   r: whole(1, LIMITS.replicas, "How many replicas must answer. Default: the cluster's R."),
-  ...TERMS,
+  ...OPTIONS,
 };
 
-export const WRITE_TERMS = {
+export const WRITE_OPTIONS = {
   w: whole(1, LIMITS.replicas, "How many replicas must acknowledge the write. Default: the cluster's W."),
-  ...TERMS,
+  ...OPTIONS,
 };
 
 const TTL = whole(1, LIMITS.ttlMs / 1000, "Seconds after which the value expires. Default: never.");
@@ -82,7 +82,7 @@ const WRITE_HEADERS = {
     "With `*`: write only if the key has no value. The promise is the same as that of `If-Match`.",
 };
 
-const WRITTEN: Readonly<Record<number, Content>> = {
+const WRITTEN: Readonly<Record<number, BodyDescription>> = {
   204: {
     description: "Enough replicas have the write on stable storage.",
     headers: {
@@ -94,14 +94,16 @@ const WRITTEN: Readonly<Record<number, Content>> = {
   412: { description: "The condition in `If-Match` or `If-None-Match` is not met. Nothing was written." },
 };
 
-export function keyOf(item: string): Uint8Array {
+export function parseKey(item: string): Uint8Array {
   const key = percentDecode(item);
   if (key !== null) return key;
   throw refusal("bad-request", "the key is not percent-encoded: each % needs two hex digits after it");
 }
 
-/** Turn the parameters of a request into options for {@link Requests}. */
-export function termsOf({ timeout, strict, ...more }: ValuesOf<typeof READ_TERMS & typeof WRITE_TERMS>) {
+/** Turn the parameters of a request into options for {@link Kv}. */
+export function parseRequestOptions(
+  { timeout, strict, ...more }: ValuesOf<typeof READ_OPTIONS & typeof WRITE_OPTIONS>,
+) {
   return {
     ...more,
     ...(timeout !== undefined && { timeoutMs: timeout }),
@@ -110,14 +112,16 @@ export function termsOf({ timeout, strict, ...more }: ValuesOf<typeof READ_TERMS
 }
 
 /** The trace context from the `traceparent` header. Undefined if the header is invalid or lacks the "sampled" flag. */
-function traceOf({ traceparent }: HttpRequest["headers"]): Pick<PutTerms, "trace"> | undefined {
+function readTraceHeader(
+  { traceparent }: HttpRequest["headers"],
+): Pick<PutRequestOptions, "trace"> | undefined {
   const trace = traceparent && parseTraceparent(traceparent);
   return trace && trace.at(-1)! & 1 ? { trace } : undefined;
 }
 
 /** The routes that read, write and delete a key. `random` generates the separators in `multipart` answers. */
 export function keyRoutes(
-  requests: Pick<Requests, "get" | "put">,
+  requests: Pick<Kv, "get" | "put">,
   random: Pick<Random, "bytes">,
 ): readonly Route[] {
   return [
@@ -129,12 +133,12 @@ export function keyRoutes(
         "them, write one value with the context of this answer. With `Accept: application/json` the answer " +
         "is always JSON.",
       item: ITEM,
-      query: READ_TERMS,
+      query: READ_OPTIONS,
       headers: READ_HEADERS,
       answers: {
         200: {
           description: "The value.",
-          content: { "*/*": BYTES, ...jsonOf("Values") },
+          content: { "*/*": BYTES, ...describeJson("Values") },
           headers: {
             ...CONTEXT_ANSWER,
             etag: "Changes with every write.",
@@ -144,21 +148,21 @@ export function keyRoutes(
         206: { description: "The part of the value that `Range` names.", content: { "*/*": BYTES } },
         300: {
           description: "Several values. With `Accept: multipart/mixed`, each is a part of the answer.",
-          content: { ...jsonOf("Values"), "multipart/mixed": BYTES },
+          content: { ...describeJson("Values"), "multipart/mixed": BYTES },
           headers: CONTEXT_ANSWER,
         },
         304: { description: "The value still has the entity tag in `If-None-Match`." },
         404: {
           description: "The key does not exist, or was deleted.",
-          content: jsonOf("Error"),
+          content: describeJson("Error"),
           headers: CONTEXT_ANSWER,
         },
       },
       async answer({ request, user, item, query }) {
         // Pass no options if the query is empty: only reads without options are combined with concurrent reads.
-        const trace = traceOf(request.headers);
-        const terms = Object.keys(query).length === 0 ? trace : { ...termsOf(query), ...trace };
-        const found = await requests.get(user, storedKeyOf(keyOf(item)), terms);
+        const trace = readTraceHeader(request.headers);
+        const options = Object.keys(query).length === 0 ? trace : { ...parseRequestOptions(query), ...trace };
+        const found = await requests.get(user, storedKeyOf(parseKey(item)), options);
         return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);
       },
     }),
@@ -166,50 +170,53 @@ export function keyRoutes(
       summary: "Write a key",
       description: `The body is the value. It keeps its content type; without one, it is ${BINARY}.`,
       item: ITEM,
-      query: { ...WRITE_TERMS, ttl: TTL },
+      query: { ...WRITE_OPTIONS, ttl: TTL },
       headers: WRITE_HEADERS,
       body: { description: `The value, at most ${LIMITS.valueBytes} bytes.`, content: { "*/*": BYTES } },
       answers: WRITTEN,
       async answer(call) {
-        const refused = refusalOf(call.user, "write", storedKeyOf(keyOf(call.item)));
+        const refused = checkAccess(call.user, "write", storedKeyOf(parseKey(call.item)));
         if (refused !== null) return failed(refused);
         const { ttl, ...query } = call.query;
-        const terms = {
-          ...termsOf(query),
+        const options = {
+          ...parseRequestOptions(query),
           ...contentTypeOf(call.request.headers["content-type"]),
           ...(ttl !== undefined && { ttlMs: ttl * 1000 }),
         };
-        return await write(requests, call, await call.request.body("value", LIMITS.valueBytes), terms);
+        return await write(requests, call, await call.request.body("value", LIMITS.valueBytes), options);
       },
     }),
     route("DELETE /v1/keys/{key}", {
       summary: "Delete a key",
       item: ITEM,
-      query: WRITE_TERMS,
+      query: WRITE_OPTIONS,
       headers: WRITE_HEADERS,
       answers: WRITTEN,
-      answer: (call) => write(requests, call, null, termsOf(call.query)),
+      answer: (call) => write(requests, call, null, parseRequestOptions(call.query)),
     }),
   ];
 }
 
 /** Write or delete a key, if the conditions in the headers are met. */
 async function write(
-  requests: Pick<Requests, "get" | "put">,
-  { request: { headers }, user, item }: Pick<Call<Record<never, never>>, "request" | "user" | "item">,
+  requests: Pick<Kv, "get" | "put">,
+  { request: { headers }, user, item }: Pick<RouteCall<Record<never, never>>, "request" | "user" | "item">,
   value: Uint8Array | null,
-  terms: PutTerms,
+  options: PutRequestOptions,
 ): Promise<HttpAnswer> {
-  const key = storedKeyOf(keyOf(item));
+  const key = storedKeyOf(parseKey(item));
   const given = headers[CONTEXT];
-  const [wanted, unwanted] = [tagsIn(headers, "if-match"), tagsIn(headers, "if-none-match")];
-  let context = given === undefined ? null : contextOf(given);
+  const [wanted, unwanted] = [
+    parseEntityTags(headers, "if-match"),
+    parseEntityTags(headers, "if-none-match"),
+  ];
+  let context = given === undefined ? null : parseContext(given);
   if (wanted !== undefined || unwanted !== undefined) {
-    const { timeoutMs, sloppy } = terms;
+    const { timeoutMs, sloppy } = options;
     const found = await requests.get(user, key, {
       ...(timeoutMs !== undefined && { timeoutMs }),
       ...(sloppy !== undefined && { sloppy }),
-      ...traceOf(headers),
+      ...readTraceHeader(headers),
     });
     if (!found.ok) return failed(found);
     const tag = found.values.length === 0 ? null : tagOf(found.context);
@@ -220,7 +227,11 @@ async function write(
     context ??= found.context;
   }
   const replaced = context === null ? { replace: true } : { context };
-  const outcome = await requests.put(user, key, value, { ...terms, ...replaced, ...traceOf(headers) });
+  const outcome = await requests.put(user, key, value, {
+    ...options,
+    ...replaced,
+    ...readTraceHeader(headers),
+  });
   if (!outcome.ok) return failed(outcome);
   const tag = value === null ? {} : { etag: tagOf(outcome.context) };
   const sloppy = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};
@@ -228,7 +239,10 @@ async function write(
 }
 
 /** Returns a header with entity tags. Refuses a malformed one: it would match no tag, and so let a write pass. */
-function tagsIn(headers: HttpRequest["headers"], name: "if-match" | "if-none-match"): string | undefined {
+function parseEntityTags(
+  headers: HttpRequest["headers"],
+  name: "if-match" | "if-none-match",
+): string | undefined {
   const tags = headers[name];
   const isTag = (text: string) => /^(W\/)?"(?!\*")[^"]*"$/.test(text.trim());
   if (tags === undefined || tags === "*" || tags.split(",").every(isTag)) return tags;
@@ -241,18 +255,18 @@ function conditionFailed(tag: string | null, context: Uint8Array): HttpAnswer {
 }
 
 /** Returns the content type to store with a value. The default type, `application/octet-stream`, is not stored. */
-export function contentTypeOf(text: string = BINARY): Pick<PutTerms, "contentType"> {
+export function contentTypeOf(text: string = BINARY): Pick<PutRequestOptions, "contentType"> {
   if (text === BINARY) return {};
   if (isContentType(text)) return { contentType: text };
   throw refusal("bad-request", "the content type must have 1 to 255 printable characters of ASCII");
 }
 
-/** Writes a context as text, which is never empty. {@link contextOf} reads it. */
+/** Writes a context as text, which is never empty. {@link parseContext} reads it. */
 export function contextText(context: Uint8Array): string {
   return context.length === 0 ? NO_VERSIONS : toHex(context);
 }
 
-export function contextOf(text: string): Uint8Array {
+export function parseContext(text: string): Uint8Array {
   // An empty text is usually a variable that was not set. A delete with it would succeed, and delete nothing.
   if (text === "") {
     throw refusal("bad-context", "the context is empty: send that of an earlier answer, or none");
@@ -282,7 +296,7 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
     return failed({ code: "not-found", message: "the key does not exist", definite: true }, headers);
   }
   const { accept, range, "if-range": rangeTag } = request;
-  const [wanted, known] = [tagsIn(request, "if-match"), tagsIn(request, "if-none-match")];
+  const [wanted, known] = [parseEntityTags(request, "if-match"), parseEntityTags(request, "if-none-match")];
   if (wanted !== undefined && !matches(wanted, tagOf(context))) {
     return conditionFailed(tagOf(context), context);
   }
@@ -291,11 +305,13 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   const { contentType = BINARY } = first;
   if (isSingle && (wantsParts || !wantsJson(accept, contentType))) {
     const tag = tagOf(context);
-    const dated = { ...headers, etag: tag, "last-modified": dateOf(first) };
+    const dated = { ...headers, etag: tag, "last-modified": formatDate(first) };
     if (known !== undefined && matches(known, tag)) return { status: 304, headers: dated };
     const typed = { ...dated, "content-type": contentType, "accept-ranges": "bytes" };
     const isPart = range !== undefined && (rangeTag ?? tag) === tag;
-    return isPart ? partOf(first.value, range, typed) : { status: 200, headers: typed, body: first.value };
+    return isPart
+      ? selectRange(first.value, range, typed)
+      : { status: 200, headers: typed, body: first.value };
   }
   if (isSingle && range !== undefined) {
     throw refusal("bad-request", "Range applies to the bytes of a value, and not to JSON: send Accept: */*");
@@ -323,13 +339,13 @@ function multipart(values: readonly SiblingValue[], boundary: string): Uint8Arra
       `--${boundary}`,
       `Content-Type: ${contentType}`,
       `Content-Length: ${value.length}`,
-      `Last-Modified: ${dateOf(sibling)}`,
+      `Last-Modified: ${formatDate(sibling)}`,
     ];
     return [encodeUtf8(`${head.join("\r\n")}\r\n\r\n`), value, encodeUtf8("\r\n")];
   });
   return concatBytes(...parts, encodeUtf8(`--${boundary}--\r\n`));
 }
 
-function dateOf({ writtenMs }: SiblingValue): string {
+function formatDate({ writtenMs }: SiblingValue): string {
   return new Date(Math.min(writtenMs, LATEST_MS)).toUTCString();
 }

@@ -156,8 +156,8 @@ Deno.test("a request joins the trace in its traceparent header, if that is valid
   store.get = (
     user,
     key,
-    terms?: { trace?: Uint8Array },
-  ) => (traces.push(terms?.trace?.toHex()), get(user, key));
+    options?: { trace?: Uint8Array },
+  ) => (traces.push(options?.trace?.toHex()), get(user, key));
   for (const flags of ["01", "00", "no"]) {
     const headers = { traceparent: `00-${"1".repeat(32)}-${"2".repeat(16)}-${flags}` };
     await send("GET", "/v1/keys/a", { headers });

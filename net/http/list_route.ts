@@ -1,24 +1,24 @@
-import { MOST_LISTED, type Place } from "../../actors/messages/listing_protocol.ts";
+import { type ListPosition, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { Requests } from "../../actors/kv/kv.ts";
+import type { Kv } from "../../actors/kv/kv.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
-import { TERMS } from "./key_routes.ts";
+import { OPTIONS } from "./key_routes.ts";
 import { failed, json } from "./http_message.ts";
 import { bytes, text, whole } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
-import { answerOf } from "./openapi.ts";
+import { describeAnswer } from "./openapi.ts";
 
 const DEFAULT_LIMIT = 100;
 
 /** Write a position in a listing as text: the partition and, after a dot, the last listed key in base64. */
-export function cursorOf({ partition, after }: Place): string {
+export function formatCursor({ partition, after }: ListPosition): string {
   const key = after?.toBase64({ alphabet: "base64url", omitPadding: true });
   return key === undefined ? String(partition) : `${partition}.${key}`;
 }
 
-/** Read a text that {@link cursorOf} has written. Returns undefined if the text is not valid. */
-export function readCursor(text: string): Place | undefined {
+/** Read a text that {@link formatCursor} has written. Returns undefined if the text is not valid. */
+export function readCursor(text: string): ListPosition | undefined {
   const [, partition, key] = /^(\d{1,5})(?:\.([\w-]+))?$/.exec(text) ?? [];
   // The partition number may be one past the last partition. That number marks the end of a listing.
   if (partition === undefined || Number(partition) > LIMITS.partitions) return undefined;
@@ -37,7 +37,7 @@ const CURSOR = text(
   readCursor,
 );
 
-export function listRoute(requests: Pick<Requests, "list">): Route {
+export function listRoute(requests: Pick<Kv, "list">): Route {
   return route("GET /v1/keys", {
     summary: "List the keys of the whole cluster",
     description: "A key that exists during the whole listing is returned at least once. An answer may have " +
@@ -46,9 +46,9 @@ export function listRoute(requests: Pick<Requests, "list">): Route {
       prefix: bytes(LIMITS.keyBytes, "Only list keys that begin with these bytes. Default: all keys."),
       cursor: CURSOR,
       limit: whole(1, MOST_LISTED, `The most keys in the answer. Default ${DEFAULT_LIMIT}.`),
-      timeout: TERMS.timeout,
+      timeout: OPTIONS.timeout,
     },
-    answers: answerOf("Keys"),
+    answers: describeAnswer("Keys"),
     async answer({ user, query }) {
       const { prefix = new Uint8Array(0), cursor: place = null, limit: most = DEFAULT_LIMIT } = query;
       const { timeout: timeoutMs = LIMITS.defaultDeadlineMs } = query;
@@ -60,7 +60,7 @@ export function listRoute(requests: Pick<Requests, "list">): Route {
           const [items] = Object.entries(ITEM_TYPES).find(([, type]) => type === itemType) ?? [];
           return { ...shownBytes("key", key), ...(items !== undefined && { items }) };
         }),
-        cursor: next === null ? null : cursorOf(next),
+        cursor: next === null ? null : formatCursor(next),
       });
     },
   });

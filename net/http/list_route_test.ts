@@ -4,7 +4,7 @@ import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { cursorOf, listRoute, readCursor } from "./list_route.ts";
+import { formatCursor, listRoute, readCursor } from "./list_route.ts";
 import { sender } from "./testing/api.ts";
 
 Deno.test("a listing continues at the position in its cursor, and an invalid cursor is refused", () => {
@@ -12,8 +12,8 @@ Deno.test("a listing continues at the position in its cursor, and an invalid cur
     partition: fc.nat(LIMITS.partitions),
     after: fc.option(fc.uint8Array({ minLength: 1, maxLength: LIMITS.keyBytes })),
   });
-  fc.assert(fc.property(anyPlace, (place) => assertEquals(readCursor(cursorOf(place)), place)));
-  const long = cursorOf({ partition: 0, after: new Uint8Array(LIMITS.storedKeyBytes + 1) });
+  fc.assert(fc.property(anyPlace, (place) => assertEquals(readCursor(formatCursor(place)), place)));
+  const long = formatCursor({ partition: 0, after: new Uint8Array(LIMITS.storedKeyBytes + 1) });
   for (const text of ["", "-1", "65537", "1.", "1.!", "1.a", "1.ab.cd", "1e3", long]) {
     assertEquals(readCursor(text), undefined, text);
   }

@@ -8,8 +8,8 @@ import { parseAddress } from "../../storage/env/address.ts";
 import { json } from "./http_message.ts";
 import { MEMBER, type Operators } from "./node_routes.ts";
 import { flag, type Parameters, required, text, whole } from "./parameters.ts";
-import { type Call, type Route, route } from "./route.ts";
-import { answerOf } from "./openapi.ts";
+import { type Route, route, type RouteCall } from "./route.ts";
+import { describeAnswer } from "./openapi.ts";
 
 const ADDRESS = required(
   text("host:port", "The address of the empty node.", (given) => parseAddress(given) ? given : undefined),
@@ -24,21 +24,23 @@ const COMMIT = {
 };
 
 /** One kind of membership change. The query parameter `node` names a member, and `address` names a joining node. */
-interface Change<P extends Parameters> {
+interface ChangeRoute<P extends Parameters> {
   readonly kind: PreviewRequest["kind"];
   readonly summary: string;
   readonly description: string;
   readonly query: P;
   /** Make the change. `member` is the member that the HTTP request names. */
-  make(call: Call<P>, planned: Planned, member: MemberState): Promise<unknown>;
+  make(call: RouteCall<P>, planned: Planned, member: MemberState): Promise<unknown>;
 }
 
 /** The routes for membership changes. `own` is the address of this node. */
 export function memberRoutes(operators: Operators, own: string): readonly Route[] {
   /** Make the two routes of a change: `GET` shows the plan, and `POST` makes the change. */
-  const both = <const P extends Parameters>({ kind, summary, query, make, ...more }: Change<P>): Route[] => {
+  const both = <const P extends Parameters>(
+    { kind, summary, query, make, ...more }: ChangeRoute<P>,
+  ): Route[] => {
     const description = `${more.description} Only administrators may do this.`;
-    const memberIn = async (call: Call<Parameters>) => {
+    const memberIn = async (call: RouteCall<Parameters>) => {
       const { node } = call.query as { readonly node?: string };
       return node === undefined ? null : await operators.member(call, node);
     };
@@ -47,7 +49,7 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
         summary: `${summary}: show the plan, and change nothing`,
         description,
         query: query as Parameters,
-        answers: answerOf("Plan"),
+        answers: describeAnswer("Plan"),
         async answer(call) {
           const { address } = call.query as { readonly address?: string };
           const id = (await memberIn(call))?.id ?? null;
@@ -59,11 +61,11 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
         summary,
         description,
         query: { ...query, ...COMMIT } as Parameters,
-        answers: answerOf("Changed"),
+        answers: describeAnswer("Changed"),
         async answer(call) {
           const { epoch } = call.query as Planned;
           const planned = epoch === undefined ? {} : { epoch };
-          return json(await make(call as Call<P>, planned, (await memberIn(call))!));
+          return json(await make(call as RouteCall<P>, planned, (await memberIn(call))!));
         },
       }),
     ];
@@ -113,13 +115,13 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
     route("POST /v1/members/cancel", {
       summary: "Cancel the membership change that is under way",
       description: "Partitions that have moved stay where they are. Only administrators may do this.",
-      answers: answerOf("Changed"),
+      answers: describeAnswer("Changed"),
       answer: async (call) => json(await operators.ask(call, "cancel", {})),
     }),
     route("POST /v1/members/restore-votes", {
       summary: "Let members that were restored from a backup vote again",
       description: "All members must answer. Only administrators may do this.",
-      answers: answerOf("Restored"),
+      answers: describeAnswer("Restored"),
       answer: async (call) => json(await operators.ask(call, "restoreVotes", {})),
     }),
   ];

@@ -2,7 +2,7 @@
 
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import type { Clock } from "../../storage/env/environment.ts";
-import { Histogram, type RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { Histogram, type RequestMetrics } from "../../actors/kv/request_metrics.ts";
 
 /** A number with its labels, which are written as `name="value"`. */
 type Labelled = readonly [labels: string, value: number];
@@ -22,7 +22,7 @@ function labelled(label: string, values: Iterable<readonly [string, number]>): r
 const seconds = (ms: number | null) => ms === null ? null : ms / 1000;
 
 /** Returns the metrics that only the HTTP server has. `delays` records how late the node's timers have fired. */
-export function portMetrics(requests: RequestFigures, delays: Histogram): Metrics {
+export function portMetrics(requests: RequestMetrics, delays: Histogram): Metrics {
   const outcomes = (operation: string, counts: Readonly<Record<string, number>>) =>
     labelled(`operation="${operation}",outcome`, Object.entries(counts));
   return {
@@ -47,7 +47,7 @@ export function portMetrics(requests: RequestFigures, delays: Histogram): Metric
 
 export function nodeMetrics(status: NodeStatus): Metrics {
   const { verdict, coordinator, hints, repair, moves, background, actors, traces, process, space } = status;
-  const { engine, tombstones, damage, notWhole } = status.store;
+  const { engine, tombstones, damage, incomplete } = status.store;
   const problems = Map.groupBy(verdict.problems, ({ code }) => code).entries();
   const expiries = Map.groupBy(status.certificates, ({ setting }) => setting).entries()
     .map(([setting, all]) => [setting, Math.min(...all.map(({ expiresMs }) => expiresMs)) / 1000] as const);
@@ -92,7 +92,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_damaged_places_total: ["Damaged places found on the disk.", damage],
     denamo_tombstones: ["Tombstones that are not collected yet.", tombstones.known],
     denamo_tombstones_collected_total: ["Tombstones that were collected.", tombstones.collected],
-    denamo_partitions_incomplete: ["Incomplete partitions: they may lack acknowledged writes.", notWhole],
+    denamo_partitions_incomplete: ["Incomplete partitions: they may lack acknowledged writes.", incomplete],
     denamo_hints: ["Hints: writes kept for members that are down.", hints.count],
     denamo_hint_bytes: ["Bytes of the hints.", hints.bytes],
     denamo_hints_taken_total: ["Hints that this node has taken.", hints.taken],
@@ -106,7 +106,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_repaired_keys_total: ["Keys that were repaired.", repair.keysRepaired],
     denamo_repair_age_seconds: [
       "The longest time since a partition was last found equal at all owners; missing if there is none.",
-      seconds(repair.oldestWholeMs),
+      seconds(repair.oldestComparedMs),
     ],
     denamo_moving_partitions: [
       "Partitions that still have to move in the membership change under way.",

@@ -1,14 +1,14 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { Cluster } from "../cluster/cluster.ts";
-import { Histogram, RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { Histogram, RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
 
 Deno.test("metrics: requests are counted by operation and outcome, and by how long they took", async () => {
   await using cluster = await Cluster.inProcess({ nodes: 1, seed: 1 });
   const known = await cluster.run(async () => await (await cluster.connect()).admin("status", {}));
   const status = { ...known, verdict: { ...known.verdict, severity: "failing" } } as const;
-  const requests = new RequestFigures();
+  const requests = new RequestMetrics();
   const value = { value: new Uint8Array(0), crc32c: 0, writtenMs: 0 };
   const context = new Uint8Array(0);
   requests.count(false, { ok: true, values: [value, value], context });

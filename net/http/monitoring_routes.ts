@@ -2,7 +2,7 @@
 
 import { plain } from "./http_message.ts";
 import { METRICS_TYPE } from "./metrics.ts";
-import { type Content, type Route, route } from "./route.ts";
+import { type BodyDescription, type Route, route } from "./route.ts";
 
 const TEXT = { "text/plain": { type: "string" } };
 
@@ -21,7 +21,10 @@ interface MonitoringOptions {
 export function monitoringRoutes(
   { whyNotReady, onlyCertified, metrics }: MonitoringOptions,
 ): readonly Route[] {
-  const needed: Content = { description: "A certificate by `http.authority` is needed.", content: TEXT };
+  const needed: BodyDescription = {
+    description: "A certificate by `http.authority` is needed.",
+    content: TEXT,
+  };
   return [
     route(`GET ${ALIVE_PATH}`, {
       isPublic: true,
@@ -52,7 +55,7 @@ export function monitoringRoutes(
       isPublic: true,
       summary: "Return the metrics of the node for Prometheus",
       description:
-        "All requests are counted. The figures about the state of the node may be 2.5 seconds old.",
+        "All requests are counted. The metrics about the state of the node may be 2.5 seconds old.",
       answers: {
         200: { description: "The metrics.", content: TEXT },
         ...(onlyCertified && { 403: needed }),

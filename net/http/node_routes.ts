@@ -10,10 +10,10 @@ import { askAt, askOperator } from "../native/operator_requests.ts";
 import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { HttpError, type HttpRequest, json, refusal } from "./http_message.ts";
-import { keyOf } from "./key_routes.ts";
-import { answerOf, jsonOf, MOST_OPERATIONS, type SCHEMAS } from "./openapi.ts";
+import { parseKey } from "./key_routes.ts";
+import { describeAnswer, describeJson, MOST_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";
-import { type Call, type Route, route } from "./route.ts";
+import { type Route, route, type RouteCall } from "./route.ts";
 
 /** The time limits for a request that only reads, and for one that changes something. */
 const QUESTION_MS = 5_000, CHANGE_MS = 30_000;
@@ -21,9 +21,9 @@ const QUESTION_MS = 5_000, CHANGE_MS = 30_000;
 /** A change that fails with one of these codes has certainly not been made. */
 const NOT_DONE: readonly string[] = ["bad-request", "forbidden", "dead", "overloaded", "unreachable"];
 
-type From = Pick<Call<Parameters>, "request" | "user">;
+type From = Pick<RouteCall<Parameters>, "request" | "user">;
 
-type Answered<K extends AskKind<OperatorProtocol>> = Exclude<
+type SuccessfulReply<K extends AskKind<OperatorProtocol>> = Exclude<
   Reply<OperatorProtocol, K>,
   { readonly ok: false }
 >;
@@ -42,7 +42,7 @@ export class Operators {
     kind: K,
     body: Body<OperatorProtocol, K>,
     address: string | null = null,
-  ): Promise<Answered<K>> {
+  ): Promise<SuccessfulReply<K>> {
     const isChange = ADMIN_REQUESTS[kind].isChange === true;
     const timeoutMs = isChange ? CHANGE_MS : QUESTION_MS;
     const asked = {
@@ -61,9 +61,9 @@ export class Operators {
       : await askOperator(this.context, asked, (kind, body) =>
         askAt(this.context.environment, address, kind, body, timeoutMs, own?.clusterId));
     if (!answer.ok) throw new HttpError({ ...answer, definite: !isChange || NOT_DONE.includes(answer.code) });
-    const reply = answer.reply as Answered<K> | Refusal;
+    const reply = answer.reply as SuccessfulReply<K> | Refusal;
     if ("ok" in reply && reply.ok === false) throw new HttpError({ definite: true, ...reply });
-    return reply as Answered<K>;
+    return reply as SuccessfulReply<K>;
   }
 
   /** Find a member by its id or its address. @throws {HttpError} if there is none */
@@ -96,7 +96,7 @@ type Question = "status" | "health" | "clusterState" | "ring" | "partitions";
 
 export function nodeRoutes(operators: Operators): readonly Route[] {
   /** Returns the address of the member in the parameter `node`; null stands for this node. */
-  const addressAt = async (call: Call<typeof AT>) => {
+  const addressAt = async (call: RouteCall<typeof AT>) => {
     const { node } = call.query;
     return node === undefined ? null : (await operators.member(call, node)).address;
   };
@@ -112,7 +112,7 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       summary,
       ...(description !== undefined && { description }),
       query: AT,
-      answers: answerOf(schema),
+      answers: describeAnswer(schema),
       answer: async (call) => json(await operators.ask(call, kind, {}, await addressAt(call))),
     });
   return [
@@ -140,17 +140,17 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       query: {
         timeout: whole(1, EXPLAIN_MS, `Milliseconds to wait for the replicas. Default ${EXPLAIN_MS}.`),
       },
-      answers: answerOf("Explanation"),
+      answers: describeAnswer("Explanation"),
       async answer(call) {
         const { timeout: timeoutMs = EXPLAIN_MS } = call.query;
-        return json(await operators.ask(call, "explain", { key: keyOf(call.item), timeoutMs }));
+        return json(await operators.ask(call, "explain", { key: parseKey(call.item), timeoutMs }));
       },
     }),
     route("GET /v1/background", {
       summary: "Show the budget for background work, and its use",
       description: ADMIN_ONLY,
       query: AT,
-      answers: answerOf("Background"),
+      answers: describeAnswer("Background"),
       answer: async (call) =>
         json(await operators.ask(call, "background", { set: null }, await addressAt(call))),
     }),
@@ -158,8 +158,8 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       summary: "Limit or pause background work",
       description: `The setting ends when the node restarts. ${ADMIN_ONLY}`,
       query: AT,
-      body: { description: "The settings.", content: jsonOf("BackgroundSettings") },
-      answers: answerOf("Background"),
+      body: { description: "The settings.", content: describeJson("BackgroundSettings") },
+      answers: describeAnswer("Background"),
       async answer(call) {
         const set = await readJson(call.request);
         if (set === null) throw refusal("bad-request", "expected a record with mostBytesPerS and isPaused");

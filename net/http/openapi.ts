@@ -5,34 +5,34 @@
  */
 
 import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
-import type { Content, Route } from "./route.ts";
+import type { BodyDescription, Route } from "./route.ts";
 
-export type Schema = Readonly<Record<string, unknown>>;
+export type JsonSchema = Readonly<Record<string, unknown>>;
 
-const string: Schema = { type: "string" };
-const number: Schema = { type: "number" };
-const integer: Schema = { type: "integer" };
-const boolean: Schema = { type: "boolean" };
-const anything: Schema = { type: "object" };
+const string: JsonSchema = { type: "string" };
+const number: JsonSchema = { type: "number" };
+const integer: JsonSchema = { type: "integer" };
+const boolean: JsonSchema = { type: "boolean" };
+const anything: JsonSchema = { type: "object" };
 
-const list = (items: Schema): Schema => ({ type: "array", items });
-const orNull = (schema: Schema): Schema => ({ anyOf: [schema, { type: "null" }] });
-const described = (schema: Schema, description: string): Schema => ({ ...schema, description });
+const list = (items: JsonSchema): JsonSchema => ({ type: "array", items });
+const orNull = (schema: JsonSchema): JsonSchema => ({ anyOf: [schema, { type: "null" }] });
+const described = (schema: JsonSchema, description: string): JsonSchema => ({ ...schema, description });
 
 function record(
-  required: Readonly<Record<string, Schema>>,
-  optional: Readonly<Record<string, Schema>> = {},
-): Schema {
+  required: Readonly<Record<string, JsonSchema>>,
+  optional: Readonly<Record<string, JsonSchema>> = {},
+): JsonSchema {
   return { type: "object", properties: { ...required, ...optional }, required: Object.keys(required) };
 }
 
 /** Describes a body that is JSON with the schema `name`. */
-export function jsonOf(name: keyof typeof SCHEMAS): Readonly<Record<string, Schema>> {
+export function describeJson(name: keyof typeof SCHEMAS): Readonly<Record<string, JsonSchema>> {
   return { "application/json": { $ref: `#/components/schemas/${name}` } };
 }
 
-export function answerOf(name: keyof typeof SCHEMAS): Readonly<Record<number, Content>> {
-  return { 200: { description: "The answer.", content: jsonOf(name) } };
+export function describeAnswer(name: keyof typeof SCHEMAS): Readonly<Record<number, BodyDescription>> {
+  return { 200: { description: "The answer.", content: describeJson(name) } };
 }
 
 const bytes = (name: string, what: string) => ({
@@ -41,7 +41,7 @@ const bytes = (name: string, what: string) => ({
 });
 
 const member = { id: string, address: string, zone: string, weight: number };
-const liveness: Schema = { enum: ["alive", "suspect", "down"] };
+const liveness: JsonSchema = { enum: ["alive", "suspect", "down"] };
 const context = described(string, "The context in hexadecimal. Send it with the next write of the key.");
 
 const value = record({ crc32c: integer, writtenMs: integer }, {
@@ -165,7 +165,7 @@ export const SCHEMAS = {
     epoch: integer,
     partitions: list(record({
       partition: integer,
-      wholeMs: orNull(number),
+      comparedMs: orNull(number),
       keys: orNull(integer),
       digest: orNull(string),
     })),
@@ -201,15 +201,17 @@ export const SCHEMAS = {
   Changed: record({ epoch: integer }, { partitions: integer, members: list(record(member)) }),
   Restored: record({ restored: integer }),
   Traces: described(list(list(span)), "The steps of each request. The one without a parent is the request."),
-} satisfies Readonly<Record<string, Schema>>;
+} satisfies Readonly<Record<string, JsonSchema>>;
 
 const ABOUT =
   "Read and write keys, and see and change a denamo cluster. Every node answers all requests. A cluster " +
   "with a secret asks for the name and the password of a user.";
 
-export function openApi(routes: readonly Route[], version: string): Schema {
-  const paths: Record<string, Record<string, Schema>> = {};
-  for (const route of routes) (paths[route.path] ??= {})[route.method.toLowerCase()] = operationOf(route);
+export function openApi(routes: readonly Route[], version: string): JsonSchema {
+  const paths: Record<string, Record<string, JsonSchema>> = {};
+  for (const route of routes) {
+    (paths[route.path] ??= {})[route.method.toLowerCase()] = describeOperation(route);
+  }
   return {
     openapi: "3.1.0",
     info: { title: "denamo", version, description: ABOUT },
@@ -219,9 +221,9 @@ export function openApi(routes: readonly Route[], version: string): Schema {
   };
 }
 
-function operationOf(
+function describeOperation(
   { isPublic, summary, description, path, item, query = {}, headers = {}, body, answers }: Route,
-): Schema {
+): JsonSchema {
   const [, name] = /\{(.*)\}/.exec(path) ?? [];
   const ofPath = name ? [{ name, in: "path", description: item, schema: string, required: true }] : [];
   const ofQuery = Object.entries(query).map(([name, { description, schema, isRequired = false }]) => (
@@ -235,15 +237,17 @@ function operationOf(
     ...(description !== undefined && { description }),
     ...(!isPublic && { security: [{}, { user: [] }] }),
     parameters: [...ofPath, ...ofQuery, ...ofHeaders],
-    ...(body !== undefined && { requestBody: { ...contentOf(body), required: true } }),
+    ...(body !== undefined && { requestBody: { ...describeContent(body), required: true } }),
     responses: {
-      ...Object.fromEntries(Object.entries(answers).map(([status, answer]) => [status, contentOf(answer)])),
-      default: contentOf({ description: "The request failed.", content: jsonOf("Error") }),
+      ...Object.fromEntries(
+        Object.entries(answers).map(([status, answer]) => [status, describeContent(answer)]),
+      ),
+      default: describeContent({ description: "The request failed.", content: describeJson("Error") }),
     },
   };
 }
 
-function contentOf({ description, content = {}, headers = {} }: Content): Schema {
+function describeContent({ description, content = {}, headers = {} }: BodyDescription): JsonSchema {
   const types = Object.entries(content).map(([type, schema]) => [type, { schema }]);
   const named = Object.entries(headers).map(([name, text]) => [name, { description: text, schema: string }]);
   return {

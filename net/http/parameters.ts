@@ -8,12 +8,12 @@
 import { decodeUtf8Strict } from "../../storage/util/bytes.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 import { refusal } from "./http_message.ts";
-import type { Schema } from "./openapi.ts";
+import type { JsonSchema } from "./openapi.ts";
 
 export interface Parameter<T> {
   readonly description: string;
   /** The allowed values, for the OpenAPI document. */
-  readonly schema: Schema;
+  readonly schema: JsonSchema;
   /** The allowed values, for error messages. */
   readonly expected: string;
   readonly isRequired?: true;

@@ -4,9 +4,9 @@ import type { User } from "../../actors/messages/users.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "./http_message.ts";
 import type { Parameters, ValuesOf } from "./parameters.ts";
-import type { Schema } from "./openapi.ts";
+import type { JsonSchema } from "./openapi.ts";
 
-export interface Call<P extends Parameters> {
+export interface RouteCall<P extends Parameters> {
   readonly request: HttpRequest;
   /** The user who sent the request. Null if no login is required: then everything is allowed. */
   readonly user: User | null;
@@ -16,10 +16,10 @@ export interface Call<P extends Parameters> {
 }
 
 /** Describes an HTTP response or a request body, for the OpenAPI document. */
-export interface Content {
+export interface BodyDescription {
   readonly description: string;
   /** Maps each content type to the schema of the body. Absent if there is no body. */
-  readonly content?: Readonly<Record<string, Schema>>;
+  readonly content?: Readonly<Record<string, JsonSchema>>;
   /** Maps the name of each response header to its description. */
   readonly headers?: Readonly<Record<string, string>>;
 }
@@ -34,10 +34,10 @@ interface Description<P extends Parameters> {
   readonly query?: P;
   /** Each request header that the route reads, with its description. `unread_input.ts` refuses similar ones. */
   readonly headers?: Readonly<Record<string, string>>;
-  readonly body?: Content;
+  readonly body?: BodyDescription;
   /** The possible responses of the route, by HTTP status. Errors that are common to all routes are not listed. */
-  readonly answers: Readonly<Record<number, Content>>;
-  answer(call: Call<P>): HttpAnswer | Promise<HttpAnswer>;
+  readonly answers: Readonly<Record<number, BodyDescription>>;
+  answer(call: RouteCall<P>): HttpAnswer | Promise<HttpAnswer>;
 }
 
 export interface Route extends Description<Parameters> {

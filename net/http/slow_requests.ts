@@ -9,7 +9,7 @@ import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
 import { json, refusal } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
-import { answerOf } from "./openapi.ts";
+import { describeAnswer } from "./openapi.ts";
 
 /** How many of the slowest requests are remembered, and for how long. */
 const MOST = 10, MEMORY_MS = 600_000;
@@ -113,7 +113,7 @@ export function slowRequestsRoute(slow: SlowRequests): Route {
     description:
       "Requests are traced only for half a minute after each call. So the first answer is empty. " +
       "Only users who may read all keys may see this.",
-    answers: answerOf("Traces"),
+    answers: describeAnswer("Traces"),
     async answer({ user }) {
       if (user === null || mayDo(user, "read")) return json(await slow.list());
       throw refusal("forbidden", `user ${user.name} may not see requests for the keys of other users`);

@@ -9,7 +9,7 @@ import { type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY, refusal } from
  * Returns why a proxy and this node could disagree about where a request ends; null if they cannot. Attackers use such
  * requests to hide a second request ("request smuggling"). `node:http` refuses most of them, but not all.
  */
-export function doubtIn(
+export function findFramingAmbiguity(
   { rawHeaders, httpVersion }: Pick<IncomingMessage, "rawHeaders" | "httpVersion">,
 ): string | null {
   const names = rawHeaders.filter((_, at) => at % 2 === 0).map((name) => name.toLowerCase());
@@ -30,7 +30,7 @@ export function doubtIn(
 
 export type HttpClient = Pick<HttpRequest, "remote" | "isLocal" | "isEncrypted" | "isCertified">;
 
-export function clientOf(socket: IncomingMessage["socket"]): HttpClient {
+export function describeClient(socket: IncomingMessage["socket"]): HttpClient {
   const remote = (socket.remoteAddress ?? "").replace(/^::ffff:/, "");
   const secure = socket as Partial<TLSSocket>;
   return {
@@ -44,7 +44,7 @@ export function clientOf(socket: IncomingMessage["socket"]): HttpClient {
 }
 
 /** Make the {@link HttpRequest} for a request of `node:http`. `onRead` is called before the body is read. */
-export function requestOf(
+export function createRequest(
   message: IncomingMessage,
   client: HttpClient,
   hold: HttpRequest["hold"],

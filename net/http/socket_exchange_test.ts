@@ -1,11 +1,12 @@
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { doubtIn, requestOf } from "./socket_exchange.ts";
+import { createRequest, findFramingAmbiguity } from "./socket_exchange.ts";
 import type { HttpError, HttpRequest } from "./http_message.ts";
 
 Deno.test("an HTTP request is refused if a proxy and the node could disagree about where the request ends", () => {
-  const doubt = (rawHeaders: string[], httpVersion = "1.1") => doubtIn({ rawHeaders, httpVersion }) !== null;
+  const doubt = (rawHeaders: string[], httpVersion = "1.1") =>
+    findFramingAmbiguity({ rawHeaders, httpVersion }) !== null;
   const host = ["Host", "a"];
   assertEquals(doubt([...host, "Transfer-Encoding", "Chunked"]), false);
   assertEquals(doubt([...host, "Content-Length", "3", "X", "transfer-encoding"]), false);
@@ -21,7 +22,10 @@ Deno.test("an HTTP request is refused if a proxy and the node could disagree abo
 Deno.test("an HTTP request with two content types or two logins is refused", () => {
   for (const name of ["content-type", "authorization"]) {
     const rawHeaders = ["Host", "a", name, "one", name.toUpperCase(), "two"];
-    assertEquals(doubtIn({ rawHeaders, httpVersion: "1.1" }), `the header ${name} is given twice`);
+    assertEquals(
+      findFramingAmbiguity({ rawHeaders, httpVersion: "1.1" }),
+      `the header ${name} is given twice`,
+    );
   }
 });
 
@@ -29,7 +33,7 @@ Deno.test("an HTTP request with two content types or two logins is refused", () 
 function chunked(parts: readonly Uint8Array[], hold: HttpRequest["hold"]): HttpRequest {
   const message = Object.assign(Readable.from(parts), { headers: { "transfer-encoding": "chunked" } });
   const client = { remote: "127.0.0.1", isLocal: true, isEncrypted: false, isCertified: false };
-  return requestOf(message as unknown as IncomingMessage, client, hold, () => {});
+  return createRequest(message as unknown as IncomingMessage, client, hold, () => {});
 }
 
 Deno.test("the body of an HTTP request is read correctly, even if it arrives in many parts", async () => {

@@ -138,7 +138,7 @@ function otlp(spans: readonly Span[]): unknown {
   const resource = { "service.name": "denamo", "service.instance.id": spans[0]?.node ?? "" };
   return {
     resourceSpans: [{
-      resource: { attributes: attributesOf(resource) },
+      resource: { attributes: encodeAttributes(resource) },
       scopeSpans: [{
         scope: { name: "denamo" },
         spans: spans.map(({ traceId, id, parentId, name, startMs, durationMs, attributes, error }) => ({
@@ -149,7 +149,7 @@ function otlp(spans: readonly Span[]): unknown {
           kind: "origin" in attributes || REQUESTS.has(name) ? SERVER : INTERNAL,
           startTimeUnixNano: nanoseconds(startMs),
           endTimeUnixNano: nanoseconds(startMs + durationMs),
-          attributes: attributesOf(attributes, "denamo."),
+          attributes: encodeAttributes(attributes, "denamo."),
           ...(error !== null && { status: { code: ERROR, message: error } }),
         })),
       }],
@@ -157,17 +157,17 @@ function otlp(spans: readonly Span[]): unknown {
   };
 }
 
-function attributesOf(attributes: Readonly<Record<string, Attribute>>, prefix = ""): unknown[] {
-  return Object.entries(attributes).map(([key, value]) => ({ key: prefix + key, value: valueOf(value) }));
+function encodeAttributes(attributes: Readonly<Record<string, Attribute>>, prefix = ""): unknown[] {
+  return Object.entries(attributes).map(([key, value]) => ({ key: prefix + key, value: encodeValue(value) }));
 }
 
-function valueOf(value: Attribute): unknown {
+function encodeValue(value: Attribute): unknown {
   if (typeof value === "string") return { stringValue: value };
   if (typeof value === "boolean") return { boolValue: value };
   if (typeof value === "number") {
     return Number.isInteger(value) ? { intValue: String(value) } : { doubleValue: value };
   }
-  return { arrayValue: { values: value.map(valueOf) } };
+  return { arrayValue: { values: value.map(encodeValue) } };
 }
 
 /** Convert milliseconds to nanoseconds. The result is text, because a JavaScript number would round it. */

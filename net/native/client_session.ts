@@ -26,11 +26,11 @@ import { type Frame, WireError } from "../wire/frames/frame.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { askOperator } from "./operator_requests.ts";
-import { askLead, BAD_CONTEXT, refusalOf, sealedItems, STOPPING } from "../../actors/kv/kv.ts";
+import { askLead, BAD_CONTEXT, checkAccess, sealedItems, STOPPING } from "../../actors/kv/kv.ts";
 import { validateValue } from "../../actors/kv/validate.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { GET, PUT } from "../wire/messages/key_messages.ts";
-import type { Ticket } from "../../actors/kv/tickets.ts";
+import type { Ticket } from "../../actors/kv/pending_requests.ts";
 import { InFlight, Window } from "../wire/window.ts";
 
 /** While backpressure keeps the node from reading a client's requests, it sends a pong this often as a sign of life. */
@@ -189,12 +189,12 @@ export class ClientSession {
   }
 
   #refusalOf(key: Uint8Array, role: Role): Failure | null {
-    return this.owner.isDraining ? STOPPING : refusalOf(this.user, role, key);
+    return this.owner.isDraining ? STOPPING : checkAccess(this.user, role, key);
   }
 
   #reply(number: number, isWrite: boolean, outcome: GetOutcome | PutOutcome): void {
     const { writer } = this.channel;
-    this.owner.figures.count(isWrite, outcome);
+    this.owner.metrics.count(isWrite, outcome);
     if (this.channel.closed !== null) return;
     if (outcome.ok) outcome = this.owner.seal.sealed(outcome);
     const reads = outcome.ok && "values" in outcome;

@@ -13,7 +13,7 @@ import type { Connection, Listener } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Address } from "../../actors/runtime/messages.ts";
 import { acceptAll } from "../sockets/accept.ts";
-import { Channel, reasonOf } from "../wire/channel.ts";
+import { Channel, describeEnd } from "../wire/channel.ts";
 import { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { validateHello, validatePeer } from "../wire/handshake.ts";
 import {
@@ -25,10 +25,10 @@ import {
   WELCOME,
 } from "../wire/messages/handshake_messages.ts";
 import type { About, Facts } from "../../actors/dynamo/gossip/facts.ts";
-import type { Version } from "../../storage/util/protocol_version.ts";
+import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { ClientSession } from "./client_session.ts";
-import { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { ContextSeal } from "../../actors/kv/context_seal.ts";
 import {
   LISTENER_CORE,
@@ -37,7 +37,7 @@ import {
   type ListenerStatus,
 } from "./listener_options.ts";
 import { PeerSession } from "./peer_session.ts";
-import { Tickets } from "../../actors/kv/tickets.ts";
+import { PendingRequests } from "../../actors/kv/pending_requests.ts";
 
 /**
  * A client that has sent nothing for this long counts as idle. At its connection limit, the node disconnects an idle
@@ -60,9 +60,9 @@ export class Connections {
   /** The actor address at which the coordinator's answers to the requests of these connections arrive. */
   readonly address: Address;
   /** The requests that are not answered yet. */
-  readonly tickets: Tickets;
+  readonly tickets: PendingRequests;
   readonly seal: ContextSeal;
-  readonly figures: RequestFigures;
+  readonly metrics: RequestMetrics;
   isDraining = false;
   readonly #codec: EnvelopeCodec;
   /** The connections whose handshake is under way, oldest first. */
@@ -82,10 +82,10 @@ export class Connections {
     readonly socket: Listener,
   ) {
     const { clock, random } = context.environment;
-    this.tickets = new Tickets(random);
+    this.tickets = new PendingRequests(random);
     this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
     this.address = context.self.address;
-    this.figures = options.figures ?? new RequestFigures();
+    this.metrics = options.metrics ?? new RequestMetrics();
     this.seal = new ContextSeal(options.sealKeys ?? (() => []));
   }
 
@@ -223,7 +223,7 @@ export class Connections {
       this.#shaking.delete(channel);
       await (facts ? this.#servePeer(channel, facts) : this.#serveClient(channel));
     } catch (error) {
-      this.context.log.debug("a connection failed", { remote: channel.remote, reason: reasonOf(error) });
+      this.context.log.debug("a connection failed", { remote: channel.remote, reason: describeEnd(error) });
     } finally {
       timer.cancel();
       this.#shaking.delete(channel);
@@ -236,7 +236,7 @@ export class Connections {
   }
 
   /** Decide whether to accept a connection. Returns the protocol version to speak, or the refusal. */
-  #answerTo(hello: Hello, user: User | undefined): Refused | Version {
+  #answerTo(hello: Hello, user: User | undefined): Refused | ProtocolVersion {
     const { facts } = hello;
     if (user !== undefined && facts) {
       return { code: "stranger", message: "a user may not connect as a node" };
@@ -246,9 +246,9 @@ export class Connections {
       if (!facts) return verdict;
       if (verdict.code === "duplicate-id") this.options.onDuplicate(facts.nodeId, facts.address);
       if (verdict.code === "cluster-id") this.options.onOtherCluster?.(facts.address);
-      // `forgotten-life` means that the peer does not remember one of its earlier starts. Usually it runs on an old
+      // `forgotten-start` means that the peer does not remember one of its earlier starts. Usually it runs on an old
       // copy of its data directory. If a process with the same node id is connected, report a duplicate node instead.
-      return verdict.code === "forgotten-life" ? this.#refuseDuplicate(facts) ?? verdict : verdict;
+      return verdict.code === "forgotten-start" ? this.#refuseDuplicate(facts) ?? verdict : verdict;
     }
     if (this.isDraining) return { code: "draining", message: "this node is stopping" };
     if (facts) return this.#refuseDuplicate(facts) ?? this.#refuseStranger(facts) ?? verdict;

@@ -4,7 +4,7 @@ import type { User } from "../../actors/messages/users.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Endpoint, Listener } from "../../storage/env/environment.ts";
 import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";
-import type { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import type { PortProtocol } from "../../actors/messages/coordinator_protocol.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import type { About, Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
@@ -55,7 +55,7 @@ export interface ListenerOptions {
   /** The keys that sign the causal contexts given to clients, so that clients cannot forge them. Default none. */
   readonly sealKeys?: () => readonly Uint8Array[];
   /** Counts the requests of clients, for the metrics. */
-  readonly figures?: RequestFigures;
+  readonly metrics?: RequestMetrics;
   /** Called when a peer has connected. */
   readonly onPeer: (node: NodeId) => void;
   /** Called now and then while large messages arrive from a peer. */

@@ -14,12 +14,12 @@ import {
   type Protocol,
   type Reply,
 } from "../../actors/runtime/messages.ts";
-import { shape, ShapeError } from "../../storage/util/shape.ts";
+import { schema, SchemaError } from "../../storage/util/schema.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
 import { audit } from "./audit.ts";
 import { ADMIN_REQUESTS, isAdminKind } from "../wire/messages/admin.ts";
-import { refusalOf } from "../../actors/kv/kv.ts";
+import { checkAccess } from "../../actors/kv/kv.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
 
 export interface OperatorRequest {
@@ -45,7 +45,7 @@ export async function askOperator(
     ({ ok: false, code, message }) as const;
   if (!isAdminKind(kind)) return refuse("bad-request", `unknown request ${kind}`);
   try {
-    const checked = shape<RequestBody>(ADMIN_REQUESTS[kind].body, body);
+    const checked = schema<RequestBody>(ADMIN_REQUESTS[kind].body, body);
     const { isForAll = false, role = "admin" } = ADMIN_REQUESTS[kind];
     const isAllowed = user === null || isForAll || mayDo(user, role) && isCurrent(user);
     const reply = isAllowed
@@ -54,7 +54,7 @@ export async function askOperator(
     audit(log, { remote, ...(user && { user: user.name }) }, kind, checked, reply);
     return reply;
   } catch (error) {
-    if (error instanceof ShapeError) return refuse("bad-request", error.message);
+    if (error instanceof SchemaError) return refuse("bad-request", error.message);
     throw error;
   }
 }
@@ -67,7 +67,7 @@ async function sendAs(
   send: (body: RequestBody) => Promise<AdminReply>,
 ): Promise<AdminReply> {
   if (kind === "items") {
-    const refusal = refusalOf(user, "read", storedKeyOf((body as ItemsRequest).key));
+    const refusal = checkAccess(user, "read", storedKeyOf((body as ItemsRequest).key));
     if (refusal !== null) return { ok: true, reply: refusal };
   }
   if (kind !== "keys") return await send(body);

@@ -6,7 +6,7 @@ import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { type Connection, NetworkError, type Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope, Protocol } from "../../actors/runtime/messages.ts";
-import { Channel, reasonOf } from "../wire/channel.ts";
+import { Channel, describeEnd } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { connectTo, greet, HandshakeRefused } from "../wire/greet.ts";
 import { validatePeer } from "../wire/handshake.ts";
@@ -167,7 +167,7 @@ export class Peer {
       if (!this.#closed) log.info("connection to peer lost", { peer: node, address, reason });
       this.#onLost("lost");
     } catch (error) {
-      const reason = reasonOf(error);
+      const reason = describeEnd(error);
       const refused = error instanceof HandshakeRefused;
       // Nodes that are just forming a cluster may refuse each other once. Only a second refusal is logged as a warning.
       const isWarning = refused && this.#wasRefused;

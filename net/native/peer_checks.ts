@@ -11,7 +11,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { Body, Envelope } from "../../actors/runtime/messages.ts";
 
 /** Returns a description of what is wrong with a peer's message, or null. `partitions` is the partition count. */
-export function faultOf({ to: { actor }, kind, body }: Envelope, partitions: number): string | null {
+export function checkPeerMessage({ to: { actor }, kind, body }: Envelope, partitions: number): string | null {
   if (actor === "coordinator") return kind === "put" ? faultOfPut(body as PutRequest) : null;
   if (actor !== "replica_store" && actor !== "hint_store") return null;
   if (kind === "read" || kind === "write" || kind === "keep") {

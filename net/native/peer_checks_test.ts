@@ -2,7 +2,7 @@ import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope } from "../../actors/runtime/messages.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { faultOf } from "./peer_checks.ts";
+import { checkPeerMessage } from "./peer_checks.ts";
 import { CONTROL } from "../wire/registry.ts";
 
 const PARTITIONS = 16;
@@ -11,14 +11,14 @@ const partition = partitionOf(key, PARTITIONS);
 
 function isValid(kind: string, body: object): boolean {
   const actor = kind === "put" ? "coordinator" : kind === "keep" ? "hint_store" : "replica_store";
-  return faultOf({ to: { actor }, kind, body } as Envelope, PARTITIONS) === null;
+  return checkPeerMessage({ to: { actor }, kind, body } as Envelope, PARTITIONS) === null;
 }
 
 Deno.test("a control message is not validated as a request for a key, even if the two message types have the same name", () => {
   for (const [actor, kinds] of Object.entries(CONTROL)) {
     for (const kind of Object.keys(kinds).filter((kind) => kind !== "treeMerge")) {
       assertEquals(
-        faultOf({ to: { actor }, kind, body: {} } as Envelope, PARTITIONS),
+        checkPeerMessage({ to: { actor }, kind, body: {} } as Envelope, PARTITIONS),
         null,
         `${actor}.${kind}`,
       );

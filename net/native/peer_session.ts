@@ -3,7 +3,7 @@
 import type { Log } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Address, Envelope, TellResult } from "../../actors/runtime/messages.ts";
-import { ShapeError } from "../../storage/util/shape.ts";
+import { SchemaError } from "../../storage/util/schema.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/wire_codec.ts";
 import type { Frame } from "../wire/frames/frame.ts";
@@ -11,7 +11,7 @@ import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { ListenerOptions } from "./listener_options.ts";
-import { faultOf } from "./peer_checks.ts";
+import { checkPeerMessage } from "./peer_checks.ts";
 
 /** The names of the actors that store data. Coordinators on other nodes send them requests. */
 const STORES: ReadonlySet<string> = new Set(["replica_store", "hint_store"]);
@@ -55,10 +55,10 @@ export class PeerSession {
     let reason: string | null;
     try {
       const envelope = this.codec.decode(frame, this.#peer);
-      reason = envelope && faultOf(envelope, this.facts.partitions);
+      reason = envelope && checkPeerMessage(envelope, this.facts.partitions);
       if (reason === null) return envelope;
     } catch (error) {
-      if (!(error instanceof ShapeError)) throw error;
+      if (!(error instanceof SchemaError)) throw error;
       reason = error.message;
     }
     if (!this.#complained) this.log.warn("a peer's message was dropped", { peer: this.#peer.node, reason });

@@ -43,11 +43,11 @@ Deno.test("messages of coordinators and replicas arrive with the id of the node 
   const value = new Uint8Array(200_000).fill(5);
   const put = { key, value, crc32c: 1, context: key, w: 2, requestId: "ab".repeat(16), forwarded: true };
   a!.send(2, "replica_store", "read", { ...place, key, ticket: 1, from: forged, deadline });
-  a!.send(2, "replica_store", "write", { ...place, stamp: 3, key, object: value, ticket: 2, from: forged });
+  a!.send(2, "replica_store", "write", { ...place, gcRound: 3, key, object: value, ticket: 2, from: forged });
   a!.send(2, "coordinator", "replicaRead", {
     ticket: 3,
     replica: forged,
-    answer: { ok: true, object: key, stamp: 3 },
+    answer: { ok: true, object: key, gcRound: 3 },
   });
   a!.send(2, "coordinator", "replicaWrote", { ticket: 4, replica: forged, answer: { ok: true } });
   a!.send(2, "coordinator", "put", { origin, ticket: 6, deadline, trace, ...put });
@@ -58,13 +58,13 @@ Deno.test("messages of coordinators and replicas arrive with the id of the node 
   assert(Math.abs(asked.deadline - b!.environment.clock.now() - 500) < 150);
   assertEquals(b!.heard("replica_store.write"), [{
     ...place,
-    stamp: 3,
+    gcRound: 3,
     key,
     object: value,
     ticket: 2,
     from,
   }]);
-  const read = { ticket: 3, replica: from, answer: { ok: true, object: key, stamp: 3 } };
+  const read = { ticket: 3, replica: from, answer: { ok: true, object: key, gcRound: 3 } };
   assertEquals(b!.heard("coordinator.replicaRead"), [read]);
   assertEquals(b!.heard("coordinator.replicaWrote"), [{ ticket: 4, replica: from, answer: { ok: true } }]);
   const asker = { node: from, actor: "coordinator" };
@@ -209,14 +209,14 @@ Deno.test("output that waits for a peer is limited: further messages are refused
   simulation.pauseNode("n2");
   const object = new Uint8Array(4 << 20);
   let taken = 0;
-  while (a!.send(2, "replica_store", "write", { ...place, stamp: 0, key, object, ticket: 0, from: "" })) {
+  while (a!.send(2, "replica_store", "write", { ...place, gcRound: 0, key, object, ticket: 0, from: "" })) {
     taken++;
   }
   assertEquals(taken, Math.ceil(LIMITS.peerOutputBytes / object.length));
   simulation.resumeNode("n2");
   await simulation.runFor(1000);
   assertEquals(b!.heard("replica_store.write").length, taken);
-  assert(a!.send(2, "replica_store", "write", { ...place, stamp: 0, key, object, ticket: 0, from: "" }));
+  assert(a!.send(2, "replica_store", "write", { ...place, gcRound: 0, key, object, ticket: 0, from: "" }));
 });
 
 Deno.test("FAULTS 13: when the network fails, both sides notice the silence and close the connection", async () => {
@@ -430,7 +430,7 @@ Deno.test("FAULTS 56: a node that is not a member yet can send messages only to 
     delivered.length = 0;
     const request = { ...place, key, ticket: 1, from: "", deadline: 500 };
     channel.send(READ, { number: 1, remainingMs: 500 }, request);
-    channel.send(WRITE, { number: 2 }, { ...request, stamp: 0, object: key });
+    channel.send(WRITE, { number: 2 }, { ...request, gcRound: 0, object: key });
     channel.send(READ_ANSWER, { number: 3 }, { ok: true, object: null });
     for (const to of ["gossiper", "ring_manager"]) {
       channel.send(CONTROL, { number: 0 }, { to, kind: "tell", from: "", body: { n: 1 } });
@@ -503,7 +503,7 @@ Deno.test("if another node answers at a member's address, the connection is not 
 
 Deno.test("a message with an invalid partition number is dropped, and the peer's later messages still arrive", async () => {
   const { simulation, nodes: [a, b] } = await cluster(2);
-  const write = { ...place, stamp: 0, key, object: key, from: "" };
+  const write = { ...place, gcRound: 0, key, object: key, from: "" };
   a!.send(2, "replica_store", "write", { ...write, partition: 270, ticket: 1 });
   a!.send(2, "replica_store", "write", { ...write, ticket: 2 });
   await simulation.runFor(100);

@@ -6,7 +6,7 @@
 
 import { type Commands, container, keyless } from "./resp_command.ts";
 import type { RedisPort } from "./redis_port.ts";
-import { bulk, fields, type Reply } from "./reply.ts";
+import { bulk, fields, type RedisReply } from "./reply.ts";
 import type { Session } from "./session.ts";
 
 const SLOTS = 16_384;
@@ -27,7 +27,7 @@ async function shares({ server }: Session): Promise<readonly Share[]> {
 /** Returns a node's id, padded with zeros from 32 hex digits to the 40 that Redis clients expect. */
 const idOf = ({ node }: RedisPort) => node.padEnd(40, "0");
 
-function nodeOf({ port }: Share): Reply {
+function describeNode({ port }: Share): RedisReply {
   return fields({
     id: bulk(idOf(port)),
     port: port.port,
@@ -63,7 +63,7 @@ const COMMANDS: Commands = {
   }),
   shards: keyless(2, "Returns the slots of each living node, with more details.", async (client) => {
     const found = await shares(client);
-    return found.map((share) => fields({ slots: [share.first, share.last], nodes: [nodeOf(share)] }));
+    return found.map((share) => fields({ slots: [share.first, share.last], nodes: [describeNode(share)] }));
   }),
   nodes: keyless(2, "Returns the slots of each living node as text.", async (client) => {
     const lines = (await shares(client)).map(({ first, last, port }) => {

@@ -9,10 +9,10 @@
  * All items of a collection expire at the same time: a new item gets the expiry time of an existing one.
  */
 
-import { type Change, type Expiry, expiryOf } from "../../actors/messages/change.ts";
+import { type AtomicChange, type Expiry, expiryOf } from "../../actors/messages/change.ts";
 import { type ListedItems, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { youngest } from "../../actors/dynamo/object/conflicts.ts";
-import { int64In, unitsIn } from "../../actors/dynamo/object/decimal.ts";
+import { parseInt64, parseUnits } from "../../actors/dynamo/object/decimal.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { ITEM_TYPES, itemKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -20,7 +20,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { ARGUMENT_OVERHEAD_BYTES, latin1 } from "./command_reader.ts";
 import { ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { read, replace, resultOf, written } from "./store.ts";
+import { read, replace, unwrap, written } from "./store.ts";
 
 /** Maps each collection type to the type tag of its stored items. The type `items` is used by `client.items()`. */
 const COLLECTION_TYPES = {
@@ -35,14 +35,16 @@ export type CollectionType = keyof typeof COLLECTION_TYPES;
 export const TYPE_NAMES = Object.keys(COLLECTION_TYPES) as CollectionType[];
 
 /** An item of a collection, with its value. If concurrent writes left several values, this is the latest one. */
-export interface Item extends SiblingValue {
+export interface CollectionItem extends SiblingValue {
   readonly name: Uint8Array;
   /** The causal context of the read that returned this item. {@link Collection.remove} needs it. */
   readonly context: Uint8Array;
 }
 
-/** The condition under which an item is written, for example only if it does not exist yet: see {@link Change}. */
-export type Condition = (Change & { kind: "set" })["when"];
+/**
+ * The condition under which an item is written, for example only if it does not exist yet: see {@link AtomicChange}.
+ */
+export type Condition = (AtomicChange & { kind: "set" })["when"];
 
 /** The error of Redis for a command that does not fit the type of the key. */
 export const WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -88,13 +90,13 @@ export class Collection {
 
   /** Add `amount` to the number in an item. Returns the sum. With `isWhole`, both numbers must be 64-bit integers. */
   async add(name: Uint8Array, amount: string, isWhole = false): Promise<Uint8Array> {
-    if (!isWhole && unitsIn(amount) === null) throw new ReplyError("ERR value is not a valid float");
+    if (!isWhole && parseUnits(amount) === null) throw new ReplyError("ERR value is not a valid float");
     const present = await this.get(name);
     if (present === null) {
       // An increment cannot set an expiry time. So first create the item with the value 0 and the collection's expiry.
       const expiry = await this.#expiryOfNew();
       if (expiry.expiresMs !== undefined) await this.#change(name, { ...ZERO_IF_ABSENT, ...expiry });
-    } else if ((isWhole ? int64In : unitsIn)(latin1(present.value)) === null) {
+    } else if ((isWhole ? parseInt64 : parseUnits)(latin1(present.value)) === null) {
       if (this.type === "zset") return present.value; // infinity stays infinity, whatever is added
       throw new ReplyError(`ERR ${this.type} value is not ${isWhole ? "an integer" : "a float"}`);
     }
@@ -109,7 +111,7 @@ export class Collection {
   }
 
   /** Delete the values of an item that a read has returned. Values that were written after the read stay. */
-  async remove({ name, context }: Pick<Item, "name" | "context">): Promise<void> {
+  async remove({ name, context }: Pick<CollectionItem, "name" | "context">): Promise<void> {
     const { server, user } = this.client;
     await written(this.client, server.requests.put(user, this.#storedOf(name), null, { context }));
   }
@@ -119,19 +121,19 @@ export class Collection {
     return (await this.#change(name, { kind: "delete" })).isWritten;
   }
 
-  async expire(name: Uint8Array, change: Change & { kind: "expire" }): Promise<boolean> {
+  async expire(name: Uint8Array, change: AtomicChange & { kind: "expire" }): Promise<boolean> {
     return (await this.#change(name, change)).isWritten;
   }
 
   /** Read the first item; null if the collection does not exist. */
-  async #first(): Promise<Item | null> {
+  async #first(): Promise<CollectionItem | null> {
     for await (const [item] of this.pages(1)) if (item !== undefined) return item;
     return null;
   }
 
   /** Read the whole collection. Throws if it is too large, or if the key holds only data of another Redis type. */
-  async all(): Promise<readonly Item[]> {
-    const all: Item[] = [];
+  async all(): Promise<readonly CollectionItem[]> {
+    const all: CollectionItem[] = [];
     let sizeBytes = 0;
     for await (const items of this.pages()) {
       for (const item of items) {
@@ -157,7 +159,7 @@ export class Collection {
   }
 
   /** Read the collection page by page, sorted by item name. The page size starts at `most`, and then grows. */
-  async *pages(most: number = MOST_LISTED): AsyncGenerator<readonly Item[], void> {
+  async *pages(most: number = MOST_LISTED): AsyncGenerator<readonly CollectionItem[], void> {
     for (let from: Uint8Array | null = NO_BYTES; from !== null; most *= GROWTH) {
       const page: ItemPage = await this.page(from, most);
       yield page.items;
@@ -170,7 +172,7 @@ export class Collection {
     const { server, user } = this.client;
     const type = COLLECTION_TYPES[this.type];
     const request = { key: this.key, type, from, to: null, most, timeoutMs: LIMITS.defaultDeadlineMs };
-    const listed: ListedItems = resultOf(await server.requests.items(user, request));
+    const listed: ListedItems = unwrap(await server.requests.items(user, request));
     const items = listed.items.map(({ item: name, values, context }) => (
       { name, context, ...youngest({ values })! }
     ));
@@ -202,17 +204,17 @@ export class Collection {
 
   async #read(name: Uint8Array) {
     const { server, user } = this.client;
-    return resultOf(await server.requests.get(user, this.#storedOf(name)));
+    return unwrap(await server.requests.get(user, this.#storedOf(name)));
   }
 
-  #change(name: Uint8Array, change: Change) {
+  #change(name: Uint8Array, change: AtomicChange) {
     const { server, user } = this.client;
     return written(this.client, server.requests.change(user, this.#storedOf(name), change));
   }
 }
 
 interface ItemPage {
-  readonly items: readonly Item[];
+  readonly items: readonly CollectionItem[];
   /** The name of the item with which the next page begins; null if there are no more items. */
   readonly next: Uint8Array | null;
 }
@@ -223,7 +225,7 @@ export async function firstItem(
   key: Uint8Array,
 ): Promise<SiblingValue & { readonly type: CollectionType } | null> {
   const request = { key, timeoutMs: LIMITS.defaultDeadlineMs };
-  const { item } = resultOf(await server.requests.firstItem(user, request));
+  const { item } = unwrap(await server.requests.firstItem(user, request));
   return item && { ...youngest(item)!, type: typeOf(item.type) };
 }
 

@@ -2,28 +2,28 @@
 
 import {
   type Arguments,
-  type Command,
   type Commands,
-  integerIn,
   KEY,
-  scanIn,
+  parseInteger,
+  parseScanOptions,
+  type RedisCommand,
   SYNTAX_ERROR,
   word,
 } from "./resp_command.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
-import { Collection, type CollectionType, type Item } from "./collection.ts";
+import { Collection, type CollectionItem, type CollectionType } from "./collection.ts";
 import { gather, MOST_KEYS } from "./gather.ts";
 import { matches } from "./glob.ts";
-import { KeyOrder } from "./task_order.ts";
-import { bulk, type Reply, ReplyError } from "./reply.ts";
+import { TaskOrder } from "./task_order.ts";
+import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
 /** A command whose first argument is the key of a collection. */
-export interface CollectionCommand extends Pick<Command, "arity" | "isWrite" | "summary"> {
+export interface CollectionCommand extends Pick<RedisCommand, "arity" | "isWrite" | "summary"> {
   /** Whether the command reads the whole collection. */
   readonly readsAll?: boolean;
   /** Run the command. `parameters` are the arguments after the key. */
-  run(collection: Collection, parameters: Arguments, client: Session): Reply | Promise<Reply>;
+  run(collection: Collection, parameters: Arguments, client: Session): RedisReply | Promise<RedisReply>;
 }
 
 /** How many keys a read of a whole collection counts as, towards a connection's limit of {@link MOST_KEYS} keys. */
@@ -50,20 +50,20 @@ export function each<T, R>(
   nameOf: (entry: T) => Uint8Array,
   task: (entry: T) => Promise<R>,
 ): Promise<readonly R[]> {
-  const order = new KeyOrder();
+  const order = new TaskOrder();
   return gather(entries, (entry) => order.run([nameOf(entry)], () => task(entry)));
 }
 
 /** Returns pairs as a reply: a list of pairs or, in version 2 of the protocol, one flat list. */
-export function pairs(client: Session, items: readonly (readonly Reply[])[]): Reply {
+export function pairs(client: Session, items: readonly (readonly RedisReply[])[]): RedisReply {
   return client.protocol === 3 ? items : items.flat();
 }
 
 /** Read the optional count of a command such as SPOP. Returns null if the client has given none. */
-export function countIn([given, ...rest]: Arguments): number | null {
+export function parseCount([given, ...rest]: Arguments): number | null {
   if (rest.length > 0) throw new ReplyError(SYNTAX_ERROR);
   if (given === undefined) return null;
-  const count = integerIn(given);
+  const count = parseInteger(given);
   if (count < 0) throw new ReplyError("ERR value is out of range, must be positive");
   return count;
 }
@@ -77,18 +77,27 @@ export function counting(summary: string): CollectionCommand {
 }
 
 /** Make the command that reads one item of a collection. `shown` turns the item into the reply. */
-export function reading(summary: string, shown: (item: SiblingValue | null) => Reply): CollectionCommand {
+export function reading(
+  summary: string,
+  shown: (item: SiblingValue | null) => RedisReply,
+): CollectionCommand {
   return { arity: 3, summary, run: async (collection, [name]) => shown(await collection.get(name!)) };
 }
 
 /** Make the command that reads several items of a collection. `shown` turns an item into its part of the reply. */
-export function readingSome(summary: string, shown: (item: SiblingValue | null) => Reply): CollectionCommand {
+export function readingSome(
+  summary: string,
+  shown: (item: SiblingValue | null) => RedisReply,
+): CollectionCommand {
   const run = (collection: Collection, names: Arguments) =>
     gather(names, async (name) => shown(await collection.get(name)));
   return { arity: -3, summary, run };
 }
 
-export function readingAll(summary: string, shown: (items: readonly Item[]) => Reply): CollectionCommand {
+export function readingAll(
+  summary: string,
+  shown: (items: readonly CollectionItem[]) => RedisReply,
+): CollectionCommand {
   return { arity: 2, readsAll: true, summary, run: async (collection) => shown(await collection.all()) };
 }
 
@@ -102,12 +111,15 @@ export function deleting(summary: string): CollectionCommand {
 }
 
 /** Make the command that lists a collection a page at a time. `shown` turns an item into its part of the reply. */
-export function scanning(summary: string, shown: (item: Item) => readonly Reply[]): CollectionCommand {
+export function scanning(
+  summary: string,
+  shown: (item: CollectionItem) => readonly RedisReply[],
+): CollectionCommand {
   return {
     arity: -3,
     summary,
     async run(collection, parameters, { server: { cursors }, user }) {
-      const { cursor, pattern, most } = scanIn(parameters, ["match", "count"]);
+      const { cursor, pattern, most } = parseScanOptions(parameters, ["match", "count"]);
       const userName = user?.name ?? null;
       const place = await cursors.placeOf(cursor, userName);
       const { items, next } = await collection.page(place?.after ?? null, most);
@@ -123,7 +135,7 @@ export function scanning(summary: string, shown: (item: Item) => readonly Reply[
 export function choosing(
   summary: string,
   option: string | null = null,
-  shown: (item: Item) => Reply = ({ value }) => value,
+  shown: (item: CollectionItem) => RedisReply = ({ value }) => value,
 ): CollectionCommand {
   return {
     arity: -2,
@@ -134,7 +146,7 @@ export function choosing(
       if (rest.length > 0 || given !== undefined && word(given) !== option) {
         throw new ReplyError(SYNTAX_ERROR);
       }
-      const count = countText === undefined ? 1 : integerIn(countText);
+      const count = countText === undefined ? 1 : parseInteger(countText);
       if (count < -MOST_RANDOM) throw new ReplyError("ERR value is out of range");
       const items = await collection.all();
       const chosen = count < 0 && items.length > 0
@@ -147,7 +159,10 @@ export function choosing(
   };
 }
 
-export function shuffled(items: readonly Item[], { server: { environment: { random } } }: Session): Item[] {
+export function shuffled(
+  items: readonly CollectionItem[],
+  { server: { environment: { random } } }: Session,
+): CollectionItem[] {
   const order = [...items];
   for (let left = order.length; left > 1; left--) {
     const at = random.integer(left);
@@ -160,7 +175,7 @@ export function shuffled(items: readonly Item[], { server: { environment: { rand
  * Delete up to `count` of the given items in order, and return the deleted items. Items that another client has deleted
  * first are skipped. If an error occurs after some deletions, returns the items deleted so far instead of throwing.
  */
-export async function taken<T extends Item>(
+export async function taken<T extends CollectionItem>(
   collection: Collection,
   items: readonly T[],
   count: number,

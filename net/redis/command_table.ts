@@ -1,4 +1,4 @@
-import { type Arguments, type Command, type Commands, unknownSubcommand, word } from "./resp_command.ts";
+import { type Arguments, type Commands, type RedisCommand, unknownSubcommand, word } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { CLUSTER } from "./cluster_commands.ts";
 import { CONNECTION } from "./connection_commands.ts";
@@ -36,14 +36,14 @@ export function groupOf(name: string): string {
   return Object.keys(GROUPS).find((group) => Object.hasOwn(GROUPS[group]!, name))!;
 }
 
-export interface Call {
-  readonly command: Command;
+export interface CommandCall {
+  readonly command: RedisCommand;
   readonly parameters: Arguments;
   readonly keys: readonly Uint8Array[];
 }
 
 /** Find a command from its name and arguments. Returns the error reply if there is no such command. */
-export function findCommand(words: readonly Uint8Array[]): Call | ReplyError {
+export function findCommand(words: readonly Uint8Array[]): CommandCall | ReplyError {
   const name = word(words[0]);
   let command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name]! : undefined;
   if (command === undefined) return unknown(words);
@@ -75,7 +75,7 @@ function unknown([name, ...rest]: readonly Uint8Array[]): ReplyError {
 }
 
 /** Returns the arguments that are keys. `words` begins with the name of the command. */
-function keysOf({ keys }: Command, words: readonly Uint8Array[]): readonly Uint8Array[] {
+function keysOf({ keys }: RedisCommand, words: readonly Uint8Array[]): readonly Uint8Array[] {
   if (keys === undefined) return [];
   const [first, last, step] = keys;
   const found: Uint8Array[] = [];

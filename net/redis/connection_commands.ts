@@ -5,22 +5,22 @@ import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   type Arguments,
-  type Command,
   type Commands,
   container,
-  integerIn,
   keyless,
+  parseInteger,
+  type RedisCommand,
   SYNTAX_ERROR,
   word,
 } from "./resp_command.ts";
-import { bulk, fields, Push, type Reply, ReplyError } from "./reply.ts";
+import { bulk, fields, Push, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
 /** The version of Redis whose commands this port follows. Some clients refuse older ones. */
 export const REDIS_VERSION = "7.2.0";
 
 /** Read the name of a connection or a library. Spaces are refused, because CLIENT LIST puts them between its fields. */
-function nameIn(argument: Uint8Array, what: string): string {
+function parseName(argument: Uint8Array, what: string): string {
   const name = decodeUtf8(argument);
   if (!/^[!-~]*$/.test(name)) {
     throw new ReplyError(`ERR ${what} cannot contain spaces, newlines or special characters.`);
@@ -56,10 +56,10 @@ function logIn(client: Session, name: string, password: string): void {
   client.setUser(user);
 }
 
-function hello(client: Session, [version, ...options]: Arguments): Reply {
+function hello(client: Session, [version, ...options]: Arguments): RedisReply {
   const wanted = version === undefined
     ? client.protocol
-    : integerIn(version, "ERR Protocol version is not an integer");
+    : parseInteger(version, "ERR Protocol version is not an integer");
   if (wanted !== 2 && wanted !== 3) throw new ReplyError("NOPROTO unsupported protocol version");
   let name: string | null = null;
   for (let at = 0; at < options.length;) {
@@ -68,7 +68,7 @@ function hello(client: Session, [version, ...options]: Arguments): Reply {
       logIn(client, decodeUtf8(options[at + 1]!), decodeUtf8(options[at + 2]!));
       at += 3;
     } else if (option === "setname" && at + 1 < options.length) {
-      name = nameIn(options[at + 1]!, "Client names");
+      name = parseName(options[at + 1]!, "Client names");
       at += 2;
     } else {
       const given = decodeUtf8(options[at]!).slice(0, 64);
@@ -95,7 +95,7 @@ function hello(client: Session, [version, ...options]: Arguments): Reply {
 }
 
 /** Returns the line that describes a client in CLIENT LIST. */
-function lineOf(client: Session): string {
+function describeClient(client: Session): string {
   const { id, remote, name, idleMs, protocol, user, library } = client;
   const idleS = Math.floor(idleMs / 1_000);
   return `id=${id} addr=${remote} name=${name} idle=${idleS} flags=N db=0 resp=${protocol} ` +
@@ -103,7 +103,7 @@ function lineOf(client: Session): string {
     `lib-ver=${library.get("lib-ver") ?? ""}`;
 }
 
-function onOrOff(_: Session, [mode]: Arguments): Reply {
+function onOrOff(_: Session, [mode]: Arguments): RedisReply {
   if (!["on", "off"].includes(word(mode))) throw new ReplyError(SYNTAX_ERROR);
   return "OK";
 }
@@ -112,22 +112,22 @@ const CLIENT: Commands = {
   id: keyless(2, "Returns the number of the connection.", ({ id }) => id),
   getname: keyless(2, "Returns the name of the connection.", ({ name }) => name === "" ? null : bulk(name)),
   setname: keyless(3, "Gives the connection a name.", (client, [name]) => {
-    client.name = nameIn(name!, "Client names");
+    client.name = parseName(name!, "Client names");
     return "OK";
   }),
   setinfo: keyless(4, "Tells which library the client uses.", ({ library }, [option, value]) => {
     const name = word(option);
     if (name !== "lib-name" && name !== "lib-ver") throw new ReplyError(`ERR Unrecognized option '${name}'`);
-    library.set(name, nameIn(value!, name));
+    library.set(name, parseName(value!, name));
     return "OK";
   }),
-  info: keyless(2, "Describes the connection.", (client) => bulk(`${lineOf(client)}\n`)),
+  info: keyless(2, "Describes the connection.", (client) => bulk(`${describeClient(client)}\n`)),
   list: keyless(2, "Describes all connections of this node.", ({ server, user }) => {
     // CLIENT LIST shows the names and addresses of other users, which only administrators may see.
     if (user !== null && !mayDo(user, "admin")) {
       throw new ReplyError(`NOPERM user ${user.name} may not list the connections`);
     }
-    return bulk([...server.sessions].map((client) => `${lineOf(client)}\n`).join(""));
+    return bulk([...server.sessions].map((client) => `${describeClient(client)}\n`).join(""));
   }),
   "no-evict": keyless(3, "Does nothing: no connection is evicted.", onOrOff),
   "no-touch": keyless(3, "Does nothing: reads leave no trace.", onOrOff),
@@ -136,10 +136,10 @@ const CLIENT: Commands = {
 /** The maximum number of channels, and also of patterns, to which a connection can subscribe. */
 const MOST_SUBSCRIPTIONS = 1_000;
 
-type Kind = keyof Session["subscriptions"];
+type SubscriptionKind = keyof Session["subscriptions"];
 
 /** Make the command that adds channels or patterns to the subscriptions, or removes them. */
-function subscription(kind: Kind, verb: string, isWanted: boolean): Command {
+function subscription(kind: SubscriptionKind, verb: string, isWanted: boolean): RedisCommand {
   return {
     arity: isWanted ? -2 : -1,
     runsAlone: true,
@@ -169,7 +169,7 @@ function subscription(kind: Kind, verb: string, isWanted: boolean): Command {
 }
 
 /** Make a command, such as AUTH, that runs as soon as it arrives: even before a login, or between MULTI and EXEC. */
-function immediate(arity: number, summary: string, run: Command["run"]): Command {
+function immediate(arity: number, summary: string, run: RedisCommand["run"]): RedisCommand {
   return { arity, isOpen: true, isImmediate: true, runsAlone: true, summary, run };
 }
 
@@ -208,7 +208,7 @@ export const CONNECTION: Commands = {
     return "RESET";
   }),
   select: keyless(2, "Chooses the database 0, the only one.", (_, [index]) => {
-    if (integerIn(index, "ERR invalid DB index") === 0) return "OK";
+    if (parseInteger(index, "ERR invalid DB index") === 0) return "OK";
     throw new ReplyError("ERR DB index is out of range: denamo has only the database 0");
   }),
   client: container("client", "Tells about connections, and names them.", CLIENT),

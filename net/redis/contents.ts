@@ -4,20 +4,20 @@
  */
 
 import { equalBytes } from "../../storage/util/bytes.ts";
-import { type Change, expiryOf } from "../../actors/messages/change.ts";
+import { type AtomicChange, expiryOf } from "../../actors/messages/change.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
-import { Collection, type CollectionType, firstItem, type Item, TYPE_NAMES } from "./collection.ts";
+import { Collection, type CollectionItem, type CollectionType, firstItem, TYPE_NAMES } from "./collection.ts";
 import { gather } from "./gather.ts";
 import type { Session } from "./session.ts";
 import { change, read, remove } from "./store.ts";
 
 /** The type of a key, as the command TYPE names it, and when the key expires. */
-export interface Contents extends Pick<SiblingValue, "expiresMs"> {
+export interface KeyDescription extends Pick<SiblingValue, "expiresMs"> {
   readonly type: "string" | CollectionType;
 }
 
 /** Returns the type and the expiry time of a key; null if the key does not exist. */
-export async function find(client: Session, key: Uint8Array): Promise<Contents | null> {
+export async function find(client: Session, key: Uint8Array): Promise<KeyDescription | null> {
   const string = await read(client, key);
   return string === null ? await firstItem(client, key) : { type: "string", ...expiryOf(string) };
 }
@@ -26,7 +26,7 @@ export async function find(client: Session, key: Uint8Array): Promise<Contents |
 async function someItem(
   client: Session,
   key: Uint8Array,
-  task: (item: Item, collection: Collection) => Promise<boolean>,
+  task: (item: CollectionItem, collection: Collection) => Promise<boolean>,
 ): Promise<boolean> {
   if (await firstItem(client, key) === null) return false;
   let isAny = false;
@@ -54,7 +54,7 @@ export async function removeKey(client: Session, key: Uint8Array): Promise<boole
 export async function expireKey(
   client: Session,
   key: Uint8Array,
-  expire: Change & { kind: "expire" },
+  expire: AtomicChange & { kind: "expire" },
 ): Promise<boolean> {
   const { answer, isWritten } = await change(client, key, expire);
   const isString = answer !== null;

@@ -10,7 +10,7 @@
  * partition. So a key may be returned twice, but is never left out.
  */
 
-import type { Place } from "../../actors/messages/listing_protocol.ts";
+import type { ListPosition } from "../../actors/messages/listing_protocol.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Random } from "../../storage/env/environment.ts";
 import { Recent } from "../../storage/util/recent.ts";
@@ -33,14 +33,17 @@ export interface CursorsOptions {
 }
 
 export class Cursors {
-  readonly #known = new Recent<number, { readonly user: string | null; readonly after: Place["after"] }>(
+  readonly #known = new Recent<
+    number,
+    { readonly user: string | null; readonly after: ListPosition["after"] }
+  >(
     REMEMBERED,
   );
 
   constructor(readonly options: CursorsOptions) {}
 
   /** Returns the cursor for a position in a user's listing. It is never 0, because 0 stands for the beginning. */
-  cursorOf({ partition, after }: Place, user: string | null): number {
+  cursorOf({ partition, after }: ListPosition, user: string | null): number {
     const { node, random } = this.options;
     const first = (partition + 1) * RANGE + firstByte(node) * RANDOM_RANGE;
     let cursor: number;
@@ -57,7 +60,7 @@ export class Cursors {
   }
 
   /** Returns the position in a user's listing for a cursor of any node; null if the listing starts at the beginning. */
-  async placeOf(cursor: number, user: string | null): Promise<Place | null> {
+  async placeOf(cursor: number, user: string | null): Promise<ListPosition | null> {
     const partition = Math.floor(cursor / RANGE) - 1;
     if (partition < 0) return null;
     const query = { cursor, user };

@@ -5,19 +5,19 @@ import { fromHex, toHex } from "../../storage/util/bytes.ts";
 import {
   type Arguments,
   type Commands,
-  integerIn,
+  parseInteger,
   reads,
   SYNTAX_ERROR,
   word,
   writes,
 } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
-import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { resultOf } from "./store.ts";
+import { unwrap } from "./store.ts";
 
 /** Read options such as `CONTEXT c W 2`. */
-function optionsIn(words: Arguments, known: readonly string[]): ReadonlyMap<string, Uint8Array> {
+function parseOptions(words: Arguments, known: readonly string[]): ReadonlyMap<string, Uint8Array> {
   const options = new Map<string, Uint8Array>();
   for (let at = 0; at < words.length; at += 2) {
     const name = word(words[at]);
@@ -29,17 +29,17 @@ function optionsIn(words: Arguments, known: readonly string[]): ReadonlyMap<stri
   return options;
 }
 
-function countIn(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") {
+function parseQuorum(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") {
   const given = options.get(name);
   if (given === undefined) return {};
-  const count = integerIn(given);
+  const count = parseInteger(given);
   if (count < 1) throw new ReplyError(`ERR ${name.toUpperCase()} must be at least 1`);
   return { [name]: count };
 }
 
-async function get({ server, user }: Session, [key, ...words]: Arguments): Promise<Reply> {
-  const terms = countIn(optionsIn(words, ["r"]), "r");
-  const { context, values } = resultOf(await server.requests.get(user, storedKeyOf(key!), terms));
+async function get({ server, user }: Session, [key, ...words]: Arguments): Promise<RedisReply> {
+  const requestOptions = parseQuorum(parseOptions(words, ["r"]), "r");
+  const { context, values } = unwrap(await server.requests.get(user, storedKeyOf(key!), requestOptions));
   return fields({ context: bulk(toHex(context)), values: values.map(({ value }) => value) });
 }
 
@@ -48,13 +48,18 @@ async function put(
   key: Uint8Array,
   value: Uint8Array | null,
   words: Arguments,
-): Promise<Reply> {
-  const options = optionsIn(words, ["context", "w"]);
+): Promise<RedisReply> {
+  const options = parseOptions(words, ["context", "w"]);
   const given = options.get("context");
   const context = given === undefined ? undefined : fromHex(latin1(given));
   if (context === null) throw new ReplyError("ERR the context is damaged; send it as DENAMO.GET returned it");
-  const terms = { ...countIn(options, "w"), ...(context !== undefined && context.length > 0 && { context }) };
-  const written = resultOf(await client.server.requests.put(client.user, storedKeyOf(key), value, terms));
+  const requestOptions = {
+    ...parseQuorum(options, "w"),
+    ...(context !== undefined && context.length > 0 && { context }),
+  };
+  const written = unwrap(
+    await client.server.requests.put(client.user, storedKeyOf(key), value, requestOptions),
+  );
   return bulk(toHex(written.context));
 }
 

@@ -4,10 +4,10 @@ import type { ExpiryCondition } from "../../actors/messages/change.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   type Arguments,
-  type Command,
   type Commands,
   int64Argument,
   reads,
+  type RedisCommand,
   word,
   writes,
 } from "./resp_command.ts";
@@ -34,7 +34,7 @@ export function isTimeOption(option: string): option is TimeOption {
 }
 
 /** Convert an option such as `EX 60` to an expiry time in ms since 1970. Throws if the argument is below `least`. */
-export function expiryIn(
+export function parseExpiry(
   { server }: Session,
   command: string,
   option: TimeOption,
@@ -52,7 +52,7 @@ export function expiryIn(
 
 const CONDITIONS: Record<string, ExpiryCondition> = { nx: "none", xx: "some", gt: "later", lt: "sooner" };
 
-function conditionsIn(options: Arguments): readonly ExpiryCondition[] {
+function parseConditions(options: Arguments): readonly ExpiryCondition[] {
   const only = options.map((option) => {
     const name = word(option);
     if (Object.hasOwn(CONDITIONS, name)) return CONDITIONS[name]!;
@@ -68,16 +68,16 @@ function conditionsIn(options: Arguments): readonly ExpiryCondition[] {
 }
 
 /** Returns the command that changes when a key expires. A date in the past deletes the key. */
-function expire(name: string, option: TimeOption, summary: string): Command {
+function expire(name: string, option: TimeOption, summary: string): RedisCommand {
   return writes(-3, summary, async (client, [key, time, ...options]) => {
-    const only = conditionsIn(options);
-    const expiresMs = expiryIn(client, name, option, time, -Infinity);
+    const only = parseConditions(options);
+    const expiresMs = parseExpiry(client, name, option, time, -Infinity);
     return Number(await expireKey(client, key!, { kind: "expire", only, expiresMs }));
   });
 }
 
 /** Returns the command that asks when a key expires. `shown` turns the time of expiry into the reply. */
-function ask(summary: string, shown: (expiresMs: number, nowMs: number) => number): Command {
+function ask(summary: string, shown: (expiresMs: number, nowMs: number) => number): RedisCommand {
   return reads(2, summary, async (client, [key]) => {
     const found = await find(client, key!);
     if (found === null) return MISSING;

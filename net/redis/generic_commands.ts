@@ -13,7 +13,7 @@ import {
 import { latin1 } from "./command_reader.ts";
 import { copyKey, find, removeKey } from "./contents.ts";
 import { gather } from "./gather.ts";
-import { type Reply, ReplyError } from "./reply.ts";
+import { type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
 const TWO_KEYS = [1, 2, 1] as const;
@@ -37,7 +37,7 @@ async function rename(client: Session, [from, to]: Arguments, replaces: boolean)
   return isCopied;
 }
 
-async function copyCommand(client: Session, [from, to, ...options]: Arguments): Promise<Reply> {
+async function copyCommand(client: Session, [from, to, ...options]: Arguments): Promise<RedisReply> {
   const words = options.map(word);
   const replaces = words.includes("replace");
   const rest = words.filter((option) => option !== "replace").join(" ");

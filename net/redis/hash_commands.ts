@@ -14,7 +14,7 @@ import {
 } from "./collection_commands.ts";
 import { type Arguments, type Commands, int64Argument } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
-import { type Reply, ReplyError } from "./reply.ts";
+import { type RedisReply, ReplyError } from "./reply.ts";
 
 /** The error reply if an increment yields no 64-bit integer, for example after a concurrent HINCRBYFLOAT. */
 const NO_INTEGER = "ERR the field was incremented, but the result is not a 64-bit integer";
@@ -45,7 +45,7 @@ export const HASHES: Commands = commandsFor("hash", {
   hexists: reading("Returns whether a field exists.", (field) => Number(field !== null)),
   hgetall: readingAll(
     "Returns all fields with their values.",
-    (fields) => new Map<Reply, Reply>(fields.map(({ name, value }) => [name, value])),
+    (fields) => new Map<RedisReply, RedisReply>(fields.map(({ name, value }) => [name, value])),
   ),
   hkeys: readingAll("Returns the names of all fields.", (fields) => fields.map(({ name }) => name)),
   hvals: readingAll("Returns the values of all fields.", (fields) => fields.map(({ value }) => value)),

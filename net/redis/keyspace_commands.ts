@@ -1,17 +1,17 @@
 /** Commands that look at all keys of the cluster. */
 
-import { type ListedKey, MOST_LISTED, type Place } from "../../actors/messages/listing_protocol.ts";
+import { type ListedKey, type ListPosition, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   type Arguments,
-  type Command,
   type Commands,
   EVERY_KEY,
   keyless,
-  patternIn,
-  scanIn,
+  parsePattern,
+  parseScanOptions,
+  type RedisCommand,
   SYNTAX_ERROR,
   word,
 } from "./resp_command.ts";
@@ -20,23 +20,33 @@ import { removeKey } from "./contents.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { gather } from "./gather.ts";
 import { matches, prefixOf } from "./glob.ts";
-import { bulk, type Reply, ReplyError } from "./reply.ts";
+import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { remove, resultOf } from "./store.ts";
+import { remove, unwrap } from "./store.ts";
 
 /** DBSIZE stops counting after about this many keys, and extrapolates the total. The error is about one percent. */
 const ENOUGH = 10_000;
 
 /** Returns a page of the keys that match a pattern, and the place where the next page begins. */
-async function page({ server, user }: Session, pattern: Uint8Array, place: Place | null, most: number) {
+async function page(
+  { server, user }: Session,
+  pattern: Uint8Array,
+  place: ListPosition | null,
+  most: number,
+) {
   const prefix = prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
-  const { keys, next } = resultOf(await server.requests.list(user, { place, prefix, most, timeoutMs }));
+  const { keys, next } = unwrap(await server.requests.list(user, { place, prefix, most, timeoutMs }));
   return { keys: keys.filter(({ key }) => matches(pattern, key)), next };
 }
 
 /** The keys that match a pattern, a page at a time. */
-async function* pages(client: Session, pattern: Uint8Array, place: Place | null = null, most = MOST_LISTED) {
+async function* pages(
+  client: Session,
+  pattern: Uint8Array,
+  place: ListPosition | null = null,
+  most = MOST_LISTED,
+) {
   do {
     const found: Awaited<ReturnType<typeof page>> = await page(client, pattern, place, most);
     yield found;
@@ -44,10 +54,10 @@ async function* pages(client: Session, pattern: Uint8Array, place: Place | null 
   } while (place !== null);
 }
 
-async function keys(client: Session, [given]: Arguments): Promise<Reply> {
+async function keys(client: Session, [given]: Arguments): Promise<RedisReply> {
   const found: Uint8Array[] = [];
   let sizeBytes = 0;
-  for await (const { keys } of pages(client, patternIn(given!))) {
+  for await (const { keys } of pages(client, parsePattern(given!))) {
     for (const { key } of keys) {
       found.push(key);
       sizeBytes += key.length + ARGUMENT_OVERHEAD_BYTES;
@@ -58,7 +68,7 @@ async function keys(client: Session, [given]: Arguments): Promise<Reply> {
 }
 
 /** Count the keys. If there are many, count only those of the first partitions, and estimate the number of all keys. */
-async function size(client: Session): Promise<Reply> {
+async function size(client: Session): Promise<RedisReply> {
   const { partitions } = client.server.options.ring();
   const counts = new Uint32Array(partitions);
   let [done, count] = [partitions, 0];
@@ -71,7 +81,7 @@ async function size(client: Session): Promise<Reply> {
   return Math.round(count * partitions / done);
 }
 
-async function removeAll(client: Session, options: Arguments): Promise<Reply> {
+async function removeAll(client: Session, options: Arguments): Promise<RedisReply> {
   if (options.length > 1 || !["", "sync", "async"].includes(word(options[0]))) {
     throw new ReplyError(SYNTAX_ERROR);
   }
@@ -86,8 +96,8 @@ async function removeAll(client: Session, options: Arguments): Promise<Reply> {
   return "OK";
 }
 
-async function scan(client: Session, parameters: Arguments): Promise<Reply> {
-  const { cursor, pattern, most, type } = scanIn(parameters, ["match", "count", "type"]);
+async function scan(client: Session, parameters: Arguments): Promise<RedisReply> {
+  const { cursor, pattern, most, type } = parseScanOptions(parameters, ["match", "count", "type"]);
   const { cursors } = client.server;
   const user = client.user?.name ?? null;
   const place = await cursors.placeOf(cursor, user);
@@ -100,7 +110,7 @@ async function scan(client: Session, parameters: Arguments): Promise<Reply> {
 }
 
 /** Returns a random key from the first page of a random partition. Empty partitions are skipped. */
-async function randomKey(client: Session): Promise<Reply> {
+async function randomKey(client: Session): Promise<RedisReply> {
   const { environment: { random }, options } = client.server;
   for (const partition of [random.integer(options.ring().partitions), 0]) {
     for await (const { keys } of pages(client, EVERY_KEY, { partition, after: null }, 100)) {
@@ -110,7 +120,7 @@ async function randomKey(client: Session): Promise<Reply> {
   return null;
 }
 
-function alone(arity: number, summary: string, run: Command["run"]): Command {
+function alone(arity: number, summary: string, run: RedisCommand["run"]): RedisCommand {
   return { arity, runsAlone: true, summary, run };
 }
 

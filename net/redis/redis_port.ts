@@ -11,8 +11,8 @@ import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { acceptAll } from "../sockets/accept.ts";
 import { ContextSeal } from "../../actors/kv/context_seal.ts";
 import { listen } from "../native/listener.ts";
-import type { RequestFigures } from "../../actors/kv/request_metrics.ts";
-import { Requests } from "../../actors/kv/kv.ts";
+import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
+import { Kv } from "../../actors/kv/kv.ts";
 import type { About } from "../../actors/dynamo/gossip/facts.ts";
 import { Cursors } from "./cursors.ts";
 import type { RedisTls } from "./redis_tls.ts";
@@ -46,7 +46,7 @@ export interface RedisPortOptions {
   readonly hasUsers: boolean;
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly sealKeys: () => readonly Uint8Array[];
-  readonly figures: RequestFigures;
+  readonly metrics: RequestMetrics;
   /** Returns the wall-clock time on which the members agree, in milliseconds since 1970; null while it is not known. */
   readonly wallMs: () => number | null;
   readonly about: () => About;
@@ -64,7 +64,7 @@ export function redisPort(options: RedisPortOptions): ActorSpec<RedisPortProtoco
     name: "redis_port",
     async start(context) {
       const socket = await listen(options.network, options.endpoint);
-      const server = new Server(context, options, socket.endpoint);
+      const server = new RedisServer(context, options, socket.endpoint);
       context.onStop(() => {
         socket.close();
         server.close();
@@ -87,10 +87,10 @@ export function redisPort(options: RedisPortOptions): ActorSpec<RedisPortProtoco
 }
 
 /** The state that the connections of all Redis clients share. */
-export class Server {
+export class RedisServer {
   readonly environment;
   readonly log;
-  readonly requests: Requests;
+  readonly requests: Kv;
   readonly cursors: Cursors;
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
@@ -112,7 +112,7 @@ export class Server {
     this.environment = environment;
     this.log = log;
     const manner = { isPatient: true, isStrict: true };
-    this.requests = new Requests(context, new ContextSeal(options.sealKeys), options.figures, manner);
+    this.requests = new Kv(context, new ContextSeal(options.sealKeys), options.metrics, manner);
     this.cursors = new Cursors({
       node: options.node,
       random: environment.random,

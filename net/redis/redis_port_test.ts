@@ -6,7 +6,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { addressOf, idOf, ringOf } from "../testing/harness.ts";
-import { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { redisPort } from "./redis_port.ts";
 import { DIALOGUE } from "./testing/dialogue.ts";
 import { encodeCommand, RedisClient } from "./testing/redis_client.ts";
@@ -29,7 +29,7 @@ async function lonePort(logIn: (name: string, password: string) => User | null =
     hasUsers: true,
     access: { logIn, isCurrent: () => true },
     sealKeys: () => [],
-    figures: new RequestFigures(),
+    metrics: new RequestMetrics(),
     wallMs: () => 0,
     about: () => about,
     memoryBytes: () => 0,

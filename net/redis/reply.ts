@@ -9,7 +9,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { ByteWriter } from "../../storage/util/byte_writer.ts";
 
 /** A reply to a Redis client. Its JavaScript type decides its RESP type: for example, bytes become a bulk string. */
-export type Reply =
+export type RedisReply =
   | string
   | number
   | bigint
@@ -18,9 +18,9 @@ export type Reply =
   | ReplyError
   | Push
   | Double
-  | readonly Reply[]
-  | ReadonlyMap<Reply, Reply>
-  | ReadonlySet<Reply>;
+  | readonly RedisReply[]
+  | ReadonlyMap<RedisReply, RedisReply>
+  | ReadonlySet<RedisReply>;
 
 /** An error reply. A command throws it or returns it. The message begins with a code in capitals, such as `ERR`. */
 export class ReplyError extends Error {
@@ -29,7 +29,7 @@ export class ReplyError extends Error {
 
 /** A message that does not answer a command, such as a confirmation of SUBSCRIBE. RESP2 encodes it as an array. */
 export class Push {
-  constructor(readonly items: readonly Reply[]) {}
+  constructor(readonly items: readonly RedisReply[]) {}
 }
 
 /** A floating-point reply. RESP2 has no such type, and encodes it as a bulk string. */
@@ -46,7 +46,7 @@ export class Double {
 export const bulk: (text: string) => Uint8Array = encodeUtf8;
 
 /** Returns a map whose keys are bulk strings. */
-export function fields(entries: Readonly<Record<string, Reply>>): ReadonlyMap<Reply, Reply> {
+export function fields(entries: Readonly<Record<string, RedisReply>>): ReadonlyMap<RedisReply, RedisReply> {
   return new Map(Object.entries(entries).map(([name, value]) => [bulk(name), value]));
 }
 
@@ -63,7 +63,7 @@ export class ReplyWriter extends ByteWriter {
     if (this.target.length > LARGEST_KEPT_BYTES) this.target = new Uint8Array(LARGEST_KEPT_BYTES);
   }
 
-  write(reply: Reply): void {
+  write(reply: RedisReply): void {
     if (reply instanceof Uint8Array) {
       this.#line("$", reply.length);
       this.bytes(reply);
@@ -79,10 +79,10 @@ export class ReplyWriter extends ByteWriter {
     } else if (reply instanceof Push) this.#many(">", reply.items);
     else if (reply instanceof Map) this.#many("%", [...reply].flat());
     else if (reply instanceof Set) this.#many("~", [...reply]);
-    else this.#many("*", reply as readonly Reply[]);
+    else this.#many("*", reply as readonly RedisReply[]);
   }
 
-  #many(type: string, items: readonly Reply[]): void {
+  #many(type: string, items: readonly RedisReply[]): void {
     if (this.protocol === 2) this.#line("*", items.length);
     else this.#line(type, type === "%" ? items.length / 2 : items.length);
     for (const item of items) this.write(item);

@@ -1,11 +1,11 @@
 /** A command of the Redis port, and functions that read its arguments. */
 
 import { MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
-import { int64In } from "../../actors/dynamo/object/decimal.ts";
+import { parseInt64 } from "../../actors/dynamo/object/decimal.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { latin1 } from "./command_reader.ts";
-import { type Reply, ReplyError } from "./reply.ts";
+import { type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
 /** The arguments of a command, without its name. */
@@ -15,14 +15,14 @@ export type Arguments = readonly Uint8Array[];
  * Which arguments are keys: the positions of the first and the last key, and the distance from one key to the next. The
  * name of the command has position 0, and the last argument has position -1.
  */
-export type Keys = readonly [first: number, last: number, step: number];
+export type KeyPositions = readonly [first: number, last: number, step: number];
 
 /** One command, or one subcommand. */
-export interface Command {
+export interface RedisCommand {
   /** The number of arguments, including the name of the command. As in Redis, -3 means three or more. */
   readonly arity: number;
   /** Which arguments of the command are keys. Absent if the command has no keys. */
-  readonly keys?: Keys;
+  readonly keys?: KeyPositions;
   /** Returns how much of the connection's limit of `MOST_KEYS` keys the command uses. Default: its number of keys. */
   keyCount?(parameters: Arguments): number;
   /** Whether the command changes keys. */
@@ -40,32 +40,42 @@ export interface Command {
   /** The subcommands. If there are some, `run` is called only when the client names no subcommand. */
   readonly subcommands?: Commands;
   /** Run the command. It may return an error reply, throw it, or reject with it. */
-  run(client: Session, parameters: Arguments): Reply | Promise<Reply>;
+  run(client: Session, parameters: Arguments): RedisReply | Promise<RedisReply>;
 }
 
 /** The first argument is the only key. */
-export const KEY: Keys = [1, 1, 1];
+export const KEY: KeyPositions = [1, 1, 1];
 /** All arguments are keys. */
-export const ALL_KEYS: Keys = [1, -1, 1];
+export const ALL_KEYS: KeyPositions = [1, -1, 1];
 
-export type Commands = Readonly<Record<string, Command>>;
+export type Commands = Readonly<Record<string, RedisCommand>>;
 
 /** Make a command that uses no keys. */
-export function keyless(arity: number, summary: string, run: Command["run"]): Command {
+export function keyless(arity: number, summary: string, run: RedisCommand["run"]): RedisCommand {
   return { arity, summary, run };
 }
 
 /** Make a command that reads keys. By default, its first argument is its only key. */
-export function reads(arity: number, summary: string, run: Command["run"], keys: Keys = KEY): Command {
+export function reads(
+  arity: number,
+  summary: string,
+  run: RedisCommand["run"],
+  keys: KeyPositions = KEY,
+): RedisCommand {
   return { arity, keys, summary, run };
 }
 
 /** Like {@link reads}, for a command that changes keys. */
-export function writes(arity: number, summary: string, run: Command["run"], keys: Keys = KEY): Command {
+export function writes(
+  arity: number,
+  summary: string,
+  run: RedisCommand["run"],
+  keys: KeyPositions = KEY,
+): RedisCommand {
   return { arity, keys, isWrite: true, summary, run };
 }
 
-export function container(name: string, summary: string, subcommands: Commands): Command {
+export function container(name: string, summary: string, subcommands: Commands): RedisCommand {
   return { arity: -2, summary, subcommands, run: (_, [given]) => unknownSubcommand(name, given!) };
 }
 
@@ -84,19 +94,19 @@ export function word(argument: Uint8Array | undefined): string {
 }
 
 /** Returns a glob pattern for keys. Throws if the pattern is too long, because matching could then take minutes. */
-export function patternIn(argument: Uint8Array): Uint8Array {
+export function parsePattern(argument: Uint8Array): Uint8Array {
   if (argument.length <= LIMITS.keyBytes) return argument;
   throw new ReplyError(`ERR the pattern has ${argument.length} bytes, the limit is ${LIMITS.keyBytes}`);
 }
 
 export function int64Argument(argument: Uint8Array | undefined, message: string = NOT_AN_INTEGER): bigint {
-  const number = argument === undefined || argument.length > 20 ? null : int64In(latin1(argument));
+  const number = argument === undefined || argument.length > 20 ? null : parseInt64(latin1(argument));
   if (number === null) throw new ReplyError(message);
   return number;
 }
 
 /** Read an integer. Throws if it is so large that JavaScript would round it. */
-export function integerIn(argument: Uint8Array | undefined, message: string = NOT_AN_INTEGER): number {
+export function parseInteger(argument: Uint8Array | undefined, message: string = NOT_AN_INTEGER): number {
   const number = Number(int64Argument(argument, message));
   if (!Number.isSafeInteger(number)) throw new ReplyError(message);
   return number;
@@ -106,8 +116,8 @@ export function integerIn(argument: Uint8Array | undefined, message: string = NO
 export const EVERY_KEY: Uint8Array = encodeUtf8("*");
 
 /** Read the cursor and the options of SCAN and similar commands. Throws if an option's name is not in `known`. */
-export function scanIn([given, ...options]: Arguments, known: readonly string[]) {
-  const cursor = integerIn(given, "ERR invalid cursor");
+export function parseScanOptions([given, ...options]: Arguments, known: readonly string[]) {
+  const cursor = parseInteger(given, "ERR invalid cursor");
   if (cursor < 0) throw new ReplyError("ERR invalid cursor");
   let pattern = EVERY_KEY;
   let most = MOST_LISTED; // the default of Redis, 10, would take many more messages between nodes
@@ -116,8 +126,8 @@ export function scanIn([given, ...options]: Arguments, known: readonly string[])
     const value = options[at + 1];
     const option = word(options[at]);
     if (value === undefined || !known.includes(option)) throw new ReplyError(SYNTAX_ERROR);
-    if (option === "match") pattern = patternIn(value);
-    else if (option === "count") most = integerIn(value);
+    if (option === "match") pattern = parsePattern(value);
+    else if (option === "count") most = parseInteger(value);
     else type = word(value);
   }
   if (most < 1) throw new ReplyError(SYNTAX_ERROR);

@@ -7,14 +7,14 @@
 import { type Commands, container, keyless } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import type { RedisPort } from "./redis_port.ts";
-import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
 /** The name of the master in most examples for Sentinel. */
 const COMMON_NAME = "mymaster";
 
 /** Returns the Sentinel reply that describes this node as the master called `name`. */
-async function master({ server }: Session, name: string): Promise<Reply> {
+async function master({ server }: Session, name: string): Promise<RedisReply> {
   const ports = await server.findPorts();
   return fields({
     name: bulk(name),

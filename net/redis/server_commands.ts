@@ -2,16 +2,16 @@
 
 import {
   type Arguments,
-  type Command,
   type Commands,
   container,
   keyless,
-  patternIn,
+  parsePattern,
+  type RedisCommand,
   word,
 } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { matches } from "./glob.ts";
-import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 import { COMMANDS, findCommand, groupOf } from "./command_table.ts";
 import { REDIS_VERSION } from "./connection_commands.ts";
@@ -41,7 +41,7 @@ function sections({ server }: Session): Readonly<Record<string, Readonly<Record<
   };
 }
 
-function info(client: Session, wanted: Arguments): Reply {
+function info(client: Session, wanted: Arguments): RedisReply {
   const names = wanted.map(word);
   const isAll = names.length === 0 || names.some((name) => ["all", "default", "everything"].includes(name));
   const texts = Object.entries(sections(client)).filter(([name]) => isAll || names.includes(name))
@@ -69,15 +69,18 @@ function checkCount(names: Arguments): void {
   if (names.length > MOST_NAMES) throw new ReplyError(`ERR ask for at most ${MOST_NAMES} names at once`);
 }
 
-function config(_: Session, patterns: Arguments): Reply {
+function config(_: Session, patterns: Arguments): RedisReply {
   checkCount(patterns);
-  const wanted = patterns.map((pattern) => bulk(latin1(patternIn(pattern)).toLowerCase()));
+  const wanted = patterns.map((pattern) => bulk(latin1(parsePattern(pattern)).toLowerCase()));
   const settings = Object.entries(CONFIG).map(([name, value]) => [bulk(name), bulk(value)] as const);
   return new Map(settings.filter(([name]) => wanted.some((pattern) => matches(pattern, name))));
 }
 
 /** Returns a command as COMMAND INFO describes it. */
-function description(name: string, { arity, keys = [0, 0, 0], isWrite, subcommands = {} }: Command): Reply {
+function description(
+  name: string,
+  { arity, keys = [0, 0, 0], isWrite, subcommands = {} }: RedisCommand,
+): RedisReply {
   const flags = keys[0] === 0 ? [] : [isWrite ? "write" : "readonly"];
   const specs = keys[0] === 0 ? [] : [fields({
     flags: new Set([isWrite ? "RW" : "RO"]),
@@ -88,10 +91,10 @@ function description(name: string, { arity, keys = [0, 0, 0], isWrite, subcomman
     }),
   })];
   const inner = Object.entries(subcommands).map(([sub, command]) => description(`${name}|${sub}`, command));
-  return [bulk(name), arity, new Set(flags), ...keys, new Set<Reply>(), [], specs, inner];
+  return [bulk(name), arity, new Set(flags), ...keys, new Set<RedisReply>(), [], specs, inner];
 }
 
-function named(names: Arguments): (readonly [string, Command | undefined])[] {
+function named(names: Arguments): (readonly [string, RedisCommand | undefined])[] {
   checkCount(names);
   if (names.length === 0) return Object.entries(COMMANDS);
   return names.map(word).map((name) => [name, Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined]);
@@ -104,7 +107,7 @@ const COMMAND: Commands = {
     return named(names).map(([name, command]) => command === undefined ? null : description(name, command));
   }),
   docs: keyless(-2, "Describes commands for people.", (_, names) => {
-    const docs = new Map<Reply, Reply>();
+    const docs = new Map<RedisReply, RedisReply>();
     for (const [name, command] of named(names)) {
       if (command === undefined) continue;
       docs.set(bulk(name), fields({ summary: bulk(command.summary), group: bulk(groupOf(name)) }));
@@ -119,7 +122,7 @@ const COMMAND: Commands = {
   }),
 };
 
-function time({ server }: Session): Reply {
+function time({ server }: Session): RedisReply {
   const nowMs = server.wallMs();
   return [Math.floor(nowMs / 1_000), Math.floor(nowMs % 1_000 * 1_000)].map((part) => bulk(String(part)));
 }

@@ -15,17 +15,17 @@ import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather, MOST_KEYS } from "./gather.ts";
-import { KeyOrder } from "./task_order.ts";
+import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
-import type { Server } from "./redis_port.ts";
-import { type Reply, ReplyError, ReplyWriter } from "./reply.ts";
+import type { RedisServer } from "./redis_port.ts";
+import { type RedisReply, ReplyError, ReplyWriter } from "./reply.ts";
 import { RequestFailed } from "./store.ts";
-import { type Call, findCommand } from "./command_table.ts";
+import { type CommandCall, findCommand } from "./command_table.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
-interface Place {
-  reply: Reply | undefined;
+interface ReplySlot {
+  reply: RedisReply | undefined;
   readonly sizeBytes: number;
   /** The number of keys that the command uses. All commands under way may use at most {@link MOST_KEYS} together. */
   readonly keyCount: number;
@@ -33,7 +33,7 @@ interface Place {
 
 /** The commands between MULTI and EXEC. */
 interface Transaction {
-  readonly calls: Call[];
+  readonly calls: CommandCall[];
   sizeBytes: number;
   /** Whether a command of the transaction was refused. EXEC then runs none of its commands. */
   isBroken: boolean;
@@ -71,15 +71,15 @@ export class Session {
   #lastActiveAt: number;
   /** Null if the client has logged in, or need not log in. */
   #allowance: Allowance | null = null;
-  readonly #order = new KeyOrder();
+  readonly #order = new TaskOrder();
   /** The replies that cannot be sent yet, in order. */
-  readonly #replies: Place[] = [];
+  readonly #replies: ReplySlot[] = [];
   readonly #inFlight = new InFlight();
   /** Callbacks that wait until a reply is written or sent, or the connection is closed. */
   #waiters: (() => void)[] = [];
 
   /** @param id a number that no other connection of this port has had */
-  constructor(readonly id: number, readonly connection: Connection, readonly server: Server) {
+  constructor(readonly id: number, readonly connection: Connection, readonly server: RedisServer) {
     this.#lastActiveAt = server.environment.clock.now();
     this.setUser(null);
   }
@@ -174,8 +174,8 @@ export class Session {
   }
 
   /** Run the commands of a transaction. Returns their replies. */
-  async execute(calls: readonly Call[]): Promise<readonly Reply[]> {
-    const order = new KeyOrder();
+  async execute(calls: readonly CommandCall[]): Promise<readonly RedisReply[]> {
+    const order = new TaskOrder();
     return await gather(calls, (call) => {
       const { command, keys } = call;
       const { writes } = this;
@@ -186,7 +186,7 @@ export class Session {
 
   // --- commands ---------------------------------------------------------------------------------------------
 
-  #take(call: Call | ReplyError, words: readonly Uint8Array[]): Reply | Promise<Reply> {
+  #take(call: CommandCall | ReplyError, words: readonly Uint8Array[]): RedisReply | Promise<RedisReply> {
     this.server.commandCount++;
     if (call instanceof ReplyError) {
       if (this.transaction !== null) this.transaction.isBroken = true;
@@ -212,10 +212,10 @@ export class Session {
 
   /** Run a command after the earlier ones that use the same keys. If `keys` is null, run it after all earlier ones. */
   #start(
-    call: Call,
-    order: KeyOrder,
+    call: CommandCall,
+    order: TaskOrder,
     keys: readonly Uint8Array[] | null = call.keys,
-  ): Reply | Promise<Reply> {
+  ): RedisReply | Promise<RedisReply> {
     // If the client does not read its replies, its further commands wait, so that replies do not fill the memory. If
     // the client then disconnects, the waiting commands that only read keys are skipped.
     const hasRoom = () => this.#unreadBytes < LIMITS.clientOutputBytes;
@@ -224,7 +224,7 @@ export class Session {
   }
 
   /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */
-  #run({ command, parameters }: Call): Reply | Promise<Reply> {
+  #run({ command, parameters }: CommandCall): RedisReply | Promise<RedisReply> {
     try {
       return command.run(this, parameters);
     } catch (error) {
@@ -247,12 +247,12 @@ export class Session {
    * Send a reply after the replies to all earlier commands. Until then, `sizeBytes` and `keyCount` count towards the
    * connection's limits on commands under way.
    */
-  answer(reply: Reply | Promise<Reply>, sizeBytes = 0, keyCount = 1): void {
+  answer(reply: RedisReply | Promise<RedisReply>, sizeBytes = 0, keyCount = 1): void {
     if (!(reply instanceof Promise) && this.#replies.length === 0) return void this.#send(reply);
-    const place: Place = { reply: undefined, sizeBytes, keyCount };
+    const place: ReplySlot = { reply: undefined, sizeBytes, keyCount };
     this.#inFlight.begin(sizeBytes, keyCount);
     this.#replies.push(place);
-    const fill = (reply: Reply) => {
+    const fill = (reply: RedisReply) => {
       place.reply = reply;
       while (this.#replies[0]?.reply !== undefined) {
         const { reply, sizeBytes, keyCount } = this.#replies.shift()!;
@@ -276,7 +276,7 @@ export class Session {
   }
 
   /** Write a reply, to be sent at the end of this turn of the event loop. Returns its size. */
-  #send(reply: Reply): number {
+  #send(reply: RedisReply): number {
     if (this.#isClosed) return 0;
     const before = this.#writer.length;
     this.#writer.write(reply);
@@ -325,7 +325,7 @@ export class Session {
 }
 
 /** Returns the number of keys that a command uses, from 1 to the connection's limit {@link MOST_KEYS}. */
-function keyCountOf(call: Call | ReplyError): number {
+function keyCountOf(call: CommandCall | ReplyError): number {
   if (call instanceof ReplyError) return 1;
   const { command, parameters, keys } = call;
   const count = command.runsAlone ? MOST_KEYS : command.keyCount?.(parameters) ?? keys.length;

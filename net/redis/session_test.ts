@@ -4,7 +4,7 @@ import type { Connection } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import type { Server } from "./redis_port.ts";
+import type { RedisServer } from "./redis_port.ts";
 import { Session } from "./session.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
 
@@ -46,7 +46,7 @@ function served(commands: readonly string[], more: object = {}) {
     options: { hasUsers: false },
     requests: { get, submitGet, ...more },
   };
-  const replies = new Session(1, connection, server as unknown as Server).run().then(() => received);
+  const replies = new Session(1, connection, server as unknown as RedisServer).run().then(() => received);
   const answer = (key: string) => {
     reads.get(key)!();
     reads.delete(key);

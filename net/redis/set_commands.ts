@@ -5,10 +5,10 @@ import { Collection } from "./collection.ts";
 import {
   choosing,
   commandsFor,
-  countIn,
   counting,
   deleting,
   each,
+  parseCount,
   reading,
   readingAll,
   readingSome,
@@ -17,24 +17,24 @@ import {
   taken,
   writing,
 } from "./collection_commands.ts";
-import { ALL_KEYS, type Arguments, type Command, type Commands } from "./resp_command.ts";
+import { ALL_KEYS, type Arguments, type Commands, type RedisCommand } from "./resp_command.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { MOST_KEYS } from "./gather.ts";
-import { type Reply, ReplyError } from "./reply.ts";
+import { type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
 const NO_VALUE = new Uint8Array(0);
 
 const exists = (member: SiblingValue | null) => Number(member !== null);
 
-async function pop(set: Collection, parameters: Arguments, client: Session): Promise<Reply> {
-  const count = countIn(parameters);
+async function pop(set: Collection, parameters: Arguments, client: Session): Promise<RedisReply> {
+  const count = parseCount(parameters);
   const members = (await taken(set, shuffled(await set.all(), client), count ?? 1)).map(({ name }) => name);
-  return count === null ? members[0] ?? null : new Set<Reply>(members);
+  return count === null ? members[0] ?? null : new Set<RedisReply>(members);
 }
 
 /** Make a command that combines several sets. Members are compared as hex: a JavaScript `Set` cannot compare bytes. */
-function combining(summary: string, combined: (a: Set<string>, b: Set<string>) => Set<string>): Command {
+function combining(summary: string, combined: (a: Set<string>, b: Set<string>) => Set<string>): RedisCommand {
   return {
     arity: -2,
     keys: ALL_KEYS,
@@ -52,7 +52,7 @@ function combining(summary: string, combined: (a: Set<string>, b: Set<string>) =
         const one = new Set(members.map(({ name }) => toHex(name)));
         result = result === null ? one : combined(result, one);
       }
-      return new Set<Reply>(Array.from(result!, (member) => fromHex(member)!));
+      return new Set<RedisReply>(Array.from(result!, (member) => fromHex(member)!));
     },
   };
 }
@@ -66,7 +66,7 @@ export const SETS: Commands = {
     srem: deleting("Removes members. Returns how many of them existed."),
     smembers: readingAll(
       "Returns all members.",
-      (members) => new Set<Reply>(members.map(({ name }) => name)),
+      (members) => new Set<RedisReply>(members.map(({ name }) => name)),
     ),
     sismember: reading("Returns whether a set has a member.", exists),
     smismember: readingSome("Returns which of the members a set has.", exists),

@@ -5,12 +5,12 @@ import { type Arguments, int64Argument, SYNTAX_ERROR, word } from "./resp_comman
 import { latin1 } from "./command_reader.ts";
 import { ReplyError } from "./reply.ts";
 
-export interface Member {
+export interface ScoredMember {
   readonly name: Uint8Array;
   readonly score: number;
 }
 
-export function compareMembers(a: Member, b: Member): number {
+export function compareMembers(a: ScoredMember, b: ScoredMember): number {
   return order(a.score, b.score) || compareBytes(a.name, b.name);
 }
 
@@ -19,7 +19,7 @@ function order(a: number, b: number): number {
   return a < b ? -1 : Number(a > b);
 }
 
-export function scoreIn(argument: Uint8Array, message = "ERR value is not a valid float"): number {
+export function parseScore(argument: Uint8Array, message = "ERR value is not a valid float"): number {
   const text = latin1(argument);
   if (/^[+-]?inf(inity)?$/i.test(text)) return text.startsWith("-") ? -Infinity : Infinity;
   const score = /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(text) ? Number(text) : NaN;
@@ -30,9 +30,9 @@ export function scoreIn(argument: Uint8Array, message = "ERR value is not a vali
 /** The bounds of a range are positions in the set (`rank`), scores, or member names (`lex`). */
 export type Unit = "rank" | "score" | "lex";
 
-export interface Range {
+export interface MemberRange {
   /** Returns the members in the range, in the order that the client wants. `sorted` has all members of the set. */
-  readonly select: <T extends Member>(sorted: readonly T[]) => readonly T[];
+  readonly select: <T extends ScoredMember>(sorted: readonly T[]) => readonly T[];
   readonly withScores: boolean;
 }
 
@@ -43,10 +43,10 @@ export interface RangeKind {
   readonly options?: readonly string[];
 }
 
-export function rangeIn(
+export function parseRange(
   [first, last, ...words]: Arguments,
   { unit = "rank", isReverse = false, options = [] }: RangeKind = {},
-): Range {
+): MemberRange {
   let withScores = false;
   let limit: readonly [offset: number, count: number] | null = null;
   for (let at = 0; at < words.length; at++) {
@@ -71,7 +71,7 @@ export function rangeIn(
   const turned = <T>(members: readonly T[]) => isReverse ? members.toReversed() : members;
   if (unit === "rank") {
     const [from, to] = [Number(int64Argument(first)), Number(int64Argument(last))];
-    const select = <T extends Member>(sorted: readonly T[]) => {
+    const select = <T extends ScoredMember>(sorted: readonly T[]) => {
       const end = to < 0 ? sorted.length + to : to;
       return turned(sorted).slice(from < 0 ? Math.max(0, sorted.length + from) : from, Math.max(0, end + 1));
     };
@@ -79,10 +79,10 @@ export function rangeIn(
   }
   // For a reverse range, clients send the greater end first.
   const [least, greatest] = isReverse ? [last!, first!] : [first!, last!];
-  const [isAfter, isBefore] = [boundIn(unit, least, 1), boundIn(unit, greatest, -1)];
+  const [isAfter, isBefore] = [parseBound(unit, least, 1), parseBound(unit, greatest, -1)];
   const [offset, count] = limit ?? [0, -1];
   const end = count < 0 ? Infinity : offset + count;
-  const select = <T extends Member>(sorted: readonly T[]) =>
+  const select = <T extends ScoredMember>(sorted: readonly T[]) =>
     offset < 0
       ? []
       : turned(sorted.filter((member) => isAfter(member) && isBefore(member))).slice(offset, end);
@@ -90,12 +90,16 @@ export function rangeIn(
 }
 
 /** Parse a lower bound (`side` is 1) or an upper bound (-1). Returns a predicate for the members within the bound. */
-function boundIn(unit: "score" | "lex", argument: Uint8Array, side: 1 | -1): (member: Member) => boolean {
+function parseBound(
+  unit: "score" | "lex",
+  argument: Uint8Array,
+  side: 1 | -1,
+): (member: ScoredMember) => boolean {
   const isOpen = argument[0] === OPEN;
   const rest = argument.subarray(1);
   const isInside = (order: number) => order === 0 ? !isOpen : order * side > 0;
   if (unit === "score") {
-    const score = scoreIn(isOpen ? rest : argument, "ERR min or max is not a float");
+    const score = parseScore(isOpen ? rest : argument, "ERR min or max is not a float");
     return (member) => isInside(order(member.score, score));
   }
   if (isOpen || argument[0] === CLOSED) return ({ name }) => isInside(compareBytes(name, rest));

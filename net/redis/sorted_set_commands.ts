@@ -2,16 +2,16 @@
 
 import { encodeUtf8, equalBytes } from "../../storage/util/bytes.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
-import type { Collection, Condition, Item } from "./collection.ts";
+import type { Collection, CollectionItem, Condition } from "./collection.ts";
 import {
   choosing,
   type CollectionCommand,
   commandsFor,
-  countIn,
   counting,
   deleting,
   each,
   pairs,
+  parseCount,
   reading,
   readingSome,
   scanning,
@@ -21,14 +21,21 @@ import {
 import { type Arguments, type Commands, SYNTAX_ERROR, word } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { gather } from "./gather.ts";
-import { bulk, Double, type Reply, ReplyError } from "./reply.ts";
+import { bulk, Double, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { compareMembers, type Member, rangeIn, type RangeKind, scoreIn, type Unit } from "./sorted_set.ts";
+import {
+  compareMembers,
+  parseRange,
+  parseScore,
+  type RangeKind,
+  type ScoredMember,
+  type Unit,
+} from "./sorted_set.ts";
 
 const scoreOf = (value: Uint8Array) => Number(latin1(value));
 const doubleOf = ({ value }: { readonly value: Uint8Array }) => new Double(scoreOf(value));
 
-type ScoredItem = Item & Member;
+type ScoredItem = CollectionItem & ScoredMember;
 
 async function sorted(set: Collection): Promise<ScoredItem[]> {
   const members = (await set.all()).map((item) => ({ ...item, score: scoreOf(item.value) }));
@@ -39,7 +46,7 @@ const scoreIfAny = (member: SiblingValue | null) => member && doubleOf(member);
 
 const ADD_OPTIONS = ["nx", "xx", "gt", "lt", "ch", "incr"];
 
-async function add(set: Collection, parameters: Arguments): Promise<Reply> {
+async function add(set: Collection, parameters: Arguments): Promise<RedisReply> {
   const end = parameters.findIndex((argument) => !ADD_OPTIONS.includes(word(argument)));
   const options = new Set(parameters.slice(0, end).map(word));
   const words = parameters.slice(end);
@@ -50,11 +57,11 @@ async function add(set: Collection, parameters: Arguments): Promise<Reply> {
     throw new ReplyError("ERR GT, LT, and/or NX options at the same time are not compatible");
   }
   const members = Array.from({ length: words.length / 2 }, (_, i) => (
-    { name: words[2 * i + 1]!, score: scoreIn(words[2 * i]!) }
+    { name: words[2 * i + 1]!, score: parseScore(words[2 * i]!) }
   ));
   if (incr) {
     if (members.length > 1) throw new ReplyError("ERR INCR option supports a single increment-element pair");
-    const [{ name, score }] = members as [Member];
+    const [{ name, score }] = members as [ScoredMember];
     const isNew = await set.get(name) === null;
     const isRefused = isNew ? xx : nx || gt && score <= 0 || lt && score >= 0;
     return isRefused ? null : doubleOf({ value: await set.add(name, latin1(words[0]!)) });
@@ -69,29 +76,29 @@ async function add(set: Collection, parameters: Arguments): Promise<Reply> {
   return changes.filter(Boolean).length;
 }
 
-const withScores = (client: Session, members: readonly Member[]): Reply =>
+const withScores = (client: Session, members: readonly ScoredMember[]): RedisReply =>
   pairs(client, members.map(({ name, score }) => [name, new Double(score)]));
 
 /** Make a command such as ZRANGE, which selects a range of a sorted set. `use` turns the members into the reply. */
 function ranging(
   summary: string,
   kind: RangeKind,
-  use: (members: readonly ScoredItem[], set: Collection) => Reply | Promise<Reply>,
+  use: (members: readonly ScoredItem[], set: Collection) => RedisReply | Promise<RedisReply>,
 ): CollectionCommand {
   return {
     arity: kind.options === undefined ? 4 : -4,
     readsAll: true,
     summary,
     async run(set, parameters, client) {
-      const range = rangeIn(parameters, kind);
+      const range = parseRange(parameters, kind);
       const members = range.select(await sorted(set));
       return range.withScores ? withScores(client, members) : await use(members, set);
     },
   };
 }
 
-const names = (members: readonly Member[]): Reply => members.map(({ name }) => name);
-const count = (members: readonly Member[]): Reply => members.length;
+const names = (members: readonly ScoredMember[]): RedisReply => members.map(({ name }) => name);
+const count = (members: readonly ScoredMember[]): RedisReply => members.length;
 
 function removing(summary: string, unit: Unit): CollectionCommand {
   const remove = async (members: readonly ScoredItem[], set: Collection) =>
@@ -125,7 +132,7 @@ function popping(summary: string, isReverse: boolean): CollectionCommand {
     readsAll: true,
     summary,
     async run(set, parameters, client) {
-      const most = countIn(parameters);
+      const most = parseCount(parameters);
       const members = await sorted(set);
       const found = await taken(set, isReverse ? members.toReversed() : members, most ?? 1);
       if (most !== null) return withScores(client, found);

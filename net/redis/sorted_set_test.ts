@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { compareMembers, rangeIn } from "./sorted_set.ts";
+import { compareMembers, parseRange } from "./sorted_set.ts";
 
 const words = (text: string) => text.split(" ").map(encodeUtf8);
 
@@ -19,7 +19,7 @@ Deno.test("a range of ranks in a sorted set has the same members as a loop over 
       isReverse,
     ) => {
       const members = membersOf(scores);
-      const range = rangeIn(words(`${first} ${last}`), { isReverse });
+      const range = parseRange(words(`${first} ${last}`), { isReverse });
       const order = scores.toSorted((a, b) => isReverse ? b - a : a - b);
       const rank = (position: number) => position < 0 ? order.length + position : position;
       assertEquals(
@@ -51,7 +51,7 @@ Deno.test("a range of scores or names in a sorted set has exactly the members th
       const byScore = ends.map(({ at, isOpen }) => `${isOpen ? "(" : ""}${at}`);
       const byName = ends.map(({ at, isOpen }) => `${isOpen ? "(" : "["}${String.fromCharCode(104 + at)}`);
       for (const [unit, position] of [["score", byScore], ["lex", byName]] as const) {
-        const range = rangeIn(words(`${position.join(" ")} LIMIT ${offset} ${count}`), {
+        const range = parseRange(words(`${position.join(" ")} LIMIT ${offset} ${count}`), {
           unit,
           isReverse,
           options: ["limit"],

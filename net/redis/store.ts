@@ -1,7 +1,7 @@
 /** How commands read and write keys. If concurrent writes have left several values, clients get the youngest. */
 
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
-import type { Change, Expiry } from "../../actors/messages/change.ts";
+import type { AtomicChange, Expiry } from "../../actors/messages/change.ts";
 import { youngest } from "../../actors/dynamo/object/conflicts.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
@@ -29,7 +29,7 @@ export class RequestFailed extends ReplyError {
 }
 
 /** Returns the outcome of a request if the request succeeded. @throws {RequestFailed} if it failed */
-export function resultOf<T extends { readonly ok: true }>(outcome: T | Failure): T {
+export function unwrap<T extends { readonly ok: true }>(outcome: T | Failure): T {
   if (outcome.ok) return outcome;
   throw new RequestFailed(outcome);
 }
@@ -39,7 +39,7 @@ export async function written<T extends { readonly ok: true } | Failure>(
   client: Session,
   outcome: Promise<T>,
 ): Promise<T & { readonly ok: true }> {
-  const result = resultOf(await outcome as T & { readonly ok: true } | Failure);
+  const result = unwrap(await outcome as T & { readonly ok: true } | Failure);
   client.writes++;
   return result;
 }
@@ -92,15 +92,15 @@ export function replace(
 /** Delete the value of a key. Returns whether it existed. */
 export async function remove(client: Session, key: Uint8Array): Promise<boolean> {
   const { server, user } = client;
-  const found = resultOf(await server.requests.get(user, storedKeyOf(key)));
+  const found = unwrap(await server.requests.get(user, storedKeyOf(key)));
   const current = youngest(found);
   if (current === null) return false;
-  const terms = { context: found.context, afterMs: current.writtenMs };
-  await written(client, server.requests.put(user, storedKeyOf(key), null, terms));
+  const options = { context: found.context, afterMs: current.writtenMs };
+  await written(client, server.requests.put(user, storedKeyOf(key), null, options));
   return true;
 }
 
 /** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/coordinator/lead.ts`. */
-export function change(client: Session, key: Uint8Array, change: Change) {
+export function change(client: Session, key: Uint8Array, change: AtomicChange) {
   return written(client, client.server.requests.change(client.user, storedKeyOf(key), change));
 }

@@ -1,37 +1,37 @@
 /** The Redis commands for string values, including those that treat the string as a number, such as INCR. */
 
 import type { Expiry } from "../../actors/messages/change.ts";
-import { int64In, unitsIn } from "../../actors/dynamo/object/decimal.ts";
+import { parseInt64, parseUnits } from "../../actors/dynamo/object/decimal.ts";
 import {
   ALL_KEYS,
   type Arguments,
-  type Command,
   type Commands,
   int64Argument,
-  integerIn,
+  parseInteger,
   reads,
+  type RedisCommand,
   SYNTAX_ERROR,
   word,
   writes,
 } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
-import { expiryIn, isTimeOption } from "./expiry_commands.ts";
+import { isTimeOption, parseExpiry } from "./expiry_commands.ts";
 import { gather } from "./gather.ts";
-import { type Reply, ReplyError } from "./reply.ts";
+import { type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 import { change, read, readAs, write } from "./store.ts";
 
-interface SetOptions {
+interface RedisSetOptions {
   readonly when: "always" | "absent" | "present";
   readonly wantsOld: boolean;
   readonly keepsExpiry: boolean;
   readonly expiry: Expiry;
 }
 
-const PLAIN: SetOptions = { when: "always", wantsOld: false, keepsExpiry: false, expiry: {} };
+const PLAIN: RedisSetOptions = { when: "always", wantsOld: false, keepsExpiry: false, expiry: {} };
 
-function setOptionsIn(client: Session, options: Arguments): SetOptions {
-  let when: SetOptions["when"] = "always";
+function parseSetOptions(client: Session, options: Arguments): RedisSetOptions {
+  let when: RedisSetOptions["when"] = "always";
   let wantsOld = false;
   let keepsExpiry = false;
   let expiry: Expiry | null = null;
@@ -42,18 +42,18 @@ function setOptionsIn(client: Session, options: Arguments): SetOptions {
     } else if (option === "get" && !wantsOld) wantsOld = true;
     else if (option === "keepttl" && !keepsExpiry && expiry === null) keepsExpiry = true;
     else if (isTimeOption(option) && !keepsExpiry && expiry === null && at + 1 < options.length) {
-      expiry = { expiresMs: expiryIn(client, "set", option, options[++at]) };
+      expiry = { expiresMs: parseExpiry(client, "set", option, options[++at]) };
     } else throw new ReplyError(SYNTAX_ERROR);
   }
   return { when, wantsOld, keepsExpiry, expiry: expiry ?? {} };
 }
 
-function set(client: Session, parameters: Arguments): Promise<Reply> {
+function set(client: Session, parameters: Arguments): Promise<RedisReply> {
   const key = parameters[0]!;
   const value = parameters[1]!;
   const { when, wantsOld, keepsExpiry, expiry } = parameters.length === 2
     ? PLAIN
-    : setOptionsIn(client, parameters.slice(2));
+    : parseSetOptions(client, parameters.slice(2));
   if (when === "always" && !wantsOld && !keepsExpiry) return write(client, key, value, expiry);
   return change(client, key, { kind: "set", value, when, keepsExpiry, ...expiry })
     .then(({ isWritten, answer }) => wantsOld ? answer : isWritten ? "OK" : null);
@@ -70,14 +70,14 @@ function part(value: Uint8Array, first: number, last: number): Uint8Array {
   return value.subarray(from, Math.max(from, to + 1));
 }
 
-async function getRange(client: Session, [key, first, last]: Arguments): Promise<Reply> {
+async function getRange(client: Session, [key, first, last]: Arguments): Promise<RedisReply> {
   // Clients may write "up to the end" as 2^63 - 1. JavaScript rounds this number, which does no harm.
   const [from, to] = [Number(int64Argument(first)), Number(int64Argument(last))];
   const found = await read(client, key!);
   return found === null ? new Uint8Array(0) : part(found.value, from, to);
 }
 
-async function setAll(client: Session, items: Arguments): Promise<Reply> {
+async function setAll(client: Session, items: Arguments): Promise<RedisReply> {
   if (items.length % 2 > 0) throw new ReplyError("ERR wrong number of arguments for 'mset' command");
   const places = Array.from({ length: items.length / 2 }, (_, index) => 2 * index);
   // If a key is given twice, the last value counts.
@@ -86,26 +86,26 @@ async function setAll(client: Session, items: Arguments): Promise<Reply> {
   return "OK";
 }
 
-async function getEx(client: Session, [key, ...options]: Arguments): Promise<Reply> {
+async function getEx(client: Session, [key, ...options]: Arguments): Promise<RedisReply> {
   const [name, time] = [word(options[0]), options[1]];
   if (options.length === 0) return get(client, key!);
   if (options.length === 1 && name === "persist") {
     return (await change(client, key!, { kind: "expire", only: ["some"] })).answer;
   }
   if (options.length !== 2 || !isTimeOption(name)) throw new ReplyError(SYNTAX_ERROR);
-  const expiresMs = expiryIn(client, "getex", name, time);
+  const expiresMs = parseExpiry(client, "getex", name, time);
   return (await change(client, key!, { kind: "expire", only: [], expiresMs })).answer;
 }
 
 const SMALLEST = -(2n ** 63n);
 
 /** Make a command like INCRBY. `amountIn` returns the integer to add, given the argument after the key. */
-function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) => bigint): Command {
+function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) => bigint): RedisCommand {
   return writes(arity, summary, async (client, [key, given]) => {
     const amount = String(amountIn(given));
     const { answer } = await change(client, key!, { kind: "increment", amount, isWhole: true });
     const sum = latin1(answer!);
-    const whole = int64In(sum);
+    const whole = parseInt64(sum);
     if (whole !== null) return whole;
     // The sum is not a 64-bit integer, because another client has concurrently added a fraction or a huge number.
     throw new ReplyError(`ERR the number was incremented, but the result is not a 64-bit integer: ${sum}`);
@@ -127,10 +127,10 @@ export const STRINGS: Commands = {
   substr: reads(4, "The same as GETRANGE.", getRange),
   set: writes(-3, "Sets the value of a key. It replaces every write that was acknowledged before.", set),
   setex: writes(4, "Sets a value that expires after some seconds.", (client, [key, time, value]) => {
-    return write(client, key!, value!, { expiresMs: expiryIn(client, "setex", "ex", time) });
+    return write(client, key!, value!, { expiresMs: parseExpiry(client, "setex", "ex", time) });
   }),
   psetex: writes(4, "Sets a value that expires after some milliseconds.", (client, [key, time, value]) => {
-    return write(client, key!, value!, { expiresMs: expiryIn(client, "psetex", "px", time) });
+    return write(client, key!, value!, { expiresMs: parseExpiry(client, "psetex", "px", time) });
   }),
   mset: writes(
     -3,
@@ -158,7 +158,7 @@ export const STRINGS: Commands = {
     4,
     "Replaces a part of a value. Returns its new size.",
     async (client, [key, at, value]) => {
-      const offset = integerIn(at);
+      const offset = parseInteger(at);
       if (offset < 0) throw new ReplyError("ERR offset is out of range");
       return (await change(client, key!, { kind: "overwrite", offset, value: value! })).sizeBytes;
     },
@@ -181,7 +181,7 @@ export const STRINGS: Commands = {
     "Adds a number with a fraction to the number that the value contains.",
     async (client, [key, given]) => {
       const amount = latin1(given!);
-      if (unitsIn(amount) === null) throw new ReplyError("ERR value is not a valid float");
+      if (parseUnits(amount) === null) throw new ReplyError("ERR value is not a valid float");
       return (await change(client, key!, { kind: "increment", amount, isWhole: false })).answer;
     },
   ),

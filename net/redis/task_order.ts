@@ -5,7 +5,7 @@ import { NumberMap } from "../../storage/util/number_map.ts";
  * Runs tasks with the same key one after the other, and tasks with different keys side by side. Keys are compared by
  * their hashes. If two keys have the same hash, their tasks run one after the other, too. That does no harm.
  */
-export class KeyOrder {
+export class TaskOrder {
   /** Maps the hash of each key that is in use to the last task that uses the key. */
   readonly #inUse = new NumberMap<Promise<unknown>>();
   /** The last task that was run with `keys` null. Such a task conflicts with every other task. */

@@ -1,7 +1,7 @@
 /** Starts a node: its port, its data directory, its identity, and its supervision tree (`actors/node/tree.ts`). */
 
 import { clearSnapshot } from "../../actors/node/backup.ts";
-import { openJournal, ringOf } from "../../actors/node/data_directory.ts";
+import { loadOrCreateRing, openJournal } from "../../actors/node/data_directory.ts";
 import type { NodeJournal } from "../../actors/node/node_journal.ts";
 import { backupProblem } from "../../actors/node/occupied.ts";
 import { Reserve, reserveDisk } from "../../storage/env/reserve.ts";
@@ -19,14 +19,14 @@ import { TraceExport } from "../http/trace_export.ts";
 import { RedisTls } from "../redis/redis_tls.ts";
 import { listen } from "../native/listener.ts";
 import { NODE_CORES } from "../../actors/node/cores.ts";
-import { PROTOCOL_VERSION, type Version } from "../../storage/util/protocol_version.ts";
+import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { watchOwnAddress, whyAddressIsTaken } from "./own_address.ts";
-import { outsideOf, type Ports } from "./socket_actors.ts";
+import { createNetworkActors, type Ports } from "./socket_actors.ts";
 import { LISTENER_CORE } from "../native/listener_options.ts";
 import { identify } from "../wire/greet.ts";
 import { drain, DRAIN_MS, LEFT, NodeState, REMOVED } from "../../actors/node/state.ts";
-import { type NodeOptions, secretProblem, settingsOf } from "../../actors/node/options.ts";
-import { type Materials, materialsOf, partsOf, VERSION } from "../../actors/node/parts.ts";
+import { type NodeOptions, resolveSettings, secretProblem } from "../../actors/node/options.ts";
+import { createParts, createServices, type NodeServices, VERSION } from "../../actors/node/parts.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { renew, secured, secureNetworkOf } from "../wire/secured.ts";
 
@@ -38,7 +38,7 @@ const CORES = { ...NODE_CORES, listener: LISTENER_CORE };
 /** Functions of a node that a test replaces to simulate bugs. `version` makes the node speak an older protocol. */
 export type NodeCores =
   & { readonly [Part in keyof typeof CORES]?: Partial<(typeof CORES)[Part]> }
-  & { readonly version?: Version };
+  & { readonly version?: ProtocolVersion };
 
 /** A running node. */
 export class Node implements AsyncDisposable {
@@ -58,7 +58,7 @@ export class Node implements AsyncDisposable {
 
   /** @ignore */
   private constructor(
-    { system, journal, state }: Materials,
+    { system, journal, state }: NodeServices,
     { socket: { endpoint }, http, redisTls, traces }: Ports,
     log: CountedLog,
   ) {
@@ -75,7 +75,7 @@ export class Node implements AsyncDisposable {
         state.environment.log.error("the journal did not close", { error })
       );
       log.close();
-      return { reason: state.fenced ?? reason };
+      return { reason: state.stopReason ?? reason };
     });
   }
 
@@ -90,7 +90,7 @@ export class Node implements AsyncDisposable {
   ): Promise<Node> {
     const { version = PROTOCOL_VERSION, ...replaced } = planted as NodeCores;
     const cores = coresWith(replaced);
-    const given = settingsOf(options);
+    const given = resolveSettings(options);
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : { ...given, path: absolutePath(given.path) };
     const node = options.advertise ?? `${settings.host}:${settings.port}`;
@@ -110,12 +110,12 @@ export class Node implements AsyncDisposable {
       journal = await openJournal(settings, { ...env, disk: reserveDisk(env.disk, reserve) });
       clearSnapshot({ settings, environment: env });
       const address = advertise ?? formatAddress(socket.endpoint);
-      const ring = await ringOf(settings, env, journal, address);
+      const ring = await loadOrCreateRing(settings, env, journal, address);
       await refuseSecondProcess((at) => identify(env, at), journal, { ...settings, ring, address });
       const state = new NodeState(settings, env, journal, address, ring, version);
       const network = secureNetworkOf(env);
       const prepared = { settings, env, isSimulated: environment !== undefined, cores, journal, reserve };
-      const materials = materialsOf(prepared, state, () => network?.authority ?? null);
+      const materials = createServices(prepared, state, () => network?.authority ?? null);
       if (network !== undefined) {
         network.logIn = ({ name, password }) => materials.access.logIn(name, password);
       }
@@ -169,13 +169,13 @@ export class Node implements AsyncDisposable {
 
 /** Opens the node's HTTP port, if one is configured, and starts the node's actors. */
 async function serve(
-  materials: Materials,
+  materials: NodeServices,
   { http: httpOptions, resp, tracing }: NodeOptions,
   native: Pick<Ports, "socket" | "openNetwork" | "core">,
 ): Promise<Ports> {
   const { env, reserve, budget, state, tracer, system } = materials;
   const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
-  const traces = tracing === undefined ? null : exportOf(tracing, env, native.openNetwork, tracer);
+  const traces = tracing === undefined ? null : createTraceExport(tracing, env, native.openNetwork, tracer);
   const openHttp = openHttpOf(httpOptions);
   const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
   if (http !== null) http.hasUsers = materials.settings.keys.secrets.length > 0;
@@ -184,7 +184,7 @@ async function serve(
     env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });
   }
   const ports = { ...native, resp, redisTls, http, openHttp, traces };
-  await system.start(nodeTree(partsOf(materials, outsideOf(materials, ports))));
+  await system.start(nodeTree(createParts(materials, createNetworkActors(materials, ports))));
   reserve.keep();
   if (state.settings.advertise !== undefined) watchOwnAddress(state, system);
   void system.terminated.then(() => reserve.stop());
@@ -197,7 +197,7 @@ async function serve(
   return ports;
 }
 
-function exportOf(
+function createTraceExport(
   { endpoint, sample = 1 }: NonNullable<NodeOptions["tracing"]>,
   { clock, log }: Environment,
   network: Network,

@@ -12,7 +12,7 @@ import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { isLeaving } from "../../actors/dynamo/ring/moves.ts";
 import type { Listener, Network } from "../../storage/env/environment.ts";
 import type { AnyActorSpec } from "../../actors/runtime/actor.ts";
-import { processFigures } from "../../storage/env/real/process.ts";
+import { processMetrics } from "../../storage/env/real/process.ts";
 import { http } from "../http/http_actor.ts";
 import { dashboardOf } from "../http/http_options.ts";
 import type { HttpPort } from "../http/http_port.ts";
@@ -21,7 +21,7 @@ import { listener } from "../native/listener.ts";
 import { peers, type PeersProtocol } from "../native/peers.ts";
 import { end } from "../../actors/node/state.ts";
 import { askAt } from "../native/operator_requests.ts";
-import { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { redisPort } from "../redis/redis_port.ts";
 import type { RedisTls } from "../redis/redis_tls.ts";
 import { ControlCodec } from "../wire/control_codec.ts";
@@ -31,10 +31,10 @@ import { CONTROL } from "../wire/registry.ts";
 import { secureNetworkOf } from "../wire/secured.ts";
 import {
   duplicate,
-  type Materials,
+  type NetworkActors,
+  type NodeServices,
   onForgotten,
   onRemoved,
-  type Outside,
   VERSION,
 } from "../../actors/node/parts.ts";
 import type { LISTENER_CORE } from "../native/listener_options.ts";
@@ -55,22 +55,22 @@ export interface Ports {
   readonly traces: TraceExport | null;
 }
 
-export function outsideOf(materials: Materials, ports: Ports): Outside {
+export function createNetworkActors(materials: NodeServices, ports: Ports): NetworkActors {
   const { env, access, state, system } = materials;
   const { socket, http: httpPort, openHttp, traces, core } = ports;
-  const figures = new RequestFigures();
+  const metrics = new RequestMetrics();
   const { facts } = state;
-  const others = otherPorts(materials, ports, figures);
+  const others = otherPorts(materials, ports, metrics);
   state.ports = ["listener", ...others.map(({ name }) => name)];
   state.dial = (member) => void system.ref<PeersProtocol>("peers").tell("heard", { node: member });
   const control = new ControlCodec(CONTROL, () => env.clock.now());
   const onBusy = (node: NodeId) =>
     void system.ref<CoordinatorProtocol>("coordinator").tell("peerBusy", { node });
-  const otherNodes: Outside["others"] = {
+  const otherNodes: NetworkActors["others"] = {
     ask: (...request) => askAt(env, ...request),
     async identify(at) {
       const { nodeId: node, startNumber, address, clusterId } = await identify(env, at);
-      return { node, life: startNumber, address, clusterId };
+      return { node, startNumber, address, clusterId };
     },
   };
   const checkAddress = async ({ nodeId: id, address }: Facts): Promise<Refused | null> => {
@@ -82,7 +82,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
   return {
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
     others: otherNodes,
-    onRequest: (elapsedMs) => figures.durations.observe(elapsedMs),
+    onRequest: (elapsedMs) => metrics.durations.observe(elapsedMs),
     status: () => ({
       openHttp,
       certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],
@@ -134,7 +134,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
         onPeer: state.dial,
         onBusy,
         isCurrent: (user) => access.isCurrent(user),
-        figures,
+        metrics,
         sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],
         onOtherCluster: (known) => {
           if (state.ring.members.length === 1) {
@@ -158,13 +158,13 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
 
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
-  { settings, env, isSimulated, access, state }: Materials,
+  { settings, env, isSimulated, access, state }: NodeServices,
   { openNetwork, http: httpPort, resp, redisTls }: Ports,
-  figures: RequestFigures,
+  metrics: RequestMetrics,
 ): readonly AnyActorSpec[] {
   const { nodeId: node, address } = state.facts;
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
-  const common = { version: VERSION, address, access, figures, sealKeys };
+  const common = { version: VERSION, address, access, metrics, sealKeys };
   const ports: AnyActorSpec[] = [];
   if (httpPort !== null) {
     ports.push(http({ ...common, port: httpPort, whyNotReady: () => state.whyNotReady() }));
@@ -180,7 +180,7 @@ function otherPorts(
       hasUsers: settings.keys.secrets.length > 0,
       wallMs: state.wallMs,
       about: () => state.about(),
-      memoryBytes: () => isSimulated ? 0 : processFigures().residentBytes,
+      memoryBytes: () => isSimulated ? 0 : processMetrics().residentBytes,
     }));
   }
   return ports;

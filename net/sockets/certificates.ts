@@ -5,7 +5,7 @@ import type { CertificateStatus } from "../../actors/messages/operator_protocol.
 import type { HttpOptions } from "../../actors/node/options.ts";
 
 /** Throws if a TLS certificate or key is invalid. Without this check, the server would start but refuse all clients. */
-export function validate({ certificate, key, authority }: Omit<HttpOptions, "port">): void {
+export function validateCertificate({ certificate, key, authority }: Omit<HttpOptions, "port">): void {
   if ((certificate === undefined) !== (key === undefined)) {
     throw new RangeError("http.certificate and http.key need each other: set both, or neither");
   }
@@ -27,7 +27,9 @@ export function validate({ certificate, key, authority }: Omit<HttpOptions, "por
 }
 
 /** Lists every certificate of a chain and of a bundle of authorities. Throws a `RangeError` if one is invalid. */
-export function certificatesOf(options: Pick<HttpOptions, "certificate" | "authority">): CertificateStatus[] {
+export function listCertificates(
+  options: Pick<HttpOptions, "certificate" | "authority">,
+): CertificateStatus[] {
   return (["certificate", "authority"] as const).flatMap((name) =>
     (options[name]?.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []).map((pem) => {
       const setting = `http.${name}`;

@@ -17,7 +17,7 @@ import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/byte
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** The secrets that a process needs to connect to a cluster on several machines. */
-export interface Keys {
+export interface Secrets {
   /**
    * The cluster's secret. While the secret is being changed, the list has the new secret and the old one. This
    * process connects with a secret that the other side knows, and accepts connections with any secret in the list.
@@ -51,7 +51,7 @@ export interface Credentials {
   /** Keys that sign the causal contexts given to clients, so that a client cannot forge one. One key per secret. */
   readonly sealKeys: readonly Uint8Array[];
   /** Tokens that prove knowledge of a cluster secret, one per secret. A process accepts any of them. */
-  readonly passes: readonly Uint8Array[];
+  readonly tokens: readonly Uint8Array[];
 }
 
 /** The host name in the TLS certificate of every node. A certificate thus stays valid if the node's address changes. */
@@ -81,19 +81,19 @@ const VALID = { notBefore: new Date("1970-01-01"), notAfter: new Date("2200-01-0
  * Create the TLS credentials of this process. The process trusts every peer that knows any of the secrets, so a cluster
  * can rotate its secret one node at a time. Throws a `RangeError` if a secret is missing or too short.
  */
-export async function credentialsOf({ secrets }: Keys): Promise<Credentials> {
+export async function createCredentials({ secrets }: Secrets): Promise<Credentials> {
   if (secrets.length === 0) throw new RangeError("the list of the cluster's secrets is empty");
   if (secrets.some((secret) => secret.length < LIMITS.secretChars)) {
     throw new RangeError(`a cluster's secret needs at least ${LIMITS.secretChars} characters`);
   }
   const roots = await Promise.all(secrets.map(stretch));
-  const authorities = await Promise.all(roots.map(authorityOf));
+  const authorities = await Promise.all(roots.map(createAuthority));
   return {
     authorities: authorities.map(({ certificate }) => certificate.toString("pem")),
     name: EVERY_NODE,
     certificates: await Promise.all(authorities.map(certificateBy)),
     sealKeys: roots.map((root) => derive(root, "seal", PASS_BYTES)),
-    passes: roots.map((root) => derive(root, "pass", PASS_BYTES)),
+    tokens: roots.map((root) => derive(root, "pass", PASS_BYTES)),
   };
 }
 
@@ -109,7 +109,7 @@ export function credentialsOfUser(authority: string, { name, password }: Login):
     name: new x509.X509Certificate(authority).subject.replace("CN=", ""),
     certificates: [],
     sealKeys: [],
-    passes: [concatBytes(NO_PASS, withLength(name), withLength(password))],
+    tokens: [concatBytes(NO_PASS, withLength(name), withLength(password))],
   };
 }
 
@@ -121,11 +121,11 @@ function withLength(text: string): Uint8Array {
   return concatBytes(Uint8Array.of(bytes.length >> 8, bytes.length), bytes);
 }
 
-type Authority = Awaited<ReturnType<typeof authorityOf>>;
+type Authority = Awaited<ReturnType<typeof createAuthority>>;
 
 /** Create the certificate authority of a secret. All processes that know the secret get the same keys and name. */
-async function authorityOf(secret: Uint8Array) {
-  const keys = await keysOf(secret);
+async function createAuthority(secret: Uint8Array) {
+  const keys = await deriveKeyPair(secret);
   const name = `${toHex(derive(secret, "name", NAME_BYTES))}.${EVERY_NODE}`;
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     ...VALID,
@@ -162,7 +162,7 @@ async function certificateBy({ name, keys: { privateKey: signingKey } }: Authori
   return { name, certificate: certificate.toString("pem"), key };
 }
 
-async function keysOf(secret: Uint8Array): Promise<CryptoKeyPair> {
+async function deriveKeyPair(secret: Uint8Array): Promise<CryptoKeyPair> {
   const seed = derive(secret, "certificate authority", SEED_BYTES);
   const number = BigInt(`0x${toHex(seed)}`) % (ORDER - 1n) + 1n;
   const scalar = fromHex(number.toString(16).padStart(64, "0"))!;

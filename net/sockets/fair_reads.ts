@@ -24,7 +24,7 @@ const QUIET_MS = 1;
 export const SHORT_ROUND = 512;
 const REST_MS = 20;
 
-export class ReadRounds {
+export class FairReads {
   /** How many open connections take turns to read. */
   connections = 0;
   /** The reads and writes that have completed in this turn of the event loop. */

@@ -1,10 +1,10 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import { FULL_TURN, ReadRounds, SHORT_ROUND } from "./fair_reads.ts";
+import { FairReads, FULL_TURN, SHORT_ROUND } from "./fair_reads.ts";
 
 function crowded() {
   const { clock, environment } = fake();
-  const rounds = new ReadRounds(environment.clock);
+  const rounds = new FairReads(environment.clock);
   rounds.connections = 1_000;
   let readingAgain = 0;
   /** Lets `reads` connections read in one turn. Returns how many connections may read again so far. */

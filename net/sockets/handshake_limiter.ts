@@ -14,36 +14,36 @@ import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** A connection whose other side has not yet proved who it is. */
-export interface Newcomer {
+export interface PendingHandshake {
   readonly host: string;
   /** Called when the handshake may begin. */
   begin(): void;
-  /** Close this connection, to make room for another one. This must call {@link Newcomers.remove}. */
+  /** Close this connection, to make room for another one. This must call {@link HandshakeLimiter.remove}. */
   close(): void;
 }
 
-interface Origin {
+interface AddressQueue {
   /** The connections whose handshake has not begun, oldest first. */
-  readonly waiting: Newcomer[];
-  readonly begun: Set<Newcomer>;
+  readonly waiting: PendingHandshake[];
+  readonly begun: Set<PendingHandshake>;
   /** For each recent failed handshake, the time when it stops counting towards the address's limit. Ascending. */
   readonly failedUntil: number[];
   timer: Timer | null;
 }
 
 /** All connections whose other side has not yet proved who it is. */
-export class Newcomers {
-  readonly #origins = new Map<string, Origin>();
+export class HandshakeLimiter {
+  readonly #origins = new Map<string, AddressQueue>();
   #count = 0;
 
   constructor(readonly clock: Pick<Clock, "now" | "after">) {}
 
   /** Add a new connection. Its handshake begins now, or later if its address has too many handshakes under way. */
-  add(newcomer: Newcomer): void {
+  add(newcomer: PendingHandshake): void {
     if (this.#count >= LIMITS.newcomers) this.makeRoom();
     const name = networkOf(newcomer.host);
     const origin = this.#origins.get(name) ??
-      { waiting: [], begun: new Set<Newcomer>(), failedUntil: [], timer: null };
+      { waiting: [], begun: new Set<PendingHandshake>(), failedUntil: [], timer: null };
     this.#origins.set(name, origin);
     origin.waiting.push(newcomer);
     this.#count++;
@@ -51,7 +51,7 @@ export class Newcomers {
   }
 
   /** Remove a connection whose handshake has ended, or which was closed. Removing it again does nothing. */
-  remove(newcomer: Newcomer, hasFailed: boolean): void {
+  remove(newcomer: PendingHandshake, hasFailed: boolean): void {
     const name = networkOf(newcomer.host);
     const origin = this.#origins.get(name);
     if (!origin) return;
@@ -71,7 +71,7 @@ export class Newcomers {
    * for a handshake, or else its oldest running handshake. Returns false if there are no connections.
    */
   makeRoom(): boolean {
-    let most: Origin | null = null;
+    let most: AddressQueue | null = null;
     for (const origin of this.#origins.values()) {
       if (most === null || sizeOf(origin) > sizeOf(most)) most = origin;
     }
@@ -87,7 +87,7 @@ export class Newcomers {
   }
 
   /** Start an address's queued handshakes, up to its limit. The newest go first: older clients may have given up. */
-  #beginNext(name: string, origin: Origin): void {
+  #beginNext(name: string, origin: AddressQueue): void {
     const { waiting, begun, failedUntil } = origin;
     const now = this.clock.now();
     while (failedUntil.length > 0 && failedUntil[0]! <= now) failedUntil.shift();
@@ -105,7 +105,7 @@ export class Newcomers {
   }
 }
 
-function sizeOf({ waiting, begun }: Origin): number {
+function sizeOf({ waiting, begun }: AddressQueue): number {
   return waiting.length + begun.size;
 }
 

@@ -1,17 +1,17 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { type Newcomer, Newcomers } from "./handshake_limiter.ts";
+import { HandshakeLimiter, type PendingHandshake } from "./handshake_limiter.ts";
 
-/** {@link Newcomers} with a clock that the test moves. Each connection has a name. */
+/** {@link HandshakeLimiter} with a clock that the test moves. Each connection has a name. */
 class Scene {
   /** The events in order: `NAME` when the handshake of a connection begins, and `NAME is closed`. */
   readonly events: string[] = [];
-  readonly newcomers: Newcomers;
+  readonly newcomers: HandshakeLimiter;
   #now = 0;
   #timers: { at: number; task: () => void }[] = [];
 
   constructor() {
-    this.newcomers = new Newcomers({
+    this.newcomers = new HandshakeLimiter({
       now: () => this.#now,
       after: (delayMs, task) => {
         const timer = { at: this.#now + delayMs, task };
@@ -21,8 +21,8 @@ class Scene {
     });
   }
 
-  come(name: string, host: string): Newcomer {
-    const newcomer: Newcomer = {
+  come(name: string, host: string): PendingHandshake {
+    const newcomer: PendingHandshake = {
       host,
       begin: () => void this.events.push(name),
       close: () => {

@@ -10,11 +10,11 @@ import {
 } from "../../storage/env/environment.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
-import { ReadRounds } from "./fair_reads.ts";
+import { FairReads } from "./fair_reads.ts";
 import { asNetworkError } from "../../storage/env/real/system_calls.ts";
 
 /** Schedules the reads of busy client connections fairly. One scheduler serves all nodes in the process. */
-const rounds = new ReadRounds(new RealClock());
+const rounds = new FairReads(new RealClock());
 
 function endpointOf(address: Deno.NetAddr): Endpoint {
   return { host: address.hostname, port: address.port };

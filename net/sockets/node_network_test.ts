@@ -7,15 +7,15 @@
 
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
-import { credentialsOf, credentialsOfUser } from "./credentials.ts";
+import { createCredentials, credentialsOfUser } from "./credentials.ts";
 import { RealNetwork } from "./network.ts";
 import { NodeNetwork } from "./node_network.ts";
 import { SecureNetwork } from "./secure_network.ts";
 import { pair, receive, TIMEOUT_MS } from "./testing/connections.ts";
 
 const LOCAL = { host: "127.0.0.1", port: 0 };
-const OURS = await credentialsOf({ secrets: ["our secret ".repeat(4)] });
-const THEIRS = await credentialsOf({ secrets: ["their secret ".repeat(4)] });
+const OURS = await createCredentials({ secrets: ["our secret ".repeat(4)] });
+const THEIRS = await createCredentials({ secrets: ["their secret ".repeat(4)] });
 
 async function send(connection: Connection, bytes: Uint8Array): Promise<void> {
   for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));

@@ -21,8 +21,8 @@ export class Proofs {
   /** The proof that worked last comes first, so that failed handshakes are rare. */
   #all: readonly Proof[];
 
-  constructor({ authorities, name, certificates, passes }: Credentials) {
-    this.#all = passes.map((pass, index) => (
+  constructor({ authorities, name, certificates, tokens }: Credentials) {
+    this.#all = tokens.map((pass, index) => (
       { authority: authorities[index]!, name: certificates[index]?.name ?? name, pass }
     ));
   }

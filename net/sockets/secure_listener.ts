@@ -24,7 +24,7 @@ import { RealClock } from "../../storage/env/real/clock.ts";
 import { type Credentials, type Login, NO_PASS, PASS_BYTES } from "./credentials.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
 import { guard } from "./listener_watchdog.ts";
-import { type Newcomer, Newcomers } from "./handshake_limiter.ts";
+import { HandshakeLimiter, type PendingHandshake } from "./handshake_limiter.ts";
 import { SocketConnection } from "./socket_connection.ts";
 import { asNetworkError } from "../../storage/env/real/system_calls.ts";
 
@@ -96,14 +96,14 @@ export class SecureListener implements Listener {
   readonly endpoint: Endpoint;
   onClose: () => void = () => {};
   readonly #options: SecureListenerOptions;
-  readonly #newcomers = new Newcomers(clock);
+  readonly #newcomers = new HandshakeLimiter(clock);
   /** All open connections whose other side has proved that it knows the secret or a user's password. */
   readonly #connections = new Set<AcceptedConnection>();
   /** The accepted connections that wait until {@link SecureListener.accept} is called. */
   readonly #arrived: AcceptedConnection[] = [];
   readonly #server: Server;
   readonly #unguard: () => void;
-  #passes!: readonly Uint8Array[];
+  #tokens!: readonly Uint8Array[];
   /** Maps a TLS server name (SNI) to its TLS context. A client that asks for an unknown name gets the first context. */
   #contexts: ReadonlyMap<string, SecureContext> = new Map();
   #problem: NetworkError | null = null;
@@ -149,14 +149,14 @@ export class SecureListener implements Listener {
   }
 
   /** Use new certificates from now on, and close connections that were made with a secret that is no longer valid. */
-  renew({ certificates, passes }: Credentials): void {
+  renew({ certificates, tokens }: Credentials): void {
     this.#contexts = new Map(
       certificates.map(({ name, certificate: cert, key }) => [
         name,
         createSecureContext({ cert, key, minVersion: "TLSv1.3" }),
       ]),
     );
-    this.#passes = passes;
+    this.#tokens = tokens;
     for (const connection of this.#connections) {
       if (connection.user === undefined && !this.#isValid(connection.pass)) connection.close();
     }
@@ -198,7 +198,7 @@ export class SecureListener implements Listener {
       if (refusal === null) this.#onAccepted(connection!);
       else if (this.#isOpen && !isProbe) this.#logRefusal(host, refusal);
     };
-    const newcomer: Newcomer = {
+    const newcomer: PendingHandshake = {
       host,
       begin: () => {
         connection = new AcceptedConnection({ host, port }, this.#encrypt(socket));
@@ -253,6 +253,6 @@ export class SecureListener implements Listener {
   }
 
   #isValid(shown: Uint8Array): boolean {
-    return this.#passes.some((pass) => timingSafeEqual(pass, shown));
+    return this.#tokens.some((pass) => timingSafeEqual(pass, shown));
   }
 }

@@ -47,7 +47,7 @@ export class SecureNetwork implements Network {
   /** Replace the credentials. Connections that were made with a secret that is no longer valid are closed. */
   renew(credentials: Credentials): void {
     for (const [connection, pass] of this.#dialled) {
-      if (!credentials.passes.some((other) => equalBytes(other, pass))) connection.close();
+      if (!credentials.tokens.some((other) => equalBytes(other, pass))) connection.close();
     }
     this.#credentials = credentials;
     this.#proofs = new Proofs(credentials);

@@ -7,7 +7,7 @@
 import type { LogFields } from "../../storage/env/environment.ts";
 import { NetworkError } from "../../storage/env/environment.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
-import { credentialsOf, credentialsOfUser } from "./credentials.ts";
+import { createCredentials, credentialsOfUser } from "./credentials.ts";
 import { RealNetwork } from "./network.ts";
 import { SecureNetwork } from "./secure_network.ts";
 import { pair, receive, TIMEOUT_MS } from "./testing/connections.ts";
@@ -20,7 +20,7 @@ const [OURS, NEXT, THEIRS] = ["our secret ", "next secret ", "their secret "].ma
   string,
   string,
 ];
-const knowing = async (...secrets: string[]) => new SecureNetwork(await credentialsOf({ secrets }));
+const knowing = async (...secrets: string[]) => new SecureNetwork(await createCredentials({ secrets }));
 const LOCAL = { host: "127.0.0.1", port: 0 };
 
 Deno.test("TLS: two processes that know the secret can connect and exchange megabytes", async () => {
@@ -53,9 +53,9 @@ Deno.test("TLS: a node with another cluster's secret cannot connect, and the err
 
 Deno.test("TLS: a client that trusts the certificate but does not know the secret is disconnected", async () => {
   const refusals: unknown[] = [];
-  const ours = await credentialsOf({ secrets: [OURS] });
-  const { passes } = await credentialsOf({ secrets: [THEIRS] });
-  const careless = new SecureNetwork({ ...ours, passes });
+  const ours = await createCredentials({ secrets: [OURS] });
+  const { tokens } = await createCredentials({ secrets: [THEIRS] });
+  const careless = new SecureNetwork({ ...ours, tokens });
   const log = { info: (message: string, fields?: LogFields) => void refusals.push([message, fields]) };
   const listener = await new SecureNetwork(ours, log).listen(LOCAL);
   const accepted = listener.accept();
@@ -77,13 +77,13 @@ Deno.test("TLS: a client that trusts the certificate but does not know the secre
 Deno.test("TLS: the TCP health checks of a load balancer are not logged as refused logins", async () => {
   const refused = Promise.withResolvers<unknown>();
   const log = { info: (_: string, fields?: LogFields) => refused.resolve(fields?.message) };
-  const ours = await credentialsOf({ secrets: [OURS] });
-  const { passes } = await credentialsOf({ secrets: [THEIRS] });
+  const ours = await createCredentials({ secrets: [OURS] });
+  const { tokens } = await createCredentials({ secrets: [THEIRS] });
   const listener = await new SecureNetwork(ours, log).listen(LOCAL);
   for (let count = 0; count < 3; count++) {
     (await plain.connect(listener.endpoint, TIMEOUT_MS)).close();
   }
-  const stranger = await new SecureNetwork({ ...ours, passes }).connect(listener.endpoint, TIMEOUT_MS);
+  const stranger = await new SecureNetwork({ ...ours, tokens }).connect(listener.endpoint, TIMEOUT_MS);
   const first = await refused.promise;
   stranger.close();
   listener.close();
@@ -164,7 +164,7 @@ Deno.test("TLS: after a change of the secret, nodes that know only the old secre
     await from.write(Uint8Array.of(1));
     await receive(to, 1);
   }
-  await network.renew(await credentialsOf({ secrets: [NEXT] }));
+  await network.renew(await createCredentials({ secrets: [NEXT] }));
   await assertRejects(() => old.read(new Uint8Array(1)), NetworkError, "other side closed");
   await next.write(Uint8Array.of(2));
   assertEquals(await receive(calledByNext, 1), Uint8Array.of(2));
@@ -182,7 +182,7 @@ Deno.test("TLS: a node with an old and a new cluster secret serves users who tru
   both.logIn = ({ name, password }) => name + password === "annsecret" ? ann : null;
   const listener = await both.listen(LOCAL);
   for (const secret of [OURS, NEXT, THEIRS]) {
-    const { authorities: [authority] } = await credentialsOf({ secrets: [secret] });
+    const { authorities: [authority] } = await createCredentials({ secrets: [secret] });
     const connecting = new SecureNetwork(credentialsOfUser(authority!, ann)).connect(
       listener.endpoint,
       TIMEOUT_MS,

@@ -15,7 +15,7 @@ import { HASH_NAME, type Ring } from "../../actors/dynamo/ring/ring.ts";
 import type { Connection, Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope, Handlers, Protocol, Transport } from "../../actors/runtime/messages.ts";
-import { bytes, integer, record } from "../../storage/util/shape.ts";
+import { bytes, integer, record } from "../../storage/util/schema.ts";
 import type { ActorSpec } from "../../actors/runtime/actor.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Channel } from "../wire/channel.ts";
@@ -53,7 +53,7 @@ export function ringOf(count: number): Ring {
 }
 
 /** A message that a fake actor has received. */
-export interface Seen {
+export interface ReceivedMessage {
   /** The actor and the kind of message. */
   readonly what: string;
   /** The body. */
@@ -88,7 +88,7 @@ export interface Answers {
 
 /** A node with a real listener and real connections. Its other actors are fakes. */
 export class TestNode {
-  readonly seen: Seen[] = [];
+  readonly seen: ReceivedMessage[] = [];
   readonly events: (readonly [node: string, event: PeerEvent, code: string | undefined])[] = [];
   readonly duplicates: string[] = [];
   readonly system: ActorSystem;

@@ -8,7 +8,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { type Frame, WireError } from "./frames/frame.ts";
 import { FrameReader } from "./frames/frame_reader.ts";
 import { FrameWriter } from "./frames/frame_writer.ts";
-import type { Version } from "../../storage/util/protocol_version.ts";
+import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
 import { DiallingEnd, type SendTimes } from "./frames/sent_at.ts";
 
@@ -91,7 +91,7 @@ export class Channel {
    * `inBytes` and `outBytes` are the largest messages that this side accepts and sends, by default one frame.
    */
   open(
-    { minor }: Version,
+    { minor }: ProtocolVersion,
     { inBytes = LIMITS.frameBytes, outBytes = LIMITS.frameBytes }: { inBytes?: number; outBytes?: number },
   ): void {
     this.writer.minor = minor;
@@ -154,7 +154,7 @@ export class Channel {
         this.#fed(count);
       }
     } catch (error) {
-      return this.close(reasonOf(error));
+      return this.close(describeEnd(error));
     } finally {
       this.close("broken");
     }
@@ -215,7 +215,7 @@ export class Channel {
         this.writer.written();
       }
     } catch (error) {
-      this.close(reasonOf(error));
+      this.close(describeEnd(error));
     } finally {
       this.#flushing = false;
       this.#wake();
@@ -229,7 +229,7 @@ export class Channel {
 }
 
 /** Returns why a stream ended, as a text for people. If `error` is a bug, throws it again. */
-export function reasonOf(error: unknown): string {
+export function describeEnd(error: unknown): string {
   if (error instanceof WireError || error instanceof NetworkError) return error.message;
   throw error;
 }

@@ -1,6 +1,6 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope } from "../../actors/runtime/messages.ts";
-import { type Messages, type Shape, shape, ShapeError } from "../../storage/util/shape.ts";
+import { type Messages, type Schema, schema, SchemaError } from "../../storage/util/schema.ts";
 import type { Traced } from "../../actors/runtime/tracing.ts";
 import type { Frame } from "./frames/frame.ts";
 import type { FrameWriter } from "./frames/frame_writer.ts";
@@ -12,7 +12,7 @@ export type ControlRegistry = { readonly [actor: string]: Messages };
 
 /** A request that waits for its reply. `reply` is the schema against which the codec validates the reply. */
 interface Asked {
-  readonly reply: Shape<unknown>;
+  readonly reply: Schema<unknown>;
   readonly deadline: number;
 }
 
@@ -37,12 +37,12 @@ export class ControlCodec {
       const reply = { to: to.actor, from: from.actor, failure: failure ?? null, body: body ?? null };
       return writeMessage(writer, CONTROL_REPLY, { number }, reply);
     }
-    const shapes = this.#find(to.actor, kind);
-    if (!shapes) throw new RangeError(`the message ${to.actor}.${kind} must not be sent to another node`);
+    const schemas = this.#find(to.actor, kind);
+    if (!schemas) throw new RangeError(`the message ${to.actor}.${kind} must not be sent to another node`);
     const now = this.now();
     const remainingMs = remaining(deadline, now);
     if (ask !== undefined) {
-      if (!shapes.reply) {
+      if (!schemas.reply) {
         throw new RangeError(
           `the message ${to.actor}.${kind} never gets a reply: send it with "tell", not "ask"`,
         );
@@ -60,7 +60,7 @@ export class ControlCodec {
     };
     const written = writeMessage(writer, CONTROL, { number, remainingMs, trace }, control);
     if (written && ask !== undefined) {
-      const asked = { reply: shapes.reply!, deadline: deadline ?? now + LIMITS.deadlineMs };
+      const asked = { reply: schemas.reply!, deadline: deadline ?? now + LIMITS.deadlineMs };
       this.#asked.set(`${to.node} ${number}`, asked);
     }
     return written;
@@ -68,22 +68,22 @@ export class ControlCodec {
 
   /**
    * Read the envelope in a frame for the node `self`. Returns null for a reply for which nobody waits any more.
-   * Throws a `ShapeError` if the actor or kind does not exist or the body is not valid, and a `WireError` if the frame
+   * Throws a `SchemaError` if the actor or kind does not exist or the body is not valid, and a `WireError` if the frame
    * contains no control message.
    */
   decode(frame: Frame, self: string): Envelope | null {
     const { number, remainingMs, sender, sentAt } = frame;
     if (frame.message === CONTROL_REPLY.number) return this.#decodeReply(frame, self, sender);
     const { to, kind, from, body } = readMessage(CONTROL, frame);
-    const shapes = this.#find(to, kind);
-    if (!shapes || (number > 0 && !shapes.reply)) {
-      throw new ShapeError(`${to}.${kind}`, "a kind of message that this node accepts", kind);
+    const schemas = this.#find(to, kind);
+    if (!schemas || (number > 0 && !schemas.reply)) {
+      throw new SchemaError(`${to}.${kind}`, "a kind of message that this node accepts", kind);
     }
     return {
       to: { node: self, actor: to },
       from: { node: sender, actor: from },
       kind,
-      body: traced(frame, shape(shapes.body, body) as object),
+      body: traced(frame, schema(schemas.body, body) as object),
       ...(number > 0 ? { ask: number - 1 } : {}),
       ...(remainingMs > 0 ? { deadline: sentAt + remainingMs } : {}),
     };
@@ -97,7 +97,7 @@ export class ControlCodec {
     this.#asked.delete(`${peer} ${number}`);
     const addresses = { to: { node: self, actor: to }, from: { node: peer, actor: from } };
     if (failure !== null) return { ...addresses, kind: "", body: null, ask: number - 1, failure };
-    return { ...addresses, kind: "", body: shape(asked.reply, body), ask: number - 1 };
+    return { ...addresses, kind: "", body: schema(asked.reply, body), ask: number - 1 };
   }
 
   #find(actor: string, kind: string): Messages[string] | undefined {

@@ -11,7 +11,7 @@ import { parseAddress } from "../../storage/env/address.ts";
 import { Channel } from "./channel.ts";
 import { type Frame, WireError } from "./frames/frame.ts";
 import type { Facts, NodeFacts, ProcessStart } from "../../actors/dynamo/gossip/facts.ts";
-import { PROTOCOL_VERSION, type Version } from "../../storage/util/protocol_version.ts";
+import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { HELLO, REFUSED, type Refused, WELCOME } from "./messages/handshake_messages.ts";
 import { readMessage } from "./messages/message.ts";
 
@@ -46,7 +46,7 @@ export function connectTo(network: Network, address: string): Promise<Connection
 export async function greet(
   channel: Channel,
   own: NodeFacts | null,
-  newest: Version = own?.version ?? PROTOCOL_VERSION,
+  newest: ProtocolVersion = own?.version ?? PROTOCOL_VERSION,
 ): Promise<Facts> {
   const silence = "no answer to the handshake: the other side hangs, or is not a denamo node";
   const timer = channel.closeAfter(LIMITS.handshakeMs, silence);
@@ -69,7 +69,7 @@ export async function greet(
 }
 
 /** Reads a refusal. One that cannot be decoded comes from a node with the shorter frames of the first protocols. */
-function readRefusal(frame: Frame, { remote }: Channel, { major, minor }: Version): Refused {
+function readRefusal(frame: Frame, { remote }: Channel, { major, minor }: ProtocolVersion): Refused {
   try {
     return readMessage(REFUSED, frame);
   } catch (error) {

@@ -5,10 +5,10 @@
 
 import type { Hello, Refused } from "./messages/handshake_messages.ts";
 import type { Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
-import type { Version } from "../../storage/util/protocol_version.ts";
+import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 
 /** Validate the first message of a new connection. Returns a refusal, or the protocol version to use. */
-export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts): Refused | Version {
+export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts): Refused | ProtocolVersion {
   if (!theirs) return { code: "bad-magic", message: "this port speaks only denamo's own protocol" };
   const { major, minor } = own.version;
   if (theirs.major !== major) return { code: "version", message: explainVersions(theirs, own) };
@@ -16,7 +16,7 @@ export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts)
 }
 
 /** Returns an error message that says which end of the connection has the older protocol and must be upgraded. */
-function explainVersions(theirs: Version, { version: own, address }: NodeFacts): string {
+function explainVersions(theirs: ProtocolVersion, { version: own, address }: NodeFacts): string {
   const older = theirs.major > own.major ? `the node at ${address}` : "the connecting side";
   return `${address} speaks protocol ${own.major}.${own.minor}, and the connecting side speaks ` +
     `${theirs.major}.${theirs.minor}: ${older} is too old; install a newer release of denamo there`;
@@ -55,5 +55,5 @@ export function validatePeer(theirs: Facts, own: NodeFacts): Refused | null {
   if (forgotten === null) return null;
   const message = `node ${theirs.nodeId} has forgotten its start number ${forgotten.startNumber}: ` +
     "its data directory is an older copy";
-  return { code: "forgotten-life", forgotten, message };
+  return { code: "forgotten-start", forgotten, message };
 }

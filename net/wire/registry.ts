@@ -5,7 +5,7 @@ import { GOSSIPER_MESSAGES } from "../../actors/messages/gossiper_protocol.ts";
 import { HINT_STORE_MESSAGES } from "../../actors/messages/handoff_protocol.ts";
 import { LEAD_MESSAGES } from "../../actors/messages/lead_protocol.ts";
 import { OPERATOR_MESSAGES } from "../../actors/messages/operator_protocol.ts";
-import { COLLECTOR_MESSAGES } from "../../actors/messages/collection_core.ts";
+import { COLLECTOR_MESSAGES } from "../../actors/messages/collector_protocol.ts";
 import { REPLICA_STORE_MESSAGES } from "../../actors/messages/store_protocol.ts";
 import { REMOVAL_MESSAGES } from "../../actors/messages/removal_protocol.ts";
 import { TREE_MESSAGES } from "../../actors/messages/tree_protocol.ts";

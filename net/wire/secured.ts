@@ -1,7 +1,7 @@
 /** Connections that are secured with a cluster's secret, or with the password of a user. */
 
 import type { Log, Network } from "../../storage/env/environment.ts";
-import type { Keys } from "../sockets/credentials.ts";
+import type { Secrets } from "../sockets/credentials.ts";
 import type { SecureNetwork } from "../sockets/secure_network.ts";
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -19,7 +19,7 @@ import { writeMessage } from "./messages/message.ts";
  */
 export async function secured<E extends { readonly network: Network; readonly log?: Log }>(
   environment: E,
-  keys: Keys,
+  keys: Secrets,
   authority?: string,
 ): Promise<E> {
   const { secrets, user } = keys;
@@ -30,11 +30,13 @@ export async function secured<E extends { readonly network: Network; readonly lo
     );
   }
   // Load the code for encryption only when it is needed.
-  const [{ SecureNetwork }, { credentialsOf, credentialsOfUser }] = await Promise.all([
+  const [{ SecureNetwork }, { createCredentials, credentialsOfUser }] = await Promise.all([
     import("../sockets/secure_network.ts"),
     import("../sockets/credentials.ts"),
   ]);
-  const credentials = user === undefined ? await credentialsOf(keys) : credentialsOfUser(authority!, user);
+  const credentials = user === undefined
+    ? await createCredentials(keys)
+    : credentialsOfUser(authority!, user);
   const network = new SecureNetwork(credentials, environment.log);
   network.loginRefusal = loginRefusal();
   return { ...environment, network };
@@ -60,11 +62,11 @@ export function secureNetworkOf({ network }: { readonly network: Network }): Sec
  *
  * @throws {Error} when the secrets cannot be used, or the environment was not {@link secured}; then nothing changes
  */
-export async function renew(environment: { readonly network: Network }, keys: Keys): Promise<void> {
+export async function renew(environment: { readonly network: Network }, keys: Secrets): Promise<void> {
   const network = secureNetworkOf(environment);
   if (network === undefined) {
     throw new Error("a node that was started without a secret cannot be given one later");
   }
-  const { credentialsOf } = await import("../sockets/credentials.ts");
-  network.renew(await credentialsOf(keys));
+  const { createCredentials } = await import("../sockets/credentials.ts");
+  network.renew(await createCredentials(keys));
 }

@@ -95,7 +95,7 @@ export class EnvelopeCodec {
 
   /**
    * Read the envelope in a frame. `peer` is the address of the coordinator on the node that sent it. Returns null for a
-   * reply for which nobody waits any more. Throws a `WireError` if the frame is not valid, and a `ShapeError` if it
+   * reply for which nobody waits any more. Throws a `WireError` if the frame is not valid, and a `SchemaError` if it
    * contains a control message that no actor accepts.
    */
   decode(frame: Frame, peer: Address): Envelope | null {

@@ -76,13 +76,13 @@ const plain = fc.dictionary(fc.string({ minLength: 1, maxLength: 5, unit: "graph
 const asked = fc.constantFrom("timeout", "dead", "crashed");
 
 const readAnswer: fc.Arbitrary<ReadAnswer> = fc.oneof(
-  fc.constantFrom({ ok: true, object: null }, { ok: false, code: "not-whole" as const, object: null }),
-  fc.record({ ok: fc.constant(true), object: blob(), stamp: fc.maxSafeNat() }),
+  fc.constantFrom({ ok: true, object: null }, { ok: false, code: "incomplete" as const, object: null }),
+  fc.record({ ok: fc.constant(true), object: blob(), gcRound: fc.maxSafeNat() }),
   fc.record({
     ok: fc.constant(false),
-    code: fc.constant("not-whole" as const),
+    code: fc.constant("incomplete" as const),
     object: blob(),
-    stamp: fc.maxSafeNat(),
+    gcRound: fc.maxSafeNat(),
   }),
   fc.tuple(fc.constantFrom("unreadable", "wrong-epoch", "overloaded", "unavailable"), epoch)
     .map(([code, epoch]) => ({ ok: false, code, ...epoch })),
@@ -106,7 +106,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
   [
     REFUSED,
     fc.record({ code: fc.constantFrom(...REFUSAL_CODES), message: words }).chain((refused) =>
-      refused.code === "forgotten-life"
+      refused.code === "forgotten-start"
         ? fc.record({ startNumber: u32, bootId: hex(8) }).map((forgotten) => ({ ...refused, forgotten }))
         : fc.constant(refused)
     ),
@@ -134,7 +134,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
         adds: true,
       }, {
         contentType: "text/html",
-        ageMs: 5,
+        writtenAtMs: 5,
       }),
     ).map(([body, said, asStandIn]) => ({ ...body, ...said, ...asStandIn })),
   ],
@@ -175,13 +175,13 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
   [READ_ANSWER, readAnswer],
   [
     WRITE,
-    fc.record({ ...placement, ...HEADER, stamp: fc.maxSafeNat(), key: blob(), object: blob(100_000) }),
+    fc.record({ ...placement, ...HEADER, gcRound: fc.maxSafeNat(), key: blob(), object: blob(100_000) }),
   ],
   [WRITE_ANSWER, writeAnswer],
   [
     KEEP,
     fc.record({
-      ...{ ...placement, ...HEADER, stamp: fc.maxSafeNat(), target: hex(16) },
+      ...{ ...placement, ...HEADER, gcRound: fc.maxSafeNat(), target: hex(16) },
       ...{ key: blob(), object: blob(100_000) },
     }),
   ],

@@ -46,7 +46,7 @@ export interface PlacedChange extends Placed {
 }
 
 /** A decoded journal record: either the store's id or a list of key changes. Its arrays point into the payload. */
-export interface Content {
+export interface DecodedRecord {
   readonly storeId: Uint8Array | null;
   readonly changes: readonly PlacedChange[];
 }
@@ -55,7 +55,7 @@ export interface Content {
 export const NOTHING: Change = { partition: 0, key: new Uint8Array(0), record: new Uint8Array(0) };
 
 /** A change that removes every key of a partition. */
-export function dropOf(partition: number): Change {
+export function createDrop(partition: number): Change {
   return { partition, key: new Uint8Array(0), record: null };
 }
 
@@ -97,7 +97,7 @@ export function encodeChanges(changes: readonly Change[], sequence: number): Uin
 /** Decode a journal record. Returns null if the record is invalid, or if the checksum of a change is wrong. */
 export function decodeRecord(
   { type, payload, offset }: Pick<FoundRecord, "type" | "payload" | "offset">,
-): Content | null {
+): DecodedRecord | null {
   if (type === STORE_ID_RECORD) {
     return payload.length === STORE_ID_BYTES ? { storeId: payload.slice(), changes: [] } : null;
   }

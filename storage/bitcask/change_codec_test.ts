@@ -3,7 +3,7 @@ import { assert, assertEquals } from "../util/testing/assert.ts";
 import type { Change } from "../engine/engine.ts";
 import { BY_REFERENCE_BYTES } from "../journal/batch.ts";
 import { REMOVED } from "../journal/log_records.ts";
-import { changeBytes, decodeChanges, dropOf, encodeChanges, isChange, NOTHING } from "./change_codec.ts";
+import { changeBytes, createDrop, decodeChanges, encodeChanges, isChange, NOTHING } from "./change_codec.ts";
 
 const change: fc.Arbitrary<Change> = fc.oneof(
   {
@@ -22,7 +22,7 @@ const change: fc.Arbitrary<Change> = fc.oneof(
       record: new Uint8Array(size).fill(size),
     })),
   },
-  { weight: 1, arbitrary: fc.nat(65535).map(dropOf) },
+  { weight: 1, arbitrary: fc.nat(65535).map(createDrop) },
   { weight: 1, arbitrary: fc.constant(NOTHING) },
 );
 

@@ -28,10 +28,10 @@ import { type Journal, openJournal } from "../journal/journal.ts";
 import { READ_TRIES } from "../journal/reader.ts";
 import { appendStoreId, CHANGES_RECORD, newStoreId, REMOVED, type StoreId } from "../journal/log_records.ts";
 import { OpenFiles } from "../engine/open_files.ts";
-import { changeBytes, decodeRecord, dropOf, encodeChanges, isChange, NOTHING } from "./change_codec.ts";
+import { changeBytes, createDrop, decodeRecord, encodeChanges, isChange, NOTHING } from "./change_codec.ts";
 import { HINT_SUFFIX } from "./hint.ts";
 import { Hints } from "./hints.ts";
-import { InFlight } from "./in_flight.ts";
+import { UnsyncedRecords } from "./in_flight.ts";
 import type { Keydir } from "./keydir.ts";
 
 const DONE = Promise.resolve();
@@ -71,7 +71,7 @@ class BitcaskEngine implements Engine, Cleanable {
   readonly #keydir: Keydir;
   readonly #hints: Hints;
   readonly #verify: typeof isChange;
-  readonly #inFlight: InFlight;
+  readonly #inFlight: UnsyncedRecords;
   readonly #files: OpenFiles;
   readonly #cleaner: Cleaner;
   #id: StoreId;
@@ -93,7 +93,7 @@ class BitcaskEngine implements Engine, Cleanable {
     this.#verify = verify;
     this.storeId = toHex(id.bytes);
     this.damageAtOpen = [...journal.damageAtOpen, ...hints.damageAtOpen];
-    this.#inFlight = new InFlight(keydir.lastSequence);
+    this.#inFlight = new UnsyncedRecords(keydir.lastSequence);
     this.#files = new OpenFiles(options.disk, (segment) => journal.pathOf(segment), OPEN_SEGMENTS);
     this.#cleaner = new Cleaner(options, journal, this);
     hints.start(journal);
@@ -183,7 +183,7 @@ class BitcaskEngine implements Engine, Cleanable {
 
   async dropPartition(partition: number): Promise<void> {
     this.#check();
-    const durable = this.#append([dropOf(partition)]);
+    const durable = this.#append([createDrop(partition)]);
     this.#cleaner.poke();
     await durable;
     await this.#journal.sync();

@@ -12,7 +12,7 @@ import { encodeUtf8, equalBytes, u32At, u64At } from "../util/bytes.ts";
 import { checkFormat } from "../engine/files.ts";
 import { SEGMENT_HEADER_BYTES } from "../journal/format.ts";
 import { STORE_ID_BYTES } from "../journal/log_records.ts";
-import type { Content, Placed } from "./change_codec.ts";
+import type { DecodedRecord, Placed } from "./change_codec.ts";
 
 export const HINT_SUFFIX = ".hint";
 export const HINT_HEADER_BYTES = 52;
@@ -23,7 +23,7 @@ const CRC_AT = 48;
 const CHUNK_BYTES = 256 * 1024;
 const NO_ID = new Uint8Array(STORE_ID_BYTES);
 
-export interface Hint {
+export interface HintFile {
   readonly number: number;
   readonly seed: number;
   /** The offset at which the segment's last record ends, not counting the `END_RECORD` markers after it. */
@@ -50,7 +50,7 @@ export class HintEncoder {
   }
 
   /** Add a record of the segment. `end` is the offset at which the record ends. */
-  add({ storeId, changes }: Content, end: number): void {
+  add({ storeId, changes }: DecodedRecord, end: number): void {
     this.#storeId = storeId ?? this.#storeId;
     const entries = this.#entries;
     for (const { sequence, partition, key, recordBytes, offset } of changes) {
@@ -67,7 +67,7 @@ export class HintEncoder {
   }
 
   /** Returns the header, which belongs at the beginning of the hint file. Add no records after this call. */
-  finish({ number, seed }: Pick<Hint, "number" | "seed">): Uint8Array<ArrayBuffer> {
+  finish({ number, seed }: Pick<HintFile, "number" | "seed">): Uint8Array<ArrayBuffer> {
     this.#flush();
     const header = new ByteWriter(HINT_HEADER_BYTES);
     header.bytes(MAGIC);
@@ -86,7 +86,7 @@ export class HintEncoder {
 }
 
 /** Returns null if the file is damaged. @throws {EngineError} `newer` if a later release wrote the file */
-export function decodeHint(bytes: Uint8Array, path: string): Hint | null {
+export function decodeHint(bytes: Uint8Array, path: string): HintFile | null {
   if (bytes.length < HINT_HEADER_BYTES || !equalBytes(bytes.subarray(0, 8), MAGIC)) return null;
   const crc = crc32(bytes.subarray(0, CRC_AT), crc32(bytes.subarray(HINT_HEADER_BYTES)));
   if (u32At(bytes, CRC_AT) !== crc) return null;
@@ -102,7 +102,7 @@ export function decodeHint(bytes: Uint8Array, path: string): Hint | null {
 }
 
 /** Yields the entries of a valid hint file: one for each put or delete in the segment, in order. */
-export function* hintEntries({ bytes }: Hint): Generator<Placed, void, void> {
+export function* hintEntries({ bytes }: HintFile): Generator<Placed, void, void> {
   const first = u64At(bytes, 40);
   const fields = new ByteReader(bytes.subarray(HINT_HEADER_BYTES));
   while (fields.left > 0) {

@@ -18,7 +18,14 @@ import { READ_TRIES } from "../journal/reader.ts";
 import { segmentPath } from "../journal/segments.ts";
 import type { StoreId } from "../journal/log_records.ts";
 import { decodeRecord } from "./change_codec.ts";
-import { decodeHint, type Hint, HINT_HEADER_BYTES, HINT_SUFFIX, HintEncoder, hintEntries } from "./hint.ts";
+import {
+  decodeHint,
+  HINT_HEADER_BYTES,
+  HINT_SUFFIX,
+  HintEncoder,
+  hintEntries,
+  type HintFile,
+} from "./hint.ts";
 import { Keydir } from "./keydir.ts";
 
 /** To write a hint file, the segment is read in slices of this size. Other work can run between two slices. */
@@ -155,7 +162,7 @@ export class Hints {
   }
 
   /** Read a hint file. Returns `damaged` if its checksum fails repeatedly, and `unreadable` after a disk error. */
-  #read(segment: number): Hint | "absent" | "damaged" | "unreadable" {
+  #read(segment: number): HintFile | "absent" | "damaged" | "unreadable" {
     const path = this.#path(segment);
     try {
       using file = this.#options.disk.open(path);

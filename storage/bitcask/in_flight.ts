@@ -17,7 +17,7 @@ interface Group {
 }
 
 /** Holds the records of changes that are not durable yet, by the sequence number of the change. */
-export class InFlight {
+export class UnsyncedRecords {
   readonly #groups: Group[] = [];
   /** All changes up to this sequence number are durable. */
   #durable: number;

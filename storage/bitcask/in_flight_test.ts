@@ -1,10 +1,10 @@
 import { assertEquals, assertStrictEquals } from "../util/testing/assert.ts";
-import { InFlight } from "./in_flight.ts";
+import { UnsyncedRecords } from "./in_flight.ts";
 
 const record = (n: number) => Uint8Array.of(n);
 
 Deno.test("in flight: a record that is being written can be read from memory until it is durable", async () => {
-  const inFlight = new InFlight(10);
+  const inFlight = new UnsyncedRecords(10);
   const [first, second] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   const eleven = record(11);
   inFlight.add(first.promise, 11, eleven);
@@ -21,7 +21,7 @@ Deno.test("in flight: a record that is being written can be read from memory unt
 });
 
 Deno.test("FAULTS 36, 38: a record whose write failed stays in memory until a later write is durable", async () => {
-  const inFlight = new InFlight(0);
+  const inFlight = new UnsyncedRecords(0);
   const [first, second] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   inFlight.add(first.promise, 1, record(1));
   first.reject(new Error("full"));

@@ -76,7 +76,7 @@ export interface EngineStats {
   readonly files: number;
   /** Bytes that compaction still has to rewrite. */
   readonly compactionDebtBytes: number;
-  /** Number of damaged files that {@link Engine.mend} has not rewritten yet. */
+  /** Number of damaged files that {@link Engine.salvage} has not rewritten yet. */
   readonly damagedFiles: number;
   /** The average number of writes per disk sync since the store was opened. 0 before the first sync. */
   readonly writesPerSync: number;
@@ -102,7 +102,7 @@ export interface Damage {
  *
  * - `poisoned`: a write or a sync failed. The engine writes nothing more until a new process opens the store.
  * - `full`: no disk space is left. `exhausted`: no file descriptor or no memory is left. The engine recovers from both
- *   by itself; {@link passes} tests for these two codes.
+ *   by itself; {@link isTransient} tests for these two codes.
  * - `corrupt`: data on disk is damaged or missing. `io`: the disk failed in another way.
  * - `closed`: the engine has been closed.
  * - `overloaded`: too many bytes wait to be written; try again later.
@@ -132,7 +132,7 @@ export class EngineError extends Error {
 }
 
 /** Whether this error is temporary (`full` or `exhausted`). The engine then recovers from it by itself. */
-export function passes(error: unknown): error is EngineError & { readonly code: "full" | "exhausted" } {
+export function isTransient(error: unknown): error is EngineError & { readonly code: "full" | "exhausted" } {
   return error instanceof EngineError && (error.code === "full" || error.code === "exhausted");
 }
 
@@ -207,7 +207,7 @@ export interface Engine {
    * costs nothing if the store has not changed. Rejects if it fails; no data is lost then.
    */
   reclaim?(options: ReclaimOptions): Promise<void>;
-  /** The partitions that have data in damaged files. {@link Engine.mend} rewrites these files. */
+  /** The partitions that have data in damaged files. {@link Engine.salvage} rewrites these files. */
   damaged?(): readonly number[];
   /**
    * Replace damaged files by new ones, which have all records that can still be read. Engines without this method do
@@ -217,7 +217,7 @@ export interface Engine {
    * the key was removed. So before the engine replaces the files, it calls `onLoss` with the partitions that lose
    * records. If `onLoss` resolves to false, nothing is changed.
    */
-  mend?(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void>;
+  salvage?(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void>;
   /**
    * Copy the store into `directory`, which can then be opened as a store. The copy is durable when the promise
    * resolves, and has all writes that were acknowledged before the call. `directory` must not exist yet, and must be on
@@ -235,3 +235,6 @@ export interface Engine {
    */
   close(): Promise<void>;
 }
+
+/** Called during long work with the part that is done, from 0 to 1. */
+export type OnProgress = (fraction: number) => void;

@@ -5,7 +5,7 @@
  */
 
 import { type Disk, DiskError, type DiskFile } from "../env/environment.ts";
-import { EngineError, type EngineErrorCode, passes } from "./engine.ts";
+import { EngineError, type EngineErrorCode, isTransient } from "./engine.ts";
 
 const DAMAGED_SUFFIX = ".damaged";
 
@@ -94,6 +94,6 @@ export function asEngineError(error: unknown): unknown {
 export function asWriteError(error: unknown): unknown {
   if (!(error instanceof DiskError)) return error;
   const failure = asEngineError(error);
-  const code = passes(failure) ? failure.code : "poisoned";
+  const code = isTransient(failure) ? failure.code : "poisoned";
   return new EngineError(code, `${code}: ${error.message}`);
 }

@@ -2,7 +2,7 @@
 
 import type { Endpoint } from "./environment.ts";
 import { LIMITS } from "../util/limits.ts";
-import { type Shape, ShapeError, text } from "../util/shape.ts";
+import { type Schema, SchemaError, text } from "../util/schema.ts";
 
 /**
  * Parse an address. An IPv6 address stands in brackets. Returns null if `address` is not valid.
@@ -40,8 +40,8 @@ export function isWildcard(host: string): boolean {
 }
 
 /** Validates that a field of a message is a `host:port` address. */
-export const hostAndPort: Shape<string> = (value, path) => {
+export const hostAndPort: Schema<string> = (value, path) => {
   const address = text(LIMITS.nameBytes, 1)(value, path);
-  if (parseAddress(address) === null) throw new ShapeError(path, "host:port", value);
+  if (parseAddress(address) === null) throw new SchemaError(path, "host:port", value);
   return address;
 };

@@ -97,7 +97,7 @@ export class CountedLog implements Log {
     this.#events.delete(message);
     this.#events.set(message, event);
     if (this.#events.size > MOST_MESSAGES) this.#forgetOldest();
-    const variant = textOf(fields);
+    const variant = formatFields(fields);
     const times = event.variants.get(variant);
     if (times === undefined && event.variants.size < MOST_VARIANTS) {
       event.variants.set(variant, 0);
@@ -148,7 +148,7 @@ function isDone({ audit, outcome }: LogFields): boolean {
 }
 
 /** The fields as text. Equal fields give equal text. */
-function textOf(fields: LogFields): string {
+function formatFields(fields: LogFields): string {
   try {
     return JSON.stringify(fields, showable);
   } catch {

@@ -9,12 +9,19 @@
  */
 
 import { type Disk, DiskError, type DiskFile, type Lock } from "./environment.ts";
-import { type Entry, GrowingBytes, namesIn, parentOf, type Tree, TreeDisk } from "./tree_disk.ts";
+import {
+  type FileTree,
+  GrowingBytes,
+  listDirectory,
+  parentOf,
+  TreeDisk,
+  type TreeEntry,
+} from "./tree_disk.ts";
 
 /** A disk that keeps all changes in memory. The disk `below` does not change. */
-export class StillDisk extends TreeDisk<Draft> {
+export class OverlayDisk extends TreeDisk<Draft> {
   constructor(readonly below: Disk) {
-    super(new Changes(below));
+    super(new OverlayTree(below));
   }
 
   override async syncDirectory(directory: string): Promise<void> {
@@ -45,30 +52,30 @@ export class StillDisk extends TreeDisk<Draft> {
 
   protected override openFile(path: string, file: Draft, isWritable: boolean): DiskFile {
     const below = file.below === null ? null : this.below.open(file.below);
-    return new StillFile(path, file, below, isWritable);
+    return new OverlayFile(path, file, below, isWritable);
   }
 }
 
 /** The files and directories of the real disk, with the changes that were made in memory. */
-class Changes implements Tree<Draft> {
+class OverlayTree implements FileTree<Draft> {
   /** Maps paths to the files and directories that are known in memory. The path of a removed file maps to null. */
-  readonly #known = new Map<string, Entry<Draft> | null>();
+  readonly #known = new Map<string, TreeEntry<Draft> | null>();
 
   constructor(readonly below: Disk) {}
 
-  get(path: string): Entry<Draft> | undefined {
+  get(path: string): TreeEntry<Draft> | undefined {
     const known = this.#known.get(path);
     if (known !== undefined) return known ?? undefined;
     if (path === "" || path === "/") return "directory";
     if (!this.below.exists(path)) return undefined;
-    if (namesIn(this.below, path) !== null) return "directory";
+    if (listDirectory(this.below, path) !== null) return "directory";
     const file = { changed: null, below: path, birthMs: this.below.birthMs(path) };
     this.#known.set(path, file);
     return file;
   }
 
   list(directory: string): string[] {
-    const names = new Set(namesIn(this.below, directory || "."));
+    const names = new Set(listDirectory(this.below, directory || "."));
     for (const [path, entry] of this.#known) {
       if (parentOf(path) !== directory) continue;
       const name = path.slice(path.lastIndexOf("/") + 1);
@@ -78,7 +85,7 @@ class Changes implements Tree<Draft> {
     return [...names].sort();
   }
 
-  set(path: string, entry: Entry<Draft>): void {
+  set(path: string, entry: TreeEntry<Draft>): void {
     this.#known.set(path, entry);
   }
 
@@ -102,7 +109,7 @@ interface Draft {
 }
 
 /** An open file whose changes are kept in memory, and never reach the real disk. */
-class StillFile implements DiskFile {
+class OverlayFile implements DiskFile {
   #isOpen = true;
 
   constructor(

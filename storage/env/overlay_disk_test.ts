@@ -1,5 +1,5 @@
 /**
- * Runs the same operations on a {@link StillDisk} and on a normal disk, and compares the results.
+ * Runs the same operations on a {@link OverlayDisk} and on a normal disk, and compares the results.
  *
  * @module
  */
@@ -7,7 +7,7 @@
 import fc from "fast-check";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { type Disk, DiskError } from "./environment.ts";
-import { StillDisk } from "./overlay_disk.ts";
+import { OverlayDisk } from "./overlay_disk.ts";
 import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
 
 const PATHS = ["d/a", "d/b", "d/e/a", "n/a"];
@@ -91,13 +91,13 @@ function isFile(disk: Disk, path: string): boolean {
   return outcome(disk, { kind: "make", path }) === "exists";
 }
 
-Deno.test("StillDisk (a copy-on-write disk): it shows the files of the real disk, but all changes stay in memory", () => {
+Deno.test("OverlayDisk (a copy-on-write disk): it shows the files of the real disk, but all changes stay in memory", () => {
   fc.assert(
     fc.property(fc.array(operation, { maxLength: 30 }), (operations) => {
       const real = machine();
       const below = machine();
       const before = below.checksum();
-      const still = new StillDisk(below.disk);
+      const still = new OverlayDisk(below.disk);
       for (const operation of operations) {
         assertEquals(outcome(still, operation), outcome(real.disk, operation), JSON.stringify(operation));
         assertEquals(shown(still, "d"), shown(real.disk, "d"));
@@ -108,8 +108,8 @@ Deno.test("StillDisk (a copy-on-write disk): it shows the files of the real disk
   );
 });
 
-Deno.test("StillDisk (a copy-on-write disk): an open file can be used after it is removed, and its handles see each other's writes", () => {
-  const still = new StillDisk(machine().disk);
+Deno.test("OverlayDisk (a copy-on-write disk): an open file can be used after it is removed, and its handles see each other's writes", () => {
+  const still = new OverlayDisk(machine().disk);
   const reader = still.open("d/a");
   const writer = still.open("d/a", { write: true });
   writer.write(Uint8Array.of(77), 5);
@@ -123,15 +123,15 @@ Deno.test("StillDisk (a copy-on-write disk): an open file can be used after it i
   assertThrows(() => reader.size(), DiskError, "closed");
 });
 
-Deno.test("StillDisk (a copy-on-write disk): existing lock files are locked on the real disk, but no new ones are created there", () => {
+Deno.test("OverlayDisk (a copy-on-write disk): existing lock files are locked on the real disk, but no new ones are created there", () => {
   const { disk, faults } = machine();
   disk.lock("d/lock");
-  const still = new StillDisk(disk);
+  const still = new OverlayDisk(disk);
   assertThrows(() => still.lock("d/lock"), DiskError, "another process");
   still.lock("d/e/lock").release();
   assertEquals(disk.exists("d/e/lock"), false);
   assertEquals([still.exists("d/e/lock"), still.birthMs("d/e/lock")], [true, null]);
   disk.lock("d/e/lock").release();
   faults.readOnly = true;
-  new StillDisk(disk).lock("d/e/lock").release();
+  new OverlayDisk(disk).lock("d/e/lock").release();
 });

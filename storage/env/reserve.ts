@@ -18,7 +18,7 @@
  */
 
 import { type Disk, DiskError, type DiskFile, type Environment, type Timer } from "./environment.ts";
-import { namesIn, sizeOf } from "./tree_disk.ts";
+import { listDirectory, sizeOf } from "./tree_disk.ts";
 
 /** The file that reserves space is written in pieces of this size, with a pause between them for other writes. */
 const SLICE = new Uint8Array(1 << 20);
@@ -206,7 +206,7 @@ export class Reserve {
   #found(): number {
     const { disk } = this.environment;
     try {
-      const names = namesIn(disk, this.directory) ?? [];
+      const names = listDirectory(disk, this.directory) ?? [];
       if (names.includes(`${NAME}.tmp`)) disk.remove(`${this.#path}.tmp`);
       this.#isMade = names.includes(NAME);
       return this.#isMade ? sizeOf(disk, this.#path) : 0;

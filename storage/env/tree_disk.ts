@@ -13,14 +13,14 @@ import {
 } from "./environment.ts";
 
 /** The file or directory that a path leads to. */
-export type Entry<File> = File | "directory";
+export type TreeEntry<File> = File | "directory";
 
 /** All files and directories of a disk, by path. Paths are normalized. */
-export interface Tree<File> {
-  get(path: string): Entry<File> | undefined;
+export interface FileTree<File> {
+  get(path: string): TreeEntry<File> | undefined;
   /** The sorted names in a directory. */
   list(directory: string): string[];
-  set(path: string, entry: Entry<File>): void;
+  set(path: string, entry: TreeEntry<File>): void;
   delete(path: string): void;
   /** Rename a file. An existing file at the path `to` is unlinked, as in POSIX. */
   rename(from: string, to: string, file: File): void;
@@ -33,7 +33,7 @@ export function parentOf(path: string): string {
 }
 
 /** Returns the names in a directory; null if it does not exist or is not a directory. */
-export function namesIn(disk: Disk, directory: string): string[] | null {
+export function listDirectory(disk: Disk, directory: string): string[] | null {
   try {
     return disk.list(directory);
   } catch (error) {
@@ -50,9 +50,9 @@ export function normalize(path: string): string {
   return path.split("/").filter((part) => part !== "" && part !== ".").join("/");
 }
 
-/** A disk that finds its files in a {@link Tree}. */
+/** A disk that finds its files in a {@link FileTree}. */
 export abstract class TreeDisk<File extends { readonly birthMs: number | null }> implements Disk {
-  constructor(protected readonly tree: Tree<File>) {}
+  constructor(protected readonly tree: FileTree<File>) {}
 
   abstract syncDirectory(directory: string): Promise<void>;
   abstract lock(path: string): Lock;
@@ -159,7 +159,7 @@ export abstract class TreeDisk<File extends { readonly birthMs: number | null }>
     return this.normalize(path);
   }
 
-  #entryAt(path: string): Entry<File> {
+  #entryAt(path: string): TreeEntry<File> {
     const entry = this.tree.get(this.normalize(path));
     if (!entry) throw new DiskError("not-found", path, "no such file or directory");
     return entry;

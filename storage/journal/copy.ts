@@ -18,7 +18,7 @@ import { makeDurableDirectory, writeAll } from "../engine/files.ts";
 import { BY_REFERENCE_BYTES, RecordBuffer } from "./batch.ts";
 import { END_RECORD, newSegment, SEGMENT_HEADER_BYTES } from "./format.ts";
 import type { JournalOptions, LossRecord, SegmentIdentity } from "./options.ts";
-import { createSegment, digestOf, readHeader, type Scan, scanSegment, segmentPath } from "./segments.ts";
+import { addToDigest, createSegment, readHeader, type Scan, scanSegment, segmentPath } from "./segments.ts";
 
 const MARK = "unfinished";
 /** Copied records are gathered in memory up to this size. */
@@ -128,7 +128,7 @@ export async function copyRecords(
   buffer.append(END_RECORD, [], endedAt);
   flush();
   const known = from.digest ?? scan.digest;
-  const digest = last === null ? known : digestOf(known, last.type, last.payload);
+  const digest = last === null ? known : addToDigest(known, last.type, last.payload);
   const copy = await scanSegment(to.file, to.seed, to.file.size(), () => {}, onSlice);
   if (copy.digest !== digest || copy.endedAt !== endedAt || copy.damage.length > 0) {
     throw new DiskError("io", to.file.path, "the copy differs from the original: the disk is not reliable");

@@ -18,7 +18,7 @@
 
 import type { Lock } from "../env/environment.ts";
 import { sleep } from "../env/sleep.ts";
-import { type Damage, passes } from "../engine/engine.ts";
+import { type Damage, isTransient } from "../engine/engine.ts";
 import { asEngineError, isExhausted, makeDurableDirectory } from "../engine/files.ts";
 import { copySegments, makeCopy, refuseUnfinished } from "./copy.ts";
 import { recover, type Recovered } from "./open.ts";
@@ -167,7 +167,7 @@ export class Journal extends Writer {
   /** Copy the journal to `directory`, including records that are written but not durable yet; see `Engine.copyTo`. */
   async copyTo(directory: string, onProgress: (fraction: number) => void = () => {}): Promise<void> {
     const { refusal } = this;
-    if (refusal !== null && !passes(refusal)) throw refusal;
+    if (refusal !== null && !isTransient(refusal)) throw refusal;
     try {
       await makeCopy(this.#options.disk, directory, () => {
         const complete = [...this.#complete.keys()];
@@ -218,7 +218,7 @@ export class Journal extends Writer {
           await sleep(this.#options.clock, 0);
         }
       } catch (error) {
-        if (passes(error)) throw error; // no file descriptor was left, so the file may be intact
+        if (isTransient(error)) throw error; // no file descriptor was left, so the file may be intact
         const damage = { kind: "damage", offset: 0, end: sizeBytes, detail: String(error) } as const;
         // A read also fails if the segment was deleted meanwhile. Report damage only if the segment still exists.
         if (this.find(number)) onFound(segment, { ...damage, wasWritten: true });

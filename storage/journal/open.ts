@@ -60,9 +60,9 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
     const complete: SegmentIdentity[] = [];
     for (const old of segments) {
       const { number, header, sizeBytes } = old.file;
-      if (header !== null && !old.mustMend) complete.push({ number, seed: header.seed, sizeBytes });
+      if (header !== null && !old.mustSalvage) complete.push({ number, seed: header.seed, sizeBytes });
       else {
-        const { file, segment } = await mend(options, old, null);
+        const { file, segment } = await salvage(options, old, null);
         file.close();
         complete.push(segment);
       }
@@ -124,7 +124,7 @@ interface Inspected {
   readonly isUnread: boolean;
   readonly damage: readonly Damage[];
   /** Whether the segment must be replaced by a copy without the damage. */
-  readonly mustMend: boolean;
+  readonly mustSalvage: boolean;
 }
 
 /** Read a segment and replay its records. This changes no file. */
@@ -140,14 +140,14 @@ async function inspect(
     damage.push({ kind, path, offset, detail });
   if (header === null) {
     report("corrupt", 0, problem);
-    return { file: segment, endedAt: null, digest: 0, isUnread: false, damage, mustMend: true };
+    return { file: segment, endedAt: null, digest: 0, isUnread: false, damage, mustSalvage: true };
   }
   const { seed } = header;
   const hasItsSize = expectedBytes === null || expectedBytes === sizeBytes;
   using file = disk.open(path);
   const known = hasItsSize ? knownEnd?.({ number, seed, sizeBytes }) ?? null : null;
   if (known !== null && endsAt(file, seed, known, isNewest)) {
-    return { file: segment, endedAt: known, digest: 0, isUnread: true, damage, mustMend: false };
+    return { file: segment, endedAt: known, digest: 0, isUnread: true, damage, mustSalvage: false };
   }
   const undecodable: Damage[] = [];
   const onRecord = (type: number, payload: Uint8Array, offset: number) => {
@@ -163,8 +163,15 @@ async function inspect(
   if (!hasItsSize && damage.length === 0) {
     report("corrupt", sizeBytes, `it had ${expectedBytes} bytes when the next segment was created`);
   }
-  const mustMend = damage.length > 0;
-  return { file: segment, endedAt, digest, isUnread: false, damage: [...damage, ...undecodable], mustMend };
+  const mustSalvage = damage.length > 0;
+  return {
+    file: segment,
+    endedAt,
+    digest,
+    isUnread: false,
+    damage: [...damage, ...undecodable],
+    mustSalvage,
+  };
 }
 
 /** Open the newest segment for writing. Repair it first, unless it is intact and ends with an end record. */
@@ -179,9 +186,9 @@ async function continueWith(
     const file = await createSegment(disk, directory, first);
     return { file, segment: { ...first, sizeBytes: SEGMENT_HEADER_BYTES } };
   }
-  const { file: { number, path, header }, endedAt, mustMend } = newest;
-  if (header === null || endedAt === null || mustMend || loss !== null) {
-    return await mend(options, newest, loss);
+  const { file: { number, path, header }, endedAt, mustSalvage } = newest;
+  if (header === null || endedAt === null || mustSalvage || loss !== null) {
+    return await salvage(options, newest, loss);
   }
   // Cut off the trailing `END_RECORD` markers. The previous process may have failed to sync them, and after a power cut
   // they would then be a gap before the new records.
@@ -197,7 +204,7 @@ async function continueWith(
 }
 
 /** Replace a segment by a copy of its intact records. Also append `loss`, a record that notes lost data, if given. */
-async function mend(
+async function salvage(
   { disk, directory, random }: JournalOptions,
   { file: { number, path, sizeBytes, header }, digest, damage }: Inspected,
   loss: LossRecord | null,

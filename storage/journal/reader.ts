@@ -60,7 +60,7 @@ const SECTOR_BYTES = 512;
 export const READ_TRIES = 4;
 
 /** The part of a file that is in memory. It moves forward as the file is read. */
-class Window {
+class ReadBuffer {
   readonly #file: DiskFile;
   readonly #end: number;
   /** The loaded bytes of the file. */
@@ -74,7 +74,7 @@ class Window {
     this.bytes = new Uint8Array(Math.min(end, WINDOW_BYTES));
   }
 
-  /** Discard the loaded bytes, so that the next {@link Window.seek} reads from the disk again. */
+  /** Discard the loaded bytes, so that the next {@link ReadBuffer.seek} reads from the disk again. */
   forget(): void {
     this.#from = this.#to = 0;
   }
@@ -99,7 +99,7 @@ export function* readSegment(
   seed: number,
   end: number,
 ): Generator<FoundRecord | FoundDamage, void, void> {
-  const window = new Window(file, end);
+  const window = new ReadBuffer(file, end);
   const headerAt = (offset: number) => {
     const at = window.seek(offset, RECORD_HEADER_BYTES);
     return at < 0 ? null : decodeRecordHeader(seed, offset, window.bytes, at);
@@ -133,7 +133,7 @@ export function* readSegment(
       const isPadded = isZero(window.bytes, at + payloadBytes, at + paddingEnd);
       return { kind: "record", offset, end: next, type, durable, payload, isPadded };
     }
-    const wasWritten = isWhole(payload, start, () => bitFlippedIn(payload, payloadCrc));
+    const wasWritten = isWhole(payload, start, () => findFlippedBit(payload, payloadCrc));
     const detail = "the payload fails its checksum";
     return { kind: "damage", offset, end: Math.min(next, end), detail, wasWritten };
   };
@@ -195,7 +195,7 @@ const DIFFERENCE = Uint32Array.from({ length: 256 }, (_, byte) => {
 });
 
 /** Find the bit that must be flipped to give `bytes` this CRC-32C. Returns the index of its byte, or -1. */
-function bitFlippedIn(bytes: Uint8Array, expected: number): number {
+function findFlippedBit(bytes: Uint8Array, expected: number): number {
   const difference = (crc32c(bytes) ^ expected) >>> 0;
   // `flips[bit]` is the change in the checksum if that bit of `bytes[at]` is flipped. `at` starts at the last byte.
   const flips = Uint32Array.from({ length: 8 }, (_, bit) => DIFFERENCE[1 << bit]!);

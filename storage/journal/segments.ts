@@ -152,7 +152,7 @@ export async function scanSegment(
       durable = Math.max(durable, found.durable);
       endedAt = found.type === END_RECORD ? endedAt ?? found.offset : null;
       if (endedAt === null) {
-        digest = digestOf(digest, found.type, found.payload);
+        digest = addToDigest(digest, found.type, found.payload);
         onRecord(found.type, found.payload, found.offset);
       }
     }
@@ -165,7 +165,7 @@ export async function scanSegment(
 }
 
 /** Add a record to a checksum over several records. */
-export function digestOf(digest: number, type: number, payload: Uint8Array): number {
+export function addToDigest(digest: number, type: number, payload: Uint8Array): number {
   return crc32c(payload, crc32c(Uint8Array.of(type), digest));
 }
 

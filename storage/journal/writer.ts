@@ -20,7 +20,7 @@
 
 import { DiskError, type DiskFile, type Timer } from "../env/environment.ts";
 import { LIMITS } from "../util/limits.ts";
-import { EngineError, passes } from "../engine/engine.ts";
+import { EngineError, isTransient } from "../engine/engine.ts";
 import { asWriteError, writeAll } from "../engine/files.ts";
 import { RecordBuffer } from "./batch.ts";
 import {
@@ -177,7 +177,7 @@ export class Writer {
   async close(): Promise<void> {
     this.#closing = true;
     try {
-      if (passes(this.refusal)) this.#start();
+      if (isTransient(this.refusal)) this.#start();
       await this.#idle;
       await this.sync();
       // The end marker claims that all earlier records are durable, so append it only after the sync.
@@ -266,7 +266,7 @@ export class Writer {
         batch.settled.reject(this.refusal!);
         break;
       }
-      if (passes(this.refusal)) {
+      if (isTransient(this.refusal)) {
         this.refusal = null;
         this.#options.log.info("the journal accepts writes again", { directory: this.#options.directory });
       }
@@ -291,7 +291,7 @@ export class Writer {
         this.sync().catch(ignore);
       });
     } catch (error) {
-      if (!passes(asWriteError(error))) this.poison(String(error));
+      if (!isTransient(asWriteError(error))) this.poison(String(error));
     }
     this.#slab = buffer.release();
   }
@@ -349,12 +349,12 @@ export class Writer {
 
   #onWriteFailed(error: unknown): void {
     const refusal = asWriteError(error);
-    if (!passes(refusal)) return this.poison(String(error));
+    if (!isTransient(refusal)) return this.poison(String(error));
     const { log, clock, directory } = this.#options;
     if (!this.refusal) log.error("the journal refuses writes now", { directory, reason: refusal.message });
     this.#refuse(refusal);
     this.#probe = clock.after(LIMITS.fullProbeMs, () => {
-      if (passes(this.refusal)) this.#start();
+      if (isTransient(this.refusal)) this.#start();
     });
   }
 }

@@ -21,7 +21,7 @@ export const GROWTH = 1.5;
 /** A record of at least this size is not copied to a slab: the arena keeps the caller's array instead. */
 export const LARGE_BYTES = 32 * 1024;
 
-interface Slab {
+interface ArenaSlab {
   readonly bytes: Uint8Array;
   usedBytes: number;
   liveBytes: number;
@@ -49,7 +49,7 @@ export class Arena {
   /** Maps entry numbers to records of at least {@link LARGE_BYTES}. All other records are in slabs. */
   readonly #large = new Map<number, Uint8Array>();
 
-  readonly #slabs: (Slab | null)[] = [];
+  readonly #slabs: (ArenaSlab | null)[] = [];
   readonly #freeSlabs: number[] = [];
   #current = -1;
   liveBytes = 0;
@@ -195,7 +195,7 @@ export class Arena {
   }
 
   /** Reserve space for an entry in the current slab, or in a new one. */
-  #claim(entry: number, sizeBytes: number): Slab {
+  #claim(entry: number, sizeBytes: number): ArenaSlab {
     let slab = this.#slabs[this.#current];
     if (!slab || slab.usedBytes + sizeBytes > slab.bytes.length) {
       const full = this.#current;

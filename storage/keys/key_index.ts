@@ -6,7 +6,7 @@
 
 import type { Change, Entry, ScanOptions, ScanPage } from "../engine/engine.ts";
 import { Arena } from "./arena.ts";
-import { KeyOrder, type Stretch } from "./key_order.ts";
+import { KeyOrder, type SortedRun } from "./key_order.ts";
 import { hashKey, KeyTable } from "./key_table.ts";
 
 interface Partition {
@@ -14,7 +14,7 @@ interface Partition {
   readonly order: KeyOrder;
 }
 
-const NOTHING: Stretch = { sorted: new Int32Array(0), from: 0, to: 0 };
+const NOTHING: SortedRun = { sorted: new Int32Array(0), from: 0, to: 0 };
 
 /** The keys of all partitions. Each `hash` parameter is the {@link hashKey} of the key. */
 export class KeyIndex {
@@ -121,7 +121,7 @@ export class KeyIndex {
   }
 
   /** A partition's keys in order, after the key `after` if it is given. Valid until a key is added or removed. */
-  ordered(partition: number, after: Uint8Array | undefined): Stretch {
+  ordered(partition: number, after: Uint8Array | undefined): SortedRun {
     return this.#partitions[partition]?.order.stretch(after) ?? NOTHING;
   }
 }

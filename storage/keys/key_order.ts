@@ -15,7 +15,7 @@ import { sorting } from "./sort_entries.ts";
 const ADDED = 1024;
 
 /** Keys in ascending order. Their entry numbers in the {@link Arena} are `sorted[from]` to `sorted[to - 1]`. */
-export interface Stretch {
+export interface SortedRun {
   readonly sorted: Int32Array;
   readonly from: number;
   readonly to: number;
@@ -54,7 +54,7 @@ export class KeyOrder {
   }
 
   /** The keys that are greater than `after`, or all keys. The result is valid until a key is added or removed. */
-  stretch(after: Uint8Array | undefined): Stretch {
+  stretch(after: Uint8Array | undefined): SortedRun {
     if (!this.#sorted) { for (const _ of this.sorting()); }
     else if (this.#added.length > 0) this.#merge(this.#sorted);
     const sorted = this.#sorted!;

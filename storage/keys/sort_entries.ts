@@ -13,7 +13,7 @@
 import type { Arena } from "./arena.ts";
 
 /** If there are at most this many entries, they are sorted with a comparator. */
-const FEW = 24;
+const COMPARISON_SORT_MAX = 24;
 /** Number of entries that are sorted or read in one step. A step takes half a millisecond. */
 const STEP = 8192;
 /** Keys are compared by this many bytes at a time. */
@@ -68,7 +68,7 @@ function scatter(entries: Int32Array, words: Uint32Array, bucketOf: (word: numbe
 /** Sort keys that share their first `depth` bytes. `words`, if given, has the next four bytes of each key. */
 function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Uint32Array): void {
   const count = entries.length;
-  if (count <= FEW) return void entries.sort((a, b) => arena.compare(a, b));
+  if (count <= COMPARISON_SORT_MAX) return void entries.sort((a, b) => arena.compare(a, b));
   const pairs = new BigUint64Array(count);
   // View each 64-bit sort value as two halves. On little-endian CPUs, the high half (the key bytes) comes second.
   const halves = new Uint32Array(pairs.buffer);

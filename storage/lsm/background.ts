@@ -13,10 +13,10 @@ import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
 import { EngineError, type ReclaimOptions } from "../engine/engine.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
-import { type Job, jobTables, pickFully, pickJob, sizeOfTables, splitJob } from "./pick.ts";
+import { type CompactionJob, jobTables, pickFully, pickJob, sizeOfTables, splitJob } from "./pick.ts";
 import { Purge } from "./purge.ts";
 import { lostPartitions, quarantine, salvage } from "./salvage.ts";
-import type { Tree } from "./lsm_tree.ts";
+import type { LsmTree } from "./lsm_tree.ts";
 import { LEVELS, type TableMeta } from "./version.ts";
 
 /** When compaction has reached its rate limit (`LsmOptions.pace`), it waits this long before it checks again. */
@@ -41,7 +41,7 @@ class Activity {
 }
 
 export class Background {
-  readonly #tree: Tree;
+  readonly #tree: LsmTree;
   readonly #flushing = new Activity("flushing");
   readonly #compacting = new Activity("compacting");
   /** Number of running calls that need the next turn to compact. While there are any, `wake` starts no compaction. */
@@ -54,7 +54,7 @@ export class Background {
   /** Describes the store and the options of the last `reclaim` that found nothing to do. */
   #reclaimed = "";
 
-  constructor(tree: Tree) {
+  constructor(tree: LsmTree) {
     this.#tree = tree;
     tree.manifest.onFull = (error) => {
       this.#full.resolve(error);
@@ -170,19 +170,19 @@ export class Background {
     return (this.#tree.options.spareBytes?.() ?? Infinity) / 2;
   }
 
-  /** See `Engine.mend`. */
-  async mend(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+  /** See `Engine.salvage`. */
+  async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
     this.#callers++;
     try {
       while (this.#compacting.task !== null) await this.#done(this.#compacting.task);
-      await this.#done(this.#run(this.#compacting, () => this.#mend(onLoss)));
+      await this.#done(this.#run(this.#compacting, () => this.#salvage(onLoss)));
     } finally {
       this.#callers--;
       this.wake();
     }
   }
 
-  async #mend(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+  async #salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
     const tree = this.#tree;
     const salvaged = await salvage(tree, () => this.#compactionTurn());
     const { removed, added, damage } = salvaged;
@@ -216,7 +216,7 @@ export class Background {
     });
   }
 
-  #compact(job: Job): Promise<unknown> {
+  #compact(job: CompactionJob): Promise<unknown> {
     return this.#run(this.#compacting, async () => {
       const tree = this.#tree;
       for (const step of splitJob(tree.version, job, this.#roomBytes())) {

@@ -18,42 +18,42 @@ import { u32At } from "../util/bytes.ts";
 import type { DiskFile } from "../env/environment.ts";
 import { EngineError } from "../engine/engine.ts";
 import { asEngineError, asWriteError, isExhausted } from "../engine/files.ts";
-import { type Cursor, Merge, REMOVED } from "./cursor.ts";
-import { type Job, jobTables } from "./pick.ts";
+import { type Cursor, MergingCursor, REMOVED } from "./cursor.ts";
+import { type CompactionJob, jobTables } from "./pick.ts";
 import { compareKeys, partitionOf } from "./table_key.ts";
 import { Table, tablePath } from "./table.ts";
 import { justAfter, READ_AHEAD_BYTES, TableCursor } from "./table_cursor.ts";
 import { TableWriter } from "./table_writer.ts";
-import type { Tree } from "./lsm_tree.ts";
-import { type Changes, type Edit, sourcesOf, type TableMeta } from "./version.ts";
+import type { LsmTree } from "./lsm_tree.ts";
+import { type Edit, splitIntoRuns, type TableMeta, type VersionChanges } from "./version.ts";
 
 /** Background work calls this from time to time. Resolves when the work may continue, and rejects when it must stop. */
-export type Turn = () => Promise<void>;
+export type Yield = () => Promise<void>;
 
 /** Merge the tables of a job into new tables. Returns the changes that the caller has to commit to the manifest. */
-export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes> {
+export async function compact(tree: LsmTree, job: CompactionJob, turn: Yield): Promise<VersionChanges> {
   const { version } = tree;
   const { level, into, below, after, through } = job;
   const inputs = jobTables(job);
   const removed = (through ? below : inputs).map(({ number }) => number);
   if (job.isMove) return { removed, added: inputs.map((table) => ({ level: into, table })) };
   const open = (meta: TableMeta) => new Table(tree.tables, meta);
-  const cursors = [...sourcesOf(level, job.tables), below].map((tables) =>
+  const cursors = [...splitIntoRuns(level, job.tables), below].map((tables) =>
     new TableCursor(tables, { open, aheadBytes: READ_AHEAD_BYTES }, after && justAfter(after))
   );
   const keeps = ({ key, keyBytes, recordBytes, age }: Cursor) => {
-    if (age <= version.lineOf(partitionOf(key))) return false;
+    if (age <= version.dropCutoff(partitionOf(key))) return false;
     // Keep all delete markers when merging into level 0: older level-0 tables may still contain the deleted keys.
     return into === 0 || recordBytes !== REMOVED || version.mayHoldBelow(into, key, keyBytes);
   };
   const age = Math.max(...inputs.map((table) => table.age));
   const tableBytes = into === 0 ? Infinity : tree.options.tableBytes;
-  const run = { merge: new Merge(cursors), keeps, age, level: into, tableBytes, through };
+  const run = { merge: new MergingCursor(cursors), keeps, age, level: into, tableBytes, through };
   return { removed, added: await writeTables(tree, run, turn) };
 }
 
 /** Write the oldest frozen memtables, up to `flushBytes`, to a new table of level 0. */
-export async function flush(tree: Tree, turn: Turn): Promise<void> {
+export async function flush(tree: LsmTree, turn: Yield): Promise<void> {
   const waiting = [...tree.waiting];
   if (waiting.length === 0) return;
   /** The oldest memtable that is not flushed. */
@@ -68,7 +68,7 @@ export async function flush(tree: Tree, turn: Turn): Promise<void> {
     }
     for (const _ of memtable.sorting()) await turn();
   }
-  const merge = new Merge(waiting.map((memtable) => memtable.cursor()));
+  const merge = new MergingCursor(waiting.map((memtable) => memtable.cursor()));
   const keeps = ({ key, age }: Cursor) => age > (drops.get(partitionOf(key)) ?? -1);
   const { age } = waiting[0]!;
   const added = await writeTables(tree, { merge, keeps, age, level: 0, tableBytes: Infinity }, turn);
@@ -76,7 +76,7 @@ export async function flush(tree: Tree, turn: Turn): Promise<void> {
 }
 
 /** Whether the log has segments that can be removed, because all their records are in tables. */
-export function isLogTooLong({ wal, version }: Tree): boolean {
+export function isLogTooLong({ wal, version }: LsmTree): boolean {
   return wal.oldest < version.edit.walFrom;
 }
 
@@ -84,13 +84,13 @@ export function isLogTooLong({ wal, version }: Tree): boolean {
  * Remove the log segments whose records are all in tables. Sync the log first. Otherwise a crash could leave the log
  * empty, and the next start would report an empty log as data loss.
  */
-export async function shortenLog({ wal, version }: Tree): Promise<void> {
+export async function shortenLog({ wal, version }: LsmTree): Promise<void> {
   await wal.sync();
   await wal.removeBefore(version.edit.walFrom);
 }
 
 export interface Run {
-  readonly merge: Merge;
+  readonly merge: MergingCursor;
   readonly keeps: (entry: Cursor) => boolean;
   readonly age: number;
   readonly level: number;
@@ -106,7 +106,7 @@ const SYNC_BYTES = 2 * 1024 * 1024;
 const ENTRY_WORK_BYTES = 64;
 
 /** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */
-export async function writeTables(tree: Tree, run: Run, turn: Turn): Promise<Edit["added"]> {
+export async function writeTables(tree: LsmTree, run: Run, turn: Yield): Promise<Edit["added"]> {
   const { disk, directory, sliceBytes } = tree.options;
   const { merge, keeps, age, level, tableBytes, through } = run;
   const added: { level: number; table: TableMeta }[] = [];
@@ -155,7 +155,7 @@ export async function writeTables(tree: Tree, run: Run, turn: Turn): Promise<Edi
 }
 
 /** Create the file of a new table, and add the number of the table to `numbers`. */
-function begin({ manifest, options }: Tree, level: number, numbers: number[]): TableWriter {
+function begin({ manifest, options }: LsmTree, level: number, numbers: number[]): TableWriter {
   const { disk, directory, random, blockBytes, compressFrom } = options;
   const number = manifest.nextFile();
   let file: DiskFile;

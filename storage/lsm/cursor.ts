@@ -2,8 +2,8 @@
  * Cursors read sorted entries in order. Memtables, tables, levels and merges of them are all read in this way. A
  * compaction reads millions of entries. So a cursor creates no objects: its fields describe the current entry.
  *
- * A {@link Merge} keeps its sources in a list that is sorted by their current keys. When a source has moved to its next
- * entry, it also moves to its new place in the list. Often the same source stays first for many entries.
+ * A {@link MergingCursor} keeps its sources in a list that is sorted by their current keys. When a source has moved to
+ * its next entry, it also moves to its new place in the list. Often the same source stays first for many entries.
  *
  * @module
  */
@@ -29,15 +29,15 @@ export interface Cursor {
   next(): void;
 }
 
-interface Source {
+interface MergeSource {
   readonly cursor: Cursor;
   /** 0 for the source with the newest data, and higher for sources with older data. */
   readonly rank: number;
 }
 
 /** Merges several sorted sources. For each key it returns the entry of the youngest source that has the key. */
-export class Merge {
-  readonly #sources: Source[];
+export class MergingCursor {
+  readonly #sources: MergeSource[];
 
   /** @param cursors the sources, newest first; the caller must not advance them afterwards */
   constructor(cursors: readonly Cursor[]) {
@@ -74,6 +74,6 @@ export class Merge {
   }
 }
 
-function compareSources(a: Source, b: Source): number {
+function compareSources(a: MergeSource, b: MergeSource): number {
   return compareKeys(a.cursor.key, a.cursor.keyBytes, b.cursor.key, b.cursor.keyBytes) || a.rank - b.rank;
 }

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { assertEquals, assertThrows } from "../util/testing/assert.ts";
-import { type Cursor, Merge } from "./cursor.ts";
+import { type Cursor, MergingCursor } from "./cursor.ts";
 
 /** A cursor over keys of one byte. The record is the age of the source. */
 class ArrayCursor implements Cursor {
@@ -37,7 +37,7 @@ function likeItsTwin(isYoungestFirst: boolean): void {
     const twin = new Map<number, number>();
     sources.forEach((keys, age) => keys.forEach((key) => twin.set(key, age)));
     const cursors = sources.map((keys, age) => new ArrayCursor(age, keys));
-    const merge = new Merge(isYoungestFirst ? cursors.toReversed() : cursors);
+    const merge = new MergingCursor(isYoungestFirst ? cursors.toReversed() : cursors);
     const merged: [number, number][] = [];
     for (let at = merge.current; at !== null; at = merge.current) {
       merged.push([at.key[0]!, at.bytes[0]!]);

@@ -32,7 +32,7 @@ import { Background } from "./background.ts";
 import { openTree } from "./open.ts";
 import type { LsmOptions } from "./options.ts";
 import { debtBytes } from "./pick.ts";
-import type { Tree } from "./lsm_tree.ts";
+import type { LsmTree } from "./lsm_tree.ts";
 import type { TableMeta } from "./version.ts";
 import { copyTree, verifyTree } from "./whole_store.ts";
 import { delayOf } from "./write_control.ts";
@@ -50,7 +50,7 @@ export async function openLsmEngine(options: LsmOptions): Promise<LsmEngine> {
 export class LsmEngine implements Engine {
   readonly storeId: string;
   readonly damageAtOpen: readonly Damage[];
-  readonly #tree: Tree;
+  readonly #tree: LsmTree;
   readonly #background: Background;
   #closing: Promise<void> | null = null;
   /** Numbers of damaged tables that were already reported. */
@@ -58,7 +58,7 @@ export class LsmEngine implements Engine {
   /** Caches a write's delayed acknowledgement (`later`), for other writes that wait for the same sync (`durable`). */
   #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
 
-  constructor(tree: Tree, damage: readonly Damage[]) {
+  constructor(tree: LsmTree, damage: readonly Damage[]) {
     this.#tree = tree;
     this.#background = new Background(tree);
     this.storeId = toHex(tree.version.edit.storeId.bytes);
@@ -158,9 +158,9 @@ export class LsmEngine implements Engine {
     return [...new Set(tables.flatMap(({ contents }) => contents.map(({ partition }) => partition)))];
   }
 
-  async mend(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+  async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
     this.#check();
-    await this.#background.mend(onLoss);
+    await this.#background.salvage(onLoss);
   }
 
   async copyTo(directory: string, onProgress: (fraction: number) => void = () => {}): Promise<void> {

@@ -522,12 +522,12 @@ Deno.test("FAULTS 40: an open store rewrites a damaged table, but only after the
   await world.runFor(100);
   const damaged = engine.damaged();
   assertEquals(engine.stats().damagedFiles, 1);
-  const refused = world.settle(engine.mend(() => Promise.resolve(false)));
+  const refused = world.settle(engine.salvage(() => Promise.resolve(false)));
   await assertRejects(() => refused, EngineError, "could not save which partitions have lost data");
   assertEquals([engine.stats().damagedFiles, names(world, ".damaged")], [1, []]);
 
   const lost: number[] = [];
-  await world.settle(engine.mend((partitions) => Promise.resolve(lost.push(...partitions) > 0)));
+  await world.settle(engine.salvage((partitions) => Promise.resolve(lost.push(...partitions) > 0)));
   assertEquals(lost.sort(), [...new Set(unread.map((n) => n % 3))].sort());
   assert(lost.length > 0 && lost.every((partition) => damaged.includes(partition)));
   assertEquals([engine.stats().damagedFiles, engine.damaged()], [0, []]);

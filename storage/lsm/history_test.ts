@@ -7,9 +7,9 @@ import { type LsmEngine, openLsmEngine } from "./engine.ts";
 import type { Memtable } from "./memtable.ts";
 import { planted } from "./testing/planted.ts";
 import { TINY } from "./testing/tiny.ts";
-import { Tree } from "./lsm_tree.ts";
-import type { Changes } from "./version.ts";
-import { Version } from "./version.ts";
+import { LsmTree } from "./lsm_tree.ts";
+import type { VersionChanges } from "./version.ts";
+import { LsmVersion } from "./version.ts";
 
 /** The simple model of an engine: maps each partition to its keys (in hex) and their records. */
 type Twin = Map<number, Map<string, Uint8Array>>;
@@ -124,9 +124,9 @@ Deno.test("lsm: during flushes and compactions, the engine behaves like a Map", 
 
 Deno.test("planted bug is caught: a table's age is taken from its file number, so compaction brings back entries of a dropped partition", () =>
   planted(
-    Tree.prototype,
+    LsmTree.prototype,
     "commit",
-    function (changes: Changes, flushed: readonly Memtable[] = []) {
+    function (changes: VersionChanges, flushed: readonly Memtable[] = []) {
       const line = this.manifest.nextFile();
       const added = changes.added?.map(({ level, table }) => ({
         level,
@@ -137,19 +137,19 @@ Deno.test("planted bug is caught: a table's age is taken from its file number, s
     },
     async () => void await assertRejects(() => likeItsTwin(1000)),
   ));
-const { commit } = Tree.prototype;
+const { commit } = LsmTree.prototype;
 
 Deno.test("planted bug is caught: after a partition was dropped, its old entries can still be read", () =>
   planted(
-    Version.prototype,
-    "lineOf",
+    LsmVersion.prototype,
+    "dropCutoff",
     () => -1,
     async () => void await assertRejects(() => likeItsTwin(1000)),
   ));
 
 Deno.test("FAULTS 45, planted bug is caught: compaction drops the record of a removal while a deeper level has the removed value", () =>
   planted(
-    Version.prototype,
+    LsmVersion.prototype,
     "mayHoldBelow",
     () => false,
     async () => void await assertRejects(() => likeItsTwin(1000)),

@@ -14,7 +14,7 @@ import type { Manifest } from "./manifest.ts";
 import { Memtable } from "./memtable.ts";
 import type { AllOptions } from "./options.ts";
 import { Tables } from "./tables.ts";
-import type { Changes, Version } from "./version.ts";
+import type { LsmVersion, VersionChanges } from "./version.ts";
 import { type Memtables, View } from "./view.ts";
 import { pressureOf } from "./write_control.ts";
 
@@ -22,14 +22,14 @@ export function walDirectory(directory: string): string {
   return `${directory}/wal`;
 }
 
-export class Tree {
+export class LsmTree {
   readonly tables: Tables;
   view!: View;
   /** How close the backlog of flushes and compactions is to its limit: see `pressureOf`. */
   pressure = 0;
   #refusal: EngineError | null = null;
   /** Versions (sets of SSTables) that are being read, for example for a backup. Their SSTables must not be removed. */
-  readonly #held = new Set<{ readonly version: Version }>();
+  readonly #held = new Set<{ readonly version: LsmVersion }>();
   /** The numbers of the SSTables that are still on disk, but no longer belong to the store. */
   readonly #obsolete = new Set<number>();
 
@@ -44,13 +44,13 @@ export class Tree {
     this.#show(memtables, manifest.version);
   }
 
-  #show(memtables: Memtables, version: Version): void {
+  #show(memtables: Memtables, version: LsmVersion): void {
     this.view = new View(memtables, version, this.tables);
     const waitingBytes = this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
     this.pressure = pressureOf(waitingBytes, version.levels[0]!.length, this.options);
   }
 
-  get version(): Version {
+  get version(): LsmVersion {
     return this.view.version;
   }
 
@@ -81,7 +81,7 @@ export class Tree {
   }
 
   /** Write changes to the manifest. `flushed` has the memtables whose entries are now in tables. */
-  async commit(changes: Changes, flushed: readonly Memtable[] = []): Promise<void> {
+  async commit(changes: VersionChanges, flushed: readonly Memtable[] = []): Promise<void> {
     const added = new Set(changes.added?.map(({ table }) => table.number));
     await this.manifest.commit(changes, () => {
       const [active, ...waiting] = this.view.memtables;
@@ -92,7 +92,7 @@ export class Tree {
   }
 
   /** Call `task` with the current version (set of SSTables). None of these SSTables is removed until the task ends. */
-  async hold<T>(task: (version: Version) => Promise<T>): Promise<T> {
+  async hold<T>(task: (version: LsmVersion) => Promise<T>): Promise<T> {
     const held = { version: this.version };
     this.#held.add(held);
     try {

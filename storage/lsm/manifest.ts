@@ -16,21 +16,21 @@
 
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
-import { EngineError, passes } from "../engine/engine.ts";
+import { EngineError, isTransient } from "../engine/engine.ts";
 import { checkFormat } from "../engine/files.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import type { JournalRecord } from "../journal/options.ts";
 import { decodeEdit, EDIT_VERSION, editVersion, encodeEdit } from "./edit_codec.ts";
 import type { AllOptions } from "./options.ts";
-import { type Changes, type Edit, Version } from "./version.ts";
+import { type Edit, LsmVersion, type VersionChanges } from "./version.ts";
 
 const EDIT_RECORD = 1;
 /** The type of the 4 KiB padding record between the two copies of an edit, so one bad sector cannot hit both. */
 const SPACER_RECORD = 2;
 const SPACER = new Uint8Array(4096).fill(0xff);
 
-class Replay {
-  version: Version | null = null;
+class ManifestReplay {
+  version: LsmVersion | null = null;
   /** Number of the last edit before the first missing edit; null if no edit is missing. */
   gapAfter: number | null = null;
 
@@ -43,9 +43,9 @@ class Replay {
     const last = this.version?.edit.number ?? 0;
     if (edit.number <= last) return true; // this is the second copy of the last edit
     if (edit.isWhole) {
-      this.version = new Version(edit, null);
+      this.version = new LsmVersion(edit, null);
       this.gapAfter = null;
-    } else if (edit.number === last + 1) this.version = new Version(edit, this.version);
+    } else if (edit.number === last + 1) this.version = new LsmVersion(edit, this.version);
     else this.gapAfter ??= last;
     return true;
   }
@@ -57,12 +57,12 @@ class Replay {
  */
 export async function openManifest(
   options: AllOptions,
-  inspect: (version: Version | null) => void,
+  inspect: (version: LsmVersion | null) => void,
   first: () => Edit,
 ): Promise<Manifest> {
   const { disk, clock, random, log } = options;
   const directory = `${options.directory}/manifest`;
-  const replay = new Replay();
+  const replay = new ManifestReplay();
   const onReplayed = () => {
     if (replay.gapAfter !== null) {
       throw new EngineError(
@@ -82,7 +82,7 @@ export async function openManifest(
   try {
     const edit = first();
     await appendEdit(journal, edit);
-    return new Manifest(options, journal, new Version(edit, null));
+    return new Manifest(options, journal, new LsmVersion(edit, null));
   } catch (error) {
     await journal.close().catch(() => {});
     throw error;
@@ -107,7 +107,7 @@ export class Manifest {
   /** If set, a commit that finds the disk full calls this and waits for space. If null, the commit fails. */
   onFull: ((error: EngineError) => void) | null = null;
 
-  constructor(options: AllOptions, readonly journal: Journal, public version: Version) {
+  constructor(options: AllOptions, readonly journal: Journal, public version: LsmVersion) {
     this.#options = options;
     this.#nextFile = version.edit.nextFile;
   }
@@ -123,13 +123,13 @@ export class Manifest {
    * @throws {EngineError} rejects with `poisoned`, `closed`, `full` or `exhausted`; then it is unknown whether the next
    * process will find the old version or the new one
    */
-  commit(changes: Changes, onChanged: () => void = () => {}): Promise<void> {
+  commit(changes: VersionChanges, onChanged: () => void = () => {}): Promise<void> {
     const committed = this.#committing.then(() => this.#commit(changes, onChanged));
     this.#committing = committed.catch(() => {});
     return committed;
   }
 
-  async #commit(changes: Changes, onChanged: () => void): Promise<void> {
+  async #commit(changes: VersionChanges, onChanged: () => void): Promise<void> {
     const next = this.version.after({ ...changes, nextFile: this.#nextFile });
     await this.#append(next.edit);
     this.version = next;
@@ -146,7 +146,7 @@ export class Manifest {
     const whole = this.version.asWhole(this.version.edit.number + 1);
     journal.seal();
     await this.#append(whole);
-    this.version = new Version(whole, null);
+    this.version = new LsmVersion(whole, null);
     try {
       await journal.removeBefore(journal.segment);
     } catch (error) {
@@ -161,7 +161,7 @@ export class Manifest {
       try {
         return await durable;
       } catch (error) {
-        if (!passes(error) || this.onFull === null) throw error;
+        if (!isTransient(error) || this.onFull === null) throw error;
         // Do not append the edit again: the journal has kept it, and writes it when the disk has space.
         this.onFull(error);
         await sleep(this.#options.clock, LIMITS.fullProbeMs);

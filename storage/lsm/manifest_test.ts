@@ -8,7 +8,7 @@ import { type SimulatedWorld, simulatedWorld } from "../testing/worlds.ts";
 import { decodeEdit, encodeEdit } from "./edit_codec.ts";
 import { type Manifest, openManifest } from "./manifest.ts";
 import { DEFAULTS } from "./options.ts";
-import { type Edit, firstEdit, type TableMeta, Version } from "./version.ts";
+import { type Edit, firstEdit, LsmVersion, type TableMeta } from "./version.ts";
 
 const bytes = fc.uint8Array({ minLength: 3, maxLength: 40 });
 const u32 = fc.nat(2 ** 32 - 1);
@@ -67,7 +67,7 @@ async function open(world: SimulatedWorld, manifestBytes = 1 << 20): Promise<Man
 }
 
 /** The contents of a version, without its last edit. */
-function shown({ levels, drops, damaged, edit }: Version) {
+function shown({ levels, drops, damaged, edit }: LsmVersion) {
   const { walFrom, age, storeId } = edit;
   return { levels, drops: [...drops], damaged: [...damaged], walFrom, age, storeId };
 }
@@ -193,7 +193,7 @@ Deno.test("FAULTS 47: a manifest of a newer format is refused, and no file is ch
 Deno.test("manifest: a snapshot of the state gives the same result as replaying all edits", () => {
   const step = fc.record({ level: fc.nat(2), drop: fc.option(fc.nat(6)), remove: fc.option(fc.nat(20)) });
   fc.assert(fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
-    let version = new Version(firstEdit({ serial: 1, bytes: new Uint8Array(16) }), null);
+    let version = new LsmVersion(firstEdit({ serial: 1, bytes: new Uint8Array(16) }), null);
     steps.forEach(({ level, drop, remove }, i) => {
       const removed = remove !== null && version.has(remove) ? [remove] : [];
       const drops = drop === null ? [] : [[drop, i] as const];
@@ -205,7 +205,7 @@ Deno.test("manifest: a snapshot of the state gives the same result as replaying 
         );
         assert(hidden.length > 0);
       }
-      assertEquals(shown(new Version(version.asWhole(99), null)), shown(version));
+      assertEquals(shown(new LsmVersion(version.asWhole(99), null)), shown(version));
     });
   }));
 });

@@ -10,7 +10,7 @@
 import type { Change } from "../engine/engine.ts";
 import { LARGE_BYTES } from "../keys/arena.ts";
 import { KeyIndex } from "../keys/key_index.ts";
-import type { Stretch } from "../keys/key_order.ts";
+import type { SortedRun } from "../keys/key_order.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { type Cursor, REMOVED } from "./cursor.ts";
 import { PARTITION_BYTES, TABLE_KEY_BYTES } from "./table_key.ts";
@@ -124,7 +124,7 @@ class MemtableCursor implements Cursor {
   readonly #partitions: readonly number[];
   /** The index in `#partitions` of the partition that is read next. */
   #next = 0;
-  #stretch: Stretch;
+  #stretch: SortedRun;
   #at: number;
 
   constructor(readonly age: number, index: KeyIndex, partitions: readonly number[], after?: Uint8Array) {

@@ -22,11 +22,11 @@ import { Memtable } from "./memtable.ts";
 import { DEFAULTS, type LsmOptions } from "./options.ts";
 import { quarantine, salvage } from "./salvage.ts";
 import { readFooter, tablePath } from "./table.ts";
-import { Tree, walDirectory } from "./lsm_tree.ts";
-import { firstEdit, type StoreId, type TableMeta, type Version } from "./version.ts";
+import { LsmTree, walDirectory } from "./lsm_tree.ts";
+import { firstEdit, type LsmVersion, type ManifestStoreId, type TableMeta } from "./version.ts";
 
 /** Open a store. Returns its state, and the damage that was removed, skipped or repaired. */
-export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage: readonly Damage[] }> {
+export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; damage: readonly Damage[] }> {
   const options = { ...DEFAULTS, ...given };
   const { disk, directory, random } = options;
   refuseUnfinished(disk, directory);
@@ -42,7 +42,7 @@ export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage:
     const { age, walFrom, storeId } = manifest.version.edit;
     const memtables: [Memtable, ...Memtable[]] = [new Memtable(age, walFrom)];
     /** The last segment that has a record, and the last store id in the log. */
-    const last = { segment: 0, storeId: null as StoreId | null };
+    const last = { segment: 0, storeId: null as ManifestStoreId | null };
     const replay = (record: JournalRecord) => {
       const { type, payload, segment } = record;
       // The log may hold several full memtables. A single table for all of them may not fit on the disk.
@@ -64,7 +64,7 @@ export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage:
       return { type: STORE_ID_RECORD, payload };
     };
     wal = await openJournal({ ...options, directory: walDirectory(directory), lossRecord }, replay);
-    const tree = new Tree(options, wal, manifest, memtables);
+    const tree = new LsmTree(options, wal, manifest, memtables);
     // Remove tables that the manifest does not name. They were never finished, or have been replaced.
     tree.discard(listTables(disk, directory).filter((number) => !manifest.version.has(number)));
     const repaired = await repair(tree, lost, last.storeId, newId);
@@ -80,7 +80,7 @@ export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage:
 }
 
 /** Returns the damage of each table that cannot be read at all. Throws if the store must not be opened. */
-function inspect(disk: Disk, directory: string, version: Version | null): Map<number, Damage> {
+function inspect(disk: Disk, directory: string, version: LsmVersion | null): Map<number, Damage> {
   const wal = walDirectory(directory);
   const segments = disk.exists(wal) ? listSegments(disk, wal).numbers : [];
   const lost = new Map<number, Damage>();
@@ -100,7 +100,7 @@ function inspect(disk: Disk, directory: string, version: Version | null): Map<nu
   }
   for (const table of version.tables()) {
     const path = tablePath(directory, table.number);
-    const detail = faultOf(disk, path, table);
+    const detail = checkTableFile(disk, path, table);
     if (detail !== null) lost.set(table.number, { kind: "corrupt", path, offset: 0, detail });
   }
   // Refuse to open if a listed table is missing and a table newer than the manifest exists (`nextFile` or higher).
@@ -126,7 +126,7 @@ function missing(directory: string, what: string): EngineError {
 }
 
 /** Describes why the file of a table cannot be read at all; null if it can be read. The blocks are not checked. */
-function faultOf(disk: Disk, path: string, { number, seed, sizeBytes }: TableMeta): string | null {
+function checkTableFile(disk: Disk, path: string, { number, seed, sizeBytes }: TableMeta): string | null {
   try {
     using file = disk.open(path);
     const footer = readFooter((into, offset) => file.read(into, offset), file.size(), seed);
@@ -142,10 +142,10 @@ function faultOf(disk: Disk, path: string, { number, seed, sizeBytes }: TableMet
 
 /** Rebuild damaged SSTables. If data is lost, the store gets a new id. `ofWal` is the last store id in the log. */
 async function repair(
-  tree: Tree,
+  tree: LsmTree,
   lost: ReadonlyMap<number, Damage>,
-  ofWal: StoreId | null,
-  newId: (serial: number) => StoreId,
+  ofWal: ManifestStoreId | null,
+  newId: (serial: number) => ManifestStoreId,
 ): Promise<readonly Damage[]> {
   const { storeId, walFrom } = tree.version.edit;
   const { added, removed, damage } = await salvage(tree, () => Promise.resolve(), lost); // without pauses

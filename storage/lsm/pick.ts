@@ -15,7 +15,7 @@
 
 import { compareBytes } from "../util/bytes.ts";
 import type { LsmSettings } from "./options.ts";
-import { LEVELS, overlapping, type TableMeta, type Version } from "./version.ts";
+import { LEVELS, type LsmVersion, overlapping, type TableMeta } from "./version.ts";
 
 /** A level may be this many times as large as the level before it. */
 const RATIO = 10;
@@ -24,7 +24,7 @@ const RATIO = 10;
 const GATHERED_BYTES = 2 ** 30;
 
 /** A compaction: `tables` of one level are merged with the tables `below`. */
-export interface Job {
+export interface CompactionJob {
   readonly level: number;
   readonly tables: readonly TableMeta[];
   /** The tables of the level `into` that overlap `tables`. */
@@ -38,7 +38,7 @@ export interface Job {
   readonly through?: Uint8Array | undefined;
 }
 
-export function jobTables({ tables, below }: Job): TableMeta[] {
+export function jobTables({ tables, below }: CompactionJob): TableMeta[] {
   return [...tables, ...below];
 }
 
@@ -47,14 +47,18 @@ export function levelLimit(level: number, { levelBytes }: LsmSettings): number {
 }
 
 /** How full a level is, as a fraction of its limit. At 1 or more it needs compaction. Always 0 for the last level. */
-function scoreOf(version: Version, level: number, settings: LsmSettings): number {
+function scoreOf(version: LsmVersion, level: number, settings: LsmSettings): number {
   if (level === LEVELS - 1) return 0;
   if (level === 0) return version.levels[0]!.length / settings.level0Tables;
   return version.levelBytes(level) / levelLimit(level, settings);
 }
 
 /** Choose the next job; null if there is none. `after` has the last key that was compacted in each level. */
-export function pickJob(version: Version, settings: LsmSettings, after: readonly Uint8Array[]): Job | null {
+export function pickJob(
+  version: LsmVersion,
+  settings: LsmSettings,
+  after: readonly Uint8Array[],
+): CompactionJob | null {
   const due = version.levels
     .map((_, level) => ({ level, score: scoreOf(version, level, settings) }))
     .filter(({ score }) => score >= 1)
@@ -80,7 +84,7 @@ export function sizeOfTables(tables: readonly TableMeta[]): number {
  * one table below, so the space of that table is free for the next job. The upper tables stay until the last job ends.
  * Until then they override the copies of their own entries, so a crash between two jobs changes no key.
  */
-export function splitJob(version: Version, whole: Job, roomBytes: number): Job[] {
+export function splitJob(version: LsmVersion, whole: CompactionJob, roomBytes: number): CompactionJob[] {
   if (whole.isMove || whole.into === 0 || sizeOfTables(jobTables(whole)) <= roomBytes) return [whole];
   const tables = [...whole.tables];
   while (tables.length > 1 && sizeOfTables(tables) > roomBytes) tables.shift();
@@ -96,7 +100,7 @@ export function splitJob(version: Version, whole: Job, roomBytes: number): Job[]
   }));
 }
 
-export function debtBytes(version: Version, settings: LsmSettings): number {
+export function debtBytes(version: LsmVersion, settings: LsmSettings): number {
   let debt = version.levels[0]!.length < settings.level0Tables ? 0 : version.levelBytes(0);
   for (let level = 1; level < LEVELS - 1; level++) {
     debt += Math.max(0, version.levelBytes(level) - levelLimit(level, settings));
@@ -109,7 +113,7 @@ export function debtBytes(version: Version, settings: LsmSettings): number {
  * tables into the deepest level, and removes delete markers and dropped partitions from that level. `before` is the
  * sequence number (`age`) of the newest table that existed when the compaction began.
  */
-export function pickFully(version: Version, settings: LsmSettings, before: number): Job | null {
+export function pickFully(version: LsmVersion, settings: LsmSettings, before: number): CompactionJob | null {
   const deepest = Math.max(1, version.levels.findLastIndex((tables) => tables.length > 0));
   const isDue = scoreOf(version, 0, settings) >= 1 || version.levels[0]!.some(({ age }) => age <= before);
   const ofLevel0 = isDue ? jobOfLevel0(version) : null;
@@ -125,12 +129,12 @@ export function pickFully(version: Version, settings: LsmSettings, before: numbe
 }
 
 /** Whether a table of the deepest level has entries of removed keys or dropped partitions. */
-function hasDead(version: Version, { contents, age }: TableMeta): boolean {
-  return contents.some(({ partition, removed }) => removed > 0 || age <= version.lineOf(partition));
+function hasDead(version: LsmVersion, { contents, age }: TableMeta): boolean {
+  return contents.some(({ partition, removed }) => removed > 0 || age <= version.dropCutoff(partition));
 }
 
 /** Choose a compaction among the level-0 tables that are older than all damaged ones. Null if there are none. */
-function jobOfLevel0(version: Version): Job | null {
+function jobOfLevel0(version: LsmVersion): CompactionJob | null {
   const level = version.levels[0]!;
   const tables = level.slice(level.findLastIndex(({ number }) => version.damaged.has(number)) + 1);
   const oldest = tables.at(-1);
@@ -147,7 +151,7 @@ function jobOfLevel0(version: Version): Job | null {
  * Choose a job that merges the newest level-0 tables into one. Used when damaged tables block a merge into level 1. To
  * limit write amplification, the oldest input table must not be larger than the other inputs combined.
  */
-function gathered(version: Version, { level0Tables }: LsmSettings): Job | null {
+function gathered(version: LsmVersion, { level0Tables }: LsmSettings): CompactionJob | null {
   const level = version.levels[0]!;
   let count = 0;
   let sizeBytes = 0;
@@ -161,7 +165,11 @@ function gathered(version: Version, { level0Tables }: LsmSettings): Job | null {
 }
 
 /** Returns a job for the first table after `lastKey` that can be compacted, wrapping around at the level's end. */
-function jobOfLevel(version: Version, level: number, lastKey: Uint8Array | undefined): Job | null {
+function jobOfLevel(
+  version: LsmVersion,
+  level: number,
+  lastKey: Uint8Array | undefined,
+): CompactionJob | null {
   const tables = version.levels[level]!;
   const from = lastKey ? tables.findIndex(({ first }) => compareBytes(first, lastKey) > 0) : 0;
   for (let i = 0; i < tables.length; i++) {
@@ -172,7 +180,7 @@ function jobOfLevel(version: Version, level: number, lastKey: Uint8Array | undef
 }
 
 /** Returns the job that merges these tables into the next level. Null if one of the tables to merge is damaged. */
-function job(version: Version, level: number, tables: readonly TableMeta[]): Job | null {
+function job(version: LsmVersion, level: number, tables: readonly TableMeta[]): CompactionJob | null {
   const first = tables.map((table) => table.first).reduce((a, b) => compareBytes(a, b) <= 0 ? a : b);
   const last = tables.map((table) => table.last).reduce((a, b) => compareBytes(a, b) >= 0 ? a : b);
   const into = level + 1;

@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { DEFAULTS } from "./options.ts";
-import { debtBytes, type Job, jobTables, levelLimit, pickFully, pickJob } from "./pick.ts";
-import { type Changes, firstEdit, LEVELS, type TableMeta, Version } from "./version.ts";
+import { type CompactionJob, debtBytes, jobTables, levelLimit, pickFully, pickJob } from "./pick.ts";
+import { firstEdit, LEVELS, LsmVersion, type TableMeta, type VersionChanges } from "./version.ts";
 
 const SETTINGS = { ...DEFAULTS, levelBytes: 1000, level0Tables: 3 };
 
@@ -14,10 +14,10 @@ function tableOf(number: number, age: number, from: number, to: number, removed 
 }
 
 class Store {
-  version = new Version(firstEdit({ serial: 1, bytes: new Uint8Array(16) }), null);
+  version = new LsmVersion(firstEdit({ serial: 1, bytes: new Uint8Array(16) }), null);
   #number = 0;
 
-  edit(changes: Changes): void {
+  edit(changes: VersionChanges): void {
     this.version = this.version.after(changes);
   }
 
@@ -27,7 +27,7 @@ class Store {
   }
 
   /** Compact the tables of a job. Each new table has at most ten keys, except in level 0. */
-  do(job: Job): void {
+  do(job: CompactionJob): void {
     const inputs = jobTables(job);
     const removed = inputs.map(({ number }) => number);
     if (job.isMove) return this.edit({ removed, added: inputs.map((table) => ({ level: job.into, table })) });
@@ -50,7 +50,7 @@ class Store {
 }
 
 /** Check a job: no entry may get into a level above a younger entry of the same key. */
-function check(version: Version, { level, tables, below, into, isMove }: Job): void {
+function check(version: LsmVersion, { level, tables, below, into, isMove }: CompactionJob): void {
   const numbers = (tables: readonly TableMeta[]) => tables.map(({ number }) => number);
   for (const table of tables) assert(version.levels[level]!.includes(table));
   for (const table of [...tables, ...below]) assert(!version.damaged.has(table.number), "a damaged table");
@@ -70,11 +70,11 @@ function check(version: Version, { level, tables, below, into, isMove }: Job): v
   assert(!isMove || tables.length === 1 && below.length === 0);
 }
 
-function deepestOf(version: Version): number {
+function deepestOf(version: LsmVersion): number {
   return Math.max(1, version.levels.findLastIndex((tables) => tables.length > 0));
 }
 
-function assertSorted(version: Version): void {
+function assertSorted(version: LsmVersion): void {
   for (let level = 1; level < LEVELS; level++) {
     const tables = version.levels[level]!;
     tables.forEach((table, i) =>

@@ -20,15 +20,15 @@ import { isDamage } from "../engine/engine.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { BlockWalker } from "./block.ts";
 import { filterHash } from "./bloom.ts";
-import { type Turn, writeTables } from "./compaction.ts";
-import { type Cursor, Merge, REMOVED } from "./cursor.ts";
-import type { Tree } from "./lsm_tree.ts";
+import { writeTables, type Yield } from "./compaction.ts";
+import { type Cursor, MergingCursor, REMOVED } from "./cursor.ts";
+import type { LsmTree } from "./lsm_tree.ts";
 import { Table } from "./table.ts";
 import { READ_AHEAD_BYTES, TableCursor } from "./table_cursor.ts";
 import { PARTITION_BYTES, partitionOf } from "./table_key.ts";
-import { type Changes, firstReaching, overlapping, sourcesOf, type TableMeta } from "./version.ts";
+import { firstReaching, overlapping, splitIntoRuns, type TableMeta, type VersionChanges } from "./version.ts";
 
-type Entry = Pick<Cursor, "key" | "keyBytes" | "recordBytes">;
+type RunEntry = Pick<Cursor, "key" | "keyBytes" | "recordBytes">;
 /** Sorted runs: the tables of one run do not overlap. */
 type Runs = readonly (readonly TableMeta[])[];
 
@@ -44,11 +44,11 @@ export class Purge {
   readonly #newer: Runs;
   readonly #older: Runs;
 
-  constructor(readonly tree: Tree, readonly table: TableMeta) {
+  constructor(readonly tree: LsmTree, readonly table: TableMeta) {
     const { levels } = tree.version;
     const isOwn = (tables: readonly TableMeta[]) => tables.some(({ number }) => number === table.number);
     const runs = levels.flatMap((tables, level) =>
-      sourcesOf(level, overlapping(tables, table.first, table.last))
+      splitIntoRuns(level, overlapping(tables, table.first, table.last))
     );
     const own = runs.findIndex(isOwn);
     this.#level = levels.findIndex(isOwn);
@@ -60,7 +60,7 @@ export class Purge {
    * Estimates how much of the table is dead, from the blocks at `samples` evenly spaced offsets. Returns null if a
    * compaction has changed the tables meanwhile. @throws {EngineError} rejects with `corrupt`, `io`, or like `turn`
    */
-  async estimate(samples: number, turn: Turn): Promise<DeadShares | null> {
+  async estimate(samples: number, turn: Yield): Promise<DeadShares | null> {
     const { tree } = this;
     const needed = [this.table, ...this.#newer.flat(), ...this.#older.flat()];
     const table = new Table(tree.tables, this.table);
@@ -86,13 +86,19 @@ export class Purge {
   }
 
   /** Writes the live entries to new tables, and returns the changes to commit. No compaction may run meanwhile. */
-  async rewrite(turn: Turn): Promise<Changes> {
+  async rewrite(turn: Yield): Promise<VersionChanges> {
     const { tree, table } = this;
     const level = this.#level;
     const open = (meta: TableMeta) => new Table(tree.tables, meta);
-    const merge = new Merge([new TableCursor([table], { open, aheadBytes: READ_AHEAD_BYTES })]);
+    const merge = new MergingCursor([new TableCursor([table], { open, aheadBytes: READ_AHEAD_BYTES })]);
     const tableBytes = level === 0 ? Infinity : tree.options.tableBytes;
-    const run = { merge, keeps: (entry: Entry) => !this.#isDead(entry), age: table.age, level, tableBytes };
+    const run = {
+      merge,
+      keeps: (entry: RunEntry) => !this.#isDead(entry),
+      age: table.age,
+      level,
+      tableBytes,
+    };
     return { removed: [table.number], added: await writeTables(tree, run, turn) };
   }
 
@@ -110,13 +116,13 @@ export class Purge {
   }
 
   /** A removal is also dead if no older table has its key. In doubt, an entry is live. */
-  #isDead(entry: Entry): boolean {
-    if (this.table.age <= this.tree.version.lineOf(partitionOf(entry.key))) return true;
+  #isDead(entry: RunEntry): boolean {
+    if (this.table.age <= this.tree.version.dropCutoff(partitionOf(entry.key))) return true;
     if (this.#has(this.#newer, entry) === true) return true;
     return entry.recordBytes === REMOVED && this.#has(this.#older, entry) === false;
   }
 
-  #isInMemtable({ key, keyBytes }: Entry): boolean {
+  #isInMemtable({ key, keyBytes }: RunEntry): boolean {
     const own = key.subarray(PARTITION_BYTES, keyBytes);
     const hash = hashKey(own);
     return this.tree.view.memtables.some((memtable) =>
@@ -125,7 +131,7 @@ export class Purge {
   }
 
   /** Whether one of the runs has an entry of the key. Null if damage hides the answer. */
-  #has(runs: Runs, { key, keyBytes }: Entry): boolean | null {
+  #has(runs: Runs, { key, keyBytes }: RunEntry): boolean | null {
     const { tables, version } = this.tree;
     const hash = filterHash(partitionOf(key), hashKey(key, PARTITION_BYTES, keyBytes));
     for (const run of runs) {

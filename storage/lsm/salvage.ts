@@ -7,20 +7,21 @@
  *
  * - When a store is opened, the tables are replaced, and the store gets a new id in the same step. The owner remembers
  *   the old id, so it notices the loss.
- * - When a store is in use, `Engine.mend` tells the owner which partitions will lose records. The tables are replaced
- *   only after the owner has saved this. Until then, reading a key fails if it may be in the damaged part of a table.
+ * - When a store is in use, `Engine.salvage` tells the owner which partitions will lose records. The tables are
+ *   replaced only after the owner has saved this. Until then, reading a key fails if it may be in the damaged part of a
+ *   table.
  *
  * @module
  */
 
 import type { Damage } from "../engine/engine.ts";
 import { keepDamaged } from "../engine/files.ts";
-import { type Turn, writeTables } from "./compaction.ts";
-import { Merge } from "./cursor.ts";
+import { writeTables, type Yield } from "./compaction.ts";
+import { MergingCursor } from "./cursor.ts";
 import { Table, tablePath } from "./table.ts";
 import { type Hole, READ_AHEAD_BYTES, TableCursor } from "./table_cursor.ts";
-import type { Tree } from "./lsm_tree.ts";
-import type { Edit, TableMeta, Version } from "./version.ts";
+import type { LsmTree } from "./lsm_tree.ts";
+import type { Edit, LsmVersion, TableMeta } from "./version.ts";
 
 export interface Salvaged extends Pick<Edit, "added" | "removed"> {
   readonly damage: readonly Damage[];
@@ -28,8 +29,8 @@ export interface Salvaged extends Pick<Edit, "added" | "removed"> {
 
 /** Copy all readable records of damaged SSTables to new ones. `lost` lists the SSTables that cannot be read at all. */
 export async function salvage(
-  tree: Tree,
-  turn: Turn,
+  tree: LsmTree,
+  turn: Yield,
   lost: ReadonlyMap<number, Damage> = new Map(),
 ): Promise<Salvaged> {
   const { version } = tree;
@@ -46,7 +47,7 @@ export async function salvage(
       const onHole = ({ offset, error }: Hole) =>
         void holes.push({ kind: "corrupt", path, offset, detail: error.message });
       const rest = new TableCursor([meta], { open: () => table, aheadBytes: READ_AHEAD_BYTES, onHole });
-      const run = { merge: new Merge([rest]), keeps: () => true, age, level, tableBytes: Infinity };
+      const run = { merge: new MergingCursor([rest]), keeps: () => true, age, level, tableBytes: Infinity };
       added.push(...await writeTables(tree, run, turn));
       // This message is reported only if every record of the damaged SSTable could be read.
       const detail = "damage was found in this table earlier; all its records were saved";
@@ -58,7 +59,7 @@ export async function salvage(
 }
 
 /** Returns the partitions that have fewer entries in the rebuilt SSTables than they had in the damaged ones. */
-export function lostPartitions(version: Version, { removed, added }: Salvaged): number[] {
+export function lostPartitions(version: LsmVersion, { removed, added }: Salvaged): number[] {
   const entries = new Map<number, number>();
   const count = ({ contents }: TableMeta, sign: number) => {
     for (const one of contents) {
@@ -71,6 +72,6 @@ export function lostPartitions(version: Version, { removed, added }: Salvaged): 
 }
 
 /** Keep the files of damaged tables under another name, so that people can examine them. */
-export function quarantine({ options: { disk, directory } }: Tree, numbers: readonly number[]): void {
+export function quarantine({ options: { disk, directory } }: LsmTree, numbers: readonly number[]): void {
   for (const number of numbers) keepDamaged(disk, tablePath(directory, number));
 }

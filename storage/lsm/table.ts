@@ -79,10 +79,10 @@ export class Table {
     let slot = cache.find(this.meta.number, block);
     if (slot < 0) {
       const alone = this.#fetch(block);
-      if (typeof alone !== "number") return recordIn(alone, 0, alone.length, key, keyBytes, false);
+      if (typeof alone !== "number") return findRecord(alone, 0, alone.length, key, keyBytes, false);
       slot = alone;
     }
-    return recordIn(cache.bytes(slot), cache.from[slot]!, cache.to[slot]!, key, keyBytes, true);
+    return findRecord(cache.bytes(slot), cache.from[slot]!, cache.to[slot]!, key, keyBytes, true);
   }
 
   get index(): BlockIndex {
@@ -240,7 +240,7 @@ export class Table {
 }
 
 /** Look up a key in a block, as in `Table.get`. If `copies` is false, the record may share memory with the block. */
-function recordIn(
+function findRecord(
   bytes: Uint8Array,
   from: number,
   to: number,

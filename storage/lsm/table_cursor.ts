@@ -83,7 +83,7 @@ export class TableCursor extends BlockWalker implements Cursor {
         continue;
       }
       this.age = meta.age;
-      const readBlock = readerOf(table, aheadBytes);
+      const readBlock = createBlockReader(table, aheadBytes);
       for (let block = i === start ? index.find(from, fromBytes) : 0; block < index.count; block++) {
         const offset = index.offset(block);
         let content: Uint8Array;
@@ -102,7 +102,10 @@ export class TableCursor extends BlockWalker implements Cursor {
 }
 
 /** Returns a function that reads a block. It also reads the blocks after it, and keeps them for the next calls. */
-function readerOf(table: Table, aheadBytes: number): (offset: number, sizeBytes: number) => Uint8Array {
+function createBlockReader(
+  table: Table,
+  aheadBytes: number,
+): (offset: number, sizeBytes: number) => Uint8Array {
   let chunk = new Uint8Array(0);
   let from = 0;
   let to = 0;

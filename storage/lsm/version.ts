@@ -21,7 +21,7 @@ import { compareBytes } from "../util/bytes.ts";
 import { compareKeys } from "./table_key.ts";
 
 /** Statistics about one partition's entries in one table. */
-export interface Contents {
+export interface PartitionStats {
   readonly partition: number;
   /** Number of entries, including those that say that a key was removed. */
   readonly entries: number;
@@ -39,11 +39,11 @@ export interface TableMeta {
   readonly first: Uint8Array;
   readonly last: Uint8Array;
   /** Describes the table's entries of each partition, in ascending order of the partitions. */
-  readonly contents: readonly Contents[];
+  readonly contents: readonly PartitionStats[];
 }
 
 /** The id of a store. If the manifest and the write-ahead log record different ids, the higher `serial` wins. */
-export interface StoreId {
+export interface ManifestStoreId {
   readonly serial: number;
   readonly bytes: Uint8Array;
 }
@@ -58,7 +58,7 @@ export interface Edit {
   /** The sequence number of the memtable that the next startup creates. It is higher than every table's `age`. */
   readonly age: number;
   readonly nextFile: number;
-  readonly storeId: StoreId;
+  readonly storeId: ManifestStoreId;
   readonly added: readonly { readonly level: number; readonly table: TableMeta }[];
   readonly removed: readonly number[];
   /** The dropped partitions, each with a cutoff (`line`). Its entries in tables with `age <= line` are ignored. */
@@ -70,21 +70,23 @@ export interface Edit {
 const NO_CHANGES = { added: [], removed: [], drops: [], damaged: [] };
 
 /** The first edit of a new store, which has no tables and no log yet. */
-export function firstEdit(storeId: StoreId): Edit {
+export function firstEdit(storeId: ManifestStoreId): Edit {
   return { ...NO_CHANGES, number: 1, isWhole: true, walFrom: 0, age: 1, nextFile: 1, storeId };
 }
 
 /** The fields that a manifest edit changes. Omitted fields stay as they are in the current version. */
-export type Changes = Partial<Omit<Edit, "number" | "isWhole">>;
+export type VersionChanges = Partial<Omit<Edit, "number" | "isWhole">>;
 
 /** Number of levels, including level 0. The last level has no size limit. */
 export const LEVELS = 7;
 
-/** What {@link Version.lineOf} returns for a partition that is not dropped. It is lower than every table's `age`. */
+/**
+ * What {@link LsmVersion.dropCutoff} returns for a partition that is not dropped. It is lower than every table's `age`.
+ */
 const NO_LINE = -1;
 
 /** The tables of a store at one moment. A version never changes: each edit of the manifest creates a new one. */
-export class Version {
+export class LsmVersion {
   /** The tables of each level. In level 0, the newest table comes first. The other levels are sorted by key. */
   readonly levels: readonly (readonly TableMeta[])[];
   /** The number of levels up to the last one that has tables. */
@@ -94,7 +96,7 @@ export class Version {
   readonly #numbers: ReadonlySet<number>;
 
   /** @param before the version to which `edit` is applied; null if `edit` is a full snapshot */
-  constructor(readonly edit: Edit, before: Version | null) {
+  constructor(readonly edit: Edit, before: LsmVersion | null) {
     const { added, removed, damaged } = edit;
     const gone = new Set(removed);
     for (const number of gone) {
@@ -126,7 +128,7 @@ export class Version {
   }
 
   /** Returns a dropped partition's cutoff, or -1. Its entries in tables with `age <= cutoff` are ignored. */
-  lineOf(partition: number): number {
+  dropCutoff(partition: number): number {
     return this.drops.size === 0 ? NO_LINE : this.drops.get(partition) ?? NO_LINE;
   }
 
@@ -150,9 +152,9 @@ export class Version {
   }
 
   /** The version that results if these changes are applied to this version. */
-  after(changes: Changes): Version {
+  after(changes: VersionChanges): LsmVersion {
     const number = this.edit.number + 1;
-    return new Version({ ...this.edit, ...NO_CHANGES, ...changes, number, isWhole: false }, this);
+    return new LsmVersion({ ...this.edit, ...NO_CHANGES, ...changes, number, isWhole: false }, this);
   }
 
   /** Returns a full snapshot of this version, as one manifest edit that needs no earlier edits. */
@@ -175,7 +177,7 @@ export class Version {
 }
 
 /** Describes the records of a partition in a table. Returns undefined if the table has none. */
-export function contentsOf({ contents }: TableMeta, partition: number): Contents | undefined {
+export function contentsOf({ contents }: TableMeta, partition: number): PartitionStats | undefined {
   let low = 0;
   let high = contents.length;
   while (low < high) {
@@ -188,7 +190,7 @@ export function contentsOf({ contents }: TableMeta, partition: number): Contents
 }
 
 /** Split a level into sorted runs: groups of non-overlapping tables, each of which one cursor can read in order. */
-export function sourcesOf(level: number, tables: readonly TableMeta[]): (readonly TableMeta[])[] {
+export function splitIntoRuns(level: number, tables: readonly TableMeta[]): (readonly TableMeta[])[] {
   return level === 0 ? tables.map((table) => [table]) : [tables];
 }
 

@@ -11,18 +11,18 @@ import { Slab } from "../util/slab.ts";
 import { EngineError, type Entry, type ScanOptions, type ScanPage } from "../engine/engine.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { filterHash } from "./bloom.ts";
-import { type Cursor, Merge, REMOVED } from "./cursor.ts";
+import { type Cursor, MergingCursor, REMOVED } from "./cursor.ts";
 import type { Memtable } from "./memtable.ts";
 import { compareKeys, PARTITION_BYTES, partitionOf, TABLE_KEY_BYTES, writeTableKey } from "./table_key.ts";
 import { type Hole, TableCursor } from "./table_cursor.ts";
 import type { Tables } from "./tables.ts";
 import {
-  type Contents,
   contentsOf,
   firstReaching,
-  sourcesOf,
+  type LsmVersion,
+  type PartitionStats,
+  splitIntoRuns,
   type TableMeta,
-  type Version,
 } from "./version.ts";
 
 /** A scan first reads this many bytes of each table, which is about one block. */
@@ -42,7 +42,7 @@ export class View {
   /** Caches one existing key of each partition that `#holds` has searched; null if the partition was empty. */
   readonly #found = new Map<number, Uint8Array | null>();
 
-  constructor(readonly memtables: Memtables, readonly version: Version, tables: Tables) {
+  constructor(readonly memtables: Memtables, readonly version: LsmVersion, tables: Tables) {
     this.#tables = tables;
   }
 
@@ -54,7 +54,7 @@ export class View {
     }
     const { levels, depth } = this.version;
     if (depth === 0) return null;
-    const line = this.version.lineOf(partition);
+    const line = this.version.dropCutoff(partition);
     const keyBytes = writeTableKey(wanted, partition, key);
     const ofFilter = filterHash(partition, hash);
     for (let level = 0; level < depth; level++) {
@@ -78,7 +78,7 @@ export class View {
     const holes: Hole[] = [];
     const onHole = onDamaged ? (hole: Hole) => onDamaged(holes[holes.push(hole) - 1]!.error) : undefined;
     const merge = this.#seek(partition, after, onHole);
-    for (let at = liveIn(merge, partition); at !== null; at = liveIn(merge, partition)) {
+    for (let at = nextLiveEntry(merge, partition); at !== null; at = nextLiveEntry(merge, partition)) {
       if (holes.some((hole) => isHidden(at, hole)) && !this.#isShown(partition, at)) {
         merge.next();
         continue;
@@ -86,7 +86,7 @@ export class View {
       sizeBytes += at.keyBytes - PARTITION_BYTES + at.recordBytes;
       const isFull = entries.length === limit || entries.length > 0 && sizeBytes > limitBytes;
       if (isFull) return { entries, done: false };
-      entries.push(copyOf(at));
+      entries.push(copyEntry(at));
       merge.next();
     }
     return { entries, done: true };
@@ -144,7 +144,7 @@ export class View {
       keys += memtable.count(partition);
       if (memtable.drops.has(partition)) return keys;
     }
-    const line = this.version.lineOf(partition);
+    const line = this.version.dropCutoff(partition);
     for (const table of this.version.tables()) {
       const contents = table.age > line ? contentsOf(table, partition) : undefined;
       if (contents) keys += contents.entries - contents.removed;
@@ -170,11 +170,11 @@ export class View {
   }
 
   /** Yields the per-partition statistics of every table. Skips dropped partitions, and the partitions in `hidden`. */
-  *#inTables(hidden: ReadonlySet<number>): Generator<Contents, void, void> {
+  *#inTables(hidden: ReadonlySet<number>): Generator<PartitionStats, void, void> {
     for (const table of this.version.tables()) {
       for (const contents of table.contents) {
         const { partition } = contents;
-        if (!hidden.has(partition) && table.age > this.version.lineOf(partition)) yield contents;
+        if (!hidden.has(partition) && table.age > this.version.dropCutoff(partition)) yield contents;
       }
     }
   }
@@ -186,7 +186,7 @@ export class View {
     // An earlier search found the key `last`. It still exists unless the active memtable has a change of that key.
     if (last && this.memtables[0]!.get(partition, hashKey(last), last) === undefined) return true;
     try {
-      const at = liveIn(this.#seek(partition, last), partition);
+      const at = nextLiveEntry(this.#seek(partition, last), partition);
       this.#found.set(partition, at && at.key.slice(PARTITION_BYTES, at.keyBytes));
       return at !== null;
     } catch (error) {
@@ -196,16 +196,16 @@ export class View {
   }
 
   /** Returns the entries of a partition after the key `after`, in order. Entries of later partitions may follow. */
-  #seek(partition: number, after: Uint8Array | undefined, onHole?: (hole: Hole) => void): Merge {
+  #seek(partition: number, after: Uint8Array | undefined, onHole?: (hole: Hole) => void): MergingCursor {
     const cursors: Cursor[] = [];
     for (const memtable of this.memtables) {
       cursors.push(memtable.cursor([partition], after));
-      if (memtable.drops.has(partition)) return new Merge(cursors);
+      if (memtable.drops.has(partition)) return new MergingCursor(cursors);
     }
     // The smallest key that is greater than `after` consists of `after` and a zero byte.
     let keyBytes = writeTableKey(wanted, partition, after ?? wanted.subarray(0, 0));
     if (after) wanted[keyBytes++] = 0;
-    const line = this.version.lineOf(partition);
+    const line = this.version.dropCutoff(partition);
     const open = (table: TableMeta) => this.#tables.get(table);
     const reading = { open, aheadBytes: FIRST_READ_BYTES, onHole };
     this.version.levels.forEach((tables, level) => {
@@ -213,11 +213,11 @@ export class View {
       const visible = tables.filter((table) =>
         table.age > line && contentsOf(table, partition) !== undefined
       );
-      for (const source of sourcesOf(level, visible)) {
+      for (const source of splitIntoRuns(level, visible)) {
         cursors.push(new TableCursor(source, reading, wanted, keyBytes));
       }
     });
-    return new Merge(cursors);
+    return new MergingCursor(cursors);
   }
 }
 
@@ -237,7 +237,7 @@ function isWithin({ first, last }: TableMeta, keyBytes: number): boolean {
 }
 
 /** Skip removed keys. Returns the next entry of the partition that has a record, or null if there is none. */
-function liveIn(merge: Merge, partition: number): Cursor | null {
+function nextLiveEntry(merge: MergingCursor, partition: number): Cursor | null {
   for (let at = merge.current; at !== null && partitionOf(at.key) === partition; at = merge.current) {
     if (at.recordBytes !== REMOVED) return at;
     merge.next();
@@ -245,7 +245,7 @@ function liveIn(merge: Merge, partition: number): Cursor | null {
   return null;
 }
 
-function copyOf({ key, keyBytes, bytes, recordAt, recordBytes }: Cursor): Entry {
+function copyEntry({ key, keyBytes, bytes, recordAt, recordBytes }: Cursor): Entry {
   const userBytes = keyBytes - PARTITION_BYTES;
   const copy = slab.take(userBytes + recordBytes);
   for (let i = 0; i < userBytes; i++) copy[i] = key[PARTITION_BYTES + i]!;

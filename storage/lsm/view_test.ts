@@ -4,7 +4,7 @@ import { tablePath } from "./table.ts";
 import { Tables } from "./tables.ts";
 import { DIRECTORY, type Entries, makeTable } from "./testing/made_table.ts";
 import { TINY } from "./testing/tiny.ts";
-import { firstEdit, Version } from "./version.ts";
+import { firstEdit, LsmVersion } from "./version.ts";
 import { View } from "./view.ts";
 
 const KEYS = 60;
@@ -29,7 +29,7 @@ for (const age of [5, 6]) {
     const added = [{ level: 1, table: upper.meta }, { level: 2, table: lower.meta }];
     const edit = { ...firstEdit({ serial: 1, bytes: new Uint8Array(16) }), added };
     const tables = new Tables({ ...TINY, disk, directory: DIRECTORY });
-    const view = new View([new Memtable(7, 1)], new Version(edit, null), tables);
+    const view = new View([new Memtable(7, 1)], new LsmVersion(edit, null), tables);
     const { entries } = view.scan({ partition: 0, limit: KEYS, limitBytes: Infinity, onDamaged: () => {} });
     assert(entries.length > 0 && entries.length < KEYS, `${entries.length} of ${KEYS} keys are shown`);
     assertEquals(entries.filter(({ record }) => record[0] !== 2), []);

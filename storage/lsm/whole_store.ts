@@ -10,17 +10,15 @@
  */
 
 import { sleep } from "../env/sleep.ts";
-import { type Damage, EngineError, passes } from "../engine/engine.ts";
+import { type Damage, EngineError, isTransient, type OnProgress } from "../engine/engine.ts";
 import { asEngineError } from "../engine/files.ts";
 import { makeCopy } from "../journal/copy.ts";
 import { openManifest } from "./manifest.ts";
 import { Table, tablePath } from "./table.ts";
-import { type Tree, walDirectory } from "./lsm_tree.ts";
+import { type LsmTree, walDirectory } from "./lsm_tree.ts";
 import type { TableMeta } from "./version.ts";
 
-type OnProgress = (fraction: number) => void;
-
-export async function copyTree(tree: Tree, directory: string, onProgress: OnProgress): Promise<void> {
+export async function copyTree(tree: LsmTree, directory: string, onProgress: OnProgress): Promise<void> {
   if (tree.refusal !== null) throw tree.refusal;
   try {
     await makeCopy(tree.options.disk, directory, () => fill(tree, directory, onProgress));
@@ -30,7 +28,7 @@ export async function copyTree(tree: Tree, directory: string, onProgress: OnProg
   onProgress(1);
 }
 
-async function fill(tree: Tree, directory: string, onProgress: OnProgress): Promise<void> {
+async function fill(tree: LsmTree, directory: string, onProgress: OnProgress): Promise<void> {
   const { options, wal } = tree;
   const { disk } = options;
   const logShare = wal.sizeBytes / (wal.sizeBytes + tree.version.sizeBytes + 1);
@@ -44,7 +42,7 @@ async function fill(tree: Tree, directory: string, onProgress: OnProgress): Prom
   });
 }
 
-export function verifyTree(tree: Tree, onProgress: OnProgress): Promise<readonly Damage[]> {
+export function verifyTree(tree: LsmTree, onProgress: OnProgress): Promise<readonly Damage[]> {
   return tree.hold(async (version) => {
     const logs = [tree.manifest.journal, tree.wal];
     const totalBytes = logs.reduce((sum, { sizeBytes }) => sum + sizeBytes, version.sizeBytes);
@@ -63,12 +61,12 @@ export function verifyTree(tree: Tree, onProgress: OnProgress): Promise<readonly
   });
 }
 
-async function verifyTable(tree: Tree, meta: TableMeta): Promise<Damage[]> {
+async function verifyTable(tree: LsmTree, meta: TableMeta): Promise<Damage[]> {
   const { clock, sliceBytes } = tree.options;
   const table = new Table(tree.tables, meta);
   const damage: Damage[] = [];
   const note = (offset: number, error: unknown) => {
-    if (!(error instanceof EngineError) || passes(error) || error.code === "closed") throw error;
+    if (!(error instanceof EngineError) || isTransient(error) || error.code === "closed") throw error;
     damage.push({ kind: "corrupt", path: table.path, offset, detail: error.message });
   };
   let slicedBytes = 0;

@@ -20,7 +20,7 @@ import { type Engine, EngineError, type Entry, type ScanPage } from "../engine/e
 import { removeAll } from "./directory.ts";
 import { calmOperation, keyOf, recordOf } from "./operation.ts";
 import { stories } from "./stories.ts";
-import type { Check, Subject, World } from "./subject.ts";
+import type { Check, EngineSubject, EngineWorld } from "./subject.ts";
 import { withMethod } from "./with_method.ts";
 import { compactsAway, compactsToNothing, copiesItself, copiesStay } from "./upkeep.ts";
 
@@ -44,11 +44,11 @@ export async function scanAll(engine: Engine, partition: number, limit = 3): Pro
   }
 }
 
-async function likeItsTwin(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+async function likeItsTwin(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {
   await fc.assert(stories(subject, newWorld, calmOperation), { numRuns: 25 });
 }
 
-async function pagesOfAScan(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+async function pagesOfAScan(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {
   const world = newWorld(1);
   const engine = await world.settle(subject.open(world.place()));
   const keys = Array.from({ length: 200 }, (_, i) => Uint8Array.of(i));
@@ -76,7 +76,7 @@ async function pagesOfAScan(subject: Subject, newWorld: (seed: number) => World)
   await world.settle(engine.close());
 }
 
-async function whatItRefuses(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+async function whatItRefuses(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {
   const world = newWorld(1);
   const engine = await world.settle(subject.open(world.place()));
   const write = (key: Uint8Array, partition = 0) => engine.write([{ partition, key, record: key }]);
@@ -114,7 +114,10 @@ async function whatItRefuses(subject: Subject, newWorld: (seed: number) => World
   await refused();
 }
 
-async function closesItsFiles(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+async function closesItsFiles(
+  subject: EngineSubject,
+  newWorld: (seed: number) => EngineWorld,
+): Promise<void> {
   const world = newWorld(1);
   const place = world.place();
   const open = new Set<DiskFile>();
@@ -140,7 +143,7 @@ async function closesItsFiles(subject: Subject, newWorld: (seed: number) => Worl
   }
 }
 
-async function largeRecords(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+async function largeRecords(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {
   const world = newWorld(1);
   let engine = await world.settle(subject.open(world.place()));
   const key = Uint8Array.of(1);
@@ -163,7 +166,7 @@ async function largeRecords(subject: Subject, newWorld: (seed: number) => World)
 }
 
 /** Later writes never change the bytes that an engine has returned. */
-async function viewsStay(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+async function viewsStay(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {
   const world = newWorld(1);
   const engine = await world.settle(subject.open(world.place()));
   const key = Uint8Array.of(1);
@@ -182,7 +185,7 @@ async function viewsStay(subject: Subject, newWorld: (seed: number) => World): P
 /**
  * The id of a store stays the same as long as its files exist, even if all other records are overwritten and cleaned.
  */
-async function itsId(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+async function itsId(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {
   const world = newWorld(1);
   let id: string | null = null;
   for (let run = 0; run < 4; run++) {
@@ -204,7 +207,7 @@ async function itsId(subject: Subject, newWorld: (seed: number) => World): Promi
   await world.settle(other.close());
 }
 
-async function twoProcesses(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+async function twoProcesses(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {
   const world = newWorld(1);
   const engine = await world.settle(subject.open(world.place()));
   await world.settle(engine.write([{ partition: 0, key: Uint8Array.of(1), record: Uint8Array.of(2) }]));
@@ -216,7 +219,7 @@ async function twoProcesses(subject: Subject, newWorld: (seed: number) => World)
 }
 
 /** The tests for any disk, by name. Numbers refer to `tests/FAULTS.md`. */
-export const CONTRACT: Readonly<Record<string, Check<World>>> = {
+export const CONTRACT: Readonly<Record<string, Check<EngineWorld>>> = {
   "it behaves like a Map, also after compactions and restarts": likeItsTwin,
   "a scan returns keys in order, page by page": pagesOfAScan,
   "invalid keys and partitions are refused, and so is every call after close()": whatItRefuses,

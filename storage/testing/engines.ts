@@ -8,13 +8,13 @@ import { openBitcaskEngine } from "../bitcask/engine.ts";
 import { openLsmEngine } from "../lsm/engine.ts";
 import { TINY } from "../lsm/testing/tiny.ts";
 import { openMemoryEngine } from "../memory/engine.ts";
-import type { Subject } from "./subject.ts";
+import type { EngineSubject } from "./subject.ts";
 
 /** The segments are small. So a few writes fill several segments, and the log has to be cleaned. */
 const SMALL = { segmentBytes: 2048, deadBytes: 1024, sync: "always" } as const;
 
 /** The engines, by name. */
-export const ENGINES: Readonly<Record<"memory" | "bitcask" | "lsm", Subject>> = {
+export const ENGINES: Readonly<Record<"memory" | "bitcask" | "lsm", EngineSubject>> = {
   memory: {
     name: "memory",
     open: (place) => openMemoryEngine({ ...place, ...SMALL }),
@@ -39,4 +39,4 @@ export const ENGINES: Readonly<Record<"memory" | "bitcask" | "lsm", Subject>> = 
 };
 
 /** The names of the engines. */
-export type EngineName = keyof typeof ENGINES;
+export type TestedEngine = keyof typeof ENGINES;

@@ -16,16 +16,16 @@ import {
   calmOperation,
   keyOf,
   mortalOperation,
-  type Operation,
   recordOf,
+  type StoryOperation,
 } from "./operation.ts";
 import { play, stories } from "./stories.ts";
-import type { Check, FaultyWorld, Missed, Subject } from "./subject.ts";
+import type { Check, EngineSubject, FaultyWorld, Missed } from "./subject.ts";
 import { copiesDurably } from "./upkeep.ts";
 
 /** A fixed workload: batches, removals, a dropped partition, pauses, and enough dead bytes for a compaction. */
-function workload(): Operation[] {
-  const operations: Operation[] = [];
+function workload(): StoryOperation[] {
+  const operations: StoryOperation[] = [];
   for (let i = 0; i < 30; i++) {
     const size = i % 5 === 4 ? null : 40 + 7 * (i % 13);
     operations.push({
@@ -42,7 +42,7 @@ function workload(): Operation[] {
 }
 
 async function crashesAtEveryChange(
-  subject: Subject,
+  subject: EngineSubject,
   newWorld: (seed: number) => FaultyWorld,
 ): Promise<void> {
   const calm = newWorld(0);
@@ -70,7 +70,10 @@ async function crashesAtEveryChange(
 }
 
 /** The engines write records of different sizes in different ways: large records are not copied to a buffer. */
-async function anySizeIsDurable(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function anySizeIsDurable(
+  subject: EngineSubject,
+  newWorld: (seed: number) => FaultyWorld,
+): Promise<void> {
   for (const size of [0, 1_000, 32_768, 300_000]) {
     // The seed decides what a power cut leaves of the unsynced data: nothing, some or all of it.
     for (let seed = 1; seed <= 8; seed++) {
@@ -90,7 +93,10 @@ async function anySizeIsDurable(subject: Subject, newWorld: (seed: number) => Fa
 }
 
 /** Otherwise a caller that remembers the id believes that the store has lost data. */
-async function itsIdIsDurable(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function itsIdIsDurable(
+  subject: EngineSubject,
+  newWorld: (seed: number) => FaultyWorld,
+): Promise<void> {
   for (let seed = 1; seed <= 8; seed++) {
     const world = newWorld(seed);
     const { storeId } = await world.settle(subject.open(world.place()));
@@ -101,15 +107,21 @@ async function itsIdIsDurable(subject: Subject, newWorld: (seed: number) => Faul
   }
 }
 
-async function crashesAnywhere(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function crashesAnywhere(
+  subject: EngineSubject,
+  newWorld: (seed: number) => FaultyWorld,
+): Promise<void> {
   await fc.assert(stories(subject, newWorld, mortalOperation), { numRuns: 150 });
 }
 
-async function anythingAtAll(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function anythingAtAll(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   await fc.assert(stories(subject, newWorld, anyOperation), { numRuns: 300 });
 }
 
-async function batchesAreAtomic(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function batchesAreAtomic(
+  subject: EngineSubject,
+  newWorld: (seed: number) => FaultyWorld,
+): Promise<void> {
   const keys = [Uint8Array.of(1), Uint8Array.of(2), Uint8Array.of(3)];
   for (let seed = 1; seed <= 60; seed++) {
     const world = newWorld(seed);
@@ -133,7 +145,7 @@ async function batchesAreAtomic(subject: Subject, newWorld: (seed: number) => Fa
  * After a failed sync, the next process may read data that never reached the disk. If the process returns this data,
  * the data must survive a power cut.
  */
-async function failedSync(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function failedSync(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   const some = fc.array(calmOperation, { minLength: 10, maxLength: 40, size: "max" });
   const property = fc.asyncProperty(fc.nat(), some, fc.boolean(), async (seed, operations, isPowerCut) => {
     await play(subject, newWorld(seed), [
@@ -149,7 +161,10 @@ async function failedSync(subject: Subject, newWorld: (seed: number) => FaultyWo
   await fc.assert(property, { numRuns: 100 });
 }
 
-async function poisonedForGood(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function poisonedForGood(
+  subject: EngineSubject,
+  newWorld: (seed: number) => FaultyWorld,
+): Promise<void> {
   const world = newWorld(3);
   const engine = await world.settle(subject.open(world.place()));
   const put = (k: number) => engine.write([{ partition: 0, key: keyOf(k), record: recordOf(k, 50) }]);
@@ -168,7 +183,7 @@ async function poisonedForGood(subject: Subject, newWorld: (seed: number) => Fau
   await assertRejects(() => world.settle(engine.close()), EngineError);
 }
 
-async function fullDisk(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function fullDisk(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   for (let seed = 0; seed < 20; seed++) {
     const world = newWorld(seed);
     let engine = await world.settle(subject.open(world.place()));
@@ -212,7 +227,7 @@ async function fullDisk(subject: Subject, newWorld: (seed: number) => FaultyWorl
  * If no file descriptor is left, calls that have to open a file fail or wait. `Story` checks that the store works again
  * later, in the same process.
  */
-async function noDescriptor(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function noDescriptor(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   const some = fc.array(calmOperation, { minLength: 20, maxLength: 60, size: "max" });
   const property = fc.asyncProperty(fc.nat(), some, fc.boolean(), async (seed, operations, isTotal) => {
     await play(subject, newWorld(seed), [
@@ -226,7 +241,7 @@ async function noDescriptor(subject: Subject, newWorld: (seed: number) => Faulty
   await fc.assert(property, { numRuns: 100 });
 }
 
-async function failedWrite(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function failedWrite(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   const some = fc.array(calmOperation, { maxLength: 40, size: "max" });
   const property = fc.asyncProperty(fc.nat(), some, async (seed, operations) => {
     await play(subject, newWorld(seed), [
@@ -239,7 +254,7 @@ async function failedWrite(subject: Subject, newWorld: (seed: number) => FaultyW
   await fc.assert(property, { numRuns: 100 });
 }
 
-async function failedOpen(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function failedOpen(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   for (const fault of ["writeErrorRate", "syncErrorRate", "exhaustedRate"] as const) {
     const world = newWorld(1);
     world.faults[fault] = 1;
@@ -251,7 +266,7 @@ async function failedOpen(subject: Subject, newWorld: (seed: number) => FaultyWo
   }
 }
 
-async function readOnlyDisk(subject: Subject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
+async function readOnlyDisk(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   const world = newWorld(1);
   await world.settle((await world.settle(subject.open(world.place()))).close());
   world.faults.readOnly = true;

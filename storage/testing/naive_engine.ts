@@ -17,10 +17,10 @@ import {
   type ScanPage,
 } from "../engine/engine.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
-import type { Place, Subject } from "./subject.ts";
+import type { EngineLocation, EngineSubject } from "./subject.ts";
 
 /** A bug of the engine, or none. */
-export type Bug =
+export type EngineBug =
   | "none"
   | "acknowledges writes before the sync"
   | "loses a record while cleaning"
@@ -42,11 +42,11 @@ export type Bug =
   | "never syncs a copy";
 
 /** The engine with one bug, for the conformance suite. */
-export function naiveEngine(bug: Bug): Subject {
+export function naiveEngine(bug: EngineBug): EngineSubject {
   return {
     name: bug === "none" ? "naive engine" : `naive (${bug})`,
     files: { segment: /\.log(\.tmp)?$/ },
-    async open(place: Place) {
+    async open(place: EngineLocation) {
       const sync = bug === "acknowledges writes before the sync" ? "never" : "always";
       const keys = new Map<string, Uint8Array>();
       let id = "";
@@ -99,8 +99,8 @@ class NaiveEngine implements Engine {
     readonly storeId: string,
     readonly journal: Journal,
     readonly keys: Map<string, Uint8Array>,
-    readonly bug: Bug,
-    readonly place: Place,
+    readonly bug: EngineBug,
+    readonly place: EngineLocation,
   ) {
     this.damageAtOpen = journal.damageAtOpen;
   }

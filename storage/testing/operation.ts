@@ -60,10 +60,10 @@ export type MachineOperation =
   | { readonly kind: "heal" };
 
 /** An operation of a story. */
-export type Operation = StoreOperation | MachineOperation;
+export type StoryOperation = StoreOperation | MachineOperation;
 
 /** Maps each kind of operation to its weight. An operation with a higher weight is chosen more often. */
-type Weights = Readonly<Record<Operation["kind"], number>>;
+type Weights = Readonly<Record<StoryOperation["kind"], number>>;
 
 const partition = fc.constantFrom(0, 1, 65535);
 const size = fc.oneof(
@@ -79,7 +79,7 @@ function just<const T>(value: T): fc.Arbitrary<T> {
   return fc.constant(value);
 }
 
-const ARBITRARIES: { readonly [K in Operation["kind"]]: fc.Arbitrary<Operation & { kind: K }> } = {
+const ARBITRARIES: { readonly [K in StoryOperation["kind"]]: fc.Arbitrary<StoryOperation & { kind: K }> } = {
   write: fc.record({ kind: just("write"), changes }),
   drop: fc.record({ kind: just("drop"), p: partition }),
   scan: fc.record({
@@ -130,21 +130,21 @@ const CALM: Weights = {
   heal: 0,
 };
 
-function anyOf(weights: Weights): fc.Arbitrary<Operation> {
-  const kinds = Object.entries(weights) as [Operation["kind"], number][];
+function anyOf(weights: Weights): fc.Arbitrary<StoryOperation> {
+  const kinds = Object.entries(weights) as [StoryOperation["kind"], number][];
   return fc.oneof(
     ...kinds.filter(([, weight]) => weight > 0).map(([kind, weight]) => {
-      return { weight, arbitrary: ARBITRARIES[kind] as fc.Arbitrary<Operation> };
+      return { weight, arbitrary: ARBITRARIES[kind] as fc.Arbitrary<StoryOperation> };
     }),
   );
 }
 
 /** An operation on a machine that works. */
-export const calmOperation: fc.Arbitrary<Operation> = anyOf(CALM);
+export const calmOperation: fc.Arbitrary<StoryOperation> = anyOf(CALM);
 /** Like {@link calmOperation}, but the process may also end, and the power may fail. */
-export const mortalOperation: fc.Arbitrary<Operation> = anyOf({ ...CALM, kill: 2, power: 3 });
+export const mortalOperation: fc.Arbitrary<StoryOperation> = anyOf({ ...CALM, kill: 2, power: 3 });
 /** Any operation, including all faults of the disk. */
-export const anyOperation: fc.Arbitrary<Operation> = anyOf({
+export const anyOperation: fc.Arbitrary<StoryOperation> = anyOf({
   ...CALM,
   kill: 2,
   power: 3,

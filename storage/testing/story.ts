@@ -13,9 +13,15 @@ import { LIMITS } from "../util/limits.ts";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { type Change, type Engine, EngineError, type ScanPage } from "../engine/engine.ts";
 import { assertLike } from "./likeness.ts";
-import { keyOf, type MachineOperation, type Operation, recordOf, type SmallChange } from "./operation.ts";
+import {
+  keyOf,
+  type MachineOperation,
+  recordOf,
+  type SmallChange,
+  type StoryOperation,
+} from "./operation.ts";
 import { ScanCursor } from "./scan_cursor.ts";
-import type { FaultyWorld, Subject, World } from "./subject.ts";
+import type { EngineSubject, EngineWorld, FaultyWorld } from "./subject.ts";
 import { Twin } from "./twin.ts";
 
 /** Most bytes of a page. */
@@ -32,9 +38,9 @@ const FAULTLESS = {
 const POISONS: ReadonlySet<string> = new Set(["writeErrorRate", "syncErrorRate"]);
 
 /** Runs one story. */
-export class Story {
-  readonly #subject: Subject;
-  readonly #world: World;
+export class StoryRunner {
+  readonly #subject: EngineSubject;
+  readonly #world: EngineWorld;
   readonly #twin = new Twin();
   readonly #cursors = new Map<number, ScanCursor>();
   /** Null when no process runs, or when it could not open the store. */
@@ -50,13 +56,13 @@ export class Story {
   /** Whether a write or a sync may have failed since the machine last worked. */
   #mayBePoisoned = false;
 
-  constructor(subject: Subject, world: World) {
+  constructor(subject: EngineSubject, world: EngineWorld) {
     this.#subject = subject;
     this.#world = world;
   }
 
   /** Run one operation. */
-  async play(operation: Operation): Promise<void> {
+  async play(operation: StoryOperation): Promise<void> {
     switch (operation.kind) {
       case "kill":
       case "power":
@@ -204,7 +210,7 @@ export class Story {
 
   // --- the store ----------------------------------------------------------------------------------------------
 
-  async #do(engine: Engine, operation: Exclude<Operation, MachineOperation>): Promise<void> {
+  async #do(engine: Engine, operation: Exclude<StoryOperation, MachineOperation>): Promise<void> {
     switch (operation.kind) {
       case "write":
         return this.#begin(this.#write(engine, operation.changes));
@@ -359,11 +365,11 @@ export class Story {
   }
 }
 
-function isFaulty(world: World): world is FaultyWorld {
+function isFaulty(world: EngineWorld): world is FaultyWorld {
   return "faults" in world;
 }
 
 /** Let time pass on the clock of the process. */
-function pass(world: World, ms: number): Promise<void> {
+function pass(world: EngineWorld, ms: number): Promise<void> {
   return new Promise((resolve) => void world.place().clock.after(ms, resolve));
 }

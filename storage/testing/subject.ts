@@ -8,27 +8,27 @@ import type { Environment } from "../env/environment.ts";
 import type { Engine } from "../engine/engine.ts";
 
 /** The environment of an engine, and where its files are. */
-export interface Place extends Environment {
+export interface EngineLocation extends Environment {
   /** The directory of the store. */
   readonly directory: string;
 }
 
 /** An engine to test. */
-export interface Subject {
+export interface EngineSubject {
   /** The name of the engine, for the names of tests. */
   readonly name: string;
   /** False: `count`, and the keys and live bytes of `stats`, may count an overwritten key more than once. */
   readonly exactCounts?: boolean;
   /** Open the engine, with the sync policy `always`. Small segments, tables and buffers make a short test do more. */
-  open(place: Place): Promise<Engine>;
+  open(place: EngineLocation): Promise<Engine>;
   /** The kinds of files that the engine writes, with a pattern for their paths. A long workload writes to all. */
   readonly files?: Readonly<Record<string, RegExp>>;
 }
 
 /** A machine to test an engine on. */
-export interface World {
+export interface EngineWorld {
   /** The environment of the running process, and the directory of the store, which is the same on every call. */
-  place(): Place;
+  place(): EngineLocation;
   /** Let time pass until a promise settles. */
   settle<T>(promise: Promise<T>): Promise<T>;
   /** Let time pass until a promise settles or the process ends. Resolves to false when the process has ended. */
@@ -43,8 +43,8 @@ export interface Missed {
   readonly path: string;
 }
 
-/** A machine that fails on demand. After its process has ended, {@link World.place} belongs to a new process. */
-export interface FaultyWorld extends World {
+/** A machine that fails on demand. After its process has ended, {@link EngineWorld.place} belongs to a new process. */
+export interface FaultyWorld extends EngineWorld {
   /** Let time pass. */
   runFor(ms: number): Promise<void>;
   /** Cut the power instead of making the `count`-th change of the disk from now on (1: the next one). */
@@ -79,4 +79,7 @@ export interface FaultyWorld extends World {
 }
 
 /** A test of an engine. `newWorld` creates a machine from a seed. */
-export type Check<W extends World> = (subject: Subject, newWorld: (seed: number) => W) => Promise<void>;
+export type Check<W extends EngineWorld> = (
+  subject: EngineSubject,
+  newWorld: (seed: number) => W,
+) => Promise<void>;

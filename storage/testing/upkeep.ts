@@ -8,7 +8,7 @@ import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { type Engine, EngineError } from "../engine/engine.ts";
 import { bytesIn } from "./directory.ts";
 import { keyOf, recordOf } from "./operation.ts";
-import type { FaultyWorld, Place, Subject, World } from "./subject.ts";
+import type { EngineLocation, EngineSubject, EngineWorld, FaultyWorld } from "./subject.ts";
 
 /** Most bytes that an almost empty store may take. */
 const NEXT_TO_NOTHING = 64 * 1024;
@@ -17,7 +17,7 @@ const ROUNDS = 30;
 const KEYS = 13;
 
 /** Write every key once in each round, in three partitions. Each record has the number of its round. */
-async function fill(world: World, engine: Engine, from: number, rounds: number): Promise<void> {
+async function fill(world: EngineWorld, engine: Engine, from: number, rounds: number): Promise<void> {
   for (let round = from; round < from + rounds; round++) {
     for (let k = 0; k < KEYS; k++) await putPatiently(world, engine, k, round);
   }
@@ -28,7 +28,7 @@ function put(engine: Engine, k: number, round: number): Promise<void> {
 }
 
 /** Write a key. On a busy machine the engine may be overloaded. Then try again a little later, as a client does. */
-async function putPatiently(world: World, engine: Engine, k: number, round: number): Promise<void> {
+async function putPatiently(world: EngineWorld, engine: Engine, k: number, round: number): Promise<void> {
   for (let tries = 1;; tries++) {
     try {
       return await world.settle(put(engine, k, round));
@@ -57,7 +57,10 @@ function all(round: number): number[] {
 }
 
 /** Compaction leaves little more than the live records, and the engine takes writes meanwhile. */
-export async function compactsAway(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+export async function compactsAway(
+  subject: EngineSubject,
+  newWorld: (seed: number) => EngineWorld,
+): Promise<void> {
   const world = newWorld(1);
   const engine = await world.settle(subject.open(world.place()));
   await fill(world, engine, 1, ROUNDS);
@@ -78,7 +81,10 @@ export async function compactsAway(subject: Subject, newWorld: (seed: number) =>
 }
 
 /** When everything has been removed, compaction leaves almost nothing on disk. */
-export async function compactsToNothing(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+export async function compactsToNothing(
+  subject: EngineSubject,
+  newWorld: (seed: number) => EngineWorld,
+): Promise<void> {
   const world = newWorld(1);
   let engine = await world.settle(subject.open(world.place()));
   await fill(world, engine, 1, ROUNDS);
@@ -97,12 +103,15 @@ export async function compactsToNothing(subject: Subject, newWorld: (seed: numbe
   await world.settle(engine.close());
 }
 
-function copyOf(place: Place, name = "copy"): Place {
+function copyOf(place: EngineLocation, name = "copy"): EngineLocation {
   return { ...place, directory: `${place.directory}-${name}` };
 }
 
 /** A copy has everything that was acknowledged before the call. */
-export async function copiesItself(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+export async function copiesItself(
+  subject: EngineSubject,
+  newWorld: (seed: number) => EngineWorld,
+): Promise<void> {
   const world = newWorld(1);
   const engine = await world.settle(subject.open(world.place()));
   await fill(world, engine, 1, ROUNDS);
@@ -125,10 +134,13 @@ export async function copiesItself(subject: Subject, newWorld: (seed: number) =>
 }
 
 /** Copies never change, whatever happens to the original. */
-export async function copiesStay(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
+export async function copiesStay(
+  subject: EngineSubject,
+  newWorld: (seed: number) => EngineWorld,
+): Promise<void> {
   const world = newWorld(1);
   const engine = await world.settle(subject.open(world.place()));
-  const copies: { place: Place; bytes: Map<string, Uint8Array> }[] = [];
+  const copies: { place: EngineLocation; bytes: Map<string, Uint8Array> }[] = [];
   for (let n = 0; n < 8; n++) {
     await world.settle(put(engine, n, 1));
     const place = copyOf(world.place(), `copy-${n}`);
@@ -143,7 +155,7 @@ export async function copiesStay(subject: Subject, newWorld: (seed: number) => W
 
 /** Cut the power at every change that copying makes. The original must be intact, and the copy too, if it opens. */
 export async function copiesDurably(
-  subject: Subject,
+  subject: EngineSubject,
   newWorld: (seed: number) => FaultyWorld,
 ): Promise<void> {
   let isDone = false;

@@ -6,7 +6,7 @@
 
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
-import type { FaultyWorld, Missed, Place, World } from "./subject.ts";
+import type { EngineLocation, EngineWorld, FaultyWorld, Missed } from "./subject.ts";
 
 const NODE = "n1";
 const LIMIT_MS = 200_000;
@@ -39,7 +39,7 @@ export class SimulatedWorld implements FaultyWorld {
     return this.disk.faults;
   }
 
-  place(): Place {
+  place(): EngineLocation {
     return { ...this.#simulation.environment(NODE), directory: "data/store" };
   }
 
@@ -98,7 +98,7 @@ export function simulatedWorld(seed: number): SimulatedWorld {
 }
 
 /** Run a test on this machine, in temporary directories that are removed afterwards. */
-export async function onRealDisk(check: (newWorld: () => World) => Promise<void>): Promise<void> {
+export async function onRealDisk(check: (newWorld: () => EngineWorld) => Promise<void>): Promise<void> {
   const root = Deno.makeTempDirSync({ prefix: "denamo-" });
   let count = 0;
   const newWorld = () => {

@@ -1,16 +1,16 @@
 /**
  * A layout declares how a value is written as bytes. The type of the value, its encoder and its checking decoder all
- * follow from this one declaration. Numbers are big-endian. `shape.ts` does the same for MessagePack.
+ * follow from this one declaration. Numbers are big-endian. `schema.ts` does the same for MessagePack.
  *
  * @example
  * ```ts
  * import { readWhole } from "./byte_reader.ts";
- * import { bytesOf, type LaidOut, optional, rest, struct, u16, u8 } from "./binary.ts";
+ * import { encodeWhole, type LaidOut, optional, rest, struct, u16, u8 } from "./binary.ts";
  * import { assertEquals } from "@std/assert";
  *
  * const request = struct({ flags: u8, partition: u16, limit: optional(4, u8), key: rest });
  * const value: LaidOut<typeof request> = { partition: 258, limit: 9, key: Uint8Array.of(7) };
- * const bytes = bytesOf(request, value);
+ * const bytes = encodeWhole(request, value);
  * assertEquals([...bytes], [4, 1, 2, 9, 7]);
  * assertEquals(readWhole(bytes, request.read), value);
  * ```
@@ -19,7 +19,7 @@
 import type { ByteReader } from "./byte_reader.ts";
 import { ByteWriter } from "./byte_writer.ts";
 import { encodeUtf8 } from "./bytes.ts";
-import type { Flat, Same } from "./shape.ts";
+import type { Flat, Same } from "./schema.ts";
 
 /**
  * Writes and reads values of one type. A {@link struct} passes `flags` to its fields: a number whose bits store the
@@ -43,7 +43,7 @@ export interface Layout<T> {
 export type LaidOut<L> = L extends Layout<infer T> ? T : never;
 
 /** Encodes one value. `readWhole` decodes it. */
-export function bytesOf<T>(layout: Layout<T>, value: T): Uint8Array {
+export function encodeWhole<T>(layout: Layout<T>, value: T): Uint8Array {
   const writer = new ByteWriter();
   layout.write(writer, value);
   return writer.result;
@@ -255,7 +255,7 @@ export const instant: Layout<number> = {
   read: (from) => (from as ByteReader & InstantReader).instantOf(from.u32()),
 };
 
-type Fields = { readonly [name: string]: Layout<unknown> };
+type FieldLayouts = { readonly [name: string]: Layout<unknown> };
 type OptionalNames<F> = { [K in keyof F]: undefined extends LaidOut<F[K]> ? K : never }[keyof F];
 type StructOf<F> = Flat<
   & { readonly [K in keyof F as Exclude<K, "flags" | OptionalNames<F>>]: LaidOut<F[K]> }
@@ -271,7 +271,7 @@ type StructOf<F> = Flat<
  * with `new Function`. This is safe, because only the names of the fields and a bit mask are inserted into their
  * source.
  */
-export function struct<F extends Fields>(fields: F): Layout<StructOf<F>> {
+export function struct<F extends FieldLayouts>(fields: F): Layout<StructOf<F>> {
   const all = Object.keys(fields);
   const names = all.filter((name) => name !== "flags");
   const having = (part: keyof Layout<unknown>) => names.filter((name) => fields[name]![part]);

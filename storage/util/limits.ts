@@ -23,8 +23,8 @@ export const LIMITS = {
   /** Replaces `objectBytes` for an import. It is the size of the largest object that a store can hold. */
   importedObjectBytes: 48 * MIB - 64 * KIB,
   /** Maximum number of entries in a key's version vector. A node's first write to the key after a restart adds one. */
-  clockEntries: 4096,
-  /** Maximum version vector entries after a write. Lower than `clockEntries`, because merging may add more entries. */
+  vectorEntries: 4096,
+  /** Maximum version vector entries after a write. Lower than `vectorEntries`, because merging may add more entries. */
   newClockEntries: 1024,
   /** From this many version vector entries on, a re-sent write adds no retry marker, and may become two siblings. */
   markedClockEntries: 512,
@@ -166,7 +166,7 @@ const RELATIONS = {
     LIMITS.replicas * LIMITS.objectBytes + 64 * KIB <= LIMITS.messageBytes,
   "an item must fit a stored key": 3 * LIMITS.keyBytes + 5 <= LIMITS.storedKeyBytes,
   "a value must fit an object": LIMITS.valueBytes < LIMITS.objectBytes,
-  "merged version vectors must fit clockEntries": LIMITS.newClockEntries * 4 <= LIMITS.clockEntries,
+  "merged version vectors must fit vectorEntries": LIMITS.newClockEntries * 4 <= LIMITS.vectorEntries,
   "retry markers must leave room for stores": LIMITS.markedClockEntries < LIMITS.newClockEntries,
   "a value must fit the large writes": LIMITS.valueBytes <= LIMITS.largeWriteBytes,
   "an object must fit a batch": LIMITS.objectBytes + 64 * KIB <= LIMITS.batchBytes,

@@ -8,7 +8,7 @@
  *
  * The decoder in this file checks the bytes while it reads them. Every declared length must fit the remaining bytes.
  * Nesting and the number of values are limited. Only values that the encoder can write are accepted: plain objects,
- * arrays, strings, finite numbers, booleans, null, and `Uint8Array`s, which share the memory of the input. `shape.ts`
+ * arrays, strings, finite numbers, booleans, null, and `Uint8Array`s, which share the memory of the input. `schema.ts`
  * then checks the fields. The tests compare the encoder's bytes with those of `@std/msgpack`.
  */
 

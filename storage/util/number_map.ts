@@ -7,11 +7,11 @@
  * spent 40 % of its time on these collections. This map removes an entry in place, so nothing points to it any more.
  */
 
-interface Entry<V> {
+interface BucketEntry<V> {
   readonly key: number;
   value: V;
   /** The next entry in the same bucket. */
-  next: Entry<V> | null;
+  next: BucketEntry<V> | null;
 }
 
 /**
@@ -32,7 +32,7 @@ interface Entry<V> {
 export class NumberMap<V> {
   size = 0;
   /** The number of buckets is a power of two, and at least `size`. */
-  #buckets: (Entry<V> | null)[] = new Array(8).fill(null);
+  #buckets: (BucketEntry<V> | null)[] = new Array(8).fill(null);
 
   get(key: number): V | undefined {
     return this.#find(key)?.value;
@@ -48,7 +48,7 @@ export class NumberMap<V> {
   /** Removes a key. Returns its value; undefined if the map did not have the key. */
   delete(key: number): V | undefined {
     const bucket = key & this.#buckets.length - 1;
-    let before: Entry<V> | null = null;
+    let before: BucketEntry<V> | null = null;
     for (let entry = this.#buckets[bucket] ?? null; entry !== null; before = entry, entry = entry.next) {
       if (entry.key !== key) continue;
       if (before === null) this.#buckets[bucket] = entry.next;
@@ -72,20 +72,20 @@ export class NumberMap<V> {
     }
   }
 
-  #find(key: number): Entry<V> | null {
+  #find(key: number): BucketEntry<V> | null {
     let entry = this.#buckets[key & this.#buckets.length - 1] ?? null;
     while (entry !== null && entry.key !== key) entry = entry.next;
     return entry;
   }
 
-  #link(entry: Entry<V>): void {
+  #link(entry: BucketEntry<V>): void {
     const bucket = entry.key & this.#buckets.length - 1;
     entry.next = this.#buckets[bucket] ?? null;
     this.#buckets[bucket] = entry;
   }
 
-  #entries(): Entry<V>[] {
-    const entries: Entry<V>[] = [];
+  #entries(): BucketEntry<V>[] {
+    const entries: BucketEntry<V>[] = [];
     if (this.size === 0) return entries;
     for (const first of this.#buckets) for (let entry = first; entry; entry = entry.next) entries.push(entry);
     return entries;

@@ -1,7 +1,7 @@
 /** The versions of the network protocol. */
 
 /** A protocol version. */
-export interface Version {
+export interface ProtocolVersion {
   /** The major version. It is incremented when a change breaks compatibility with older releases. */
   readonly major: number;
   /** The minor version. It is incremented for additions that keep compatibility with older releases. */
@@ -12,4 +12,4 @@ export interface Version {
  * The newest protocol version that this release speaks. The major number must be the same on both sides. If the minor
  * numbers differ, both sides speak the lower one: declare a field of a later minor version with `since` (`binary.ts`).
  */
-export const PROTOCOL_VERSION: Version = { major: 4, minor: 0 };
+export const PROTOCOL_VERSION: ProtocolVersion = { major: 4, minor: 0 };

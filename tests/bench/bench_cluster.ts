@@ -60,7 +60,7 @@ export class BenchCluster implements AsyncDisposable {
   }
 
   /** Starts writing on `connections` connections, as fast as possible or `perSecond` times a second in all. */
-  async write({ connections, key, valueBytes, replace = false, perSecond }: Writes): Promise<Streams> {
+  async write({ connections, key, valueBytes, replace = false, perSecond }: WriteLoad): Promise<Streams> {
     const value = crypto.getRandomValues(new Uint8Array(valueBytes));
     const senders: Send[] = [];
     for (let i = 0; i < connections; i++) {
@@ -89,7 +89,7 @@ export class BenchCluster implements AsyncDisposable {
 }
 
 /** The load of {@link BenchCluster.write}. */
-export interface Writes {
+export interface WriteLoad {
   readonly connections: number;
   /** Returns the key of the next write. */
   key(): Uint8Array;

@@ -4,7 +4,7 @@
  * FloorScenario}.
  */
 
-import type { Measured, Operation } from "./load.ts";
+import type { RequestKind, ScenarioResult } from "./load.ts";
 
 /** The result of a floor program for one scenario. */
 export interface FloorScenario {
@@ -21,13 +21,13 @@ export interface FloorScenario {
 }
 
 /** A scenario and its floor, with the medians of all rounds. */
-export interface Compared extends Measured {
+export interface Compared extends ScenarioResult {
   /** CPU time that the floor used for the same request; absent without a floor. */
   readonly floorCpuUs?: number;
 }
 
 /** The requests that the floor makes for each operation. */
-const COUNTERPARTS: Readonly<Record<Operation, readonly FloorScenario["operation"][]>> = {
+const COUNTERPARTS: Readonly<Record<RequestKind, readonly FloorScenario["operation"][]>> = {
   put: ["put"],
   get: ["get"],
   update: ["get", "put"],
@@ -45,7 +45,7 @@ export async function runFloor(program: string, flags: readonly string[]): Promi
 
 /** One result for each scenario: the medians of several rounds, and the CPU time of the floor. */
 export function compare(
-  rounds: readonly (readonly Measured[])[],
+  rounds: readonly (readonly ScenarioResult[])[],
   floors: readonly (readonly FloorScenario[])[],
 ): Compared[] {
   return rounds[0]!.map((first, index): Compared => {

@@ -2,9 +2,9 @@
 
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { compare } from "./floor.ts";
-import type { Measured, Operation } from "./load.ts";
+import type { RequestKind, ScenarioResult } from "./load.ts";
 
-function measured(operation: Operation, cpuUs: number): Measured {
+function measured(operation: RequestKind, cpuUs: number): ScenarioResult {
   const rest = { isEncrypted: false, perSecond: 1, p50: 1, p99: 1, p999: 1, failed: {} };
   return { operation, connections: 64, pipeline: 1, cpuUs, ...rest };
 }

@@ -131,13 +131,13 @@ function timeMessages(value: Uint8Array): Row[] {
   const crc = crc32c(value);
   const requestId = "0f".repeat(16);
   const put = { key: KEY, value, crc32c: crc, context: null, w: 0, requestId, forwarded: false };
-  const context = encodeContext({ clock: [{ actor: ACTOR, counter: 1 }] }, KEY, "c0".repeat(16));
+  const context = encodeContext({ vector: [{ writerId: ACTOR, counter: 1 }] }, KEY, "c0".repeat(16));
   const got = { ok: true, values: [{ value, crc32c: crc, writtenMs: 1 }], context } as const;
   return [
     ["put, client to node", time(() => wire.carry(PUT, put))],
     ["get, client to node", time(() => wire.carry(GET, { key: KEY, r: 0 }))],
     ["got, node to client", time(() => wire.carry(GOT, got))],
-    ["write, node to node", time(() => wire.carry(WRITE, { ...place, stamp: 0, object }))],
+    ["write, node to node", time(() => wire.carry(WRITE, { ...place, gcRound: 0, object }))],
     ["read, node to node", time(() => wire.carry(READ, place))],
     ["read-answer, node to node", time(() => wire.carry(READ_ANSWER, { ok: true, object }))],
   ];
@@ -151,14 +151,14 @@ function written(value: Uint8Array, actor = ACTOR): StoredObject {
 }
 
 function write(value: Uint8Array, actor: string, counter: number) {
-  const dot = { actor, counter };
+  const dot = { writerId: actor, counter };
   return { context: [], value, crc32c: crc32c(value), requestId: "0f".repeat(16), wallMs: 1, dot };
 }
 
 function timeObjects(value: Uint8Array): Row[] {
   const [mine, theirs] = [written(value), written(value, OTHER)];
   const bytes = encodeObject(mine);
-  const replacing = { ...write(value, ACTOR, 2), context: mine.clock, requestId: "1f".repeat(16) };
+  const replacing = { ...write(value, ACTOR, 2), context: mine.vector, requestId: "1f".repeat(16) };
   return [
     ["createVersion a new key", time(() => createVersion(null, write(value, ACTOR, 1)))],
     ["createVersion over a value seen", time(() => createVersion(mine, replacing))],

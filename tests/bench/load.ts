@@ -11,19 +11,19 @@
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { Slab } from "../../storage/util/slab.ts";
-import { Histogram } from "../../cli/bench/histogram.ts";
+import { LatencyHistogram } from "../../cli/bench/histogram.ts";
 import { type Send, Streams } from "../../cli/bench/streams.ts";
 import { inOrder } from "../../cli/common/in_order.ts";
 import { Client } from "../../net/client/client.ts";
 import type { ClientFailure } from "../../net/client/errors.ts";
 
 /** A kind of request. */
-export type Operation = "put" | "get" | "update" | "set";
+export type RequestKind = "put" | "get" | "update" | "set";
 
 /** One measurement. */
 export interface Scenario {
   /** The kind of request. */
-  readonly operation: Operation;
+  readonly operation: RequestKind;
   /** Number of connections, spread over the nodes. */
   readonly connections: number;
   /** Requests under way on each connection. */
@@ -55,7 +55,7 @@ export interface LoadPlan {
 }
 
 /** The result of a scenario. Latencies are in milliseconds. */
-export interface Measured extends Scenario {
+export interface ScenarioResult extends Scenario {
   /** Whether connections were encrypted. */
   readonly isEncrypted: boolean;
   /** Requests answered per second. */
@@ -118,7 +118,7 @@ class Material {
 const SET_KEYS = 1_000;
 
 /** How to send one request of each kind. */
-const SEND: Readonly<Record<Operation, (client: Client, material: Material, done: Done) => void>> = {
+const SEND: Readonly<Record<RequestKind, (client: Client, material: Material, done: Done) => void>> = {
   put: (client, material, done) => client.submitPut(material.fresh(), material.value, {}, done),
   get: (client, material, done) => client.submitGet(material.existing(), {}, done),
   set: (client, material, done) =>
@@ -133,12 +133,12 @@ const SEND: Readonly<Record<Operation, (client: Client, material: Material, done
 };
 
 /** Returns the function that sends one request after the other on a connection. */
-function sender(operation: Operation, client: Client, material: Material): Send {
+function sender(operation: RequestKind, client: Client, material: Material): Send {
   return (ended) =>
     SEND[operation](client, material, (outcome) => ended(operation, outcome.ok ? null : outcome.code));
 }
 
-async function measure(scenario: Scenario, material: Material): Promise<Measured> {
+async function measure(scenario: Scenario, material: Material): Promise<ScenarioResult> {
   const { operation, connections, pipeline } = scenario;
   const clients = await connect(material.target, connections);
   const nodes = await connect(material.target, material.target.addresses.length);
@@ -151,7 +151,7 @@ async function measure(scenario: Scenario, material: Material): Promise<Measured
   const startedAt = performance.now();
   const cpuBefore = await cpuMs(nodes);
   await sleep(material.plan.seconds);
-  const { latencies = new Histogram(), failures = [] } = streams.take().get(operation) ?? {};
+  const { latencies = new LatencyHistogram(), failures = [] } = streams.take().get(operation) ?? {};
   const seconds = (performance.now() - startedAt) / 1000;
   const cpuAfter = await cpuMs(nodes);
   await streams.stop();

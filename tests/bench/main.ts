@@ -15,7 +15,7 @@ import { duringJoin, steady } from "./endurance.ts";
 import { type Layer, timeLayers } from "./layers.ts";
 import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts";
 import { largeValues } from "./large_values.ts";
-import type { LoadPlan, Measured, Scenario, Target } from "./load.ts";
+import type { LoadPlan, Scenario, ScenarioResult, Target } from "./load.ts";
 import { straightToOwners } from "./owners.ts";
 import { hottest } from "./profile.ts";
 import { besideEtcd, besideRedis } from "./rivals.ts";
@@ -152,7 +152,7 @@ async function measureCluster(flags: Values<typeof FLAGS>, directory: string): P
       )
     );
     const { keys, seconds, "value-bytes": valueBytes } = flags;
-    const rounds: Measured[][] = [];
+    const rounds: ScenarioResult[][] = [];
     const floors: FloorScenario[][] = [];
     for (let round = 1; round <= flags.rounds; round++) {
       terminal.err(`round ${round} of ${flags.rounds}: writing ${keys} keys\n`);
@@ -177,15 +177,15 @@ async function measureCluster(flags: Values<typeof FLAGS>, directory: string): P
 }
 
 /** Run the load in a process of its own. Each line that it prints is the result of one scenario. */
-async function runLoad(plan: LoadPlan): Promise<Measured[]> {
+async function runLoad(plan: LoadPlan): Promise<ScenarioResult[]> {
   const program = new URL("./load.ts", import.meta.url).href;
   const process = new Deno.Command(Deno.execPath(), {
     args: ["run", "--quiet", "--no-prompt", "--allow-net", program, JSON.stringify(plan)],
     stdout: "piped",
   }).spawn();
-  const measured: Measured[] = [];
+  const measured: ScenarioResult[] = [];
   await eachLine(process.stdout, (line) => {
-    const scenario: Measured = JSON.parse(line);
+    const scenario: ScenarioResult = JSON.parse(line);
     measured.push(scenario);
     const { operation, connections, pipeline, perSecond, isEncrypted } = scenario;
     const how = isEncrypted ? ", encrypted" : "";

@@ -7,7 +7,7 @@ import { testTrust } from "../../actors/node/testing/trust.ts";
 import { coordinator } from "../../actors/coordinator/coordinator.ts";
 import { COORDINATOR_CORE } from "../../actors/coordinator/coordinator_core.ts";
 import type { CoordinatorProtocol, OriginProtocol } from "../../actors/messages/coordinator_protocol.ts";
-import { Collection, NO_ROUNDS } from "../../actors/dynamo/recovery/gc_rounds.ts";
+import { GcRounds, NO_ROUNDS } from "../../actors/dynamo/recovery/gc_rounds.ts";
 import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
 import { replicaStore } from "../../actors/replica_store/replica_store.ts";
 import type { Ring } from "../../actors/dynamo/ring/ring.ts";
@@ -127,11 +127,11 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
   const system = new ActorSystem({ node, environment });
   const manager: ActorSpec<Pick<RingManagerProtocol, "current">> = {
     name: "ring_manager",
-    start: () => ({ current: () => ({ ring: RING, isFenced: false }) }),
+    start: () => ({ current: () => ({ ring: RING, writesBlocked: false }) }),
   };
   const door: ActorSpec<OriginProtocol> = { name: "listener", start: () => ({ answer: answers.add }) };
   const trust = testTrust();
-  const collection = new Collection({
+  const gcRounds = new GcRounds({
     node,
     known: NO_ROUNDS,
     trust,
@@ -151,15 +151,15 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
         node,
         open,
         trust,
-        collection,
-        current: () => ({ ring: RING, isFenced: false }),
+        gcRounds,
+        current: () => ({ ring: RING, writesBlocked: false }),
         core: REPLICA_STORE_CORE,
       }),
       coordinator({
         wallMs: () => null,
         onReach: () => {},
         node,
-        collection,
+        gcRounds,
         budget: FREE,
         conflicts: "siblings",
         quorum: { r: 2, w: 2, sloppy: false },

@@ -8,7 +8,7 @@ import { counted, duration, size } from "../../cli/common/paint.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { until } from "../outside/harness.ts";
 import { Customers } from "./customers.ts";
-import { Fleet, type Place } from "./fleet.ts";
+import { Fleet, type NodeNumber } from "./fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
 import { Watch } from "./watch.ts";
@@ -32,7 +32,7 @@ interface Stage {
   /** Replicas of a key. */
   readonly n: number;
   /** The node that goes away. It is not the node that the others have joined. */
-  readonly victim: Place;
+  readonly victim: NodeNumber;
 }
 
 /** Run the campaign once. Returns what is wrong, one line each. */
@@ -118,7 +118,7 @@ async function settle({ run, fleet, customers, watch, n, victim }: Stage, when: 
 
 /** Whether nothing moves, no partition is incomplete, and all members are alive. */
 function isAtRest({ state, moves, store, members, alive }: NodeStatus): boolean {
-  return state === "serving" && moves === null && store.notWhole === 0 && alive === members;
+  return state === "serving" && moves === null && store.incomplete === 0 && alive === members;
 }
 
 /** Whether the node is also known to agree with the other replicas, and keeps no hints. */

@@ -6,7 +6,7 @@
  */
 
 import { Client, DenamoError } from "../../mod.ts";
-import { Histogram } from "../../cli/bench/histogram.ts";
+import { LatencyHistogram } from "../../cli/bench/histogram.ts";
 import { sleep } from "../outside/harness.ts";
 import type { Ledger } from "./ledger.ts";
 
@@ -33,7 +33,7 @@ const MAY_PASS: ReadonlySet<string> = new Set([
 ]);
 
 /** Measurements since the last call of {@link Customers.take}. */
-export interface Tally {
+export interface CustomerCounts {
   /** Answered requests per second. */
   readonly perSecond: number;
   /** The 99th percentile of the latency, in milliseconds. */
@@ -60,7 +60,7 @@ export class Customers implements AsyncDisposable {
   readonly #perSecond: number;
   readonly #streams: Promise<void>[] = [];
   #all = 0;
-  #latencies = new Histogram();
+  #latencies = new LatencyHistogram();
   #slowest = 0;
   #since = performance.now();
   #isStopping = false;
@@ -91,14 +91,14 @@ export class Customers implements AsyncDisposable {
   }
 
   /** Return the measurements since the last call. */
-  take(): Tally {
+  take(): CustomerCounts {
     const now = performance.now();
     const tally = {
       perSecond: Math.round(this.#latencies.count / Math.max(0.001, (now - this.#since) / 1000)),
       p99: this.#latencies.quantile(0.99),
       slowest: this.#slowest,
     };
-    this.#latencies = new Histogram();
+    this.#latencies = new LatencyHistogram();
     this.#slowest = 0;
     this.#since = now;
     return tally;

@@ -9,7 +9,7 @@
  */
 
 /** What became of an element. */
-export type Fate =
+export type ElementState =
   /** The add was acknowledged, and the element is there in the end. */
   | "stable"
   /** The add was acknowledged, and the element is not there in the end. */
@@ -28,7 +28,7 @@ export type Fate =
   | "in doubt";
 
 /** All fates, in the order of the table. */
-export const FATES: readonly Fate[] = [
+export const FATES: readonly ElementState[] = [
   "stable",
   "removed",
   "recovered",
@@ -55,7 +55,7 @@ export function newElement(): Element {
 }
 
 /** The fate of an element. `isThere`: whether it is there in the end. */
-export function fateOf({ addedAt, removal, wasMissed }: Element, isThere: boolean): Fate {
+export function chooseRecovery({ addedAt, removal, wasMissed }: Element, isThere: boolean): ElementState {
   if (removal === "acknowledged") return isThere ? "resurrected" : "removed";
   if (removal === "begun") return "in doubt";
   if (addedAt === null) return isThere ? "recovered" : "never read";
@@ -64,14 +64,14 @@ export function fateOf({ addedAt, removal, wasMissed }: Element, isThere: boolea
 }
 
 /** How many elements had each fate. */
-export type Fates = Readonly<Record<Fate, number>>;
+export type Fates = Readonly<Record<ElementState, number>>;
 
 /** Count the fates of all elements. */
 export function countFates(
   elements: ReadonlyMap<string, Element>,
   isThere: (name: string) => boolean,
 ): Fates {
-  const counts = Object.fromEntries(FATES.map((fate) => [fate, 0])) as Record<Fate, number>;
-  for (const [name, element] of elements) counts[fateOf(element, isThere(name))]++;
+  const counts = Object.fromEntries(FATES.map((fate) => [fate, 0])) as Record<ElementState, number>;
+  for (const [name, element] of elements) counts[chooseRecovery(element, isThere(name))]++;
   return counts;
 }

@@ -2,10 +2,10 @@
 
 import type { NodeStatus, PartitionsView, Preview } from "../../actors/messages/operator_protocol.ts";
 import { Client } from "../../mod.ts";
-import { denamo, freePorts, joined, Scratch, Server, sleep, until } from "../outside/harness.ts";
+import { denamo, freePorts, joined, Scratch, ServerProcess, sleep, until } from "../outside/harness.ts";
 
 /** The number of a node, from 0. A node that returns keeps its number. */
-export type Place = number;
+export type NodeNumber = number;
 
 /** Pause before a refused command is tried again. */
 const AGAIN_MS = 300;
@@ -16,8 +16,8 @@ const TRIES = 20;
 export class Fleet implements AsyncDisposable {
   readonly #flags: readonly string[];
   readonly #ports: readonly number[];
-  readonly #servers = new Map<Place, Server>();
-  readonly #doors = new Map<Place, Client>();
+  readonly #servers = new Map<NodeNumber, ServerProcess>();
+  readonly #doors = new Map<NodeNumber, Client>();
   readonly #scratch = new Scratch();
 
   private constructor(most: number, flags: readonly string[]) {
@@ -46,7 +46,7 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** The numbers of the running nodes. */
-  get places(): Place[] {
+  get places(): NodeNumber[] {
     return [...this.#servers].filter(([, server]) => server.alive).map(([place]) => place).sort();
   }
 
@@ -56,36 +56,36 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** The address of a node. */
-  address(place: Place): string {
+  address(place: NodeNumber): string {
     return `127.0.0.1:${this.#ports[place]}`;
   }
 
   /** The latest process of a node. */
-  server(place: Place): Server {
+  server(place: NodeNumber): ServerProcess {
     return this.#servers.get(place)!;
   }
 
   /** Start a node on its directory. Resolves when the node serves requests. */
-  async boot(place: Place): Promise<void> {
+  async boot(place: NodeNumber): Promise<void> {
     const where = ["--port", String(this.#ports[place]), "--storage-path", this.#directory(place)];
-    const server = new Server([...where, "--log-level", "warn", ...this.#flags]);
+    const server = new ServerProcess([...where, "--log-level", "warn", ...this.#flags]);
     this.#servers.set(place, server);
     await server.serving();
   }
 
   /** Kill a node with `kill -9`. */
-  async kill(place: Place): Promise<void> {
+  async kill(place: NodeNumber): Promise<void> {
     await this.server(place).kill();
     await this.#hangUp(place);
   }
 
   /** Remove the directory of a node, as if it had a new disk. */
-  wipe(place: Place): void {
+  wipe(place: NodeNumber): void {
     Deno.removeSync(this.#directory(place), { recursive: true });
   }
 
   /** Run `denamo` with these arguments at a node, and return its output. Rejects when every try fails. */
-  async command(place: Place, words: readonly string[]): Promise<string> {
+  async command(place: NodeNumber, words: readonly string[]): Promise<string> {
     let said = "";
     for (let tries = 0; tries < TRIES; tries++) {
       const { code, out, err } = await denamo([...words, "-p", String(this.#ports[place])]);
@@ -97,22 +97,22 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** The plan of a change, from `--plan`. */
-  async plan(place: Place, words: readonly string[]): Promise<Extract<Preview, { ok: true }>> {
+  async plan(place: NodeNumber, words: readonly string[]): Promise<Extract<Preview, { ok: true }>> {
     return JSON.parse(await this.command(place, [...words, "--plan"]));
   }
 
   /** A node's status; null when it does not answer. */
-  async status(place: Place): Promise<NodeStatus | null> {
+  async status(place: NodeNumber): Promise<NodeStatus | null> {
     return await this.#ask(place, (door) => door.admin("status", {}, { timeoutMs: 10_000 }));
   }
 
   /** What a node holds of each of its partitions; null when it does not answer. */
-  async partitions(place: Place): Promise<PartitionsView | null> {
+  async partitions(place: NodeNumber): Promise<PartitionsView | null> {
     return await this.#ask(place, (door) => door.admin("partitions", {}, { timeoutMs: 10_000 }));
   }
 
   /** The client for questions to one node. */
-  async door(place: Place): Promise<Client> {
+  async door(place: NodeNumber): Promise<Client> {
     const known = this.#doors.get(place);
     if (known !== undefined) return known;
     const door = await Client.connect(this.address(place));
@@ -120,7 +120,7 @@ export class Fleet implements AsyncDisposable {
     return door;
   }
 
-  async #ask<T>(place: Place, question: (door: Client) => Promise<T>): Promise<T | null> {
+  async #ask<T>(place: NodeNumber, question: (door: Client) => Promise<T>): Promise<T | null> {
     try {
       return await question(await this.door(place));
     } catch {
@@ -129,12 +129,12 @@ export class Fleet implements AsyncDisposable {
     }
   }
 
-  async #hangUp(place: Place): Promise<void> {
+  async #hangUp(place: NodeNumber): Promise<void> {
     await this.#doors.get(place)?.close();
     this.#doors.delete(place);
   }
 
-  #directory(place: Place): string {
+  #directory(place: NodeNumber): string {
     return `${this.#scratch.path}/n${place + 1}`;
   }
 

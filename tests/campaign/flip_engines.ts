@@ -12,15 +12,15 @@ import {
 } from "../../storage/engine/engine.ts";
 import { openLsmEngine } from "../../storage/lsm/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
-import type { Place } from "../../storage/testing/subject.ts";
-import { type Exhibit, largest, refused, type Seen, Truth } from "./flip_exhibit.ts";
+import type { EngineLocation } from "../../storage/testing/subject.ts";
+import { type Exhibit, largest, refused, type StoreContents, Truth } from "./flip_exhibit.ts";
 import { type Files, MemoryDisk } from "./memory_disk.ts";
 import { timeless } from "./timeless.ts";
 
 /** How to create an exhibit. The sizes are chosen so that its file has about 64 KiB. */
 export interface Recipe {
   /** Opens the engine. */
-  readonly open: (place: Place) => Promise<Engine>;
+  readonly open: (place: EngineLocation) => Promise<Engine>;
   /** The kind of file in which bits are flipped. The largest such file is taken. */
   readonly file: RegExp;
   /** Number of different keys. */
@@ -126,7 +126,7 @@ export async function engineExhibit(name: string, recipe: Recipe): Promise<Exhib
   };
 }
 
-async function lookAt(files: Files, truth: Truth, open: Recipe["open"]): Promise<Seen> {
+async function lookAt(files: Files, truth: Truth, open: Recipe["open"]): Promise<StoreContents> {
   const values = new Map<string, Uint8Array | null | EngineError>();
   let troubles = 0;
   let engine: Engine;

@@ -5,7 +5,7 @@ import { type Damage, EngineError } from "../../storage/engine/engine.ts";
 import type { Files } from "./memory_disk.ts";
 
 /** The contents of a store that is opened from some files. */
-export interface Seen {
+export interface StoreContents {
   /** Why the store did not open, null when it did. */
   readonly refusal: EngineError | null;
   /** The id of the store. */
@@ -55,7 +55,7 @@ export interface Exhibit {
   /** The data that was written to the store. */
   readonly truth: Truth;
   /** Open a store from these files, and read everything in it. The files stay unchanged. */
-  look(files: Files, truth: Truth): Promise<Seen>;
+  look(files: Files, truth: Truth): Promise<StoreContents>;
 }
 
 /** The path of the largest file of a kind. */
@@ -65,7 +65,7 @@ export function largest(files: Files, kind: RegExp): string {
 }
 
 /** The result for a store that did not open. */
-export function refused(error: unknown, troubles: number): Seen {
+export function refused(error: unknown, troubles: number): StoreContents {
   if (!(error instanceof EngineError)) throw error;
   return { refusal: error, id: null, damageAtOpen: [], values: new Map(), damage: [], troubles };
 }

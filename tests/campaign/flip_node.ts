@@ -5,7 +5,7 @@ import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { Damage } from "../../storage/engine/engine.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
 import { openNodeJournal } from "../../actors/node/node_journal.ts";
-import { type Exhibit, largest, refused, type Seen, Truth } from "./flip_exhibit.ts";
+import { type Exhibit, largest, refused, type StoreContents, Truth } from "./flip_exhibit.ts";
 import { type Files, MemoryDisk } from "./memory_disk.ts";
 import { timeless } from "./timeless.ts";
 
@@ -30,7 +30,7 @@ export async function nodeExhibit(name: string): Promise<Exhibit> {
   return { name, files, path: largest(files, /\.log$/), truth, look: lookAtJournal };
 }
 
-async function lookAtJournal(files: Files, truth: Truth): Promise<Seen> {
+async function lookAtJournal(files: Files, truth: Truth): Promise<StoreContents> {
   let troubles = 0;
   try {
     const doubts = [["doubt", Uint8Array.of(1)]] as const;

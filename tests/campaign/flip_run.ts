@@ -1,7 +1,7 @@
 /** Flips the bits of several exhibits on all cores. */
 
 import { addFlips, Bench, type FlipTotals, noFlips } from "./flip_campaign.ts";
-import type { Stretch } from "./flip_worker.ts";
+import type { BitRange } from "./flip_worker.ts";
 
 /** Bits that a worker flips before it reports. */
 const STRETCH_BITS = 1_024;
@@ -25,7 +25,7 @@ export async function flipAll(
   Map<string, FlipTotals>
 > {
   const totals = new Map(names.map((name) => [name, noFlips()]));
-  const stretches: Stretch[] = [];
+  const stretches: BitRange[] = [];
   for (const name of names) stretches.push(...stretchesOf(name, (await Bench.prepare(name)).bits, bits));
   let [next, done, flips] = [0, 0, 0];
   await Promise.all(Array.from({ length: Math.min(workers, stretches.length) }, async () => {
@@ -45,7 +45,7 @@ export async function flipAll(
 }
 
 /** Ranges with about `wanted` bits together, spread evenly over a file of `all` bits. */
-function stretchesOf(name: string, all: number, wanted: number): Stretch[] {
+function stretchesOf(name: string, all: number, wanted: number): BitRange[] {
   const total = Math.ceil(all / STRETCH_BITS);
   const count = Math.min(total, Math.max(1, Math.floor(wanted / STRETCH_BITS)));
   return Array.from({ length: count }, (_, i) => {
@@ -54,7 +54,7 @@ function stretchesOf(name: string, all: number, wanted: number): Stretch[] {
   });
 }
 
-function work(worker: Worker, stretch: Stretch): Promise<FlipTotals> {
+function work(worker: Worker, stretch: BitRange): Promise<FlipTotals> {
   const { promise, resolve, reject } = Promise.withResolvers<FlipTotals>();
   worker.onmessage = ({ data }: MessageEvent<FlipTotals>) => resolve(data);
   worker.onerror = (event) => {

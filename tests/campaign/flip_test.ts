@@ -2,7 +2,7 @@
 
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Bench, rangesOf } from "./flip_campaign.ts";
-import { type Exhibit, type Seen, Truth } from "./flip_exhibit.ts";
+import { type Exhibit, type StoreContents, Truth } from "./flip_exhibit.ts";
 import { EXHIBITS } from "./flip_exhibits.ts";
 import type { Files } from "./memory_disk.ts";
 
@@ -22,7 +22,7 @@ function trusting(isChecked: (index: number) => boolean): Exhibit {
   const bytes = Uint8Array.from({ length: 64 }, (_, i) => i * 37);
   const truth = new Truth();
   for (let i = 0; i < 16; i++) truth.write([[`value ${i}`, bytes.slice(4 * i, 4 * i + 4)]]);
-  const look = (files: Files): Promise<Seen> => {
+  const look = (files: Files): Promise<StoreContents> => {
     const found = files.get("file")!;
     const values = new Map(
       Array.from({ length: 16 }, (_, i) => [`value ${i}`, found.slice(4 * i, 4 * i + 4)]),
@@ -54,7 +54,7 @@ Deno.test("planted bug is caught: a store returns an older value and reports no 
   const truth = new Truth();
   truth.write([["value", old]]);
   truth.write([["value", recent]]);
-  const look = (files: Files): Promise<Seen> => {
+  const look = (files: Files): Promise<StoreContents> => {
     const values = new Map([["value", files.get("file")![0] === 0 ? recent : old]]);
     return Promise.resolve({ refusal: null, id: "id", damageAtOpen: [], values, damage: [], troubles: 0 });
   };

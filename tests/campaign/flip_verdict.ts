@@ -1,7 +1,7 @@
 /** Judges what one flipped bit has done to a store. */
 
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { Exhibit, Seen, Truth } from "./flip_exhibit.ts";
+import type { Exhibit, StoreContents, Truth } from "./flip_exhibit.ts";
 
 /**
  * How a flip was noticed. The first that applies counts. `refused`: the store does not open, and says why. `open`:
@@ -23,7 +23,7 @@ export const NOTICES: readonly Notice[] = [
 ];
 
 /** The result of one flip. */
-export interface Verdict {
+export interface FlipVerdict {
   /** How it was noticed. */
   readonly notice: Notice;
   /** The mistake, in words for people; null if there is none. */
@@ -31,11 +31,15 @@ export interface Verdict {
 }
 
 /** Flip one bit of an exhibit, open its store, and judge it. */
-export async function judgeFlip(exhibit: Exhibit, healthyId: string | null, bit: number): Promise<Verdict> {
+export async function judgeFlip(
+  exhibit: Exhibit,
+  healthyId: string | null,
+  bit: number,
+): Promise<FlipVerdict> {
   const bytes = exhibit.files.get(exhibit.path)!;
   const flipped = bytes.slice();
   flipped[bit >> 3]! ^= 1 << bit % 8;
-  let seen: Seen;
+  let seen: StoreContents;
   try {
     seen = await exhibit.look(new Map([...exhibit.files, [exhibit.path, flipped]]), exhibit.truth);
   } catch (error) {
@@ -45,7 +49,7 @@ export async function judgeFlip(exhibit: Exhibit, healthyId: string | null, bit:
   return { notice, wrong: wrongIn(seen, exhibit.truth, notice, healthyId) };
 }
 
-function noticeOf({ refusal, damageAtOpen, values, damage, troubles }: Seen): Notice {
+function noticeOf({ refusal, damageAtOpen, values, damage, troubles }: StoreContents): Notice {
   if (refusal) return "refused";
   if (damageAtOpen.some(({ kind }) => kind === "corrupt")) return "open";
   if (damageAtOpen.length > 0) return "cut tail";
@@ -60,7 +64,7 @@ function noticeOf({ refusal, damageAtOpen, values, damage, troubles }: Seen): No
  * reported damage and the store has a new id, or if a tail was cut and the value was in the last write.
  */
 function wrongIn(
-  { refusal, id, values }: Seen,
+  { refusal, id, values }: StoreContents,
   truth: Truth,
   notice: Notice,
   healthyId: string | null,

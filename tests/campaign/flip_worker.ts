@@ -5,7 +5,7 @@
 import { Bench } from "./flip_campaign.ts";
 
 /** A range of bits in an exhibit. */
-export interface Stretch {
+export interface BitRange {
   /** The name of the exhibit. */
   readonly name: string;
   /** The first bit. */
@@ -16,7 +16,7 @@ export interface Stretch {
 
 const benches = new Map<string, Promise<Bench>>();
 
-self.onmessage = async ({ data: { name, from, to } }: MessageEvent<Stretch>) => {
+self.onmessage = async ({ data: { name, from, to } }: MessageEvent<BitRange>) => {
   if (!benches.has(name)) benches.set(name, Bench.prepare(name));
   const bench = await benches.get(name)!;
   self.postMessage(await bench.flip(Array.from({ length: to - from }, (_, i) => from + i)));

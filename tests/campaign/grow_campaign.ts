@@ -8,7 +8,7 @@ import type { NodeStatus, Preview } from "../../actors/messages/operator_protoco
 import { counted, duration, size } from "../../cli/common/paint.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { Customers } from "./customers.ts";
-import { Fleet, type Place } from "./fleet.ts";
+import { Fleet, type NodeNumber } from "./fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
 import { Watch } from "./watch.ts";
@@ -67,14 +67,14 @@ export async function growRun(run: GrowRun, terminal: Terminal): Promise<string[
 }
 
 /** Start the clients of a node. */
-async function come({ run, fleet, customers }: Stage, place: Place): Promise<void> {
+async function come({ run, fleet, customers }: Stage, place: NodeNumber): Promise<void> {
   const addresses = [place, ...fleet.places.filter((other) => other !== place)].map((one) =>
     fleet.address(one)
   );
   await customers.come(addresses, CLIENTS_PER_NODE, run.to * CLIENTS_PER_NODE);
 }
 
-async function grow(stage: Stage, place: Place): Promise<string[]> {
+async function grow(stage: Stage, place: NodeNumber): Promise<string[]> {
   const { fleet, watch } = stage;
   await fleet.boot(place);
   const words = ["join-cluster", "--known-cluster-node", fleet.address(0)];
@@ -94,7 +94,7 @@ async function grow(stage: Stage, place: Place): Promise<string[]> {
   return [...problems, ...judge(stage, moved)];
 }
 
-async function shrink(stage: Stage, place: Place): Promise<string[]> {
+async function shrink(stage: Stage, place: NodeNumber): Promise<string[]> {
   const { fleet, watch } = stage;
   const plan = await fleet.plan(place, ["leave"]);
   const { owners, members } = await (await fleet.door(place)).admin("ring", {});

@@ -10,15 +10,15 @@
  */
 
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
-import type { EngineName } from "../../storage/testing/engines.ts";
-import { Lane } from "./kill_lane.ts";
-import type { Bug } from "./kill_victim.ts";
-import { type Call, CALLS, mostCalls } from "./strace.ts";
+import type { TestedEngine } from "../../storage/testing/engines.ts";
+import { KillLane } from "./kill_lane.ts";
+import type { VictimBug } from "./kill_victim.ts";
+import { CALLS, mostCalls, type SystemCall } from "./strace.ts";
 
 /** Options of a campaign. */
 export interface KillOptions {
   /** The engine to test. */
-  readonly engine: EngineName;
+  readonly engine: TestedEngine;
   /** Number of kills. */
   readonly kills: number;
   /** Number of stores that are tested at the same time. */
@@ -26,9 +26,9 @@ export interface KillOptions {
   /** Decides what the victims do and, as far as possible, where they are killed. */
   readonly seed: number;
   /** The system calls at which to kill. Default: all. */
-  readonly calls?: readonly Call[];
+  readonly calls?: readonly SystemCall[];
   /** The bug to plant in the victims. Default: none. */
-  readonly bug?: Bug;
+  readonly bug?: VictimBug;
   /** Called after each run of a victim. */
   readonly onLife?: (totals: KillTotals) => void;
 }
@@ -36,7 +36,7 @@ export interface KillOptions {
 /** The result of a campaign. */
 export interface KillTotals {
   /** Number of kills, by system call. */
-  readonly kills: Map<Call, number>;
+  readonly kills: Map<SystemCall, number>;
   /** Number of runs that ended normally, because the victim made fewer such calls. */
   spared: number;
   /** Number of kills before the engine was opened. They show nothing, so they do not count. */
@@ -61,8 +61,8 @@ export async function killCampaign(options: KillOptions): Promise<KillTotals> {
   const fates = new Fates(seed, options.calls ?? Object.keys(CALLS));
   await Promise.all(Array.from({ length: Math.min(lanes, kills) }, async (_, index) => {
     const directory = `${root}/${index}/store`;
-    const lane = new Lane({ engine, directory, seed: seed + index, bug });
-    let fate: { call: Call; n: number } | null = null;
+    const lane = new KillLane({ engine, directory, seed: seed + index, bug });
+    let fate: { call: SystemCall; n: number } | null = null;
     try {
       await firstLife(lane, `${root}/${index}.calls`, fates);
       while (begun < kills && totals.violations.length === 0) {
@@ -87,7 +87,7 @@ export async function killCampaign(options: KillOptions): Promise<KillTotals> {
 }
 
 /** Run a victim to its end, to count its system calls. */
-async function firstLife(lane: Lane, file: string, fates: Fates): Promise<void> {
+async function firstLife(lane: KillLane, file: string, fates: Fates): Promise<void> {
   await lane.live({ countIn: file });
   fates.count(mostCalls(Deno.readTextFileSync(file)));
 }
@@ -95,16 +95,16 @@ async function firstLife(lane: Lane, file: string, fates: Fates): Promise<void> 
 /** Chooses where to kill: at each kind of system call in turn, and at a number that the victim probably reaches. */
 class Fates {
   readonly #random: SimulatedRandom;
-  readonly #calls: readonly Call[];
-  readonly #most = new Map<Call, number>();
+  readonly #calls: readonly SystemCall[];
+  readonly #most = new Map<SystemCall, number>();
   #turn = 0;
 
-  constructor(seed: number, calls: readonly Call[]) {
+  constructor(seed: number, calls: readonly SystemCall[]) {
     this.#calls = calls;
     this.#random = new SimulatedRandom(`fates/${seed}`);
   }
 
-  count(most: ReadonlyMap<Call, number>): void {
+  count(most: ReadonlyMap<SystemCall, number>): void {
     for (const call of this.#calls) {
       const count = most.get(call) ?? 0;
       if (count > 0) this.#most.set(call, Math.max(count, this.#most.get(call) ?? 0));
@@ -112,7 +112,7 @@ class Fates {
   }
 
   /** Half of the numbers are drawn evenly. The others are mostly small, because a victim begins with a recovery. */
-  next(): { call: Call; n: number } {
+  next(): { call: SystemCall; n: number } {
     const calls = [...this.#most.keys()];
     const call = calls[this.#turn++ % calls.length]!;
     const most = this.#most.get(call)!;
@@ -123,7 +123,7 @@ class Fates {
   /**
    * Adapt the highest number of a call: lower it if the victim did not reach it, and raise it after a kill near it.
    */
-  learn({ call, n }: { call: Call; n: number }, wasKilled: boolean): void {
+  learn({ call, n }: { call: SystemCall; n: number }, wasKilled: boolean): void {
     const most = this.#most.get(call)!;
     if (!wasKilled) this.#most.set(call, Math.max(1, Math.min(most, 0.95 * n)));
     else if (n > 0.9 * most) this.#most.set(call, most * 1.05 + 0.1);

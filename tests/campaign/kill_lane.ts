@@ -14,10 +14,10 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { bytesIn } from "../../storage/testing/directory.ts";
 import { ENGINES } from "../../storage/testing/engines.ts";
 import { assertLike } from "../../storage/testing/likeness.ts";
-import type { Place } from "../../storage/testing/subject.ts";
+import type { EngineLocation } from "../../storage/testing/subject.ts";
 import { Twin } from "../../storage/testing/twin.ts";
-import { type Fate, type Life, runVictim } from "./kill_life.ts";
-import type { Bug, Orders } from "./kill_victim.ts";
+import { type KillPoint, type RunResult, runVictim } from "./kill_life.ts";
+import type { Orders, VictimBug } from "./kill_victim.ts";
 import { deedOf, UNDER_WAY } from "./kill_workload.ts";
 import { MemoryDisk } from "./memory_disk.ts";
 import { quiet } from "./quiet.ts";
@@ -25,14 +25,14 @@ import { quiet } from "./quiet.ts";
 /** Options of a lane. */
 export interface LaneOptions extends Pick<Orders, "engine" | "directory" | "seed"> {
   /** The bug to plant in the victims. Default: none. */
-  readonly bug?: Bug;
+  readonly bug?: VictimBug;
 }
 
 /** Number of operations that a victim does if it is not killed. */
 export const DEEDS = 60;
 
 /** One store and its victims. */
-export class Lane {
+export class KillLane {
   readonly #options: LaneOptions;
   readonly #twin = new Twin();
   #next = 1;
@@ -43,7 +43,7 @@ export class Lane {
   }
 
   /** Run one victim, and check the store. Throws when something is wrong. */
-  async live(fate: Fate): Promise<Life> {
+  async live(fate: KillPoint): Promise<RunResult> {
     const { bug = "none", ...where } = this.#options;
     const from = this.#next;
     const life = await runVictim({ ...where, bug, from, count: DEEDS }, fate);
@@ -53,7 +53,7 @@ export class Lane {
   }
 
   /** Tell the model what the victim has done, and what it may have done. */
-  #replay(from: number, { done, wasKilled }: Life): void {
+  #replay(from: number, { done, wasKilled }: RunResult): void {
     const isDone = new Set(done);
     let oldest = from;
     while (isDone.has(oldest)) oldest++;
@@ -77,7 +77,7 @@ export class Lane {
     const files = bytesIn(new RealDisk(), directory);
     const disk = MemoryDisk.of(inner, files);
     const place = { clock: new RealClock(), random: new RealRandom(), log: quiet, disk, directory: inner };
-    const engine = await ENGINES[name].open(place as unknown as Place);
+    const engine = await ENGINES[name].open(place as unknown as EngineLocation);
     for (const { kind, detail } of engine.damageAtOpen) assertEquals(kind, "torn-tail", detail);
     assertEquals(engine.storeId, this.#storeId ??= engine.storeId, "the id of the store has changed");
     await this.#twin.observe(async (partition, key) => await engine.get(partition, key));

@@ -1,13 +1,13 @@
 /** Runs one victim of a kill campaign. */
 
 import type { Orders } from "./kill_victim.ts";
-import { type Call, counting, killing } from "./strace.ts";
+import { counting, killing, type SystemCall } from "./strace.ts";
 
 /** How a run ends: with a kill at the `n`-th `call`, or normally, with all calls written to the file `countIn`. */
-export type Fate = { readonly call: Call; readonly n: number } | { readonly countIn: string };
+export type KillPoint = { readonly call: SystemCall; readonly n: number } | { readonly countIn: string };
 
 /** The result of a run. */
-export interface Life {
+export interface RunResult {
   /** Whether the victim was killed. Else it has done all its operations. */
   readonly wasKilled: boolean;
   /** Whether the victim had begun to open the engine. */
@@ -20,7 +20,7 @@ const VICTIM = new URL("./kill_victim.ts", import.meta.url).pathname;
 const CONFIG = new URL("../../deno.json", import.meta.url).pathname;
 
 /** Run a victim to its end. If it fails by itself, throw its error output. */
-export async function runVictim(orders: Orders, fate: Fate): Promise<Life> {
+export async function runVictim(orders: Orders, fate: KillPoint): Promise<RunResult> {
   const victim = [
     Deno.execPath(),
     ...["run", "--quiet", "--no-check", "--no-prompt", "--config", CONFIG],

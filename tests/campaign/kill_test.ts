@@ -1,10 +1,10 @@
 /** A small kill campaign for every engine, and campaigns that must notice planted bugs of the victims. */
 
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { type EngineName, ENGINES } from "../../storage/testing/engines.ts";
+import { ENGINES, type TestedEngine } from "../../storage/testing/engines.ts";
 import { killCampaign, killsOf } from "./kill_campaign.ts";
-import type { Bug } from "./kill_victim.ts";
-import { type Call, whyNotTraced } from "./strace.ts";
+import type { VictimBug } from "./kill_victim.ts";
+import { type SystemCall, whyNotTraced } from "./strace.ts";
 
 const KILLS = 28;
 const LANES = 4;
@@ -18,7 +18,7 @@ function tell(line: string): void {
   Deno.stderr.writeSync(new TextEncoder().encode(`\n  kill campaign: ${line}\n`));
 }
 
-for (const engine of Object.keys(ENGINES) as EngineName[]) {
+for (const engine of Object.keys(ENGINES) as TestedEngine[]) {
   Deno.test({
     name: `${engine}: processes are killed at ${KILLS} system calls, and no acknowledged write is lost`,
     ignore: isMissing,
@@ -34,7 +34,7 @@ for (const engine of Object.keys(ENGINES) as EngineName[]) {
 }
 
 /** Planted bugs, and the system calls at which a kill reveals them. */
-const PLANTED: readonly [Bug, readonly Call[]][] = [
+const PLANTED: readonly [VictimBug, readonly SystemCall[]][] = [
   ["acknowledges too early", ["pwrite", "fdatasync"]],
   ["deletes a file before replacing it", ["rename"]],
 ];

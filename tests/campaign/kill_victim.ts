@@ -9,18 +9,22 @@ import { RealClock } from "../../storage/env/real/clock.ts";
 import { RealDisk } from "../../storage/env/real/disk.ts";
 import { RealRandom } from "../../storage/env/real/random.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
-import { type EngineName, ENGINES } from "../../storage/testing/engines.ts";
-import type { Place } from "../../storage/testing/subject.ts";
+import { ENGINES, type TestedEngine } from "../../storage/testing/engines.ts";
+import type { EngineLocation } from "../../storage/testing/subject.ts";
 import { type Deed, deedOf, UNDER_WAY } from "./kill_workload.ts";
 import { quiet } from "./quiet.ts";
 
 /** A planted bug, to show that the campaign notices it. */
-export type Bug = "none" | "acknowledges too early" | "deletes a file before replacing it" | "never syncs";
+export type VictimBug =
+  | "none"
+  | "acknowledges too early"
+  | "deletes a file before replacing it"
+  | "never syncs";
 
 /** The task of the victim. */
 export interface Orders {
   /** The engine to open. */
-  readonly engine: EngineName;
+  readonly engine: TestedEngine;
   /** The directory of the store. */
   readonly directory: string;
   /** The seed of the workload. */
@@ -30,7 +34,7 @@ export interface Orders {
   /** Number of operations. */
   readonly count: number;
   /** The planted bug. */
-  readonly bug: Bug;
+  readonly bug: VictimBug;
 }
 
 if (import.meta.main) {
@@ -47,7 +51,7 @@ async function live(orders: Orders): Promise<void> {
     directory,
     disk: diskWith(bug),
   };
-  const open = () => ENGINES[name].open(place as unknown as Place);
+  const open = () => ENGINES[name].open(place as unknown as EngineLocation);
   let engine = await open();
   const underWay = new Map<number, Promise<void>>();
   for (let serial = from; serial < from + count; serial++) {
@@ -103,7 +107,7 @@ function say(line: string): void {
   Deno.stdout.writeSync(new TextEncoder().encode(`${line}\n`));
 }
 
-function diskWith(bug: Bug): Disk {
+function diskWith(bug: VictimBug): Disk {
   const disk = new RealDisk();
   if (bug === "deletes a file before replacing it") {
     const rename = disk.rename.bind(disk);

@@ -5,19 +5,19 @@ import * as kind from "../../cli/common/kinds.ts";
 import { counted, duration, paint, table } from "../../cli/common/paint.ts";
 import { Progress } from "../../cli/common/progress.ts";
 import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
-import { type EngineName, ENGINES } from "../../storage/testing/engines.ts";
+import { ENGINES, type TestedEngine } from "../../storage/testing/engines.ts";
 import { rangesOf } from "./flip_campaign.ts";
 import { EXHIBITS } from "./flip_exhibits.ts";
 import { flipAll } from "./flip_run.ts";
 import { NOTICES } from "./flip_verdict.ts";
 import { killCampaign, killsOf, type KillTotals } from "./kill_campaign.ts";
 import { FATES } from "./elements.ts";
-import { type SetOutcome, setRun, sumFates, type Trouble, TROUBLES } from "./set_campaign.ts";
+import { type SetOutcome, setRun, type SetTrouble, sumFates, TROUBLES } from "./set_campaign.ts";
 import { absence, grow, REAL_FLAGS } from "./real_main.ts";
 import { storyCampaign } from "./story_campaign.ts";
 import { CALLS, whyNotTraced } from "./strace.ts";
 
-const NAMES = Object.keys(ENGINES) as EngineName[];
+const NAMES = Object.keys(ENGINES) as TestedEngine[];
 /** There are more stores than cores, because a victim waits for the disk most of the time. */
 const LANES_PER_CORE = 3;
 
@@ -156,7 +156,7 @@ async function sets(flags: Flagged, terminal: Terminal): Promise<number> {
   const { runs, seconds, nodes = 5, r, w, node } = flags;
   const start = performance.now();
   const progress = new Progress(terminal);
-  const byTrouble = new Map<Trouble, SetOutcome[]>();
+  const byTrouble = new Map<SetTrouble, SetOutcome[]>();
   const quorum = { ...(r !== undefined && { r }), ...(w !== undefined && { w }) };
   for (let run = 0; run < runs; run++) {
     const trouble = TROUBLES[run % TROUBLES.length]!;

@@ -1,7 +1,7 @@
 /** Tests of the command line of the campaigns. */
 
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { World } from "../../cli/testing/world.ts";
+import { CliWorld } from "../../cli/testing/world.ts";
 import { naiveEngine } from "../../storage/testing/naive_engine.ts";
 import { rangesOf } from "./flip_campaign.ts";
 import { main } from "./main.ts";
@@ -9,7 +9,7 @@ import { storyCampaign } from "./story_campaign.ts";
 import { mostCalls } from "./strace.ts";
 
 async function run(line: string) {
-  const world = new World();
+  const world = new CliWorld();
   const code = await main(line.split(" "), world);
   return { code, out: world.stdout, err: world.stderr };
 }

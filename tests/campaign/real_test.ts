@@ -1,7 +1,7 @@
 /** Short runs of the campaigns `absence` and `grow`, and a test of the ledger that checks their reads. */
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { World } from "../../cli/testing/world.ts";
+import { CliWorld } from "../../cli/testing/world.ts";
 import { absenceRun } from "./absence_campaign.ts";
 import { growRun } from "./grow_campaign.ts";
 import { Ledger } from "./ledger.ts";
@@ -34,7 +34,7 @@ Deno.test("the load test's checker accepts a read only if it returns the last ac
 });
 
 Deno.test("real processes: a node that was down receives its hints, and an empty node can later replace it", async () => {
-  const world = new World();
+  const world = new CliWorld();
   const problems = await absenceRun({ ...SHORT, nodes: 4, secondsAway: 0 }, world);
   assertEquals(problems, [], world.stdout);
   assertMatch(world.stdout, /\n\d+ hints? kept for it; it starts again\n/);
@@ -42,7 +42,7 @@ Deno.test("real processes: a node that was down receives its hints, and an empty
 });
 
 Deno.test("real processes: a node joins and leaves under load, and no more data moves than necessary", async () => {
-  const world = new World();
+  const world = new CliWorld();
   const problems = await growRun({ ...SHORT, from: 3, to: 4 }, world);
   assertEquals(problems, [], world.stdout);
   assertMatch(world.stdout, /joins: 4 members, 24 transfers to make, .*, at least 24 must move\n/);

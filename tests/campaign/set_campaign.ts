@@ -7,20 +7,20 @@
  */
 
 import { Client } from "../../mod.ts";
-import { freePorts, joined, Scratch, Server, sleep, until } from "../outside/harness.ts";
+import { freePorts, joined, Scratch, ServerProcess, sleep, until } from "../outside/harness.ts";
 import { FATES, type Fates } from "./elements.ts";
 import { SetClients } from "./set_clients.ts";
-import { type Place, Wires } from "./wires.ts";
+import { type WireEnd, Wires } from "./wires.ts";
 
 /** Kinds of faults. In each run one of them happens again and again. */
 export const TROUBLES = ["one", "majority", "ring", "one-way", "pause", "kill"] as const;
 /** One of {@link TROUBLES}. */
-export type Trouble = typeof TROUBLES[number];
+export type SetTrouble = typeof TROUBLES[number];
 
 /** Options of a run. */
 export interface SetRun {
   /** The kind of fault. */
-  readonly trouble: Trouble;
+  readonly trouble: SetTrouble;
   /** Number of nodes. */
   readonly nodes: number;
   /** How long the clients work, in seconds. */
@@ -84,7 +84,7 @@ export function sumFates(all: readonly Fates[]): Fates {
 class Wired implements AsyncDisposable {
   /** The addresses at which clients reach the nodes. */
   readonly doors: readonly string[];
-  readonly #servers: Server[] = [];
+  readonly #servers: ServerProcess[] = [];
   readonly #ports: readonly number[];
   readonly #wires: Wires;
   readonly #scratch = new Scratch();
@@ -113,19 +113,19 @@ class Wired implements AsyncDisposable {
     }
   }
 
-  async #restart(place: Place): Promise<void> {
+  async #restart(place: WireEnd): Promise<void> {
     const where = ["--port", String(this.#ports[place]), "--advertise", this.#wires.addresses[place]!];
     const store = ["--storage-path", `${this.#scratch.path}/n${place}`];
-    const server = new Server([...where, ...store, ...this.#run.flags]);
+    const server = new ServerProcess([...where, ...store, ...this.#run.flags]);
     this.#servers[place] = server;
     await server.serving();
   }
 
   /** Begin a fault. `turn` decides which nodes it hits. */
-  async befall(trouble: Trouble, turn: number): Promise<void> {
+  async befall(trouble: SetTrouble, turn: number): Promise<void> {
     const places = this.doors.map((_, place) => place);
     const victim = turn % places.length;
-    const apart = (some: readonly Place[]) => {
+    const apart = (some: readonly WireEnd[]) => {
       for (const a of some) {
         for (const b of places.filter((place) => !some.includes(place))) {
           this.#wires.cut(a, b);
@@ -181,7 +181,7 @@ class Wired implements AsyncDisposable {
           await client.admin("status", {}),
         ];
         const alive = members.filter(({ liveness }) => liveness === "alive").length;
-        return alive === this.doors.length && store.notWhole === 0;
+        return alive === this.doors.length && store.incomplete === 0;
       }));
       return views.every(Boolean);
     });

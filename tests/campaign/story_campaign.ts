@@ -3,13 +3,13 @@
 import fc from "fast-check";
 import { anyOperation } from "../../storage/testing/operation.ts";
 import { stories } from "../../storage/testing/stories.ts";
-import type { Subject } from "../../storage/testing/subject.ts";
+import type { EngineSubject } from "../../storage/testing/subject.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
 
 /** Options of a campaign. */
 export interface StoryOptions {
   /** The engine to test. */
-  readonly subject: Subject;
+  readonly subject: EngineSubject;
   /** Number of stories. */
   readonly stories: number;
   /** Decides which stories are played. */

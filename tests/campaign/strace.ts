@@ -20,7 +20,7 @@ export const CALLS: Readonly<Record<string, string>> = {
 };
 
 /** A name in {@link CALLS}. */
-export type Call = keyof typeof CALLS;
+export type SystemCall = keyof typeof CALLS;
 
 /** Why processes cannot be traced here; null if they can. `isMissing`: `strace` is not installed. */
 export async function whyNotTraced(): Promise<{ readonly isMissing: boolean; readonly why: string } | null> {
@@ -36,15 +36,15 @@ export async function whyNotTraced(): Promise<{ readonly isMissing: boolean; rea
 }
 
 /** The arguments with which `strace` runs `command`, and kills it at its `n`-th `call`. */
-export function killing(call: Call, n: number, command: readonly string[]): string[] {
+export function killing(call: SystemCall, n: number, command: readonly string[]): string[] {
   const calls = CALLS[call]!;
   const inject = `inject=${calls}:signal=SIGKILL:when=${n}`;
   return ["-f", "-qq", "-o", "/dev/null", "-e", `trace=${calls}`, "-e", inject, ...command];
 }
 
 /** For each call, how often a single thread made it at most, in a trace of {@link counting}. */
-export function mostCalls(trace: string): Map<Call, number> {
-  const most = new Map<Call, number>();
+export function mostCalls(trace: string): Map<SystemCall, number> {
+  const most = new Map<SystemCall, number>();
   const counts = new Map<string, number>();
   for (const line of trace.split("\n")) {
     const [, thread, name] = /^(\d+)\s+(\w+)\(/.exec(line) ?? [];

@@ -3,7 +3,7 @@
 import type { Clock, Disk, Log } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
-import type { Place } from "../../storage/testing/subject.ts";
+import type { EngineLocation } from "../../storage/testing/subject.ts";
 
 /** Tasks without a delay run at once, as microtasks. All others run in the next turn of the event loop. */
 const clock: Clock = {
@@ -19,11 +19,11 @@ const clock: Clock = {
 };
 
 /** The environment of a directory on a disk. `onTrouble` is called for every warning and error that is logged. */
-export function timeless(disk: Disk, directory: string, onTrouble: () => void = () => {}): Place {
+export function timeless(disk: Disk, directory: string, onTrouble: () => void = () => {}): EngineLocation {
   const log: Log = { debug() {}, info() {}, warn: onTrouble, error: onTrouble, with: () => log };
   // The network is left out, because no engine uses it.
   return { clock, log, disk, directory, random: new SimulatedRandom("timeless") } as Omit<
-    Place,
+    EngineLocation,
     "network"
-  > as Place;
+  > as EngineLocation;
 }

@@ -11,7 +11,7 @@ const HELLO_BYTES = 4096;
 const CHUNK_BYTES = 64 * 1024;
 
 /** The number of a node, from 0. */
-export type Place = number;
+export type WireEnd = number;
 
 /** The proxies of all nodes. */
 export class Wires implements Disposable {
@@ -32,7 +32,7 @@ export class Wires implements Disposable {
   }
 
   /** Hold up all traffic from one node to another. */
-  cut(from: Place, to: Place): void {
+  cut(from: WireEnd, to: WireEnd): void {
     this.#cut.add(`${from}>${to}`);
   }
 
@@ -50,13 +50,13 @@ export class Wires implements Disposable {
     for (const connection of [...this.#open]) this.#close(connection);
   }
 
-  async #accept(listener: Deno.TcpListener, to: Place): Promise<void> {
+  async #accept(listener: Deno.TcpListener, to: WireEnd): Promise<void> {
     for await (const connection of listener) {
       this.#carry(connection, to).catch(() => this.#close(connection));
     }
   }
 
-  async #carry(near: Deno.TcpConn, to: Place): Promise<void> {
+  async #carry(near: Deno.TcpConn, to: WireEnd): Promise<void> {
     this.#open.add(near);
     const hello = new Uint8Array(HELLO_BYTES);
     const length = await near.read(hello);
@@ -74,7 +74,7 @@ export class Wires implements Disposable {
       .finally(() => [near, far].forEach((connection) => this.#close(connection)));
   }
 
-  async #pump(source: Deno.TcpConn, sink: Deno.TcpConn, from: Place, to: Place): Promise<void> {
+  async #pump(source: Deno.TcpConn, sink: Deno.TcpConn, from: WireEnd, to: WireEnd): Promise<void> {
     const chunk = new Uint8Array(CHUNK_BYTES);
     for (;;) {
       const count = await source.read(chunk);
@@ -84,7 +84,7 @@ export class Wires implements Disposable {
     }
   }
 
-  async #passes(from: Place, to: Place): Promise<void> {
+  async #passes(from: WireEnd, to: WireEnd): Promise<void> {
     while (this.#cut.has(`${from}>${to}`)) await this.#healed.promise;
   }
 

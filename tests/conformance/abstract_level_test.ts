@@ -5,7 +5,7 @@ import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { Engine, ScanPage } from "../../storage/engine/engine.ts";
 import { ENGINES } from "../../storage/testing/engines.ts";
-import type { Place } from "../../storage/testing/subject.ts";
+import type { EngineLocation } from "../../storage/testing/subject.ts";
 import { MemoryDisk } from "../campaign/memory_disk.ts";
 import { EngineLevel } from "./engine_level.ts";
 import { Runner } from "./tape.ts";
@@ -14,7 +14,7 @@ import { Runner } from "./tape.ts";
 const MANY = 5_000;
 
 /** Run the suite. Every database has a directory of its own. */
-async function judge(open: (place: Place) => Promise<Engine>, how = {}): Promise<Runner> {
+async function judge(open: (place: EngineLocation) => Promise<Engine>, how = {}): Promise<Runner> {
   const environment = { ...realEnvironment({ node: "test", logLevel: "error" }), disk: new MemoryDisk() };
   const runner = new Runner();
   let count = 0;

@@ -3,10 +3,10 @@
 import { AbstractIterator } from "abstract-level";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import type { EngineLevel } from "./engine_level.ts";
-import { isInRange, type Range, rangeEntries, type ReadView } from "./read_view.ts";
+import { isInRange, type KeyBounds, rangeEntries, type ReadView } from "./read_view.ts";
 
 /** The range and the direction of an iterator. */
-export interface IteratorOptions extends Range {
+export interface IteratorOptions extends KeyBounds {
   /** Whether to go from the last key to the first. */
   readonly reverse: boolean;
 }

@@ -12,7 +12,7 @@ import { EngineIterator, type IteratorOptions } from "./engine_iterator.ts";
 import { now, PARTITION, rangeEntries, type ReadView, stored, viewOf } from "./read_view.ts";
 
 /** The place of a database. */
-export interface Home {
+export interface DatabaseLocation {
   /** Whether the database exists. */
   exists(): boolean;
   /** Open the engine. Creates the database if it does not exist. */
@@ -46,11 +46,11 @@ const MANIFEST = {
 
 /** An engine as an `abstract-level` database. */
 export class EngineLevel extends AbstractLevel<Uint8Array, string, string> {
-  readonly #home: Home;
+  readonly #home: DatabaseLocation;
   #engine: Engine | null = null;
 
   /** @param home the place of the database @param options of `abstract-level` */
-  constructor(home: Home, options: object = {}) {
+  constructor(home: DatabaseLocation, options: object = {}) {
     super(MANIFEST, options);
     this.#home = home;
   }

@@ -5,10 +5,10 @@ import { TINY } from "../../storage/lsm/testing/tiny.ts";
 import { CONTRACT } from "../../storage/testing/contract.ts";
 import { ENGINES } from "../../storage/testing/engines.ts";
 import { FAULTS } from "../../storage/testing/faults.ts";
-import type { Subject } from "../../storage/testing/subject.ts";
+import type { EngineSubject } from "../../storage/testing/subject.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
 
-const TIGHT: Subject = {
+const TIGHT: EngineSubject = {
   ...ENGINES.lsm,
   open: (place) =>
     openLsmEngine({ ...place, ...TINY, manifestBytes: 4096, flushBytes: 512, spareBytes: () => 0 }),

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { assert, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { CONTRACT } from "../../storage/testing/contract.ts";
 import { FAULTS } from "../../storage/testing/faults.ts";
-import { type Bug, naiveEngine } from "../../storage/testing/naive_engine.ts";
+import { type EngineBug, naiveEngine } from "../../storage/testing/naive_engine.ts";
 import { anyOperation } from "../../storage/testing/operation.ts";
 import { stories } from "../../storage/testing/stories.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
@@ -17,7 +17,7 @@ const ANYTHING =
   "random crashes and disk faults lose no acknowledged record, and the store works again afterwards";
 
 /** Maps each planted bug to the check that must fail. */
-const PLANTED: Readonly<Record<Exclude<Bug, "none">, string>> = {
+const PLANTED: Readonly<Record<Exclude<EngineBug, "none">, string>> = {
   "acknowledges writes before the sync": EVERY_CHANGE,
   "loses a record while cleaning": EVERY_CHANGE,
   "removes old files before their copies are durable": EVERY_CHANGE,
@@ -45,7 +45,7 @@ for (const [bug, name] of Object.entries(PLANTED)) {
     // One failure is enough, so do not shrink it. The fixed seed gives the same result in every run.
     fc.configureGlobal({ endOnFailure: true, seed: 1 });
     try {
-      await assertRejects(() => check(naiveEngine(bug as Bug), simulatedWorld));
+      await assertRejects(() => check(naiveEngine(bug as EngineBug), simulatedWorld));
     } finally {
       fc.resetConfigureGlobal();
     }

@@ -41,7 +41,7 @@ export function viewOf(engine: Engine & { snapshot?: () => ReadView }): ReadView
  * Bounds of keys, as `abstract-level` has them. If both `gt` and `gte` are given, `gte` counts. If both `lt` and
  * `lte` are given, `lte` counts.
  */
-export interface Range {
+export interface KeyBounds {
   /** Greater than. */
   readonly gt?: Uint8Array;
   /** Not less than. */
@@ -53,26 +53,29 @@ export interface Range {
 }
 
 /** Whether a key of the user is in the range. */
-export function isInRange(key: Uint8Array, range: Range): boolean {
+export function isInRange(key: Uint8Array, range: KeyBounds): boolean {
   return !isBefore(key, range) && !isBehind(key, range);
 }
 
-function isBefore(key: Uint8Array, { gt, gte }: Range): boolean {
+function isBefore(key: Uint8Array, { gt, gte }: KeyBounds): boolean {
   if (gte) return compareBytes(key, gte) < 0;
   return gt !== undefined && compareBytes(key, gt) <= 0;
 }
 
-function isBehind(key: Uint8Array, { lt, lte }: Range): boolean {
+function isBehind(key: Uint8Array, { lt, lte }: KeyBounds): boolean {
   if (lte) return compareBytes(key, lte) > 0;
   return lt !== undefined && compareBytes(key, lt) >= 0;
 }
 
 /** The entries in the range, in order, with the keys of the user. */
-export function rangeEntries(from: Pick<Engine, "get" | "scan">, range: Range): [Uint8Array, Uint8Array][] {
+export function rangeEntries(
+  from: Pick<Engine, "get" | "scan">,
+  range: KeyBounds,
+): [Uint8Array, Uint8Array][] {
   return entriesOf(from, range).map(({ key, record }) => [key.slice(1), record.slice()]);
 }
 
-function entriesOf(from: Pick<Engine, "get" | "scan">, range: Range): Entry[] {
+function entriesOf(from: Pick<Engine, "get" | "scan">, range: KeyBounds): Entry[] {
   const entries: Entry[] = [];
   const low = range.gte ?? range.gt;
   let after = low && stored(low);

@@ -5,11 +5,11 @@
 
 import { CONTRACT } from "../../storage/testing/contract.ts";
 import { FAULTS } from "../../storage/testing/faults.ts";
-import type { Subject } from "../../storage/testing/subject.ts";
+import type { EngineSubject } from "../../storage/testing/subject.ts";
 import { onRealDisk, simulatedWorld } from "../../storage/testing/worlds.ts";
 
 /** Define the tests of an engine on simulated disks. */
-export function testOnSimulatedDisks(subject: Subject): void {
+export function testOnSimulatedDisks(subject: EngineSubject): void {
   for (const [name, check] of Object.entries(CONTRACT)) {
     Deno.test(`the engine ${subject.name} does what all engines must do: ${name}`, () =>
       check(subject, simulatedWorld));
@@ -20,7 +20,7 @@ export function testOnSimulatedDisks(subject: Subject): void {
 }
 
 /** Define all tests of an engine. */
-export function testEngine(subject: Subject): void {
+export function testEngine(subject: EngineSubject): void {
   testOnSimulatedDisks(subject);
   for (const [name, check] of Object.entries(CONTRACT)) {
     Deno.test(`the engine ${subject.name} does what all engines must do on the real disk: ${name}`, () =>

@@ -30,18 +30,18 @@ export interface Tape {
 }
 
 /** A test. It ends with its promise, with the last planned assertion, or with `end`. */
-export type Body = (tape: Tape) => void | Promise<void>;
+export type TapeBody = (tape: Tape) => void | Promise<void>;
 
 /** Collects tests, then runs them one after the other. */
 export class Runner {
-  readonly #tests: { readonly name: string; readonly body: Body }[] = [];
+  readonly #tests: { readonly name: string; readonly body: TapeBody }[] = [];
   /** Number of assertions so far. */
   assertions = 0;
   /** Assertions that failed, and tests that did not end as they should. */
   readonly failures: string[] = [];
 
   /** The function `test` of `tape`. */
-  readonly test = (name: string, body: Body): void => void this.#tests.push({ name, body });
+  readonly test = (name: string, body: TapeBody): void => void this.#tests.push({ name, body });
 
   /** Number of tests. */
   get tests(): number {
@@ -56,7 +56,7 @@ export class Runner {
     }
   }
 
-  async #runOne(test: string, body: Body): Promise<void> {
+  async #runOne(test: string, body: TapeBody): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     let plan: number | undefined;
     let made = 0;

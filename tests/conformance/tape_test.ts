@@ -1,7 +1,7 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { type Body, Runner } from "./tape.ts";
+import { Runner, type TapeBody } from "./tape.ts";
 
-async function failuresOf(body: Body): Promise<number> {
+async function failuresOf(body: TapeBody): Promise<number> {
   const runner = new Runner();
   runner.test("one", body);
   await runner.run();
@@ -28,7 +28,7 @@ Deno.test("tape-style test runner: a test ends with its promise, after its plann
 });
 
 Deno.test("tape-style test runner: each failed assertion or test counts as one failure", async () => {
-  const bad: Body[] = [
+  const bad: TapeBody[] = [
     async (t) => await t.is(0, -0),
     async (t) => await t.isNot(1, 1),
     async (t) => await t.ok(""),

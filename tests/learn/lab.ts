@@ -5,7 +5,7 @@
 
 import { decodeObject } from "../../actors/dynamo/object/codec.ts";
 import type { Dot } from "../../actors/dynamo/object/version_vector.ts";
-import type { ActorId, NodeId } from "../../actors/dynamo/object/ids.ts";
+import type { NodeId, WriterId } from "../../actors/dynamo/object/ids.ts";
 import { decodeHint } from "../../actors/replica_store/hint_record.ts";
 import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
 import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
@@ -85,7 +85,7 @@ export class Lab {
   readonly #stores: Engine[] = [];
   readonly #hints: Engine[] = [];
   /** The name of the node that has an id, or that creates versions under it. */
-  readonly #names = new Map<NodeId | ActorId, string>();
+  readonly #names = new Map<NodeId | WriterId, string>();
   readonly #messages: SeenMessage[] = [];
   readonly #steps: Recorded[] = [];
   readonly #keys = new Set<string>();
@@ -215,7 +215,7 @@ export class Lab {
     const { cores: given = {} } = this.#solution;
     const cores = typeof given === "function" ? given(index) : given;
     const { openEngine, openHints } = { ...NODE_MEMORY_CORE, ...cores.memory };
-    const { newActorId } = { ...REPLICA_STORE_CORE, ...cores.replicaStore };
+    const { newWriterId } = { ...REPLICA_STORE_CORE, ...cores.replicaStore };
     return {
       ...cores,
       memory: {
@@ -225,8 +225,8 @@ export class Lab {
       },
       replicaStore: {
         ...cores.replicaStore,
-        newActorId: (random, node) => {
-          const id = newActorId(random, node);
+        newWriterId: (random, node) => {
+          const id = newWriterId(random, node);
           for (const one of [id, node]) this.#names.set(one, machine(index));
           return id;
         },
@@ -264,13 +264,13 @@ export class Lab {
     for (const key of this.#keys) {
       const record = await this.#recordAt(index, key);
       if (record === null) continue;
-      const { clock, siblings } = decodeObject(record);
+      const { vector, siblings } = decodeObject(record);
       for (const { dot, tombstone, value, wallMs } of siblings) {
         const text = `${this.namesKeys ? `${key}=` : ""}${tombstone ? "deleted" : decodeUtf8(value)}`;
         // The clock belongs to all siblings together. So it says what a value's writer had seen only if there is one.
         const version = this.#solution.hasTimes
           ? new Date(wallMs).toISOString().slice(11, 23)
-          : `[${(siblings.length === 1 ? clock : [dot]).map((one) => this.#version(one)).join(" ")}]`;
+          : `[${(siblings.length === 1 ? vector : [dot]).map((one) => this.#version(one)).join(" ")}]`;
         found.push(`${text} ${version}`);
       }
     }
@@ -304,8 +304,8 @@ export class Lab {
   }
 
   /** A version, for example `n1:2`: the second version that node1 has created. */
-  #version({ actor, counter }: Dot): string {
-    return `${this.#names.get(actor)?.replace("node", "n") ?? "stand-in"}:${counter}`;
+  #version({ writerId, counter }: Dot): string {
+    return `${this.#names.get(writerId)?.replace("node", "n") ?? "stand-in"}:${counter}`;
   }
 
   #withMessages(): Step[] {

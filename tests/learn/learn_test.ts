@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storage/util/testing/assert.ts";
 import { parseFlags } from "../../cli/common/flags.ts";
 import { paint, width } from "../../cli/common/paint.ts";
-import { World } from "../../cli/testing/world.ts";
+import { CliWorld } from "../../cli/testing/world.ts";
 import { drawHtml } from "./draw_html.ts";
 import { drawText } from "./draw_text.ts";
 import type { Experiment, Played } from "./experiment.ts";
@@ -51,7 +51,7 @@ Deno.test("the result of a tutorial experiment changes with its command-line fla
 
 Deno.test("the command line lists the experiments, and explains what is wrong with a setting", async () => {
   const run = async (line: string) => {
-    const world = new World();
+    const world = new CliWorld();
     const code = await main(line.split(" ").filter((word) => word !== ""), world);
     return { code, text: world.stdout + world.stderr };
   };

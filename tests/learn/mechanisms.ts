@@ -16,7 +16,7 @@ const NO_READ_REPAIR: NodeCores = {
 };
 
 /** Nodes do not compare their copies. */
-const NO_ANTI_ENTROPY: NodeCores = { antiEntropy: { partnersOf: () => [] } };
+const NO_ANTI_ENTROPY: NodeCores = { antiEntropy: { choosePartners: () => [] } };
 
 /** Nothing repairs old copies. */
 export const NO_REPAIR: NodeCores = { ...NO_READ_REPAIR, ...NO_ANTI_ENTROPY };
@@ -73,7 +73,7 @@ class LatestReply extends ReadQuorum {
  * time on the node's clock. (denamo takes care that this time is later than the times of older versions.)
  */
 function overwrite(...[local, write]: Parameters<typeof createVersion>): ReturnType<typeof createVersion> {
-  const created = createVersion(local, { ...write, context: local?.clock ?? [] });
+  const created = createVersion(local, { ...write, context: local?.vector ?? [] });
   if (!created.ok) return created;
   const siblings = created.object.siblings.map((one) => ({ ...one, wallMs: write.wallMs }));
   const object = { ...created.object, siblings };

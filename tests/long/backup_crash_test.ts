@@ -20,10 +20,10 @@ import type { NodeJournal } from "../../actors/node/node_journal.ts";
 import { backUp, clearSnapshot } from "../../actors/node/backup.ts";
 import { missingFrom, readManifest } from "../../actors/node/backup_manifest.ts";
 import { copyFiles, filesBelow, removeTree } from "../../actors/node/directories.ts";
-import { loadVote, openJournal, ringOf } from "../../actors/node/data_directory.ts";
+import { loadOrCreateRing, loadVote, openJournal } from "../../actors/node/data_directory.ts";
 import { backupProblem } from "../../actors/node/occupied.ts";
-import { type Settings, settingsOf } from "../../actors/node/options.ts";
-import { Refused } from "../../actors/node/offline/directory.ts";
+import { resolveSettings, type Settings } from "../../actors/node/options.ts";
+import { DirectoryError } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";
 import { verifyDirectory } from "../../actors/node/offline/inspect.ts";
 import { FULL_TRUST, NO_TRUST } from "../../actors/dynamo/recovery/trust.ts";
@@ -41,7 +41,7 @@ class Machine {
 
   constructor(engine: EngineName, seed = 1) {
     this.simulation = new Simulation({ seed });
-    this.settings = settingsOf({ storage: { path: "data", engine }, partitions: 8 });
+    this.settings = resolveSettings({ storage: { path: "data", engine }, partitions: 8 });
     this.environment = this.simulation.environment(NODE);
   }
 
@@ -65,7 +65,7 @@ class Machine {
   async open(path = "data"): Promise<{ journal: NodeJournal; store: Engine }> {
     const { settings, environment } = this;
     const journal = await openJournal({ path }, environment);
-    await ringOf(settings, environment, journal, "127.0.0.1:3001");
+    await loadOrCreateRing(settings, environment, journal, "127.0.0.1:3001");
     const directory = storeDirectory(path, settings.engine);
     return {
       journal,
@@ -169,7 +169,7 @@ perEngine("a backup or restore is refused if its source or its target cannot be 
     const again = (backup: string, path: string) =>
       assertRejects(
         () => restore(machine.environment, { backup, path, wholeCluster: false }, ignore),
-        Refused,
+        DirectoryError,
       );
     assertEquals((await machine.backUp(open, "/backup")).ok, true);
     assertMatch((await again("/backup", "/full")).message, /not empty/);
@@ -441,11 +441,11 @@ Deno.test("restore: the backups of several nodes are restored to one directory e
       planRestore(machine.environment, { backup, target, wholeCluster: true }).map(({ path }) => path);
     assertEquals(plan("/all", "/new"), ["/new/a", "/new/b"]);
     assertEquals(plan("/all/a", "/new"), ["/new"]);
-    assertThrows(() => plan("/all/a"), Refused, "data is not empty");
+    assertThrows(() => plan("/all/a"), DirectoryError, "data is not empty");
     removeTree(machine.environment.disk, "data");
     assertEquals(plan("/all/a"), ["data"]);
-    assertThrows(() => plan("/all"), Refused, "/all/a and /all/b are backups of data on two machines");
-    assertThrows(() => plan("/new"), Refused, "/new contains no backups of members");
+    assertThrows(() => plan("/all"), DirectoryError, "/all/a and /all/b are backups of data on two machines");
+    assertThrows(() => plan("/new"), DirectoryError, "/new contains no backups of members");
   })());
 });
 

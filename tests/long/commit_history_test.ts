@@ -4,10 +4,10 @@ import { encodeMsgpack } from "../../storage/util/msgpack.ts";
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import {
   type Acceptor,
-  acceptorOf,
   type AcceptReply,
   type AcceptRequest,
   ballotAbove,
+  createAcceptor,
   learnRing,
   majority,
   onAccept,
@@ -67,7 +67,7 @@ class Cluster {
   constructor(readonly dice: SimulatedRandom, readonly core: Core, ring: Ring, spare: number) {
     this.chosen.set(1, ring);
     for (let i = 1; i <= ring.members.length + spare; i++) {
-      this.nodes.set(id(i), { acceptor: acceptorOf(ring), holdsData: false, proposal: null });
+      this.nodes.set(id(i), { acceptor: createAcceptor(ring), holdsData: false, proposal: null });
     }
   }
 

@@ -1,28 +1,28 @@
 import type { Disk, DiskFile } from "../../storage/env/environment.ts";
 import { assert, assertRejects } from "../../storage/util/testing/assert.ts";
-import type { Operation } from "../../storage/testing/operation.ts";
+import type { StoryOperation } from "../../storage/testing/operation.ts";
 import { play } from "../../storage/testing/stories.ts";
-import type { Place, Subject } from "../../storage/testing/subject.ts";
+import type { EngineLocation, EngineSubject } from "../../storage/testing/subject.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
 import { openLsmEngine } from "../../storage/lsm/engine.ts";
 import { Manifest } from "../../storage/lsm/manifest.ts";
 import type { Memtable } from "../../storage/lsm/memtable.ts";
 import { planted } from "../../storage/lsm/testing/planted.ts";
 import { TINY } from "../../storage/lsm/testing/tiny.ts";
-import { Tree } from "../../storage/lsm/lsm_tree.ts";
-import type { Changes } from "../../storage/lsm/version.ts";
+import { LsmTree } from "../../storage/lsm/lsm_tree.ts";
+import type { VersionChanges } from "../../storage/lsm/version.ts";
 
 /** Writes, removals and dropped partitions. They are so many that several levels are compacted. */
-const WORKLOAD: readonly Operation[] = Array.from({ length: 90 }, (_, i): Operation[] => {
+const WORKLOAD: readonly StoryOperation[] = Array.from({ length: 90 }, (_, i): StoryOperation[] => {
   const size = i % 5 === 4 ? null : 40 + 7 * (i % 13);
   const changes = [{ p: i % 2, k: i % 6, size }, { p: 1, k: (i * 5) % 9, size: 60 }];
-  const operations: Operation[] = [{ kind: "write", changes }, { kind: "pause" }];
+  const operations: StoryOperation[] = [{ kind: "write", changes }, { kind: "pause" }];
   if (i % 40 === 30) operations.push({ kind: "drop", p: i % 3 });
   return operations;
 }).flat();
 
 /** Crash at every `step`-th change of the disk. No acknowledged record may be lost, and no removed one may return. */
-async function crashes(subject: Subject, step: number): Promise<void> {
+async function crashes(subject: EngineSubject, step: number): Promise<void> {
   const calm = simulatedWorld(0);
   await play(subject, calm, WORKLOAD);
   for (let at = 1; at <= calm.changes(); at += step) {
@@ -36,11 +36,11 @@ async function crashes(subject: Subject, step: number): Promise<void> {
 }
 
 /** Tests an engine on a disk that `change` has modified. */
-function subject(change: (disk: Disk) => Disk): Subject {
+function subject(change: (disk: Disk) => Disk): EngineSubject {
   return {
     name: "lsm",
     exactCounts: false,
-    open: (place: Place) => openLsmEngine({ ...place, disk: change(place.disk), ...TINY }),
+    open: (place: EngineLocation) => openLsmEngine({ ...place, disk: change(place.disk), ...TINY }),
   };
 }
 
@@ -59,7 +59,7 @@ function exchange<T extends object>(whole: T, parts: Partial<T>): T {
 Deno.test("FAULTS 44: crashes in flushes, compactions and manifest rewrites lose no acknowledged record", () =>
   crashes(asIs, 13));
 
-async function isNoticed(subject: Subject): Promise<void> {
+async function isNoticed(subject: EngineSubject): Promise<void> {
   await assertRejects(() => crashes(subject, 1));
 }
 
@@ -83,13 +83,13 @@ Deno.test("FAULTS 44, planted bug is caught: the file names of tables are not ma
     })
   )));
 
-const { commit } = Tree.prototype;
+const { commit } = LsmTree.prototype;
 
 Deno.test("FAULTS 44, planted bug is caught: tables are removed before the edit that replaces them is durable", () =>
   planted(
-    Tree.prototype,
+    LsmTree.prototype,
     "commit",
-    function (changes: Changes, flushed: readonly Memtable[] = []) {
+    function (changes: VersionChanges, flushed: readonly Memtable[] = []) {
       const added = new Set(changes.added?.map(({ table }) => table.number));
       for (const number of changes.removed ?? []) if (!added.has(number)) this.tables.remove(number);
       return commit.call(this, changes, flushed);
@@ -99,9 +99,9 @@ Deno.test("FAULTS 44, planted bug is caught: tables are removed before the edit 
 
 Deno.test("FAULTS 44, planted bug is caught: the log is shortened before its records are durable in tables", () =>
   planted(
-    Tree.prototype,
+    LsmTree.prototype,
     "commit",
-    async function (changes: Changes, flushed: readonly Memtable[] = []) {
+    async function (changes: VersionChanges, flushed: readonly Memtable[] = []) {
       await this.wal.removeBefore(changes.walFrom ?? 0);
       await commit.call(this, changes, flushed);
     },
@@ -114,7 +114,7 @@ Deno.test("FAULTS 44: the crash tests cover flushes, compactions, table moves an
   await planted(
     Manifest.prototype,
     "commit",
-    async function (changes: Changes, onChanged: () => void = () => {}) {
+    async function (changes: VersionChanges, onChanged: () => void = () => {}) {
       await whole.call(this, changes, onChanged);
       const removed = new Set(changes.removed);
       if (changes.walFrom !== undefined) seen.flushes++;

@@ -5,19 +5,19 @@
 
 import fc from "fast-check";
 import { assert, assertEquals, equal } from "../../storage/util/testing/assert.ts";
-import { EMPTY_CLOCK } from "../../actors/dynamo/object/version_vector.ts";
+import { EMPTY_VECTOR } from "../../actors/dynamo/object/version_vector.ts";
 import { createVersion, type StoredObject } from "../../actors/dynamo/object/object.ts";
 import { liveValues } from "../../actors/dynamo/object/testing/objects.ts";
 import { includes, merge } from "../../actors/dynamo/object/merge.ts";
 import {
   CORE,
   type Core,
+  type HistoryStep,
   objectsOfOneKey,
+  ReplicaWorld,
   SENDS_ONLY_THE_NEW_VERSION,
-  type Step,
   steps,
   stepsWithRetries,
-  World,
 } from "../../actors/replica_store/testing/history.ts";
 
 const requestsOf = (object: StoredObject | null) =>
@@ -37,7 +37,11 @@ const gossip = fc.shuffledSubarray([0, 1, 2, 3].flatMap((a) => [0, 1, 2, 3].map(
  * Exchanges the objects of the replicas in this order until nothing changes. Calls `check` after each exchange, because
  * a planted bug may double the siblings each time.
  */
-function converge(world: World, order: readonly (readonly [number, number])[], check: () => void): void {
+function converge(
+  world: ReplicaWorld,
+  order: readonly (readonly [number, number])[],
+  check: () => void,
+): void {
   for (let round = 0; round < 10; round++) {
     const before = world.replicas.map((replica) => replica.object);
     for (const [from, to] of order) {
@@ -54,8 +58,8 @@ function converge(world: World, order: readonly (readonly [number, number])[], c
  * and at the end.
  */
 function play(
-  world: World,
-  history: readonly Step[],
+  world: ReplicaWorld,
+  history: readonly HistoryStep[],
   order: Parameters<typeof converge>[1],
   check: () => void,
 ) {
@@ -69,8 +73,8 @@ function play(
 
 /** The siblings are exactly the concurrent writes, on every replica, after every step and at the end. */
 function exactSiblings(core: Core, histories = steps) {
-  return fc.property(histories, gossip, (history: Step[], order) => {
-    const world = new World(core);
+  return fc.property(histories, gossip, (history: HistoryStep[], order) => {
+    const world = new ReplicaWorld(core);
     const check = () => {
       for (const replica of world.replicas) {
         assertEquals(requestsOf(replica.object), world.current(replica.known));
@@ -82,8 +86,8 @@ function exactSiblings(core: Core, histories = steps) {
 
 /** The property that a value which was replaced or deleted does not return. */
 function nothingReturns(core: Core) {
-  return fc.property(steps, (history: Step[]) => {
-    const world = new World(core);
+  return fc.property(steps, (history: HistoryStep[]) => {
+    const world = new ReplicaWorld(core);
     for (const step of history) {
       world.step(step);
       for (const { object, known } of world.replicas) {
@@ -111,19 +115,20 @@ const PLANTED: Record<string, Core> = {
   "a coordinator sends only the new version, not the whole object": SENDS_ONLY_THE_NEW_VERSION,
   "a merge keeps only the clock of one side": {
     ...CORE,
-    merge: (a, b) => ({ ...merge(a, b), clock: a.clock }),
+    merge: (a, b) => ({ ...merge(a, b), vector: a.vector }),
   },
   "a merge ignores the clocks": {
     ...CORE,
-    merge: (a, b) => merge({ ...a, clock: EMPTY_CLOCK }, { ...b, clock: EMPTY_CLOCK }),
+    merge: (a, b) => merge({ ...a, vector: EMPTY_VECTOR }, { ...b, vector: EMPTY_VECTOR }),
   },
   "a write ignores its context": {
     ...CORE,
-    createVersion: (local, write) => createVersion(local, { ...write, context: EMPTY_CLOCK }),
+    createVersion: (local, write) => createVersion(local, { ...write, context: EMPTY_VECTOR }),
   },
   "a write also replaces siblings that its writer has not seen": {
     ...CORE,
-    createVersion: (local, write) => createVersion(local, { ...write, context: local?.clock ?? EMPTY_CLOCK }),
+    createVersion: (local, write) =>
+      createVersion(local, { ...write, context: local?.vector ?? EMPTY_VECTOR }),
   },
   "a replica that has lost its counter keeps its old id in version vectors (kv679)": {
     ...CORE,
@@ -132,7 +137,7 @@ const PLANTED: Record<string, Core> = {
   "all replicas use the same id in version vectors": {
     ...CORE,
     createVersion: (local, write) =>
-      createVersion(local, { ...write, dot: { ...write.dot, actor: "e".repeat(32) } }),
+      createVersion(local, { ...write, dot: { ...write.dot, writerId: "e".repeat(32) } }),
   },
 };
 

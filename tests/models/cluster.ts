@@ -10,30 +10,30 @@ import type { Shown } from "../../actors/dynamo/object/conflicts.ts";
 import { STORE_PREFIX } from "../../actors/dynamo/object/ids.ts";
 import type { Sibling, StoredObject, Write } from "../../actors/dynamo/object/object.ts";
 import { hasTally } from "../../actors/dynamo/object/tally.ts";
-import { type Clock, descends, type Dot } from "../../actors/dynamo/object/version_vector.ts";
+import { descends, type Dot, type VersionVector } from "../../actors/dynamo/object/version_vector.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { Product } from "./product.ts";
-import { choose, type Process, Violation, type World } from "./scheduler.ts";
+import { choose, type ModelProcess, ModelViolation, type ModelWorld } from "./scheduler.ts";
 import { NAMES, namesIn, requestIdOf } from "./values.ts";
 
 const NODES = ["x", "y", "z"] as const;
 /** The name of a replica. */
-export type Node = typeof NODES[number];
+export type ModelNode = typeof NODES[number];
 
-const NOTHING: StoredObject = { clock: [], siblings: [] };
-const actorOf = (node: Node) => STORE_PREFIX + `${NODES.indexOf(node)}`.repeat(30);
+const NOTHING: StoredObject = { vector: [], siblings: [] };
+const actorOf = (node: ModelNode) => STORE_PREFIX + `${NODES.indexOf(node)}`.repeat(30);
 
 /** The speeds of the steps that this file offers besides the usual ones. */
 export const BACKGROUND_SPEEDS = { reaches: 0.02, repairs: 0.003, removes: 0.03, ends: 0.05, times: 0.05 };
 
 /** The replicas, and the messages between them. */
-export class Cluster {
-  readonly held: Record<Node, StoredObject> = { x: NOTHING, y: NOTHING, z: NOTHING };
-  #away: Node | null = null;
+export class ModelCluster {
+  readonly held: Record<ModelNode, StoredObject> = { x: NOTHING, y: NOTHING, z: NOTHING };
+  #away: ModelNode | null = null;
   /** How far the wall clock of each node is from the true time. */
-  readonly #skewMs: Record<Node, number>;
+  readonly #skewMs: Record<ModelNode, number>;
   readonly #issued = { x: 0, y: 0, z: 0 };
   /** All objects that a replica has ever held. */
   readonly #reached: StoredObject[] = [NOTHING];
@@ -42,7 +42,12 @@ export class Cluster {
   /** The result of {@link views}; null if a replica has changed since. */
   #views: Map<string, StoredObject> | null = null;
 
-  constructor(readonly world: World, readonly product: Product, random: SimulatedRandom, mostSkewMs: number) {
+  constructor(
+    readonly world: ModelWorld,
+    readonly product: Product,
+    random: SimulatedRandom,
+    mostSkewMs: number,
+  ) {
     const skew = () => random.pick([0, 0, Math.round(random.between(-mostSkewMs, mostSkewMs))]);
     this.#skewMs = { x: skew(), y: skew(), z: skew() };
     world.spawn("a crash", this.#absences());
@@ -50,12 +55,12 @@ export class Cluster {
   }
 
   /** The nodes that are not away, without those in `except`. */
-  present(...except: Node[]): Node[] {
+  present(...except: ModelNode[]): ModelNode[] {
     return NODES.filter((node) => node !== this.#away && !except.includes(node));
   }
 
   /** Reads two replicas, one after the other. Returns the merge of their objects. */
-  *read(): Process<StoredObject> {
+  *read(): ModelProcess<StoredObject> {
     const first = yield* choose("reads", () => this.present());
     const found = this.held[first];
     const second = yield* choose("reads", () => this.present(first));
@@ -63,18 +68,22 @@ export class Cluster {
   }
 
   /** Fetches the object of another replica if `node` lacks versions of the context. It may still lack some then. */
-  *catchUp(node: Node, context: Clock): Process {
-    if (descends(this.held[node].clock, context)) return;
+  *catchUp(node: ModelNode, context: VersionVector): ModelProcess {
+    if (descends(this.held[node].vector, context)) return;
     const other = yield* choose(`fetches for ${node} from`, () => this.present(node));
     this.#store(node, this.held[other]);
   }
 
   /** Creates a version at `node`, as `version_creator.ts` does. Returns the new object; null if it is refused. */
-  create(node: Node, name: string, write: Omit<Write, "dot" | "wallMs" | "crc32c">): StoredObject | null {
+  create(
+    node: ModelNode,
+    name: string,
+    write: Omit<Write, "dot" | "wallMs" | "crc32c">,
+  ): StoredObject | null {
     const outcome = this.product.createVersion(this.held[node], {
       ...write,
       crc32c: write.value === null ? 0 : crc32c(write.value),
-      dot: { actor: actorOf(node), counter: this.#issued[node] + 1 },
+      dot: { writerId: actorOf(node), counter: this.#issued[node] + 1 },
       wallMs: this.world.nowMs + this.#skewMs[node],
     });
     if (!outcome.ok) return null;
@@ -87,10 +96,10 @@ export class Cluster {
   }
 
   /** Stores the object that `creator` has created at a second replica. Returns false after a timeout. */
-  *replicate(creator: Node, object: StoredObject): Process<boolean> {
+  *replicate(creator: ModelNode, object: StoredObject): ModelProcess<boolean> {
     const step = yield () => [...this.present(creator).map((node) => `replicates to ${node}`), "times out"];
     if (step === "times out") return false;
-    this.#store(step.at(-1) as Node, object);
+    this.#store(step.at(-1) as ModelNode, object);
     return true;
   }
 
@@ -117,12 +126,12 @@ export class Cluster {
     return [`the time is ${this.world.nowMs}`, ...lines].join("\n");
   }
 
-  #store(node: Node, object: StoredObject): void {
+  #store(node: ModelNode, object: StoredObject): void {
     this.#hold(node, this.product.merge(this.held[node], object));
   }
 
   /** Gives a replica a new object. Checks the laws of merge with the other replicas, and with older objects. */
-  #hold(node: Node, object: StoredObject): void {
+  #hold(node: ModelNode, object: StoredObject): void {
     this.held[node] = object;
     this.#views = null;
     const reached = this.#reached;
@@ -132,7 +141,7 @@ export class Cluster {
     reached.push(object);
   }
 
-  *#lateCopies(creator: Node, object: StoredObject): Process {
+  *#lateCopies(creator: ModelNode, object: StoredObject): ModelProcess {
     for (const holders = [creator]; holders.length < NODES.length;) {
       const node = yield* choose("reaches", () => this.present(...holders));
       this.#store(node, object);
@@ -140,15 +149,15 @@ export class Cluster {
     }
   }
 
-  *#repairs(): Process {
+  *#repairs(): ModelProcess {
     const pairs = () => this.present().flatMap((to) => this.present(to).map((from) => `${to} from ${from}`));
     for (;;) {
-      const [to, from] = (yield* choose("repairs", pairs)).split(" from ") as [Node, Node];
+      const [to, from] = (yield* choose("repairs", pairs)).split(" from ") as [ModelNode, ModelNode];
       this.#store(to, this.held[from]);
     }
   }
 
-  *#absences(): Process {
+  *#absences(): ModelProcess {
     for (;;) {
       this.#away = yield* choose("removes", () => NODES);
       yield () => ["ends"];
@@ -161,7 +170,7 @@ export class Cluster {
 function checkLaws({ merge }: Product, a: StoredObject, b: StoredObject, c: StoredObject): void {
   const expect = (law: string, left: StoredObject, right: StoredObject) => {
     if (equalBytes(encodeObject(left), encodeObject(right))) return;
-    throw new Violation("merge is no join", `it is not ${law} on ${[a, b, c].map(textOf).join(", ")}`);
+    throw new ModelViolation("merge is no join", `it is not ${law} on ${[a, b, c].map(textOf).join(", ")}`);
   };
   const both = merge(a, b);
   expect("commutative", both, merge(b, a));
@@ -170,14 +179,17 @@ function checkLaws({ merge }: Product, a: StoredObject, b: StoredObject, c: Stor
 }
 
 /** Returns an object as text, such as `{A@x1 wallMs=1000000 | x1}`: the siblings with their dots, then the clock. */
-function textOf({ siblings, clock }: StoredObject): string {
-  const dotText = ({ actor, counter }: Dot) =>
-    (NODES.find((node) => actorOf(node) === actor) ?? NAMES.find((name) => requestIdOf(name) === actor)!) +
+function textOf({ siblings, vector }: StoredObject): string {
+  const dotText = ({ writerId, counter }: Dot) =>
+    (NODES.find((node) => actorOf(node) === writerId) ??
+      NAMES.find((name) => requestIdOf(name) === writerId)!) +
     counter;
   const siblingText = (one: Sibling) => {
     const value = one.tombstone ? "tombstone" : namesIn([one]).join("") + (hasTally(one) ? "+tally" : "");
-    const fields = (["wallMs", "ageMs", "expiresMs", "isOverwrite"] as const).filter((field) => field in one);
+    const fields = (["wallMs", "writtenAtMs", "expiresMs", "isOverwrite"] as const).filter((field) =>
+      field in one
+    );
     return [`${value}@${dotText(one.dot)}`, ...fields.map((field) => `${field}=${one[field]}`)].join(" ");
   };
-  return `{${siblings.map(siblingText).join(", ")} | ${clock.map(dotText).join(" ")}}`;
+  return `{${siblings.map(siblingText).join(", ")} | ${vector.map(dotText).join(" ")}}`;
 }

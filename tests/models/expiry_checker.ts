@@ -4,7 +4,7 @@
  */
 
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
-import { Violation, type World } from "./scheduler.ts";
+import { ModelViolation, type ModelWorld } from "./scheduler.ts";
 import { namesIn } from "./values.ts";
 
 /** One command. The times that end in `At` are step numbers, and are Infinity until the event has happened. */
@@ -38,7 +38,7 @@ export class ExpiryChecker {
   /** The last step at which the key was allowed to be missing. */
   #lapsedAt = 0;
 
-  constructor(readonly world: World, readonly hasCounters: boolean) {}
+  constructor(readonly world: ModelWorld, readonly hasCounters: boolean) {}
 
   /** Records that a call begins. The model fills in the other fields when they are known. */
   begin(name: string, kind: ExpiryCall["kind"], expiresMs: number): ExpiryCall {
@@ -57,7 +57,7 @@ export class ExpiryChecker {
   checkRead(values: readonly SiblingValue[], redis: SiblingValue | null, where: string): void {
     const names = namesIn(values);
     const fail = (rule: string, why: string) => {
-      throw new Violation(rule, `a read of ${where} shows [${names}], ${why}`);
+      throw new ModelViolation(rule, `a read of ${where} shows [${names}], ${why}`);
     };
     if (this.keeperOfKey() === undefined) this.#lapsedAt = this.world.step;
     if (new Set(names).size < names.length) fail("one write counts twice", "with a name twice");

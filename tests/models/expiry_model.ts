@@ -6,22 +6,22 @@
  * which give the write times, are skewed.
  */
 
-import { effectOf } from "../../actors/messages/change.ts";
+import { decideEffect } from "../../actors/messages/change.ts";
 import { canExpire, expiresAt } from "../../actors/dynamo/object/conflicts.ts";
-import { decodeSeen, encodeContext, type Seen } from "../../actors/dynamo/object/context.ts";
+import { type CausalContext, decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts";
 import {
-  seenIn,
+  causalContextOf,
   type SiblingValue,
   type StoredObject,
   type Write,
 } from "../../actors/dynamo/object/object.ts";
-import { ageOf } from "../../actors/dynamo/object/tally.ts";
+import { writeTimeOf } from "../../actors/dynamo/object/tally.ts";
 import { descends } from "../../actors/dynamo/object/version_vector.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
-import { BACKGROUND_SPEEDS, Cluster, type Node } from "./cluster.ts";
+import { BACKGROUND_SPEEDS, ModelCluster, type ModelNode } from "./cluster.ts";
 import { type ExpiryCall, ExpiryChecker } from "./expiry_checker.ts";
 import type { Product } from "./product.ts";
-import { choose, type Model, type Process, Violation } from "./scheduler.ts";
+import { choose, type Model, type ModelProcess, ModelViolation } from "./scheduler.ts";
 import { NAMES, namesIn, requestIdOf, valueOf } from "./values.ts";
 
 const KEY = encodeUtf8("key");
@@ -29,17 +29,17 @@ const CLUSTER_ID = "c".repeat(32);
 const SECOND_MS = 1_000;
 
 /** The commands that the clients of a run choose from. A number is a time to live in seconds. */
-export type Command = "SET" | `SET EX ${number}` | "DEL" | `EXPIRE ${number}` | "PERSIST" | "INCR";
+export type ExpiryCommand = "SET" | `SET EX ${number}` | "DEL" | `EXPIRE ${number}` | "PERSIST" | "INCR";
 
 /** The part of a write that a command or the expirer decides. */
-type Terms = Pick<Write, "value" | "expiresMs" | "ageMs" | "adds" | "nowMs" | "afterMs">;
+type Terms = Pick<Write, "value" | "expiresMs" | "writtenAtMs" | "adds" | "nowMs" | "afterMs">;
 
 /** What the clients of a run may do. */
-export interface Workload {
+export interface ExpiryWorkload {
   /** The commands that call A chooses from. */
-  readonly first: readonly Command[];
+  readonly first: readonly ExpiryCommand[];
   /** The commands of the other calls. These begin only after something has been written. */
-  readonly later: readonly Command[];
+  readonly later: readonly ExpiryCommand[];
   /** Whether the changes that go through a lead happen one at a time. Otherwise a network partition makes two leads. */
   readonly hasOneLead: boolean;
 }
@@ -47,12 +47,12 @@ export interface Workload {
 const needsLead = (command: string) => /^(EXPIRE|PERSIST|INCR)/.test(command);
 
 /** Returns the model, with the real functions or with a planted bug. */
-export function expiryModel(product: Product, { first, later, hasOneLead }: Workload): Model {
+export function expiryModel(product: Product, { first, later, hasOneLead }: ExpiryWorkload): Model {
   return {
     steps: 70,
     speeds: { ...BACKGROUND_SPEEDS, begins: 0.015, passes: 0.1 },
     start(world, random) {
-      const cluster = new Cluster(world, product, random, 2 * SECOND_MS);
+      const cluster = new ModelCluster(world, product, random, 2 * SECOND_MS);
       const checker = new ExpiryChecker(world, [...first, ...later].includes("INCR"));
       world.spawn("A", client(cluster, checker, "A", () => first));
       const laterOnes = () => {
@@ -79,7 +79,7 @@ export function expiryModel(product: Product, { first, later, hasOneLead }: Work
   };
 }
 
-function* time({ world }: Cluster): Process {
+function* time({ world }: ModelCluster): ModelProcess {
   for (;;) {
     yield () => ["passes"];
     world.nowMs += SECOND_MS;
@@ -88,11 +88,11 @@ function* time({ world }: Cluster): Process {
 
 /** Makes one call, and records what it has asked and was told. */
 function* client(
-  cluster: Cluster,
+  cluster: ModelCluster,
   checker: ExpiryChecker,
   name: string,
-  commands: () => readonly Command[],
-): Process {
+  commands: () => readonly ExpiryCommand[],
+): ModelProcess {
   const { world, product } = cluster;
   const [kind, ...words] = (yield* choose("begins", commands)).split(" ") as [
     ExpiryCall["kind"],
@@ -108,12 +108,12 @@ function* client(
   const terms = termsOf(call, expiresMs, current);
   if (terms !== undefined) {
     const afterMs = kind === "SET"
-      ? Math.max(0, ...found.siblings.map(ageOf))
+      ? Math.max(0, ...found.siblings.map(writeTimeOf))
       : kind === "DEL"
       ? current!.writtenMs
       : undefined;
     const node = yield* choose("writes at", () => cluster.present());
-    const object = yield* create(cluster, node, name, requestIdOf(name), seenIn(found), {
+    const object = yield* create(cluster, node, name, requestIdOf(name), causalContextOf(found), {
       ...terms,
       nowMs: beganMs,
       afterMs,
@@ -133,52 +133,55 @@ function termsOf({ name, kind }: ExpiryCall, expiresMs: number | undefined, curr
     case "SET":
       return { value, expiresMs };
     case "DEL":
-      return effectOf({ kind: "delete" }, current).write;
+      return decideEffect({ kind: "delete" }, current).write;
     case "INCR":
-      return effectOf({ kind: "increment", amount: decodeUtf8(value), isWhole: true }, current).write;
+      return decideEffect({ kind: "increment", amount: decodeUtf8(value), isWhole: true }, current).write;
     case "EXPIRE":
-      return effectOf({ kind: "expire", expiresMs: expiresMs!, only: [] }, current).write;
+      return decideEffect({ kind: "expire", expiresMs: expiresMs!, only: [] }, current).write;
     case "PERSIST":
-      return effectOf({ kind: "expire", only: ["some"] }, current).write;
+      return decideEffect({ kind: "expire", only: ["some"] }, current).write;
   }
 }
 
 /** Creates a version at `node`. Returns the new object; null if the replica refuses the write. */
 function* create(
-  cluster: Cluster,
-  node: Node,
+  cluster: ModelCluster,
+  node: ModelNode,
   name: string,
   requestId: string,
-  { clock: context, tally }: Seen,
+  { vector: context, tally }: CausalContext,
   terms: Terms,
-): Process<StoredObject | null> {
+): ModelProcess<StoredObject | null> {
   yield* cluster.catchUp(node, context);
-  const { clock, siblings } = cluster.held[node];
+  const { vector, siblings } = cluster.held[node];
   // A stale copy of a counter may lack a change of the expiry time, so `version_creator.ts` refuses the increment.
-  const isExpiry = terms.value === null && terms.ageMs !== undefined;
-  if (!descends(clock, context) && (isExpiry || terms.adds && siblings.some(canExpire))) return null;
+  const isExpiry = terms.value === null && terms.writtenAtMs !== undefined;
+  if (!descends(vector, context) && (isExpiry || terms.adds && siblings.some(canExpire))) return null;
   return cluster.create(node, name, { ...terms, requestId, context, tally });
 }
 
 /** Deletes the copy of `node` when it has expired (`actors/replica_store/expiry.ts`, `actors/repair/expirer.ts`). */
-function* expirer(cluster: Cluster, checker: ExpiryChecker, node: Node): Process {
+function* expirer(cluster: ModelCluster, checker: ExpiryChecker, node: ModelNode): ModelProcess {
   const { world, product } = cluster;
   const isDue = () => cluster.present().includes(node) && expiresAt(cluster.held[node]) <= world.nowMs;
   for (let round = 1; round <= 2; round++) {
     yield () => isDue() ? ["finds its copy expired"] : [];
     const copy = cluster.held[node];
-    const times = { ageMs: Math.max(...copy.siblings.map(ageOf)), expiresMs: expiresAt(copy) };
+    const times = { writtenAtMs: Math.max(...copy.siblings.map(writeTimeOf)), expiresMs: expiresAt(copy) };
     const [beganMs, keeper] = [world.nowMs, checker.keeperOfKey()];
     const found = yield* cluster.read();
-    const read = { ...cluster.show(found, beganMs), context: encodeContext(seenIn(found), KEY, CLUSTER_ID) };
+    const read = {
+      ...cluster.show(found, beganMs),
+      context: encodeContext(causalContextOf(found), KEY, CLUSTER_ID),
+    };
     const context = product.expirerContextOf(
-      { key: KEY, clock: copy.clock, ...times },
+      { key: KEY, vector: copy.vector, ...times },
       { ok: true, ...read },
       CLUSTER_ID,
     );
     if (context === null) continue;
     if (keeper !== undefined) {
-      throw new Violation(
+      throw new ModelViolation(
         "the expirer deletes a live value",
         `the time to live of ${keeper.name} has not passed`,
       );

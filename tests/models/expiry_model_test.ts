@@ -1,24 +1,29 @@
 import { encodeContext } from "../../actors/dynamo/object/context.ts";
-import { ageOf } from "../../actors/dynamo/object/tally.ts";
+import { writeTimeOf } from "../../actors/dynamo/object/tally.ts";
 import { expectBroken, expectCaught, expectNone, RUNS } from "./expect.ts";
-import { type Command, expiryModel, type Workload } from "./expiry_model.ts";
+import { type ExpiryCommand, expiryModel, type ExpiryWorkload } from "./expiry_model.ts";
 import { PRODUCT, type Product } from "./product.ts";
 import { play, search } from "./scheduler.ts";
 
-const CHANGES: Command[] = ["EXPIRE 1", "EXPIRE 3", "PERSIST"];
-const OVERWRITES: Command[] = ["DEL", "SET", "SET EX 1", "SET EX 3"];
-const ONE_VALUE: Workload = { first: ["SET EX 2", "SET"], later: CHANGES, hasOneLead: false };
-const MANY_VALUES: Workload = { first: ["SET EX 2"], later: OVERWRITES, hasOneLead: false };
-const COUNTER: Workload = {
+const CHANGES: ExpiryCommand[] = ["EXPIRE 1", "EXPIRE 3", "PERSIST"];
+const OVERWRITES: ExpiryCommand[] = ["DEL", "SET", "SET EX 1", "SET EX 3"];
+const ONE_VALUE: ExpiryWorkload = { first: ["SET EX 2", "SET"], later: CHANGES, hasOneLead: false };
+const MANY_VALUES: ExpiryWorkload = { first: ["SET EX 2"], later: OVERWRITES, hasOneLead: false };
+const COUNTER: ExpiryWorkload = {
   first: ["SET EX 2", "INCR"],
   later: [...CHANGES, "INCR", "INCR"],
   hasOneLead: true,
 };
-const STRINGS: Workload = { first: ["SET EX 2"], later: [...CHANGES, ...OVERWRITES], hasOneLead: false };
-const ANYTHING: Workload = { ...COUNTER, later: [...COUNTER.later, ...OVERWRITES], hasOneLead: false };
+const STRINGS: ExpiryWorkload = {
+  first: ["SET EX 2"],
+  later: [...CHANGES, ...OVERWRITES],
+  hasOneLead: false,
+};
+const ANYTHING: ExpiryWorkload = { ...COUNTER, later: [...COUNTER.later, ...OVERWRITES], hasOneLead: false };
 
-const real = (workload: Workload) => expiryModel(PRODUCT, workload);
-const planted = (bug: Partial<Product>, workload: Workload) => expiryModel({ ...PRODUCT, ...bug }, workload);
+const real = (workload: ExpiryWorkload) => expiryModel(PRODUCT, workload);
+const planted = (bug: Partial<Product>, workload: ExpiryWorkload) =>
+  expiryModel({ ...PRODUCT, ...bug }, workload);
 
 Deno.test("a value lives until its latest acknowledged time; of concurrent changes, the longer counts", () => {
   expectNone(search(real(ONE_VALUE), RUNS));
@@ -44,7 +49,7 @@ Deno.test("with counters, two leads and all commands, merge is a join and nothin
 
 Deno.test("planted bug is caught: the expirer trusts its own copy", () => {
   const bug: Partial<Product> = {
-    expirerContextOf: ({ key, clock }, _read, id) => encodeContext({ clock }, key, id),
+    expirerContextOf: ({ key, vector }, _read, id) => encodeContext({ vector }, key, id),
   };
   for (const workload of [ONE_VALUE, COUNTER]) {
     expectCaught(planted(bug, workload), "the expirer deletes a live value");
@@ -53,7 +58,7 @@ Deno.test("planted bug is caught: the expirer trusts its own copy", () => {
 
 Deno.test("planted bug is caught: the tombstone of an expired value wins a tie of ages", () => {
   const shownValues: Product["shownValues"] = (policy, object, wallMs) => {
-    const goneMs = Math.max(-1, ...object.siblings.filter((one) => one.tombstone).map(ageOf));
+    const goneMs = Math.max(-1, ...object.siblings.filter((one) => one.tombstone).map(writeTimeOf));
     return { ...PRODUCT.shownValues(policy, object, wallMs), goneMs };
   };
   const youngest: Product["youngest"] = ({ values, goneMs = -1 }) =>
@@ -62,12 +67,12 @@ Deno.test("planted bug is caught: the tombstone of an expired value wins a tie o
 });
 
 Deno.test("planted bug is caught: of concurrent changes of the time to live, the shorter counts", () => {
-  const shownValues: Product["shownValues"] = (policy, { clock, siblings }, wallMs) => {
+  const shownValues: Product["shownValues"] = (policy, { vector, siblings }, wallMs) => {
     const soonestMs = Math.min(
       ...siblings.map((one) => one.tombstone ? Infinity : one.expiresMs ?? Infinity),
     );
     const soonest = siblings.filter((one) => (one.expiresMs ?? Infinity) === soonestMs);
-    return PRODUCT.shownValues(policy, { clock, siblings: soonest }, wallMs);
+    return PRODUCT.shownValues(policy, { vector, siblings: soonest }, wallMs);
   };
   expectCaught(planted({ shownValues }, ONE_VALUE), "a value is gone too early");
 });
@@ -77,7 +82,7 @@ Deno.test("planted bug is caught: of concurrent changes of the time to live, the
 /** Replicas x and y hold the value A, which expires after two seconds. */
 const STORED = "A: begins SET EX 2; A: reads x; A: reads y; A: writes at x; A: replicates to y";
 /** PERSIST and another command have both read A. */
-const persistBeside = (command: Command) =>
+const persistBeside = (command: ExpiryCommand) =>
   `${STORED}; B: begins PERSIST; B: reads x; B: reads y; C: begins ${command}; C: reads x; C: reads y`;
 
 Deno.test("PERSIST beside DEL or SET leaves no old value, at whichever replica the two meet", () => {

@@ -1,7 +1,7 @@
 /** The rules of `retry_model.ts`. The checker knows only what clients have asked, were told, and can read. */
 
 import type { Shown } from "../../actors/dynamo/object/conflicts.ts";
-import { Violation } from "./scheduler.ts";
+import { ModelViolation } from "./scheduler.ts";
 import { namesIn } from "./values.ts";
 
 /** `put` has no context. `update` is a get, and a put with its context. `delete` has no context, like `set`. */
@@ -25,11 +25,11 @@ export function isBlind({ kind }: RetryCall): boolean {
   return kind === "set" || kind === "delete";
 }
 
-/** Checks the result of a read that happens now. @throws {Violation} */
+/** Checks the result of a read that happens now. @throws {ModelViolation} */
 export function checkRead(calls: readonly RetryCall[], { values, goneMs }: Shown, where: string): void {
   const names = namesIn(values);
   if (new Set(names).size < names.length) {
-    throw new Violation("one write is two siblings", `a read of ${where} shows [${names}]`);
+    throw new ModelViolation("one write is two siblings", `a read of ${where} shows [${names}]`);
   }
   const shown = calls.filter(({ name, kind }) =>
     kind === "delete" ? goneMs !== undefined : names.includes(name)
@@ -37,7 +37,7 @@ export function checkRead(calls: readonly RetryCall[], { values, goneMs }: Shown
   for (const call of calls) {
     if (call.outcome === "unknown") continue;
     if (!isExplained(call, shown, calls)) {
-      throw new Violation(
+      throw new ModelViolation(
         "an acknowledged write is lost",
         `a read of ${where} shows [${names}], not ${call.name}`,
       );
@@ -45,7 +45,7 @@ export function checkRead(calls: readonly RetryCall[], { values, goneMs }: Shown
     // This is the one allowance for a re-sent write: only calls that began after it had returned must replace it.
     const later = calls.find((by) => by.outcome === "ok" && by.kind !== "put" && by.beganAt > call.endedAt);
     if (later !== undefined && names.includes(call.name)) {
-      throw new Violation(
+      throw new ModelViolation(
         "a replaced value returns",
         `a read of ${where} shows ${call.name} after ${later.name}`,
       );

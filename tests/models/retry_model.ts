@@ -7,11 +7,11 @@
  */
 
 import { Attempts, CLIENT_STEP, NODE_STEP } from "../../actors/dynamo/quorum/attempts.ts";
-import type { Clock } from "../../actors/dynamo/object/version_vector.ts";
-import { BACKGROUND_SPEEDS, Cluster } from "./cluster.ts";
+import type { VersionVector } from "../../actors/dynamo/object/version_vector.ts";
+import { BACKGROUND_SPEEDS, ModelCluster } from "./cluster.ts";
 import type { Product } from "./product.ts";
 import { checkRead, isBlind, KINDS, type RetryCall } from "./retry_checker.ts";
-import { choose, type Model, type Process } from "./scheduler.ts";
+import { choose, type Model, type ModelProcess } from "./scheduler.ts";
 import { NAMES, namesIn, requestIdOf, valueOf } from "./values.ts";
 
 const CLIENTS = 4;
@@ -29,7 +29,7 @@ interface Request {
   readonly attempt: number;
   /** The end of the lease. Infinity for a write that needs none. */
   readonly createBy: number;
-  readonly context: Clock;
+  readonly context: VersionVector;
 }
 
 /** `sloppy` is a success after a read of fewer than R replicas. `refused` has certainly created no version. */
@@ -49,7 +49,7 @@ export function retryModel(product: Product): Model {
       hears: 3,
     },
     start(world, random) {
-      const cluster = new Cluster(world, product, random, 3 * TICK_MS);
+      const cluster = new ModelCluster(world, product, random, 3 * TICK_MS);
       const calls: RetryCall[] = [];
       for (const name of NAMES.slice(0, CLIENTS)) world.spawn(name, client(cluster, calls, name));
       world.spawn("time", time(cluster));
@@ -62,7 +62,7 @@ export function retryModel(product: Product): Model {
   };
 }
 
-function* time({ world }: Cluster): Process {
+function* time({ world }: ModelCluster): ModelProcess {
   for (;;) {
     yield () => ["passes"];
     world.nowMs += TICK_MS;
@@ -70,18 +70,18 @@ function* time({ world }: Cluster): Process {
 }
 
 /** Makes one call, and records what the client has asked and was told. */
-function* client(cluster: Cluster, calls: RetryCall[], name: string): Process {
+function* client(cluster: ModelCluster, calls: RetryCall[], name: string): ModelProcess {
   const { world } = cluster;
   const kind = yield* choose("begins", () => KINDS);
   const call: RetryCall = { name, kind, beganAt: world.step, endedAt: Infinity, outcome: "unknown", saw: [] };
   calls.push(call);
-  let context: Clock = [];
+  let context: VersionVector = [];
   if (kind === "update") {
     const found = yield* cluster.read();
     const { values, goneMs } = cluster.show(found);
     const deletes = goneMs === undefined ? [] : calls.filter((one) => one.kind === "delete");
     call.saw = [...namesIn(values), ...deletes.map((one) => one.name)];
-    context = found.clock;
+    context = found.vector;
   }
   const request = { call, name, attempt: 0, createBy: Infinity, context };
   const answer = yield* send(cluster, request, CLIENT_STEP, CLIENT_LEASE_MS, coordinator);
@@ -90,7 +90,7 @@ function* client(cluster: Cluster, calls: RetryCall[], name: string): Process {
 }
 
 /** Reads once if the write needs that, and then forwards every attempt with the same context (`put_request.ts`). */
-function* coordinator(cluster: Cluster, request: Request): Process<Answer> {
+function* coordinator(cluster: ModelCluster, request: Request): ModelProcess<Answer> {
   if (!isBlind(request.call)) return yield* send(cluster, request, NODE_STEP, NODE_LEASE_MS, replica);
   const isShort = (yield () => ["asks a majority", "skips a silent replica"]) !== "asks a majority";
   const found = isShort
@@ -98,7 +98,7 @@ function* coordinator(cluster: Cluster, request: Request): Process<Answer> {
     : yield* cluster.read();
   const answer = yield* send(
     cluster,
-    { ...request, context: found.clock },
+    { ...request, context: found.vector },
     NODE_STEP,
     NODE_LEASE_MS,
     replica,
@@ -107,7 +107,10 @@ function* coordinator(cluster: Cluster, request: Request): Process<Answer> {
 }
 
 /** Creates the version if the lease still runs, and stores it at a second replica. */
-function* replica(cluster: Cluster, { call, name, attempt, createBy, context }: Request): Process<Answer> {
+function* replica(
+  cluster: ModelCluster,
+  { call, name, attempt, createBy, context }: Request,
+): ModelProcess<Answer> {
   const node = yield* choose("arrives at", () => cluster.present());
   yield* cluster.catchUp(node, context);
   if (cluster.product.isLate(cluster.world.nowMs, createBy)) return "refused";
@@ -119,12 +122,12 @@ function* replica(cluster: Cluster, { call, name, attempt, createBy, context }: 
 
 /** Sends a write until it succeeds or the sender gives up. Clients and coordinators follow the same rules. */
 function* send(
-  cluster: Cluster,
+  cluster: ModelCluster,
   request: Request,
   step: number,
   leaseMs: number,
-  receiver: (cluster: Cluster, request: Request) => Process<Answer>,
-): Process<Answer> {
+  receiver: (cluster: ModelCluster, request: Request) => ModelProcess<Answer>,
+): ModelProcess<Answer> {
   const { world, product } = cluster;
   const attempts = new Attempts(request.attempt, step);
   const answers: (Answer | undefined)[] = [];
@@ -135,7 +138,7 @@ function* send(
     const attempt = attempts.begin(needsLease ? createBy : -Infinity);
     const at = answers.push(undefined) - 1;
     const name = `${request.name}.${at + 1}`;
-    const serve = function* (): Process {
+    const serve = function* (): ModelProcess {
       answers[at] = yield* receiver(cluster, { ...request, name, attempt, createBy });
     };
     world.spawn(name, serve());

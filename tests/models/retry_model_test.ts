@@ -26,6 +26,6 @@ Deno.test("planted bug is caught: the answer to an older attempt counts", () => 
 });
 
 Deno.test("planted bug is caught: merge keeps its first object if both have as many clock entries", () => {
-  const model = planted({ merge: (a, b) => a.clock.length === b.clock.length ? a : PRODUCT.merge(a, b) });
+  const model = planted({ merge: (a, b) => a.vector.length === b.vector.length ? a : PRODUCT.merge(a, b) });
   expectCaught(model, "merge is no join");
 });

@@ -14,41 +14,41 @@ import { SimulatedRandom } from "../../actors/simulated/random.ts";
 /** Lists the steps that a process can take now, such as "reads x". The first word is the kind of the step. */
 export type Offer = () => readonly string[];
 /** A process, or a part of one that returns `T`. */
-export type Process<T = void> = Generator<Offer, T, string>;
+export type ModelProcess<T = void> = Generator<Offer, T, string>;
 
 /** A broken rule. A model throws it from a step, or from its check. */
-export class Violation extends Error {
+export class ModelViolation extends Error {
   constructor(readonly rule: string, detail: string) {
     super(`${rule}: ${detail}`);
   }
 }
 
 /** The processes and the time of one run. */
-export class World {
+export class ModelWorld {
   /** The true time. Only the processes of the model advance it. */
   nowMs = 1_000_000;
   /** The number of steps so far. Checkers use it to tell which of two events came first. */
   step = 0;
-  readonly #waiting = new Map<string, { readonly process: Process; offer: Offer }>();
+  readonly #waiting = new Map<string, { readonly process: ModelProcess; offer: Offer }>();
 
   /** Starts a process. Its name must be unique in the run. */
-  spawn(name: string, process: Process): void {
+  spawn(name: string, process: ModelProcess): void {
     const first = process.next();
     if (!first.done) this.#waiting.set(name, { process, offer: first.value });
   }
 
   /** All steps that can happen next. */
-  offered(): Step[] {
-    const steps: Step[] = [];
+  offered(): ModelStep[] {
+    const steps: ModelStep[] = [];
     for (const [who, { offer }] of this.#waiting) for (const what of offer()) steps.push({ who, what });
     return steps;
   }
 
-  isOffered({ who, what }: Step): boolean {
+  isOffered({ who, what }: ModelStep): boolean {
     return this.#waiting.get(who)?.offer().includes(what) ?? false;
   }
 
-  take({ who, what }: Step): void {
+  take({ who, what }: ModelStep): void {
     const waiting = this.#waiting.get(who)!;
     this.step++;
     const next = waiting.process.next(what);
@@ -58,13 +58,13 @@ export class World {
 }
 
 /** Offers one step for each option, such as "reads x" and "reads y". Returns the option that was chosen. */
-export function* choose<T extends string>(words: string, options: () => readonly T[]): Process<T> {
+export function* choose<T extends string>(words: string, options: () => readonly T[]): ModelProcess<T> {
   const what = yield () => options().map((option) => `${words} ${option}`);
   return what.slice(words.length + 1) as T;
 }
 
 /** One step of the process `who`. */
-export interface Step {
+export interface ModelStep {
   readonly who: string;
   readonly what: string;
 }
@@ -76,14 +76,14 @@ export interface Model {
   /** How often each kind of step is chosen, relative to the others. The default is 1. */
   readonly speeds: Readonly<Record<string, number>>;
   /** Spawns the first processes. `check` is called after every step, and `describe` after a violation. */
-  start(world: World, random: SimulatedRandom): { check(): void; describe(): string };
+  start(world: ModelWorld, random: SimulatedRandom): { check(): void; describe(): string };
 }
 
 /** A schedule whose last step breaks a rule. */
 export interface Counterexample {
   readonly seed: number;
-  readonly schedule: readonly Step[];
-  readonly violation: Violation;
+  readonly schedule: readonly ModelStep[];
+  readonly violation: ModelViolation;
   /** The state of the model after the last step. */
   readonly state: string;
 }
@@ -92,11 +92,11 @@ export interface Counterexample {
 function run(
   model: Model,
   seed: number,
-  scheduleOf: (world: World) => Iterable<Step>,
+  scheduleOf: (world: ModelWorld) => Iterable<ModelStep>,
 ): Counterexample | null {
-  const world = new World();
+  const world = new ModelWorld();
   const { check, describe } = model.start(world, new SimulatedRandom(`${seed}/model`));
-  const schedule: Step[] = [];
+  const schedule: ModelStep[] = [];
   try {
     for (const step of scheduleOf(world)) {
       schedule.push(step);
@@ -105,9 +105,9 @@ function run(
     }
     return null;
   } catch (error) {
-    const violation = error instanceof Violation
+    const violation = error instanceof ModelViolation
       ? error
-      : new Violation("a step throws", (error as Error).stack!);
+      : new ModelViolation("a step throws", (error as Error).stack!);
     return { seed, schedule, violation, state: describe() };
   }
 }
@@ -121,7 +121,7 @@ export function explore(model: Model, seed: number): Counterexample | null {
   const random = new SimulatedRandom(`${seed}/schedule`);
   const speeds = new Map<string, number>();
   const stalls = new Map<string, number>();
-  const speedOf = ({ who, what }: Step) => {
+  const speedOf = ({ who, what }: ModelStep) => {
     const kind = kindOf(what);
     if (!speeds.has(kind)) speeds.set(kind, (model.speeds[kind] ?? 1) * 10 ** -random.next());
     if (!stalls.has(who)) stalls.set(who, random.chance(STALL_RATE) ? STALLED_SPEED : 1);
@@ -146,7 +146,7 @@ function kindOf(what: string): string {
 }
 
 /** Runs the model through the given steps. Skips each step that is not offered when its turn comes. */
-function replay(model: Model, seed: number, schedule: readonly Step[]): Counterexample | null {
+function replay(model: Model, seed: number, schedule: readonly ModelStep[]): Counterexample | null {
   return run(model, seed, function* (world) {
     for (const step of schedule) if (world.isOffered(step)) yield step;
   });
@@ -157,7 +157,7 @@ export function play(model: Model, seed: number, text: string): Counterexample |
   return run(model, seed, function* (world) {
     for (const line of text.trim().split(/\s*[;\n]\s*/)) {
       const [who = "", what = ""] = line.split(": ");
-      if (!world.isOffered({ who, what })) throw new Violation("the schedule is impossible", line);
+      if (!world.isOffered({ who, what })) throw new ModelViolation("the schedule is impossible", line);
       yield { who, what };
     }
   });

@@ -11,7 +11,7 @@ import { runDeno } from "./processes.ts";
 import { switchable } from "./switchable.ts";
 
 /** The two copies of the project. */
-export class Copy implements Disposable {
+export class ProjectCopy implements Disposable {
   readonly #root: string = Deno.makeTempDirSync({ prefix: "denamo-mutate-" });
   /** The plain copy. A file in it gets one mutant at a time, to see whether that compiles. */
   readonly plain: string = join(this.#root, "plain");

@@ -4,14 +4,14 @@
  */
 
 import { counted } from "../../cli/common/paint.ts";
-import type { Copy } from "./copy.ts";
+import type { ProjectCopy } from "./copy.ts";
 import type { HistoryLine } from "./histories.ts";
 import { runDeno } from "./processes.ts";
-import type { Reach } from "./reach.ts";
+import type { Coverage } from "./reach.ts";
 import { MUTANT } from "./switch.ts";
 
 /** The result for a mutant. */
-export interface Verdict {
+export interface MutantVerdict {
   /** Whether a test or a history has noticed it. */
   readonly verdict: "caught" | "survived";
   /** The test or history that caught it. If it survived: how many did not. */
@@ -35,11 +35,11 @@ export interface Effort {
 
 /** Judge the mutant with this number. */
 export async function judgeMutant(
-  copy: Copy,
-  reach: Reach,
+  copy: ProjectCopy,
+  reach: Coverage,
   number: number,
   effort: Effort,
-): Promise<Verdict> {
+): Promise<MutantVerdict> {
   const options = { cwd: copy.switched, env: { [MUTANT]: `${number}` } };
   const limitMs = (ms: number) => ms * SLOWER + PATIENCE_MS;
   let count = 0;

@@ -17,13 +17,13 @@ import * as kind from "../../cli/common/kinds.ts";
 import { counted, paint, table } from "../../cli/common/paint.ts";
 import { Progress } from "../../cli/common/progress.ts";
 import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
-import { Copy } from "./copy.ts";
+import { ProjectCopy } from "./copy.ts";
 import { type Harmless, harmlessProblems } from "./harmless.ts";
 import harmless from "./harmless.json" with { type: "json" };
-import { judgeMutant, type Verdict } from "./judge.ts";
+import { judgeMutant, type MutantVerdict } from "./judge.ts";
 import { folderOf, FOLDERS, type Mutant, nameOf, shuffled } from "./mutants.ts";
 import { stopAll, Stopped } from "./processes.ts";
-import { Reach } from "./reach.ts";
+import { Coverage } from "./reach.ts";
 
 const FLAGS = {
   files: optional(kind.name("GLOB"), "Only changes of these files"),
@@ -49,7 +49,7 @@ interface Result extends Pick<Mutant, "file" | "line" | "inside" | "label"> {
   /** The version of the whole project. */
   readonly project: number;
   /** The result. Mutants that do not compile are not counted. */
-  readonly verdict: Verdict["verdict"] | "does not compile";
+  readonly verdict: MutantVerdict["verdict"] | "does not compile";
   /** The test or history that caught it, or how many did not. */
   readonly by: string;
 }
@@ -73,7 +73,7 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
     terminal.err(`mutate: ${problem}\nmutate --help lists the flags\n`);
     return USAGE;
   }
-  using copy = new Copy(ROOT);
+  using copy = new ProjectCopy(ROOT);
   const unhook = terminal.onStop(stopAll);
   try {
     await copy.prepare();
@@ -90,24 +90,24 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
 
 /** One run of the command. */
 class Run {
-  readonly #copy: Copy;
+  readonly #copy: ProjectCopy;
   readonly #flags: Flagged;
   readonly #terminal: Terminal;
   readonly #progress: Progress;
-  readonly #reach: Reach;
+  readonly #reach: Coverage;
   readonly #results = new Map<string, Result>();
   readonly #harmless = new Set((harmless as readonly Harmless[]).map(({ mutant }) => mutant));
   readonly #endMs: number;
   #isStopped = false;
 
-  /** @param copy the project, after {@link Copy.prepare} */
-  constructor(copy: Copy, flags: Flagged, terminal: Terminal) {
+  /** @param copy the project, after {@link ProjectCopy.prepare} */
+  constructor(copy: ProjectCopy, flags: Flagged, terminal: Terminal) {
     this.#copy = copy;
     this.#flags = flags;
     this.#terminal = terminal;
     this.#progress = new Progress(terminal);
     this.#endMs = performance.now() + (flags.minutes ?? Infinity) * 60_000;
-    this.#reach = new Reach(
+    this.#reach = new Coverage(
       copy,
       this.#file("reach.json"),
       (name) => this.#show(`running ${name} without a change`),
@@ -237,7 +237,8 @@ class Run {
     for (const folder of [...FOLDERS, "all"]) {
       const own = drawn.filter(({ file }) => folder === "all" || folderOf(file) === folder);
       const results = own.map((mutant) => this.#resultOf(mutant)?.verdict);
-      const count = (verdict: Verdict["verdict"]) => results.filter((result) => result === verdict).length;
+      const count = (verdict: MutantVerdict["verdict"]) =>
+        results.filter((result) => result === verdict).length;
       const [caught, survived] = [count("caught"), count("survived")];
       const harmless = own.filter((mutant) => this.#isHarmless(mutant)).length;
       const share = caught + survived === 0 ? "" : `${Math.round(100 * caught / (caught + survived))} %`;

@@ -3,10 +3,10 @@
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 import { runDeno } from "./processes.ts";
-import type { Change } from "./mutators.ts";
+import type { Mutation } from "./mutators.ts";
 
 /** One change of one file. */
-export interface Mutant extends Change {
+export interface Mutant extends Mutation {
   /** The file, from the root of the project. */
   readonly file: string;
   /** The line on which the change begins, from 1 on. */
@@ -49,7 +49,7 @@ export async function findMutants(root: string, files: readonly string[]): Promi
   }
   const prefix = new URL(`file://${root}/`).href;
   return found.diagnostics.map(({ filename, range, message }) => ({
-    ...JSON.parse(message) as Change,
+    ...JSON.parse(message) as Mutation,
     file: filename.replace(prefix, ""),
     line: range.start.line,
   }));

@@ -5,15 +5,15 @@ import { type Harmless, harmlessProblems } from "./harmless.ts";
 import harmless from "./harmless.json" with { type: "json" };
 import { failedTest } from "./judge.ts";
 import { folderOf, type Mutant } from "./mutants.ts";
-import mutators, { type Change } from "./mutators.ts";
+import mutators, { type Mutation } from "./mutators.ts";
 import { switchable } from "./switchable.ts";
 
-function changesOf(source: string): Change[] {
+function changesOf(source: string): Mutation[] {
   return Deno.lint.runPlugin(mutators, "a.ts", source).map(({ message }) => JSON.parse(message));
 }
 
 /** The source with one change made. */
-function changed(source: string, { start, end, text }: Change): string {
+function changed(source: string, { start, end, text }: Mutation): string {
   return source.slice(0, start) + text + source.slice(end);
 }
 

@@ -7,7 +7,7 @@
  */
 
 /** One change of a source. */
-export interface Change {
+export interface Mutation {
   /** The change in words. */
   readonly label: string;
   /** The function around it; empty outside of functions. */
@@ -49,7 +49,7 @@ const plugin: Deno.lint.Plugin = {
       create(context) {
         const { text: source } = context.sourceCode;
         const textOf = (node: Deno.lint.Node) => context.sourceCode.getText(node);
-        const report = (node: Deno.lint.Node, change: Omit<Change, "inside">) => {
+        const report = (node: Deno.lint.Node, change: Omit<Mutation, "inside">) => {
           const message = JSON.stringify({
             ...change,
             label: onOneLine(change.label),

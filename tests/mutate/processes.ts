@@ -15,7 +15,7 @@ export interface ProcessOptions {
 }
 
 /** How a process ended. */
-export interface Ended {
+export interface ProcessResult {
   /** Whether it ended by itself with exit code 0. */
   readonly isGood: boolean;
   /** Whether it was killed because it took too long. */
@@ -39,7 +39,7 @@ export class Stopped extends Error {}
 export async function runDeno(
   args: readonly string[],
   { cwd, env = {}, limitMs, onLine }: ProcessOptions,
-): Promise<Ended> {
+): Promise<ProcessResult> {
   if (isStopped) throw new Stopped();
   const [command, ...rest] = args;
   const process = new Deno.Command(Deno.execPath(), {

@@ -5,7 +5,7 @@
  */
 
 import { dirname, join } from "node:path";
-import type { Copy } from "./copy.ts";
+import type { ProjectCopy } from "./copy.ts";
 import type { HistoryLine } from "./histories.ts";
 import { runDeno } from "./processes.ts";
 import { REACHED } from "./switch.ts";
@@ -51,8 +51,8 @@ const SEEDS = 60;
 const BATCH = 10;
 
 /** Knows which tests and histories reach each mutant. */
-export class Reach {
-  readonly #copy: Copy;
+export class Coverage {
+  readonly #copy: ProjectCopy;
   readonly #file: string;
   readonly #onRun: (name: string) => void;
   /** The number of the first mutant of each file. */
@@ -61,7 +61,7 @@ export class Reach {
   readonly #started = new Map<string, Promise<void>>();
 
   /** @param copy the project @param file where runs are kept @param onRun called when a run begins */
-  constructor(copy: Copy, file: string, onRun: (name: string) => void) {
+  constructor(copy: ProjectCopy, file: string, onRun: (name: string) => void) {
     this.#copy = copy;
     this.#file = file;
     this.#onRun = onRun;

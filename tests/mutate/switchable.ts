@@ -3,10 +3,10 @@
  * nothing has to be written or compiled between two of them, and every run tells which mutants it has reached.
  */
 
-import type { Change } from "./mutators.ts";
+import type { Mutation } from "./mutators.ts";
 
 /** Changes with their numbers: the first has number `first`, the next one more. */
-type Numbered = readonly { readonly change: Change; readonly number: number }[];
+type Numbered = readonly { readonly change: Mutation; readonly number: number }[];
 
 /**
  * The source with a switch around every changed place. Line numbers stay as they are up to the first changed place of
@@ -16,7 +16,7 @@ type Numbered = readonly { readonly change: Change; readonly number: number }[];
  */
 export function switchable(
   source: string,
-  changes: readonly Change[],
+  changes: readonly Mutation[],
   first: number,
   module: string,
 ): string {

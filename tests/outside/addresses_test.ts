@@ -4,7 +4,7 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
-import { denamo, freePorts, Scratch, Server, until } from "./harness.ts";
+import { denamo, freePorts, Scratch, ServerProcess, until } from "./harness.ts";
 
 /** Start a node at each port, with these seeds and its own directory. */
 function startAll(
@@ -12,10 +12,17 @@ function startAll(
   scratch: Scratch,
   ports: readonly number[],
   seeds: string,
-): Server[] {
+): ServerProcess[] {
   return ports.map((port, index) =>
     stack.use(
-      new Server(["-p", `${port}`, "--seeds", seeds, "--storage-path", `${scratch.path}/n${index + 1}`]),
+      new ServerProcess([
+        "-p",
+        `${port}`,
+        "--seeds",
+        seeds,
+        "--storage-path",
+        `${scratch.path}/n${index + 1}`,
+      ]),
     )
   );
 }
@@ -84,14 +91,14 @@ Deno.test("FAULTS 72: a cluster restored at other ports serves requests, and acc
     const path = `${scratch.path}/restored${index}`;
     assertEquals((await denamo(["restore", `${scratch.path}/backup${index}`, path])).code, 0);
     return stack.use(
-      new Server(["-p", `${port}`, "--seeds", `127.0.0.1:${second[0]}`, "--storage-path", path]),
+      new ServerProcess(["-p", `${port}`, "--seeds", `127.0.0.1:${second[0]}`, "--storage-path", path]),
     );
   }));
   await agreed(second);
   assertEquals(await get(second[1]!, "k"), ["v"]);
   assert(after.every(({ alive }) => alive));
 
-  const newcomer = stack.use(new Server(["-p", `${fourth}`, "--storage-path", `${scratch.path}/n4`]));
+  const newcomer = stack.use(new ServerProcess(["-p", `${fourth}`, "--storage-path", `${scratch.path}/n4`]));
   await newcomer.serving();
   const join = ["join-cluster", "-p", `${fourth}`, "--known-cluster-node", `127.0.0.1:${second[0]}`];
   const refused = await denamo(join);
@@ -108,7 +115,9 @@ Deno.test("a node that starts with an empty directory at a member's address refu
   const servers = startAll(stack, scratch, ports, ports.map((port) => `127.0.0.1:${port}`).join());
   await agreed(ports);
   await servers[1]!.kill();
-  const lone = stack.use(new Server(["-p", `${ports[1]}`, "--storage-path", `${scratch.path}/elsewhere`]));
+  const lone = stack.use(
+    new ServerProcess(["-p", `${ports[1]}`, "--storage-path", `${scratch.path}/elsewhere`]),
+  );
   await lone.serving();
   const refused = await until("a write that is refused", async () => {
     const ended = await denamo(["put", "-p", `${ports[1]}`, "-k", "k", "-v", "v"]);

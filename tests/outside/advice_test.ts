@@ -5,7 +5,7 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { Client } from "../../mod.ts";
 import { type Running, Scratch, until } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
-import { blocksOf, Operator } from "./page.ts";
+import { blocksOf, GuideRunner } from "./page.ts";
 
 const SECRET = "/etc/denamo/cluster.secret";
 
@@ -17,7 +17,7 @@ Deno.test({
     using scratch = new Scratch();
     using hosts = new Hosts(2);
     await using stack = new AsyncDisposableStack();
-    const operator = new Operator(hosts, scratch.path);
+    const operator = new GuideRunner(hosts, scratch.path);
     const startAsInGuide = (host: number, address = hosts.address(host)) => {
       operator.configure(host, settings, address);
       operator.start(host, start);

@@ -3,7 +3,7 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import type { ClusterBackup } from "../../cli/commands/backup.ts";
 import { Client } from "../../mod.ts";
-import { denamo, type Ended, Scratch, Trio, until } from "./harness.ts";
+import { type CommandResult, denamo, Scratch, Trio, until } from "./harness.ts";
 
 const WRITERS = 4;
 const KEYS = 200;
@@ -48,7 +48,10 @@ async function lostOf(acknowledged: Acknowledged, addresses: string[]): Promise<
 }
 
 /** Back the cluster up through its first node while clients write. */
-async function backUp(trio: Trio, directory: string): Promise<Ended & { acknowledged: Acknowledged }> {
+async function backUp(
+  trio: Trio,
+  directory: string,
+): Promise<CommandResult & { acknowledged: Acknowledged }> {
   return await underLoad(trio.addresses(), async (acknowledged) => {
     const ended = await denamo(["backup", "--all", directory, "-p", `${trio.ports[0]}`]);
     return { ...ended, acknowledged };

@@ -1,7 +1,7 @@
 /** Runs `denamo bench` on real nodes. */
 
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import type { Report } from "../../cli/bench/report.ts";
+import type { BenchReport } from "../../cli/bench/report.ts";
 import { Client } from "../../mod.ts";
 import { denamo, denoRun, Running, Trio, until } from "./harness.ts";
 
@@ -20,7 +20,7 @@ Deno.test("bench: it measures real nodes, also while one is down, and leaves onl
   await t.step("all workloads succeed", async () => {
     const { code, out, err } = await denamo(["bench", "-p", port, ...SMALL]);
     assertEquals(code, 0, err);
-    const { workloads } = JSON.parse(out) as Report;
+    const { workloads } = JSON.parse(out) as BenchReport;
     assertEquals(workloads.length, 6);
     for (const { workload, requests } of workloads) {
       assert(Object.values(requests).some(({ perSecond }) => perSecond > 0), workload);
@@ -35,7 +35,7 @@ Deno.test("bench: it measures real nodes, also while one is down, and leaves onl
     await until("the keys to be written", async () => (await keysOf(trio)).length > 1_000);
     running.signal("SIGINT");
     assertEquals(await running.ended, 0, running.err.join("\n"));
-    assertEquals((JSON.parse(running.out.join("\n")) as Report).workloads.length <= 1, true);
+    assertEquals((JSON.parse(running.out.join("\n")) as BenchReport).workloads.length <= 1, true);
     assertEquals(await keysOf(trio), ["own"]);
   });
 });

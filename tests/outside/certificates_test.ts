@@ -3,7 +3,7 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { isInstalled, Scratch } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
-import { blocksOf, Operator } from "./page.ts";
+import { blocksOf, GuideRunner } from "./page.ts";
 
 const MADE = "/etc/denamo-certificates";
 
@@ -16,7 +16,7 @@ Deno.test({
     using scratch = new Scratch();
     using hosts = new Hosts(2);
     await using stack = new AsyncDisposableStack();
-    const operator = new Operator(hosts, scratch.path);
+    const operator = new GuideRunner(hosts, scratch.path);
     await operator.run(1, blocksOf("The secret")[0]!);
     operator.copy(2, "/etc/denamo/cluster.secret");
     // The lines for the other three machines are left out, because each takes a second.

@@ -3,7 +3,7 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { type Shell, SHELLS } from "../../cli/completions.ts";
 import { run } from "../../cli/run.ts";
-import { World } from "../../cli/testing/world.ts";
+import { CliWorld } from "../../cli/testing/world.ts";
 import { isInstalled, Scratch } from "./harness.ts";
 
 /** A shell that needs longer than this is ended. */
@@ -68,7 +68,7 @@ for (const shell of SHELLS) {
     ignore: !isInstalled(shell),
     async fn() {
       using scratch = new Scratch();
-      const world = new World();
+      const world = new CliWorld();
       assertEquals(await run(["completions", shell], world), 0);
       Deno.writeTextFileSync(`${scratch.path}/script`, world.stdout);
       Deno.mkdirSync(`${scratch.path}/directory`);

@@ -3,8 +3,8 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { INTENSITY } from "../../actors/node/tree.ts";
 import { Client } from "../../mod.ts";
-import { Scratch, Server, Trio, until } from "./harness.ts";
-import { Workload } from "./workload.ts";
+import { Scratch, ServerProcess, Trio, until } from "./harness.ts";
+import { ClientWorkload } from "./workload.ts";
 
 const PROGRAM = "tests/outside/crash_on_request.ts";
 const CLIENTS = 12;
@@ -24,11 +24,11 @@ Deno.test("if any actor crashes under load, requests fail for 1 s at most, and s
   for (const name of ["ring_manager", "replica_store", "peers", "gossiper", "coordinator", "listener"]) {
     assert(names.includes(name), name);
   }
-  const workloads: Workload[] = [];
+  const workloads: ClientWorkload[] = [];
   for (const [turn, name] of names.entries()) {
     await t.step(name, async () => {
       const victim = turn % 3;
-      await using workload = Workload.at(trio.addresses(), CLIENTS);
+      await using workload = ClientWorkload.at(trio.addresses(), CLIENTS);
       workloads.push(workload);
       await workload.progress(100);
       assertEquals(workload.failures, [], "no request fails before the crash");
@@ -51,7 +51,7 @@ Deno.test("if any actor crashes under load, requests fail for 1 s at most, and s
 Deno.test("after too many restarts of actors, the process says why and exits with code 1", async () => {
   using scratch = new Scratch();
   const flags = ["--port", "0", "--storage-path", `${scratch.path}/data`];
-  await using server = new Server(flags, { program: PROGRAM });
+  await using server = new ServerProcess(flags, { program: PROGRAM });
   const address = `127.0.0.1:${await server.serving()}`;
   for (let crash = 1; crash <= INTENSITY.restarts; crash++) {
     await server.type("operator");

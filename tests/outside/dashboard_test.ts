@@ -6,7 +6,7 @@ import { Client } from "../../mod.ts";
 import { SCENES } from "../../net/http/page/testing/made_up.ts";
 import { keyText } from "../../net/http/page/words.js";
 import { percentDecode } from "../../net/http/parameters.ts";
-import { freePorts, Scratch, Server, until } from "./harness.ts";
+import { freePorts, Scratch, ServerProcess, until } from "./harness.ts";
 import { MadeUpServer } from "./made_up_server.ts";
 
 /** The path of Chromium; undefined if it is not installed. */
@@ -267,7 +267,7 @@ test("dashboard: it shows that a node was killed, and that it is back; and it sa
   using scratch = new Scratch();
   const ports = freePorts(6), http = ports.slice(3);
   const start = (index: number) =>
-    new Server([
+    new ServerProcess([
       ...["-p", String(ports[index]), "--storage-path", `${scratch.path}/${index}`],
       ...["--http-port", String(http[index])],
       ...index === 0 ? [] : ["--seeds", `127.0.0.1:${ports[0]}`],

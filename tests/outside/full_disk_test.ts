@@ -2,7 +2,7 @@
 
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
-import { denamo, Scratch, Server, until } from "./harness.ts";
+import { denamo, Scratch, ServerProcess, until } from "./harness.ts";
 
 const MIB = 1024 * 1024;
 const VALUE = new Uint8Array(50_000);
@@ -31,7 +31,7 @@ Deno.test("on a real full disk, clients leave the reserve, deletes make room, an
   using scratch = new Scratch();
   using _mounted = mountSmall(scratch.path);
   const path = `${scratch.path}/data`;
-  await using server = new Server(["--port", "0", "--storage-path", path, "--storage-reserve", "12"]);
+  await using server = new ServerProcess(["--port", "0", "--storage-path", path, "--storage-reserve", "12"]);
   await using client = await Client.connect([`127.0.0.1:${await server.serving()}`]);
   let count = 0;
   /** Writes until the disk is full. A compaction may hold space for a moment, so a refusal is not yet the end. */

@@ -80,7 +80,7 @@ export const VARIABLES: Readonly<Record<string, string>> = {
 };
 
 /** How a command ended. */
-export interface Ended {
+export interface CommandResult {
   /** Its exit code. */
   readonly code: number;
   /** All of its standard output. */
@@ -90,7 +90,7 @@ export interface Ended {
 }
 
 /** Run `denamo` with these arguments to its end, with `input` as its standard input. */
-export async function denamo(args: readonly string[], input = ""): Promise<Ended> {
+export async function denamo(args: readonly string[], input = ""): Promise<CommandResult> {
   const child = new Deno.Command(Deno.execPath(), {
     args: [...denoRun(), ...args],
     env: VARIABLES,
@@ -205,7 +205,7 @@ async function collect(stream: ReadableStream<Uint8Array>, lines: string[]): Pro
 }
 
 /** A node in its own process. */
-export class Server extends Running {
+export class ServerProcess extends Running {
   /** Start `denamo server`, or another `program`, with these flags. `files` limits the number of open files. */
   constructor(
     flags: readonly string[],
@@ -252,7 +252,7 @@ export interface TrioOptions {
 /** A cluster of three nodes, each with its own directory. */
 export class Trio implements AsyncDisposable {
   /** The process of each node. A restart replaces it. */
-  readonly servers: Server[] = [];
+  readonly servers: ServerProcess[] = [];
   /** The ports of the nodes. */
   readonly ports: readonly number[] = freePorts(3);
   readonly #options: TrioOptions;
@@ -295,10 +295,10 @@ export class Trio implements AsyncDisposable {
   }
 
   /** Start a node on its directory. Resolves when it serves requests. */
-  async restart(index: number): Promise<Server> {
+  async restart(index: number): Promise<ServerProcess> {
     const where = ["--port", String(this.ports[index]), "--storage-path", this.directory(index)];
     const { flags = [], program } = this.#options;
-    const server = new Server([...where, ...typeof flags === "function" ? flags(index) : flags], {
+    const server = new ServerProcess([...where, ...typeof flags === "function" ? flags(index) : flags], {
       ...(program !== undefined && { program }),
     });
     this.servers[index] = server;

@@ -4,7 +4,7 @@ import { assertEquals, assertMatch, assertRejects } from "../../storage/util/tes
 import { Client } from "../../mod.ts";
 import { Scratch, sleep, until } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
-import { blocksOf, Operator } from "./page.ts";
+import { blocksOf, GuideRunner } from "./page.ts";
 
 const MEMBERS = [1, 2, 3, 4, 5];
 /** The number of the host on which a client runs. */
@@ -34,7 +34,7 @@ Deno.test({
 
     using scratch = new Scratch();
     using hosts = new Hosts(6);
-    const operator = new Operator(hosts, scratch.path);
+    const operator = new GuideRunner(hosts, scratch.path);
     const { nodes } = operator;
     const addresses = MEMBERS.map((host) => `${hosts.address(host)}:3001`);
     const connect = (to: string | string[] = addresses) => {

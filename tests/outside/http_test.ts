@@ -11,7 +11,7 @@ import { type Answerer, HttpPort } from "../../net/http/http_port.ts";
 import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { Client } from "../../net/client/client.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import { freePorts, isInstalled, newSecret, ROOT, Scratch, Server, until } from "./harness.ts";
+import { freePorts, isInstalled, newSecret, ROOT, Scratch, ServerProcess, until } from "./harness.ts";
 
 /** A node with an HTTP port. */
 class HttpNode implements AsyncDisposable {
@@ -178,7 +178,7 @@ Deno.test("FAULTS 18: an HTTP port without free file descriptors keeps its clien
   using scratch = new Scratch();
   const [port, httpPort] = freePorts(2) as [number, number];
   const place = ["-p", `${port}`, "--http-port", `${httpPort}`, "--storage-path", scratch.path];
-  await using server = new Server([...place, "--partitions", "4"], { files: 120 });
+  await using server = new ServerProcess([...place, "--partitions", "4"], { files: 120 });
   await server.serving();
   const isWell = async () => {
     const response = await fetch(`http://127.0.0.1:${httpPort}/healthz`, {
@@ -537,7 +537,7 @@ Deno.test("HTTP: the verdict warns before a certificate or an authority expires,
 Deno.test("HTTP: a node that the command starts may read its free disk space, and has it in its metrics", async () => {
   using scratch = new Scratch();
   const [port, httpPort] = freePorts(2);
-  await using server = new Server([
+  await using server = new ServerProcess([
     "-p",
     `${port}`,
     "--http-port",

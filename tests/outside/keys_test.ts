@@ -4,11 +4,11 @@ import { X509Certificate } from "node:crypto";
 import { connect } from "node:tls";
 import { assert, assertEquals, assertMatch, assertThrows } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import { credentialsOf } from "../../net/sockets/credentials.ts";
+import { createCredentials } from "../../net/sockets/credentials.ts";
 import { followKeys, type NodeKeys, secretsFrom } from "../../cli/common/keys.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../net/client/client.ts";
-import { denamo, freePorts, Scratch, Server, until } from "./harness.ts";
+import { denamo, freePorts, Scratch, ServerProcess, until } from "./harness.ts";
 
 const [OLD, NEW] = [
   "Zq4vT8mKx1RbN7cWy3HdF6sLp0GaJ9eUo2XiC5nB",
@@ -24,7 +24,7 @@ Deno.test("a cluster's secret can be changed while clients write, and the old se
     Deno.writeTextFileSync(secretPath, OLD, { mode: 0o600 });
     const flags = ["--port", `${port}`, "--storage-path", `${scratch.path}/${index}`, "--partitions", "4"];
     const seeds = index === 0 ? [] : ["--seeds", addresses[0]!];
-    return new Server([...flags, "--secret-path", secretPath, ...seeds]);
+    return new ServerProcess([...flags, "--secret-path", secretPath, ...seeds]);
   });
   try {
     for (const server of servers) await server.serving();
@@ -45,7 +45,7 @@ Deno.test("a cluster's secret can be changed while clients write, and the old se
       }
     }
     const { authority } = await client.admin("users", {});
-    const { authorities: [ofNew] } = await credentialsOf({ secrets: [NEW] });
+    const { authorities: [ofNew] } = await createCredentials({ secrets: [NEW] });
     assertEquals(
       new X509Certificate(authority!).subject,
       new X509Certificate(ofNew!).subject,
@@ -99,7 +99,7 @@ Deno.test("HTTPS: only clients with a certificate get the metrics; a node uses a
   await make("127.0.0.1,localhost");
   await make("prometheus");
   const [port, httpPort] = freePorts(2) as [number, number];
-  const server = new Server([
+  const server = new ServerProcess([
     ...["--port", `${port}`, "--http-port", `${httpPort}`, "--storage-path", at("data"), "--partitions", "4"],
     ...["--http-certificate", at("127.0.0.1.pem"), "--http-key", at("127.0.0.1.key")],
     ...["--http-authority", at("authority.pem")],

@@ -7,7 +7,7 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { Client } from "../../mod.ts";
 import { ENGINES } from "../../storage/engine/engines.ts";
 import { sleep, Trio } from "./harness.ts";
-import { Workload } from "./workload.ts";
+import { ClientWorkload } from "./workload.ts";
 
 const CLIENTS = 6;
 /** Requests may fail for this long after a node was killed. */
@@ -21,7 +21,7 @@ function tell(line: string): void {
 }
 
 /** Check that no acknowledged write is missing: at the first node with all replicas, at the others with R = 2. */
-async function nothingLost(workload: Workload, trio: Trio): Promise<void> {
+async function nothingLost(workload: ClientWorkload, trio: Trio): Promise<void> {
   for (const [index, address] of trio.addresses().entries()) {
     assertEquals(await workload.wrong(address, index === 0 ? 3 : 2), []);
   }
@@ -31,7 +31,7 @@ Deno.test("kill -9 of one node under load: failures end within 1 s, and no ackno
   await using trio = await Trio.start();
   for (const victim of [0, 1, 2]) {
     await t.step(`node ${victim + 1}`, async () => {
-      await using workload = Workload.at(trio.addresses(victim), CLIENTS);
+      await using workload = ClientWorkload.at(trio.addresses(victim), CLIENTS);
       await workload.progress(300);
       assertEquals(workload.failures, [], "no request fails before the kill");
 
@@ -55,7 +55,7 @@ Deno.test("kill -9 of one node under load: failures end within 1 s, and no ackno
     });
   }
   await t.step("planted bug: a lost value and a lost cart item are detected", async () => {
-    await using workload = Workload.at(trio.addresses(), 1);
+    await using workload = ClientWorkload.at(trio.addresses(), 1);
     await workload.progress(50);
     await workload.stop();
     await using client = await Client.connect(trio.addresses());
@@ -75,7 +75,7 @@ for (const engine of ENGINES) {
   Deno.test(`kill -9 of all nodes under load loses no acknowledged write if every write is synced (${engine})`, async () => {
     await using trio = await Trio.start({ flags: ["--storage-sync", "always", "--storage-engine", engine] });
     for (let round = 0; round < KILL_ALL_ROUNDS; round++) {
-      await using workload = Workload.at(trio.addresses(), CLIENTS);
+      await using workload = ClientWorkload.at(trio.addresses(), CLIENTS);
       await workload.progress(500);
       await Promise.all(trio.servers.map((server) => server.kill()));
       await Promise.all([0, 1, 2].map((index) => trio.restart(index)));

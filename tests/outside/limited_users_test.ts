@@ -4,7 +4,7 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
 import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
-import { cursorOf } from "../../net/http/list_route.ts";
+import { formatCursor } from "../../net/http/list_route.ts";
 import { Node } from "../../net/server/node.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { freePorts, newSecret, Scratch } from "./harness.ts";
@@ -46,7 +46,7 @@ Deno.test("limited users: pages and cursors are the same with and without forbid
       const place = { partition: 0, after: guess === "" ? null : encodeUtf8(guess) };
       for (const most of [1, 2, 3]) {
         for (const prefix of ["", "cart:"]) {
-          const query = `limit=${most}&cursor=${cursorOf(place)}&prefix=${prefix}&timeout=${timeoutMs}`;
+          const query = `limit=${most}&cursor=${formatCursor(place)}&prefix=${prefix}&timeout=${timeoutMs}`;
           const request = { place, prefix: encodeUtf8(prefix), most, timeoutMs };
           seen.push(query, await get(`/v1/keys?${query}`), await shop.admin("keys", request, { timeoutMs }));
         }

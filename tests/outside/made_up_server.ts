@@ -7,7 +7,7 @@
 
 import type { Explanation } from "../../actors/messages/explain_answer.ts";
 import type { Preview } from "../../actors/messages/operator_protocol.ts";
-import { type Change, plan } from "../../actors/dynamo/ring/plan.ts";
+import { type MembershipChange, plan } from "../../actors/dynamo/ring/plan.ts";
 import { type Member, partitionOf, preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";
 import { EVERY_MS } from "../../net/http/event_routes.ts";
@@ -156,7 +156,7 @@ export class MadeUpServer implements AsyncDisposable {
     const id = ring.members.find(({ address }) => address === query.get("node"))?.id ?? "";
     const member = { id: "f".repeat(32), address: query.get("address") ?? "", zone: "default", weight: 1 };
     const change = { kind, ...(kind !== "join" && { id }), ...(/join|replace/.test(kind) && { member }) };
-    const planned = plan(ring, change as Change);
+    const planned = plan(ring, change as MembershipChange);
     if (!planned.ok) return Response.json({ error: planned }, { status: 409 });
     const bytes = 402_000 * planned.moves.length;
     const { moves, next: { members } } = planned;
@@ -177,7 +177,7 @@ export class MadeUpServer implements AsyncDisposable {
 function madeUpTraces({ asked, ring }: MadeUp): readonly (readonly Span[])[] {
   const other = ring.members.find(({ id }) => id !== asked.id) ?? asked;
   const begunMs = Date.now() - 61_000;
-  return [23.4, 11.2].map((wholeMs, request) => {
+  return [23.4, 11.2].map((comparedMs, request) => {
     const span = (
       number: number,
       parent: number | null,
@@ -192,9 +192,9 @@ function madeUpTraces({ asked, ring }: MadeUp): readonly (readonly Span[])[] {
       ...{ attributes: {}, error: null },
     });
     return [
-      span(1, null, "write", asked, 0, wholeMs),
+      span(1, null, "write", asked, 0, comparedMs),
       span(2, 1, "create the version", asked, 0.2, 3.1),
-      span(3, 1, "write the replica", other, 3.6, wholeMs - 4),
+      span(3, 1, "write the replica", other, 3.6, comparedMs - 4),
     ];
   });
 }

@@ -18,7 +18,7 @@ export function blocksOf(title: string): string[] {
 const PROFILE = `${blocksOf("The other nodes")[0]}export DENAMO_PARTITIONS=16\n`;
 
 /** Runs the commands of the page on hosts. Each host has its own directories, and addresses replace host names. */
-export class Operator {
+export class GuideRunner {
   /** The nodes that were started, by host. */
   readonly nodes = new Map<number, Running>();
   readonly #hosts: Hosts;

@@ -3,7 +3,7 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { isInstalled, Scratch } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
-import { blocksOf, Operator } from "./page.ts";
+import { blocksOf, GuideRunner } from "./page.ts";
 
 Deno.test({
   name: "redis-cli on another machine connects with TLS as RUNNING.md says, and is refused without TLS",
@@ -13,7 +13,7 @@ Deno.test({
     const [ports, setAndGet] = blocksOf("Redis clients") as [string, string];
     using scratch = new Scratch();
     using hosts = new Hosts(2);
-    const operator = new Operator(hosts, scratch.path);
+    const operator = new GuideRunner(hosts, scratch.path);
     try {
       await operator.run(1, blocksOf("The secret")[0]!);
       const make = ["cd /etc/denamo", "denamo certificate new node1.example"];

@@ -7,22 +7,22 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { Client } from "../../mod.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
-import { denamo, denoRun, type Ended, Scratch, Server, Trio, VARIABLES } from "./harness.ts";
-import { Workload } from "./workload.ts";
+import { type CommandResult, denamo, denoRun, Scratch, ServerProcess, Trio, VARIABLES } from "./harness.ts";
+import { ClientWorkload } from "./workload.ts";
 
 /** Check that a start was refused: exit code 1, nothing on standard output, and a last line that matches `last`. */
-function refused({ code, out, err }: Ended, last: RegExp): void {
+function refused({ code, out, err }: CommandResult, last: RegExp): void {
   assertEquals([code, out], [1, ""], err);
   assertMatch(err.trimEnd().split("\n").at(-1)!, last);
 }
 
-function server(path: string, ...flags: string[]): Promise<Ended> {
+function server(path: string, ...flags: string[]): Promise<CommandResult> {
   return denamo(["server", "--port", "0", "--storage-path", path, "--stop-with-input", ...flags]);
 }
 
 /** Create a data directory: run a node on it, write one key, and stop the node. */
 async function usedDirectory(path: string): Promise<void> {
-  await using node = new Server(["--port", "0", "--storage-path", path]);
+  await using node = new ServerProcess(["--port", "0", "--storage-path", path]);
   await using client = await Client.connect(`127.0.0.1:${await node.serving()}`);
   await client.put("foo", "bar");
   node.signal("SIGTERM");
@@ -54,7 +54,7 @@ function raiseFormat(path: string): void {
 Deno.test("FAULTS 46: a second process on the same data directory exits, and the first process keeps serving", async () => {
   using scratch = new Scratch();
   const path = `${scratch.path}/data`;
-  await using first = new Server(["--port", "0", "--storage-path", path]);
+  await using first = new ServerProcess(["--port", "0", "--storage-path", path]);
   const port = await first.serving();
   refused(await server(path), /^denamo server: .*\/data is in use: stop its node first$/);
   await using client = await Client.connect(`127.0.0.1:${port}`);
@@ -121,7 +121,7 @@ Deno.test("FAULTS 48: if the data directory is a file or not writable, the start
 });
 
 /** Run `denamo` so that it must obey the modes of files, even if the tests run as root. */
-async function bound(args: readonly string[]): Promise<Ended> {
+async function bound(args: readonly string[]): Promise<CommandResult> {
   const { stdout } = await new Deno.Command("id", { args: ["-u"] }).output();
   const [program, ...leading] = new TextDecoder().decode(stdout).trim() === "0"
     ? ["setpriv", "--bounding-set=-dac_override,-dac_read_search", Deno.execPath()]
@@ -161,7 +161,7 @@ Deno.test("if a node creates a new cluster and then fails to start, its output s
 Deno.test("FAULTS 52: if a running node's data directory is copied and started, only one node survives", async () => {
   await using trio = await Trio.start();
   using scratch = new Scratch();
-  await using workload = Workload.at(trio.addresses(), 3);
+  await using workload = ClientWorkload.at(trio.addresses(), 3);
   await workload.progress(100);
   const copies = await Promise.all(["elsewhere", "pretender"].map(async (name) => {
     const copy = `${scratch.path}/${name}`;
@@ -174,7 +174,7 @@ Deno.test("FAULTS 52: if a running node's data directory is copied and started, 
     new RegExp(`^denamo server: .*/elsewhere is a copy of the directory of the member at ${trio.address(2)}`),
   );
 
-  await using copy = new Server([
+  await using copy = new ServerProcess([
     ...["--port", "0", "--storage-path", copies[1]!, "--advertise", trio.address(2)],
   ]);
   assertEquals(await copy.ended, 1, copy.err.join("\n"));
@@ -192,7 +192,7 @@ Deno.test("FAULTS 52: if a running node's data directory is copied and started, 
 Deno.test("FAULTS 53: a node with another N, partition count or cluster name cannot join", async () => {
   using scratch = new Scratch();
   const start = async (name: string, ...flags: string[]) => {
-    const node = new Server(["--port", "0", "--storage-path", `${scratch.path}/${name}`, ...flags]);
+    const node = new ServerProcess(["--port", "0", "--storage-path", `${scratch.path}/${name}`, ...flags]);
     return { node, port: String(await node.serving()) };
   };
   const cases = [
@@ -269,7 +269,7 @@ async function exchange(
 
 Deno.test("FAULTS 16, 54: a node accepts a newer minor protocol version, and refuses another major version and TLS or HTTP traffic", async () => {
   using scratch = new Scratch();
-  await using node = new Server(["--port", "0", "--storage-path", `${scratch.path}/data`]);
+  await using node = new ServerProcess(["--port", "0", "--storage-path", `${scratch.path}/data`]);
   const port = await node.serving();
   const { major, minor } = PROTOCOL_VERSION;
   const refusal = await exchange(port, hello(major + 1, 0)); // until the node closes the connection

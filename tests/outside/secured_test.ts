@@ -1,7 +1,7 @@
 /** Tests of a cluster that other machines can reach, so that it needs a secret. */
 
 import { hkdfSync, X509Certificate } from "node:crypto";
-import { credentialsOf } from "../../net/sockets/credentials.ts";
+import { createCredentials } from "../../net/sockets/credentials.ts";
 import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
@@ -89,7 +89,7 @@ Deno.test("a node refuses a secret or a password that is easy to guess, also whi
 
 Deno.test("the certificate that strangers see has no fast hash of a secret that a person has chosen", async () => {
   const showsFastHash = async (secret: string) => {
-    const { certificates: [shown] } = await credentialsOf({ secrets: [secret] });
+    const { certificates: [shown] } = await createCredentials({ secrets: [secret] });
     const hash = new Uint8Array(hkdfSync("sha256", secret, "", "denamo name", 8)).toHex();
     return new X509Certificate(shown!.certificate).issuer.includes(hash);
   };

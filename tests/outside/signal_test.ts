@@ -5,8 +5,8 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
-import { freePorts, Scratch, Server, sleep, Trio, until } from "./harness.ts";
-import { Workload } from "./workload.ts";
+import { freePorts, Scratch, ServerProcess, sleep, Trio, until } from "./harness.ts";
+import { ClientWorkload } from "./workload.ts";
 
 const CLIENTS = 4;
 /** Requests may fail for this long after a node was paused. */
@@ -23,13 +23,13 @@ Deno.test("FAULTS 65: a node that SIGTERM or SIGINT stops under load loses no ac
   const [port] = freePorts(1);
   const flags = ["--port", String(port), "--storage-path", `${scratch.path}/data`];
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
-    await using server = new Server(flags);
+    await using server = new ServerProcess(flags);
     await server.serving();
-    await using workload = Workload.at([`127.0.0.1:${port}`], CLIENTS);
+    await using workload = ClientWorkload.at([`127.0.0.1:${port}`], CLIENTS);
     await workload.progress(300);
     server.signal(signal);
     assertEquals(await server.ended, 0, server.err.join("\n"));
-    await using again = new Server(flags);
+    await using again = new ServerProcess(flags);
     await again.serving();
     await workload.progress(50);
     await workload.stop();
@@ -43,7 +43,7 @@ Deno.test("SIGHUP does not stop a node that has no terminal, for example after n
   using scratch = new Scratch();
   const [port] = freePorts(1);
   const flags = ["--port", String(port), "--storage-path", `${scratch.path}/data`];
-  await using server = new Server(flags);
+  await using server = new ServerProcess(flags);
   await server.serving();
   server.signal("SIGHUP");
   await using client = await Client.connect(`127.0.0.1:${port}`);
@@ -56,7 +56,9 @@ Deno.test("SIGHUP does not stop a node that has no terminal, for example after n
 Deno.test("FAULTS 65: if SIGTERM stops one of three nodes, clients that know the others see no failure", async () => {
   await using trio = await Trio.start();
   const [first, second, third] = trio.addresses() as [string, string, string];
-  await using workload = new Workload([[first, second], [first, third], [first, second, third], [second]]);
+  await using workload = new ClientWorkload([[first, second], [first, third], [first, second, third], [
+    second,
+  ]]);
   await workload.progress(300);
   trio.servers[0]!.signal("SIGTERM");
   assertEquals(await trio.servers[0]!.ended, 0, trio.servers[0]!.err.join("\n"));
@@ -71,7 +73,7 @@ Deno.test("FAULTS 65: if SIGTERM stops one of three nodes, clients that know the
 
 Deno.test("a second SIGTERM ends a node at once, although a request is still open", async () => {
   await using trio = await Trio.start();
-  const [server, ...others] = trio.servers as [Server, Server, Server];
+  const [server, ...others] = trio.servers as [ServerProcess, ServerProcess, ServerProcess];
   await using client = await Client.connect(trio.address(0));
   others.forEach((other) => other.signal("SIGSTOP"));
   const put = client.put("key", "value", { timeoutMs: 30_000 }).catch(String); // waits for the paused nodes
@@ -119,7 +121,7 @@ Deno.test("while one of three nodes hangs, at most one client call takes longer 
 Deno.test("FAULTS 35: while SIGSTOP pauses a node, the others serve; after the pause the node returns no old values", async () => {
   await using trio = await Trio.start();
   const paused = trio.servers[2]!;
-  await using workload = Workload.at(trio.addresses(2), CLIENTS);
+  await using workload = ClientWorkload.at(trio.addresses(2), CLIENTS);
   await workload.progress(300);
   paused.signal("SIGSTOP");
   const pausedAt = performance.now();

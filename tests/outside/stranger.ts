@@ -46,9 +46,9 @@ const hello = await clientHello();
 
 /** The network of a client that knows the secret. */
 async function insider() {
-  const { credentialsOf } = await import("../../net/sockets/credentials.ts");
+  const { createCredentials } = await import("../../net/sockets/credentials.ts");
   const { SecureNetwork } = await import("../../net/sockets/secure_network.ts");
-  return new SecureNetwork(await credentialsOf({ secrets: [Deno.readTextFileSync(secretPath)] }));
+  return new SecureNetwork(await createCredentials({ secrets: [Deno.readTextFileSync(secretPath)] }));
 }
 
 const network = secretPath === "" ? null : await insider();

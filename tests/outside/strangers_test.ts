@@ -5,7 +5,7 @@
 
 import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
-import { credentialsOf } from "../../net/sockets/credentials.ts";
+import { createCredentials } from "../../net/sockets/credentials.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { FrameWriter } from "../../net/wire/frames/frame_writer.ts";
@@ -48,13 +48,13 @@ const ATTEMPTS: Record<string, (cluster: Besieged) => Promise<void>> = {
     assertMatch(error.message, /does not know this cluster's secret/);
   },
   async "a user with a guessed password"({ address, secret }) {
-    const { authorities: [authority] } = await credentialsOf({ secrets: [secret] }); // all users know it
+    const { authorities: [authority] } = await createCredentials({ secrets: [secret] }); // all users know it
     const guess = { user: "admin", password: "admin", authority: authority! };
     await assertRejects(() => Client.connect(address, guess));
   },
   async "a stolen context, sent over TLS without the secret"({ host, client }) {
     const { context } = await client.get("k");
-    const { passes: [pass] } = await credentialsOf({ secrets: [THEIRS] });
+    const { tokens: [pass] } = await createCredentials({ secrets: [THEIRS] });
     const attack = overwriting("k", context);
     assertEquals(await secretAnswerTo(host, concatBytes(pass!, attack)), new Uint8Array());
     assertEquals(await secretAnswerTo(host, attack), new Uint8Array());
@@ -104,7 +104,7 @@ const ATTEMPTS: Record<string, (cluster: Besieged) => Promise<void>> = {
     assertEquals((await client.get("changed")).texts(), ["before"]);
   },
   async "a fake node with a certificate of another secret"({ secret }) {
-    const { certificates: [own] } = await credentialsOf({ secrets: [THEIRS] });
+    const { certificates: [own] } = await createCredentials({ secrets: [THEIRS] });
     const { certificate: cert, key } = own!;
     using listener = Deno.listenTls({ hostname: "127.0.0.1", port: 0, cert, key });
     const address = `127.0.0.1:${(listener.addr as Deno.NetAddr).port}`;

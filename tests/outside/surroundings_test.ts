@@ -6,7 +6,7 @@
 import { connect } from "node:net";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
-import { denoRun, freePorts, joined, ROOT, Running, Scratch, Server, until } from "./harness.ts";
+import { denoRun, freePorts, joined, ROOT, Running, Scratch, ServerProcess, until } from "./harness.ts";
 
 /** Connect and reset the connection at once, as port scanners and some health checks do. */
 function scan(port: number): Promise<void> {
@@ -19,7 +19,7 @@ function scan(port: number): Promise<void> {
 Deno.test("FAULTS 66: 100 connections that are reset before they are accepted do not delay a client", async () => {
   using scratch = new Scratch();
   const [port] = freePorts(1) as [number];
-  await using server = new Server(["--port", String(port), "--storage-path", scratch.path]);
+  await using server = new ServerProcess(["--port", String(port), "--storage-path", scratch.path]);
   await server.serving();
   server.signal("SIGSTOP"); // now all connections wait in the queue of the listening socket
   for (let i = 0; i < 100; i++) await scan(port);
@@ -36,7 +36,7 @@ Deno.test("FAULTS 67: idle clients that use all file descriptors do not stop wri
   using scratch = new Scratch();
   const [port, other] = freePorts(2) as [number, number];
   const address = `127.0.0.1:${port}`;
-  await using server = new Server(["--port", String(port), "--storage-path", `${scratch.path}/n1`], {
+  await using server = new ServerProcess(["--port", String(port), "--storage-path", `${scratch.path}/n1`], {
     files: 300,
   });
   await server.serving();
@@ -57,7 +57,7 @@ Deno.test("FAULTS 67: idle clients that use all file descriptors do not stop wri
       await using operator = await Client.connect(address);
       return await operator.admin("status", {});
     });
-    await using member = new Server(["--port", String(other), "--storage-path", `${scratch.path}/n2`]);
+    await using member = new ServerProcess(["--port", String(other), "--storage-path", `${scratch.path}/n2`]);
     await member.serving();
     await using client = await Client.connect(`127.0.0.1:${other}`);
     await joined(client, address);

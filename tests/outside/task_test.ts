@@ -3,7 +3,7 @@
 import { dirname } from "node:path";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { LocalNode } from "../../cli/common/local_node.ts";
-import { denamo, freePorts, ROOT, Running, Scratch, Server, until, VARIABLES } from "./harness.ts";
+import { denamo, freePorts, ROOT, Running, Scratch, ServerProcess, until, VARIABLES } from "./harness.ts";
 
 /** Run `deno task` with these arguments and additional environment variables. */
 async function task(args: string[], variables: Record<string, string> = {}) {
@@ -44,7 +44,7 @@ async function processesOf(directory: string, node = ""): Promise<number[]> {
 Deno.test("deno task cluster: if a node's port is taken by another node, waiting for the new node fails with an error", async () => {
   using scratch = new Scratch();
   const [port] = freePorts(1) as [number];
-  await using other = new Server(["--port", String(port), "--storage-path", `${scratch.path}/other`]);
+  await using other = new ServerProcess(["--port", String(port), "--storage-path", `${scratch.path}/other`]);
   await other.serving();
   const lines: string[] = [];
   const onLine = (line: string) => void lines.push(line);
@@ -90,7 +90,7 @@ Deno.test("deno task cluster: its temporary directory is not deleted while anoth
   const args = ["task", "cluster", "--nodes", "1", "--port", String(port)];
   await using cluster = new Running({ args, cwd: ROOT });
   const [, directory] = await cluster.said(/data in (\S+), removed by Ctrl-C/);
-  await using own = new Server(["--port", "0", "--storage-path", `${directory}/own`]);
+  await using own = new ServerProcess(["--port", "0", "--storage-path", `${directory}/own`]);
   await own.serving();
   cluster.signal("SIGINT");
   assertEquals(await cluster.ended, 0, cluster.err.join("\n"));

@@ -5,7 +5,7 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
-import { denamo, freePorts, Scratch, Server, until } from "./harness.ts";
+import { denamo, freePorts, Scratch, ServerProcess, until } from "./harness.ts";
 
 /** Run `denamo`, which must exit with 0 and print one line of JSON. Returns the parsed line. */
 async function answer<T = unknown>(...args: string[]): Promise<T> {
@@ -39,7 +39,7 @@ Deno.test("the commands in the README of RLDB, denamo's predecessor, work the sa
     assert(file.includes(port));
     const path = `${scratch.path}/node_${index + 1}.json`;
     Deno.writeTextFileSync(path, file);
-    return stack.use(new Server(["--config-path", path], { cwd: scratch.path }));
+    return stack.use(new ServerProcess(["--config-path", path], { cwd: scratch.path }));
   });
   for (const [index, server] of servers.entries()) {
     assertEquals(String(await server.serving()), ports[index]);
@@ -161,7 +161,9 @@ Deno.test("cli/README.md: the examples for adding, removing and replacing member
   await using stack = new AsyncDisposableStack();
   const directory = (port: string) => `${scratch.path}/${port}`;
   const serve = async (port: string, ...flags: string[]) => {
-    const server = stack.use(new Server(["-p", port, "--storage-path", directory(port), ...SMALL, ...flags]));
+    const server = stack.use(
+      new ServerProcess(["-p", port, "--storage-path", directory(port), ...SMALL, ...flags]),
+    );
     await server.serving();
     return server;
   };
@@ -176,7 +178,7 @@ Deno.test("cli/README.md: the examples for adding, removing and replacing member
   // Write to every partition, because an empty partition moves even while copying is paused.
   await using client = await Client.connect(`127.0.0.1:${two}`);
   await Promise.all(KEYS.map((key) => client.put(key, key, { timeoutMs: 20_000 })));
-  const ended = async (server: Server) => {
+  const ended = async (server: ServerProcess) => {
     await until("the process to end by itself", () => !server.alive);
     return await server.ended;
   };

@@ -11,7 +11,7 @@ import { Client, type GetResult } from "../../mod.ts";
 import { sleep } from "./harness.ts";
 
 /** A request that failed. */
-export interface Failure {
+export interface FailedRequest {
   /** The time of the failure, as `performance.now()` gives it. */
   readonly at: number;
   /** The text of the error. */
@@ -26,9 +26,9 @@ const READS_AT_ONCE = 128;
 let workloads = 0;
 
 /** Several clients that write and read. */
-export class Workload implements AsyncDisposable {
+export class ClientWorkload implements AsyncDisposable {
   /** Requests that failed, oldest first. */
-  readonly failures: Failure[] = [];
+  readonly failures: FailedRequest[] = [];
   /** The number of requests that succeeded. */
   done = 0;
   /** The duration of the slowest request in milliseconds. Set it to 0 to begin again. */
@@ -47,8 +47,8 @@ export class Workload implements AsyncDisposable {
   }
 
   /** Start clients that each know one address. The addresses are used in turn. */
-  static at(addresses: readonly string[], clients: number): Workload {
-    return new Workload(Array.from({ length: clients }, (_, i) => [addresses[i % addresses.length]!]));
+  static at(addresses: readonly string[], clients: number): ClientWorkload {
+    return new ClientWorkload(Array.from({ length: clients }, (_, i) => [addresses[i % addresses.length]!]));
   }
 
   /** The number of acknowledged writes: values, and items in carts. */

@@ -8,7 +8,7 @@ import type { Pool } from "./pool.ts";
 import { shrink } from "./plans/shrink.ts";
 import { sizeOf } from "./plans/simpler.ts";
 import { Totals } from "./report/summary.ts";
-import { failsAs, kindOf, type Verdict } from "./checkers/verdict.ts";
+import { failsAs, type HistoryVerdict, kindOf } from "./checkers/verdict.ts";
 
 /** The histories of a campaign. */
 export interface CampaignOptions {
@@ -21,22 +21,22 @@ export interface CampaignOptions {
   /** The options for all plans. */
   readonly plan: PlanOptions;
   /** Receives the verdict on every history. */
-  readonly onVerdict?: (verdict: Verdict, totals: Totals) => void;
+  readonly onVerdict?: (verdict: HistoryVerdict, totals: Totals) => void;
 }
 
 /** The result of a campaign. */
-export interface Outcome {
+export interface CampaignResult {
   /** The sums over all histories. */
   readonly totals: Totals;
   /** The histories that failed, ordered by seed. */
-  readonly failures: readonly Verdict[];
+  readonly failures: readonly HistoryVerdict[];
 }
 
 /** Play all histories. */
-export async function campaign(pool: Pool, options: CampaignOptions): Promise<Outcome> {
+export async function campaign(pool: Pool, options: CampaignOptions): Promise<CampaignResult> {
   const { from, seeds, isOver, plan, onVerdict } = options;
   const totals = new Totals();
-  const failures: Verdict[] = [];
+  const failures: HistoryVerdict[] = [];
   let next = from;
   const goOn = async () => {
     while (next < from + seeds && !isOver?.()) {
@@ -51,7 +51,7 @@ export async function campaign(pool: Pool, options: CampaignOptions): Promise<Ou
 }
 
 /** One failure of each kind, at most `most`. The first violation gives the kind. */
-export function oneOfEach(failures: readonly Verdict[], most: number): Verdict[] {
+export function oneOfEach(failures: readonly HistoryVerdict[], most: number): HistoryVerdict[] {
   return [...Map.groupBy(failures, kindOf).values()].map((some) => some[0]!).slice(0, most);
 }
 
@@ -78,7 +78,7 @@ const CHANCES = 3;
  */
 export async function shrinkFailure(
   plan: Plan,
-  verdict: Verdict,
+  verdict: HistoryVerdict,
   { pool, file, onStep, limitMs }: ShrinkFailureOptions,
 ): Promise<string> {
   const again = await pool.run(plan);

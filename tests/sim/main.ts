@@ -26,7 +26,7 @@ import { Pool } from "./pool.ts";
 import { Progress } from "../../cli/common/progress.ts";
 import { faultOfFile, type Looks, replay } from "./replay.ts";
 import { summarize } from "./report/summary.ts";
-import { kindOf, type Verdict } from "./checkers/verdict.ts";
+import { type HistoryVerdict, kindOf } from "./checkers/verdict.ts";
 import { keysOf } from "./workload.ts";
 
 const SEEDS = 1_000;
@@ -207,7 +207,7 @@ function looksOf({ log, trace, html, key, out }: Flagged, { seed }: Plan): Looks
 }
 
 /** Print the trace hash last. The same plan gives the same hash, whatever else is shown. */
-function end({ traceHash, violations }: Verdict, terminal: Terminal): number {
+function end({ traceHash, violations }: HistoryVerdict, terminal: Terminal): number {
   terminal.out(`trace ${traceHash}\n`);
   return violations.length > 0 ? 1 : 0;
 }
@@ -260,7 +260,7 @@ function randomSeed(): number {
 
 /** Explain one example of each kind of failure, reduced if possible. Then print how to repeat each failure. */
 async function explain(
-  failures: readonly Verdict[],
+  failures: readonly HistoryVerdict[],
   pool: Pool,
   flags: Flagged,
   terminal: Terminal,
@@ -278,7 +278,7 @@ async function explain(
 
 async function makeSmall(
   plan: Plan,
-  verdict: Verdict,
+  verdict: HistoryVerdict,
   pool: Pool,
   flags: Flagged,
   terminal: Terminal,

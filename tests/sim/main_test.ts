@@ -1,6 +1,6 @@
 /** The command line of the simulator. */
 
-import { World } from "../../cli/testing/world.ts";
+import { CliWorld } from "../../cli/testing/world.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { type Fault, FAULT_KINDS } from "../../actors/simulated/faults.ts";
 import { shrinkFailure } from "./campaign.ts";
@@ -11,7 +11,7 @@ import { Pool } from "./pool.ts";
 import { judge } from "./checkers/verdict.ts";
 
 async function run(line: string[], files: Record<string, string> = {}) {
-  const world = new World({ files });
+  const world = new CliWorld({ files });
   const code = await main(line, world);
   return { code, out: world.stdout, err: world.stderr };
 }

@@ -38,8 +38,8 @@ function damagingCreate(): typeof createVersion {
   let count = 0;
   let culprit: string | null = null;
   return (local, write) => {
-    culprit ??= write.dot.actor;
-    if (write.dot.actor !== culprit || write.value === null || ++count % 2 > 0) {
+    culprit ??= write.dot.writerId;
+    if (write.dot.writerId !== culprit || write.value === null || ++count % 2 > 0) {
       return createVersion(local, write);
     }
     const value = write.value.slice();

@@ -6,7 +6,7 @@
 import { eachLine } from "../../cli/common/local_node.ts";
 import { STOPS } from "../../cli/common/before_loading.ts";
 import type { Plan } from "./plans/plan.ts";
-import { brokenOff, VERDICT, type Verdict } from "./checkers/verdict.ts";
+import { brokenOff, type HistoryVerdict, VERDICT } from "./checkers/verdict.ts";
 
 /** Options of a {@link Pool}. */
 export interface PoolOptions {
@@ -48,7 +48,7 @@ export class Pool implements AsyncDisposable {
   }
 
   /** Play the history of a plan and judge it, as soon as a process is free. */
-  async run(plan: Plan): Promise<Verdict> {
+  async run(plan: Plan): Promise<HistoryVerdict> {
     const worker = await this.#take();
     const verdict = await worker.run(plan, this.#options.limitMs ?? LIMIT_MS);
     if (!worker.isUp) this.#all.delete(worker);
@@ -86,7 +86,7 @@ class Worker {
   readonly #process: Deno.ChildProcess;
   readonly #input: WritableStreamDefaultWriter<Uint8Array>;
   readonly #over: Promise<unknown>;
-  #onVerdict: (verdict: Verdict) => void = () => {};
+  #onVerdict: (verdict: HistoryVerdict) => void = () => {};
   #onOver = () => {};
   #lastWords = "";
 
@@ -115,8 +115,8 @@ class Worker {
     });
   }
 
-  async run(plan: Plan, limitMs: number): Promise<Verdict> {
-    const { promise, resolve } = Promise.withResolvers<Verdict>();
+  async run(plan: Plan, limitMs: number): Promise<HistoryVerdict> {
+    const { promise, resolve } = Promise.withResolvers<HistoryVerdict>();
     const fail = (checker: string, detail: string) => {
       this.isUp = false;
       resolve(brokenOff(plan, checker, detail));

@@ -8,7 +8,7 @@ import { describePlan } from "./plans/plan_file.ts";
 import { timelineOf, watch } from "./report/timeline.ts";
 import { drawTimeline } from "./report/timeline_html.ts";
 import { printTimeline } from "./report/timeline_text.ts";
-import { attempt, type Verdict } from "./checkers/verdict.ts";
+import { attempt, type HistoryVerdict } from "./checkers/verdict.ts";
 
 /** Printed for a plan that is not fair; see `isFair`. */
 const UNFAIR =
@@ -31,7 +31,7 @@ const EVERY_LINE = { logLevel: "debug" } as const;
 const LEVELS = ["debug", "info", "warn", "error"];
 
 /** Play a history, show what was asked for, and print the result. */
-export async function replay(plan: Plan, looks: Looks, terminal: Terminal): Promise<Verdict> {
+export async function replay(plan: Plan, looks: Looks, terminal: Terminal): Promise<HistoryVerdict> {
   const { log, trace, html, key } = looks;
   const eyes = watch();
   const isWatched = trace !== undefined || html !== undefined;

@@ -251,7 +251,7 @@ function startsOf({ nodes }: Plan, { restarts, troubles }: Cluster): number {
 }
 
 /**
- * An upper limit for the actor ids that nodes take when they hand over partitions: one for each node, partition
+ * An upper limit for the writer ids that nodes take when they hand over partitions: one for each node, partition
  * and membership change.
  */
 function handovers({ nodes, faults, partitions = PARTITIONS }: Plan): number {

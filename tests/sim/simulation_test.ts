@@ -65,7 +65,7 @@ Deno.test("if a machine loses power between a write and a read, the read finds t
       };
       let answers = await explain();
       // The node may not be connected yet, or still fetch the data that the power cut may have damaged.
-      while (/silent|not-whole/.test(`${answers}`)) answers = await explain();
+      while (/silent|incomplete/.test(`${answers}`)) answers = await explain();
       assertEquals(answers, ["found", "found", "found"]);
     });
     return cluster.simulation!.traceHash;

@@ -55,7 +55,7 @@ export interface Witness {
   onStore(index: number, store: Engine): void;
   /** A node has opened an engine, for records or for hints. The node uses the engine that is returned. */
   watch(index: number, engine: Engine, directory: string): Engine;
-  /** A hint store has taken a new actor id. */
+  /** A hint store has taken a new writer id. */
   onHintActor(): void;
   /** A node has created a version for a write. */
   onCreated(write: Write): void;
@@ -103,9 +103,9 @@ export function smallNodes(
         }),
         ...own.hintStore,
         createVersion: noted(own.hintStore?.createVersion),
-        newActorId: (...source) => {
+        newWriterId: (...source) => {
           onHintActor();
-          return HINT_STORE_CORE.newActorId(...source);
+          return HINT_STORE_CORE.newWriterId(...source);
         },
       },
       memory: {

@@ -6,7 +6,7 @@
 
 import { createRing, type Ring } from "../../dynamo/ring/ring.ts";
 import type { MemberSettings } from "../../messages/operator_protocol.ts";
-import type { Facts } from "../problems.ts";
+import type { HealthFacts } from "../problems.ts";
 
 /** The members, with their ids and addresses. */
 export const MEMBERS = [1, 2, 3].map((digit) => ({
@@ -29,7 +29,7 @@ export const RING: Ring = {
 const SETTINGS: MemberSettings = { zone: "z", weight: 1, conflicts: "siblings", r: 2, w: 2 };
 
 /** The facts that the first member knows when everything is well. */
-export const WELL: Facts = {
+export const WELL: HealthFacts = {
   node: A,
   address: MEMBERS[0]!.address,
   directory: "/data/3001",
@@ -40,7 +40,7 @@ export const WELL: Facts = {
   notReachedBy: new Set(),
   isStopping: false,
   asks: null,
-  isFenced: false,
+  writesBlocked: false,
   isConfirmed: true,
   isMoved: false,
   hasLostVote: false,
@@ -73,7 +73,7 @@ const NO_VOTE = {
 const mebibytes = (count: number) => count * 2 ** 20;
 
 /** For each case, the codes of the problems, the worst first, and the facts that differ from {@link WELL}. */
-export const CASES: readonly (readonly [codes: readonly string[], change: Partial<Facts>])[] = [
+export const CASES: readonly (readonly [codes: readonly string[], change: Partial<HealthFacts>])[] = [
   [["member-down"], { reach: new Map([[B, "alive"], [C, "down"]]) }],
   [["member-down"], { reach: new Map([[B, "alive"], [C, "suspect"]]) }],
   [["member-unreachable"], { reach: new Map([[B, "alive"], [C, "unreachable"]]) }],
@@ -98,7 +98,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
   }],
   [["not-reached"], { notReachedBy: new Set([B, C]) }],
   [["requests-fail"], { requests: { answered: 10, failed: { "quorum-unmet": 90 } } }],
-  [["writes-held-up"], { isFenced: true }],
+  [["writes-held-up"], { writesBlocked: true }],
   [["unconfirmed"], { isConfirmed: false }],
   [["disk-full"], { refusing: { store: "full: no space left", others: "full: no space left" } }],
   [["disk-low"], { space: { freeBytes: mebibytes(20), totalBytes: mebibytes(200) } }],

@@ -9,17 +9,17 @@
 
 import type { NodeId } from "../object/ids.ts";
 import type { Member, Ring } from "../ring/ring.ts";
-import { hexId, integer, record, type Shaped } from "../../../storage/util/shape.ts";
+import { hexId, type Infer, integer, record } from "../../../storage/util/schema.ts";
 import { hostAndPort } from "../../../storage/env/address.ts";
 
 /** A member's announcement of its current address, which may change whenever its process restarts. */
 export const announcement = record({
   node: hexId(16),
-  /** The start number, which grows each time the member's process starts. `life` is its name on the wire. */
-  life: integer(1, 0xffff_ffff),
+  /** The start number, which grows each time the member's process starts. `startNumber` is its name on the wire. */
+  startNumber: integer(1, 0xffff_ffff),
   address: hostAndPort,
 });
-export type Announcement = Shaped<typeof announcement>;
+export type Announcement = Infer<typeof announcement>;
 
 export interface AddressOptions {
   own(): Announcement;
@@ -50,13 +50,15 @@ export class Addresses {
   }
 
   /** Called when a member connects and states its own address, which replaces any address that was known before. */
-  onIntroduced({ node, life, address }: Announcement): void {
-    this.#learn({ node, life: Math.max(life, this.#newest(node)?.life ?? 0), address });
+  onIntroduced({ node, startNumber, address }: Announcement): void {
+    this.#learn({ node, startNumber: Math.max(startNumber, this.#newest(node)?.startNumber ?? 0), address });
   }
 
   /** Called when a member passes on another member's address. The address with the higher start number is used. */
   onHeard(announcement: Announcement): void {
-    if (announcement.life > (this.#newest(announcement.node)?.life ?? 0)) this.#learn(announcement);
+    if (announcement.startNumber > (this.#newest(announcement.node)?.startNumber ?? 0)) {
+      this.#learn(announcement);
+    }
   }
 
   /** The addresses for the next gossip message: this node's own, and a rotating selection of other members'. */
@@ -73,11 +75,11 @@ export class Addresses {
   }
 
   #learn(announcement: Announcement): void {
-    const { node, life, address } = announcement;
+    const { node, startNumber, address } = announcement;
     const member = this.options.ring().members.find(({ id }) => id === node);
     if (member === undefined || node === this.options.own().node) return;
     const known = this.#newest(node);
-    if (known?.life === life && known.address === address) return;
+    if (known?.startNumber === startNumber && known.address === address) return;
     const before = this.of(member);
     this.#known.set(node, announcement);
     this.options.save(announcement);

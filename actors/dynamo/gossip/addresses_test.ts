@@ -6,7 +6,7 @@ const idOf = (n: number) => n.toString(16).padStart(32, "0");
 const memberOf = (n: number) => ({ id: idOf(n), address: `joined:${n + 1}`, zone: "z", weight: 1 });
 const announcementOf = (n: number, startNumber: number, address = `moved:${startNumber}`) => ({
   node: idOf(n),
-  life: startNumber,
+  startNumber,
   address,
 });
 

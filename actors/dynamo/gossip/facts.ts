@@ -15,7 +15,7 @@ import {
   u64,
   u8,
 } from "../../../storage/util/binary.ts";
-import type { Version } from "../../../storage/util/protocol_version.ts";
+import type { ProtocolVersion } from "../../../storage/util/protocol_version.ts";
 
 export const processStart = struct({
   /** Counts the starts of the node's process, from 1. The node saves this number in its journal. */
@@ -50,7 +50,7 @@ export type Introduction = ProcessStart & Pick<Facts, "nodeId" | "pastBootIds">;
 /** The data that this node needs for a handshake. Each handshake reads it anew, because a join changes it. */
 export interface NodeFacts extends Facts {
   /** The newest protocol version that this node speaks. */
-  readonly version: Version;
+  readonly version: ProtocolVersion;
   /**
    * Detects a peer that runs on an old copy of its disk: such a peer has forgotten some of its own process starts.
    * Returns a start that this node has seen and that is missing from the peer's handshake; null if there is none.
@@ -68,7 +68,7 @@ const place = struct({
   zone: name,
 });
 /** The address and the failure zone of a member. */
-export type Place = LaidOut<typeof place>;
+export type MemberLocation = LaidOut<typeof place>;
 
 /** A node's report about itself and its cluster. Clients get it after the handshake, and again whenever it changes. */
 export const about = struct({

@@ -25,7 +25,7 @@
  * A node may hear a rumour about itself with another boot id, and with the same or a higher start number. The node then
  * raises its start number above the rumour's. If the cause was a disk restored from an older copy, this ends the
  * conflict. But if the disk was copied to a second running node, that node raises its number, too. A node that sees the
- * other process raise its number must stop (`isFenced`).
+ * other process raise its number must stop (`isDuplicate`).
  *
  * While a node is paused (SIGSTOP, garbage collection, a suspended machine), it hears from no member, although they are
  * alive. So silence is measured in "attended time", which leaves out such pauses: a long gap between two calls into
@@ -37,7 +37,7 @@ import type { NodeId } from "../object/ids.ts";
 import type { RingDigest } from "../ring/ring_codec.ts";
 import type { Random } from "../../../storage/env/environment.ts";
 import { type DetectorOptions, FailureDetector } from "./failure_detector.ts";
-import { type Peer, pickPeers } from "./pick_peers.ts";
+import { type GossipPeer, pickPeers } from "./pick_peers.ts";
 import { compareRumours, type Gossip, type Liveness, MOST_RUMOURS, type Rumour } from "./rumour.ts";
 
 export type LivenessChange = Pick<Rumour, "node" | "liveness">;
@@ -85,15 +85,15 @@ export function untilNextRoundMs(intervalMs: number, random: Random): number {
 /** One node's view of the other members. Callers pass the time, in milliseconds of a monotonic clock. */
 export class Membership {
   /** True if another running process uses this node's id. In that case this process must stop. */
-  isFenced = false;
-  readonly #peers = new Map<NodeId, Peer>();
+  isDuplicate = false;
+  readonly #peers = new Map<NodeId, GossipPeer>();
   #self: Rumour;
   /** Other processes that gossip has reported with this node's id. Maps each one's boot id to its start number. */
   readonly #outlived = new Map<string, number>();
   /** The members of which this node has heard by gossip. The one with the latest news is at the end. */
-  readonly #recent = new Set<Peer>();
+  readonly #recent = new Set<GossipPeer>();
   /** The members whose latest state change this node is still gossiping, ordered from oldest to newest change. */
-  readonly #changed = new Set<Peer>();
+  readonly #changed = new Set<GossipPeer>();
   #attendedMs = 0;
   #lastMs: number;
   #digest: RingDigest;
@@ -156,7 +156,7 @@ export class Membership {
   /** Starts a gossip round. `silentMs` returns the time since a member's last message of any kind, not only gossip. */
   tick(nowMs: number, silentMs: (node: NodeId) => number = () => Infinity): Round {
     this.#attend(nowMs);
-    if (this.isFenced) return { sends: [], changes: [] };
+    if (this.isDuplicate) return { sends: [], changes: [] };
     this.#self = { ...this.#self, heartbeat: this.#self.heartbeat + 1 };
     const changes = this.#suspect(silentMs);
     const { fanout, random } = this.options;
@@ -179,7 +179,7 @@ export class Membership {
       if (rumour.node === this.options.self) this.#onOwnRumour(rumour);
       else if (this.#merge(rumour)) changes.push({ node: rumour.node, liveness: rumour.liveness });
     }
-    const answer = isAnswer || this.isFenced ? null : this.#compose(from, rumours);
+    const answer = isAnswer || this.isDuplicate ? null : this.#compose(from, rumours);
     return { answer, changes };
   }
 
@@ -249,7 +249,7 @@ export class Membership {
   }
 
   /** Stores a rumour that changes a member's state, and queues the rumour for the next gossip messages. */
-  #change(peer: Peer, rumour: Rumour): void {
+  #change(peer: GossipPeer, rumour: Rumour): void {
     if (rumour.liveness === "suspect" && peer.rumour.liveness !== "suspect") {
       peer.suspectMs = this.#attendedMs;
     }
@@ -267,7 +267,7 @@ export class Membership {
       this.#self = { ...this.#self, incarnation: rumour.incarnation + 1 };
     } else if (rumour.startNumber >= startNumber) {
       const before = this.#outlived.get(rumour.boot);
-      if (before !== undefined && before < rumour.startNumber) this.isFenced = true;
+      if (before !== undefined && before < rumour.startNumber) this.isDuplicate = true;
       this.#outlived.set(rumour.boot, rumour.startNumber);
     }
   }
@@ -276,7 +276,7 @@ export class Membership {
   #compose(to: NodeId, known: readonly Rumour[] | null): Gossip {
     const chosen = new Map<NodeId, Rumour>([[this.options.self, this.#self]]);
     const needless = new Set<NodeId>();
-    const add = ({ rumour }: Peer) => {
+    const add = ({ rumour }: GossipPeer) => {
       const { node, startNumber } = rumour;
       if (startNumber > 0 && chosen.size < MOST_RUMOURS && !needless.has(node)) chosen.set(node, rumour);
     };

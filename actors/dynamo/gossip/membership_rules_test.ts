@@ -186,12 +186,12 @@ Deno.test("membership: a node stops taking part in gossip if a second running pr
   }
   hear(4);
   hear(4);
-  assertEquals(one.isFenced, false, "the same start number again proves nothing");
+  assertEquals(one.isDuplicate, false, "the same start number again proves nothing");
   one.outlive(5);
   hear(4);
-  assertEquals([one.laterStart, one.isFenced], [null, false], "starts that are older now are ignored");
+  assertEquals([one.laterStart, one.isDuplicate], [null, false], "starts that are older now are ignored");
   hear(6);
-  assertEquals(one.isFenced, true);
+  assertEquals(one.isDuplicate, true);
   assertEquals(one.tick(ROUND_MS), { sends: [], changes: [] });
   assertEquals(one.onGossip(id(1), { ...saying(rumour(1)), isAnswer: false }, 1).answer, null);
 });

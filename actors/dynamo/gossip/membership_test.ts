@@ -222,7 +222,7 @@ Deno.test("FAULTS 52: if two processes use the same node id, exactly one of them
         twin.outlive((twin.laterStart?.startNumber ?? 0) + 1);
       }
     }
-    const fenced = twins.filter((twin) => twin.isFenced);
+    const fenced = twins.filter((twin) => twin.isDuplicate);
     assertEquals(fenced.length, 1);
     assertEquals(fenced[0]!.tick(30 * ROUND_MS), { sends: [], changes: [] });
   }
@@ -248,7 +248,7 @@ Deno.test("FAULTS 50: a node raises its restart counter if other members remembe
     assertEquals(copy.laterStart, { startNumber: 3, bootId: boot(11) });
     copy.outlive(4);
     for (let round = 10; round < 30; round++) gossip(copy, other, round);
-    assertEquals([copy.laterStart, copy.isFenced], [null, false]);
+    assertEquals([copy.laterStart, copy.isDuplicate], [null, false]);
     assertEquals(other.describe(30 * ROUND_MS).find(({ node }) => node === id(1))!.startNumber, 4);
   }
 });

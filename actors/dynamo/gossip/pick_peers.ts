@@ -13,7 +13,7 @@ import type { Random } from "../../../storage/env/environment.ts";
 import type { FailureDetector } from "./failure_detector.ts";
 import type { Rumour } from "./rumour.ts";
 
-export interface Peer {
+export interface GossipPeer {
   rumour: Rumour;
   readonly detector: FailureDetector;
   suspectMs: number;
@@ -27,11 +27,16 @@ export interface Peer {
 const MOST_ASKED = 3;
 
 /** Chooses `fanout` members that are alive or suspect, and sometimes also one that is down. */
-export function pickPeers(all: Iterable<Peer>, fanout: number, nowMs: number, random: Random): Peer[] {
-  const up: Peer[] = [];
-  const down: Peer[] = [];
+export function pickPeers(
+  all: Iterable<GossipPeer>,
+  fanout: number,
+  nowMs: number,
+  random: Random,
+): GossipPeer[] {
+  const up: GossipPeer[] = [];
+  const down: GossipPeer[] = [];
   for (const peer of all) (peer.rumour.liveness === "down" ? down : up).push(peer);
-  const picked: Peer[] = [];
+  const picked: GossipPeer[] = [];
   if (up.length > 0) picked.push(take(up, mostSilent(up, nowMs, random)));
   while (picked.length < fanout && up.length > 0) picked.push(take(up, random.integer(up.length)));
   // Sometimes gossip to a member that is down, to notice its return. The probability is the share of down members.
@@ -42,7 +47,7 @@ export function pickPeers(all: Iterable<Peer>, fanout: number, nowMs: number, ra
 }
 
 /** The index of the member that has been silent longest. Ignores members that did not answer several messages. */
-function mostSilent(peers: readonly Peer[], nowMs: number, random: Random): number {
+function mostSilent(peers: readonly GossipPeer[], nowMs: number, random: Random): number {
   // Start at a random index. Otherwise all nodes of a new cluster would choose the same member.
   const start = random.integer(peers.length);
   let [at, mostMs] = [start, -1];

@@ -1,12 +1,12 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SimulatedRandom } from "../../simulated/random.ts";
 import { FailureDetector } from "./failure_detector.ts";
-import { type Peer, pickPeers } from "./pick_peers.ts";
+import { type GossipPeer, pickPeers } from "./pick_peers.ts";
 
 const OPTIONS = { expectedMs: 500, floorMs: 2_000, threshold: 8 };
 
 /** Creates members. `newsMs` are the times of the last news of each member. */
-function peers(...newsMs: number[]): Peer[] {
+function peers(...newsMs: number[]): GossipPeer[] {
   return newsMs.map((ms, i) => ({
     rumour: { node: `${i}`, startNumber: 1, boot: "b", incarnation: 0, heartbeat: 0, liveness: "alive" },
     detector: new FailureDetector(OPTIONS, ms),
@@ -17,7 +17,7 @@ function peers(...newsMs: number[]): Peer[] {
 }
 
 /** Returns the members that are chosen in each of `count` rounds. None of them answers. */
-function rounds(all: readonly Peer[], count: number, fanout: number, seed = 1): string[][] {
+function rounds(all: readonly GossipPeer[], count: number, fanout: number, seed = 1): string[][] {
   const random = new SimulatedRandom(`${seed}`);
   return Array.from({ length: count }, () => {
     const picked = pickPeers(all, fanout, 10_000, random);

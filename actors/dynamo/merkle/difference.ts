@@ -87,5 +87,5 @@ export type KeyPage = {
   /** The next page begins after this key; null if the range has no more keys. */
   readonly next: Cut;
   readonly isDamaged: boolean;
-  readonly stamp?: number;
+  readonly gcRound?: number;
 };

@@ -165,7 +165,7 @@ export class HashTree {
         return wrong;
       }
       if (leaf.isKnown && !isSameDigest(leaf, digestOf(inside))) wrong++;
-      const leaves = leavesOf(inside, this.leafKeys);
+      const leaves = groupIntoLeaves(inside, this.leafKeys);
       const open = leaves.at(-1)!;
       const cut = leaves.at(-2)?.upTo ?? at;
       const isClosed = leaves.length > 1 && isSameCut(cut, leaf.upTo);
@@ -183,7 +183,7 @@ export class HashTree {
   /** Rebuilds the first part of a leaf from the keys `inside`. The rest of the leaf becomes a separate leaf. */
   #learnPart(index: number, inside: readonly HashedKey[]): void {
     const found = digestOf(inside);
-    const leaves = leavesOf(inside, this.leafKeys);
+    const leaves = groupIntoLeaves(inside, this.leafKeys);
     if (leaves.at(-1)!.keys === 0) leaves.pop();
     else leaves.at(-1)!.upTo = inside.at(-1)!.key.slice();
     const rest: Leaf = { ...this.#leaves[index]! };
@@ -307,7 +307,7 @@ export class HashTree {
 }
 
 /** Groups sorted keys into the leaves of a hash tree. The hash of a key decides whether its leaf ends after it. */
-function leavesOf(entries: readonly HashedKey[], leafKeys: number): Leaf[] {
+function groupIntoLeaves(entries: readonly HashedKey[], leafKeys: number): Leaf[] {
   const leaves = [newLeaf()];
   for (const { key, hash } of entries) {
     const leaf = leaves.at(-1)!;

@@ -8,7 +8,7 @@
  * `verifyValues` does that, with the CRC-32C that is stored beside each value.
  *
  * Every request runs this code, so it avoids slow calls. Creating a view of the 16 bytes of an id takes 40 ns, and
- * converting them to a hex string takes 45 ns. So `layout.ts` caches the strings of recent actor ids. Small encodings
+ * converting them to a hex string takes 45 ns. So `layout.ts` caches the strings of recent writer ids. Small encodings
  * share a buffer (`storage/util/slab.ts`).
  */
 
@@ -22,8 +22,8 @@ import {
   EXPIRES,
   ID_BYTES,
   OVERWRITE,
-  putActor,
   putId,
+  putWriterId,
   SIBLING_BYTES,
   SIBLING_FLAGS,
   TALLIED,
@@ -31,9 +31,9 @@ import {
   TYPED,
   VERSION,
 } from "./layout.ts";
-import { type Clock, type Dot, isCounter } from "./version_vector.ts";
+import { type Dot, isCounter, type VersionVector } from "./version_vector.ts";
 import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
-import type { ActorId, EncodedObject } from "./ids.ts";
+import type { EncodedObject, WriterId } from "./ids.ts";
 import { isTally } from "./tally_codec.ts";
 
 const slab = new Slab(64 * 1024, 4 * 1024);
@@ -45,21 +45,21 @@ export class ObjectFormatError extends Error {
 
 /** Encodes an object. Small encodings share a buffer, so copy the bytes if they are kept for a long time. */
 export function encodeObject(object: StoredObject): EncodedObject {
-  const { clock, siblings } = object;
-  if (clock.length > 0xffff) {
-    throw new RangeError(`cannot encode a version vector with ${clock.length} entries: the limit is 65535`);
+  const { vector, siblings } = object;
+  if (vector.length > 0xffff) {
+    throw new RangeError(`cannot encode a version vector with ${vector.length} entries: the limit is 65535`);
   }
   const bytes = slab.take(sizeBytes(object));
   bytes[0] = VERSION;
-  let at = putU16(bytes, 1, clock.length);
-  for (const { actor, counter } of clock) {
-    at = putActor(bytes, at, actor);
+  let at = putU16(bytes, 1, vector.length);
+  for (const { writerId, counter } of vector) {
+    at = putWriterId(bytes, at, writerId);
     at = putU64(bytes, at, counter);
   }
   at = putU32(bytes, at, siblings.length);
   let actorIndex = 0;
   for (const sibling of siblings) {
-    while (clock[actorIndex]!.actor !== sibling.dot.actor) actorIndex++;
+    while (vector[actorIndex]!.writerId !== sibling.dot.writerId) actorIndex++;
     at = putSibling(bytes, at, sibling, actorIndex);
   }
   return bytes;
@@ -83,22 +83,22 @@ function putSibling(
   return at + sibling.value.length;
 }
 
-function flagsOf({ tombstone, isOverwrite, expiresMs, contentType, ageMs, tally }: Sibling): number {
+function flagsOf({ tombstone, isOverwrite, expiresMs, contentType, writtenAtMs, tally }: Sibling): number {
   return (tombstone ? TOMBSTONE : 0) | (isOverwrite ? OVERWRITE : 0) |
     (expiresMs === undefined ? 0 : EXPIRES) | (contentType === undefined ? 0 : TYPED) |
-    (ageMs === undefined ? 0 : AGED) | (tally === undefined ? 0 : TALLIED);
+    (writtenAtMs === undefined ? 0 : AGED) | (tally === undefined ? 0 : TALLIED);
 }
 
 /** Writes the optional fields of a sibling. */
 function putOptions(bytes: Uint8Array, start: number, sibling: Sibling): number {
-  const { expiresMs, contentType, ageMs, tally } = sibling;
+  const { expiresMs, contentType, writtenAtMs, tally } = sibling;
   let at = start;
   if (expiresMs !== undefined) at = putU64(bytes, at, expiresMs);
   if (contentType !== undefined) {
     bytes[at++] = contentType.length;
     for (let i = 0; i < contentType.length; i++) bytes[at++] = contentType.charCodeAt(i);
   }
-  if (ageMs !== undefined) at = putU64(bytes, at, ageMs);
+  if (writtenAtMs !== undefined) at = putU64(bytes, at, writtenAtMs);
   if (tally !== undefined) {
     at = putU32(bytes, at, tally.length);
     bytes.set(tally, at);
@@ -118,7 +118,7 @@ export function decodeObject(bytes: EncodedObject): StoredObject {
   if (version !== VERSION) {
     throw new ObjectFormatError(`the object has format ${version}, and this release reads format ${VERSION}`);
   }
-  const clock = readClock(reader);
+  const vector = readVector(reader);
   const count = reader.u32();
   if (count * SIBLING_BYTES > reader.left) {
     throw new ObjectFormatError("the object is too short for its number of siblings");
@@ -128,7 +128,7 @@ export function decodeObject(bytes: EncodedObject): StoredObject {
   let lastIndex = 0;
   for (let i = 0; i < count; i++) {
     const actorIndex = reader.u16();
-    const sibling = readSibling(reader, clock, actorIndex);
+    const sibling = readSibling(reader, vector, actorIndex);
     const { counter } = sibling.dot;
     if (
       previous !== null && (actorIndex < lastIndex || actorIndex === lastIndex && counter <= previous.counter)
@@ -140,28 +140,28 @@ export function decodeObject(bytes: EncodedObject): StoredObject {
     lastIndex = actorIndex;
   }
   reader.done();
-  return { clock, siblings };
+  return { vector, siblings };
 }
 
-function readClock(reader: ObjectReader): Clock {
+function readVector(reader: ObjectReader): VersionVector {
   const count = reader.u16();
-  if (count > LIMITS.clockEntries) {
-    throw new ObjectFormatError(`the version vector has ${count} entries, over ${LIMITS.clockEntries}`);
+  if (count > LIMITS.vectorEntries) {
+    throw new ObjectFormatError(`the version vector has ${count} entries, over ${LIMITS.vectorEntries}`);
   }
-  const clock = new Array<Dot>(count);
+  const vector = new Array<Dot>(count);
   for (let i = 0; i < count; i++) {
-    const actor = reader.actor();
+    const writerId = reader.writerId();
     const counter = reader.counter();
-    if (i > 0 && actor <= clock[i - 1]!.actor) {
+    if (i > 0 && writerId <= vector[i - 1]!.writerId) {
       throw new ObjectFormatError("the entries of the version vector are not sorted");
     }
-    clock[i] = { actor, counter };
+    vector[i] = { writerId, counter };
   }
-  return clock;
+  return vector;
 }
 
-function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Sibling {
-  const dot = readDot(reader, clock, actorIndex);
+function readSibling(reader: ObjectReader, vector: VersionVector, actorIndex: number): Sibling {
+  const dot = readDot(reader, vector, actorIndex);
   const flags = reader.u8();
   if (flags > SIBLING_FLAGS) throw new ObjectFormatError(`a sibling has unknown flags ${flags}`);
   const tombstone = (flags & TOMBSTONE) !== 0;
@@ -182,13 +182,13 @@ function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Si
     ...(flags & OVERWRITE && { isOverwrite: true as const }),
     ...(flags & EXPIRES && { expiresMs: reader.u64() }),
     ...(flags & TYPED && { contentType: reader.contentType() }),
-    ...(flags & AGED && { ageMs: reader.u64() }),
+    ...(flags & AGED && { writtenAtMs: reader.u64() }),
     ...(flags & TALLIED && { tally: reader.view(reader.u32()) }),
   };
-  const { ageMs = -1, tally } = options;
-  if (ageMs >= wallMs) {
+  const { writtenAtMs = -1, tally } = options;
+  if (writtenAtMs >= wallMs) {
     throw new ObjectFormatError(
-      "a sibling has invalid times: ageMs (first write) is not before wallMs (last change)",
+      "a sibling has invalid times: writtenAtMs (first write) is not before wallMs (last change)",
     );
   }
   if (tally !== undefined && !isTally(tally)) {
@@ -197,14 +197,14 @@ function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Si
   return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
 }
 
-function readDot(reader: ObjectReader, clock: Clock, actorIndex: number): Dot {
-  const entry = clock[actorIndex];
+function readDot(reader: ObjectReader, vector: VersionVector, actorIndex: number): Dot {
+  const entry = vector[actorIndex];
   const counter = reader.counter();
   if (entry === undefined || counter > entry.counter) {
     throw new ObjectFormatError("the object has a sibling whose version is missing in the version vector");
   }
-  // If the version's id equals its actor's entry in the version vector, reuse that entry object to save memory.
-  return counter === entry.counter ? entry : { actor: entry.actor, counter };
+  // If the version's id equals its writer's entry in the version vector, reuse that entry object to save memory.
+  return counter === entry.counter ? entry : { writerId: entry.writerId, counter };
 }
 
 /** Reads the fields of an encoded object. Throws an {@link ObjectFormatError} if a field is not valid. */
@@ -214,7 +214,7 @@ class ObjectReader extends ByteReader {
     return isCounter(counter) ? counter : this.fail("a counter of 0");
   }
 
-  actor(): ActorId {
+  writerId(): WriterId {
     return actorAt(this.source, this.advance(ID_BYTES));
   }
 

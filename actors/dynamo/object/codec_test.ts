@@ -7,7 +7,7 @@ import {
 import { concatBytes, fromHex } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { EMPTY_CLOCK } from "./version_vector.ts";
+import { EMPTY_VECTOR } from "./version_vector.ts";
 import { createVersion, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import { merge } from "./merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "./codec.ts";
@@ -20,10 +20,10 @@ const B = "b2".repeat(16);
 const R = "0f".repeat(16);
 const utf8 = new TextEncoder();
 
-/** An object with one sibling: the second write of actor A. `over` changes fields of the sibling. */
-function object(over: Partial<Sibling> = {}, clock = clockOf({ actor: A, counter: 2 })): StoredObject {
+/** An object with one sibling: the second write of writer A. `over` changes fields of the sibling. */
+function object(over: Partial<Sibling> = {}, vector = clockOf({ writerId: A, counter: 2 })): StoredObject {
   const sibling = {
-    dot: { actor: A, counter: 2 },
+    dot: { writerId: A, counter: 2 },
     requestId: R,
     tombstone: false,
     value: utf8.encode("bar"),
@@ -31,13 +31,13 @@ function object(over: Partial<Sibling> = {}, clock = clockOf({ actor: A, counter
     wallMs: 1_700_000_000_000,
     ...over,
   };
-  return { clock, siblings: [sibling] };
+  return { vector, siblings: [sibling] };
 }
 
 /** The positions of fields in the encoding of {@link object}. */
 const AT = {
   clockCount: 1,
-  actor: 3,
+  writerId: 3,
   counter: 19,
   siblings: 27,
   index: 31,
@@ -58,22 +58,22 @@ function patched(at: number, bytes: number[], of = object()): Uint8Array {
   return encoded;
 }
 
-Deno.test("object codec: the largest counter and time, large values and long clocks decode correctly", () => {
-  const last = { actor: A, counter: 2 ** 53 - 1 };
+Deno.test("object codec: the largest counter and time, large values and long vectors decode correctly", () => {
+  const last = { writerId: A, counter: 2 ** 53 - 1 };
   const extreme = object({ dot: last, wallMs: 2 ** 53 - 1, crc32c: 2 ** 32 - 1 }, clockOf(last));
   assertEquals(decodeObject(encodeObject(extreme)), extreme);
   const big = object({ value: new Uint8Array(70_000).fill(7) });
   assertEquals(decodeObject(encodeObject(big)), big);
-  const actors = Array.from({ length: LIMITS.clockEntries - 1 }, (_, n) => ({
-    actor: n.toString(16).padStart(32, "0"),
+  const actors = Array.from({ length: LIMITS.vectorEntries - 1 }, (_, n) => ({
+    writerId: n.toString(16).padStart(32, "0"),
     counter: n + 1,
   }));
-  const wide = object({}, [...actors, { actor: A, counter: 2 }]);
+  const wide = object({}, [...actors, { writerId: A, counter: 2 }]);
   assertEquals(decodeObject(encodeObject(wide)), wide);
   const index = decodeObject(
-    encodeObject(object({}, clockOf({ actor: A, counter: 9 }, { actor: "0".repeat(32), counter: 1 }))),
+    encodeObject(object({}, clockOf({ writerId: A, counter: 9 }, { writerId: "0".repeat(32), counter: 1 }))),
   );
-  assertEquals(index.siblings[0]!.dot, { actor: A, counter: 2 });
+  assertEquals(index.siblings[0]!.dot, { writerId: A, counter: 2 });
 });
 
 Deno.test("object codec: an object without siblings is encoded, and keeps its version vector", () => {
@@ -93,11 +93,11 @@ Deno.test("object codec: the encodings of many objects do not overwrite each oth
   assertEquals(encoded.map(decodeObject), objects);
 });
 
-Deno.test("object codec: entries of version vectors are not confused if their actor ids end with the same byte", () => {
+Deno.test("object codec: entries of version vectors are not confused if their writer ids end with the same byte", () => {
   const actors = ["11".repeat(16), "22".repeat(15) + "11", "33".repeat(15) + "11"];
-  for (const actor of [...actors, ...actors]) {
-    const one = object({ dot: { actor, counter: 2 } }, clockOf({ actor, counter: 2 }));
-    assertEquals(decodeObject(encodeObject(one)).clock[0]!.actor, actor);
+  for (const writerId of [...actors, ...actors]) {
+    const one = object({ dot: { writerId, counter: 2 } }, clockOf({ writerId, counter: 2 }));
+    assertEquals(decodeObject(encodeObject(one)).vector[0]!.writerId, writerId);
   }
 });
 
@@ -110,20 +110,20 @@ Deno.test("object codec: the encoding keeps the time at which a sibling expires"
 });
 
 Deno.test("object codec: every combination of optional fields decodes correctly, and each combination has a different hash", () => {
-  const entry = { actor: A, counter: 2, total: "1.5", seenCounter: 1, seenTotal: "-3" };
+  const entry = { writerId: A, counter: 2, total: "1.5", seenCounter: 1, seenTotal: "-3" };
   const options: Partial<Sibling> = {
     isOverwrite: true,
     expiresMs: 5,
     contentType: "text/plain; charset=utf-8",
-    ageMs: 1,
+    writtenAtMs: 1,
     tally: encodeTally({ changedMs: 4, entries: [entry] }),
   };
   const names = Object.keys(options) as (keyof Sibling)[];
-  const clock = clockOf({ actor: A, counter: 2 }, { actor: B, counter: 7 });
+  const vector = clockOf({ writerId: A, counter: 2 }, { writerId: B, counter: 7 });
   const hashes = new Set<number>();
   for (let choice = 0; choice < 2 ** names.length; choice++) {
     const chosen = names.filter((_, at) => choice & 1 << at).map((name) => [name, options[name]]);
-    const one = object(Object.fromEntries(chosen), clock);
+    const one = object(Object.fromEntries(chosen), vector);
     const encoded = encodeObject(one);
     assertEquals(decodeObject(encoded), one);
     assertEquals(encoded.length, sizeBytes(one));
@@ -138,11 +138,11 @@ Deno.test("object codec: every combination of optional fields decodes correctly,
 
 Deno.test("object codec: an optional field with a wrong value is refused", () => {
   const { wallMs } = object().siblings[0]!;
-  refused(encodeObject(object({ ageMs: wallMs })), "has invalid times");
+  refused(encodeObject(object({ writtenAtMs: wallMs })), "has invalid times");
   for (const contentType of ["", "text/\nplain"]) {
     refused(encodeObject(object({ contentType })), "content type");
   }
-  const entry = { actor: A, counter: 2, total: "1", seenCounter: 0, seenTotal: "0" };
+  const entry = { writerId: A, counter: 2, total: "1", seenCounter: 0, seenTotal: "0" };
   const wrong = [{ total: "01" }, { total: "1.0" }, { total: "-0" }, { total: "" }, { seenCounter: 3 }, {
     counter: 0,
   }];
@@ -175,28 +175,28 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
     encodeObject(object({ tombstone: true, value: new Uint8Array(0), crc32c: 1 })),
     "the object has a tombstone that contains a value",
   );
-  const two = clockOf({ actor: A, counter: 2 }, { actor: B, counter: 2 });
+  const two = clockOf({ writerId: A, counter: 2 }, { writerId: B, counter: 2 });
   refused(encodeObject(object({}, two.toReversed())), "the entries of the version vector are not sorted");
   refused(encodeObject(object({}, [two[0]!, two[0]!])), "the entries of the version vector are not sorted");
   const [sibling] = object().siblings;
-  const of = (...siblings: Sibling[]) => encodeObject({ clock: two, siblings });
+  const of = (...siblings: Sibling[]) => encodeObject({ vector: two, siblings });
   refused(of(sibling!, sibling!), "siblings out of order");
-  const earlier = { ...sibling!, dot: { actor: A, counter: 1 } };
+  const earlier = { ...sibling!, dot: { writerId: A, counter: 1 } };
   refused(of(sibling!, earlier), "siblings out of order");
   assertEquals(decodeObject(of(earlier, sibling!)).siblings, [earlier, sibling!]);
   refused(concatBytes(encodeObject(object()), Uint8Array.of(0)), "1 bytes too many");
 });
 
-Deno.test("FAULTS 27: a clock of 100,000 entries, or with one entry more than the limit, is refused", () => {
-  refused(patched(AT.clockCount, [0xff, 0xff]), `over ${LIMITS.clockEntries}`);
-  const over = Array.from({ length: LIMITS.clockEntries + 1 }, (_, n) => ({
-    actor: n.toString(16).padStart(32, "0"),
+Deno.test("FAULTS 27: a vector of 100,000 entries, or with one entry more than the limit, is refused", () => {
+  refused(patched(AT.clockCount, [0xff, 0xff]), `over ${LIMITS.vectorEntries}`);
+  const over = Array.from({ length: LIMITS.vectorEntries + 1 }, (_, n) => ({
+    writerId: n.toString(16).padStart(32, "0"),
     counter: 1,
   }));
-  refused(encodeObject(object({ dot: over[0]! }, over)), `over ${LIMITS.clockEntries}`);
+  refused(encodeObject(object({ dot: over[0]! }, over)), `over ${LIMITS.vectorEntries}`);
   const huge = Array.from(
     { length: 100_000 },
-    (_, n) => ({ actor: n.toString(16).padStart(32, "0"), counter: 1 }),
+    (_, n) => ({ writerId: n.toString(16).padStart(32, "0"), counter: 1 }),
   );
   assertThrows(() => encodeObject(object({}, huge)), RangeError);
 });
@@ -206,7 +206,13 @@ Deno.test("object codec: the example in storage/FORMAT.md is correct", () => {
   const lines = /```object\n([^`]*)```/.exec(page)![1]!.split("\n");
   const bytes = fromHex(lines.map((line) => line.slice(0, 42).replaceAll(" ", "")).join(""));
   assert(bytes !== null);
-  const write = (text: string | null, n: number, actor: string, counter: number, context = EMPTY_CLOCK) => {
+  const write = (
+    text: string | null,
+    n: number,
+    writerId: string,
+    counter: number,
+    context = EMPTY_VECTOR,
+  ) => {
     const value = text === null ? null : utf8.encode(text);
     const crc = value === null ? 0 : crc32c(value);
     const requestId = `0${n}`.repeat(16);
@@ -216,12 +222,12 @@ Deno.test("object codec: the example in storage/FORMAT.md is correct", () => {
       crc32c: crc,
       requestId,
       wallMs: 1_700_000_000_000 + n - 1,
-      dot: { actor, counter },
+      dot: { writerId, counter },
     };
   };
   const bar1 = createVersion(null, write("bar1", 1, A, 1));
   assert(bar1.ok);
-  const seen = bar1.object.clock;
+  const seen = bar1.object.vector;
   const deleted = createVersion(bar1.object, write(null, 3, A, 2, seen));
   const bar2 = createVersion(bar1.object, write("bar2", 2, B, 7, seen));
   assert(deleted.ok && bar2.ok);
@@ -234,7 +240,7 @@ Deno.test("counter codec: the example in storage/FORMAT.md is correct", () => {
   const page = Deno.readTextFileSync(new URL("../../../storage/FORMAT.md", import.meta.url));
   const lines = /```tally\n([^`]*)```/.exec(page)![1]!.split("\n");
   const bytes = fromHex(lines.map((line) => line.slice(0, 42).replaceAll(" ", "")).join(""))!;
-  const entry = { actor: A, counter: 5, total: "5.5", seenCounter: 2, seenTotal: "1.5" };
+  const entry = { writerId: A, counter: 5, total: "5.5", seenCounter: 2, seenTotal: "1.5" };
   assertEquals(decodeTally(bytes), { changedMs: 1_700_000_000_002, entries: [entry] });
   assertEquals(encodeTally(decodeTally(bytes)), bytes);
 });

@@ -19,11 +19,11 @@
  *    value, and the value would be lost.
  */
 
-import { type Clock, compareDots, join } from "./version_vector.ts";
-import type { Seen } from "./context.ts";
+import { compareDots, join, type VersionVector } from "./version_vector.ts";
+import type { CausalContext } from "./context.ts";
 import { isDeleted } from "./history.ts";
 import { hasSeen, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
-import { ageOf, counted, isCounting } from "./tally.ts";
+import { counted, isCounting, writeTimeOf } from "./tally.ts";
 
 /** The policy for concurrent writes. All nodes of a cluster use the same policy. */
 export type ConflictPolicy = "siblings" | "last-write-wins";
@@ -35,19 +35,23 @@ export const CONFLICT_POLICIES: readonly ConflictPolicy[] = ["siblings", "last-w
  * Returns a version vector of the versions that a write replaces. These are the versions that its client had seen
  * (`context`). With `last-write-wins`, the write also replaces all versions in the stored object `held`.
  */
-export function replacedBy(policy: ConflictPolicy, context: Clock, held: StoredObject | null): Clock {
-  return policy === "siblings" || held === null ? context : join(context, held.clock);
+export function replacedBy(
+  policy: ConflictPolicy,
+  context: VersionVector,
+  held: StoredObject | null,
+): VersionVector {
+  return policy === "siblings" || held === null ? context : join(context, held.vector);
 }
 
 /** Counts the stored values that a write overwrites although its client never saw them (only `last-write-wins`). */
-export function unseen(policy: ConflictPolicy, seen: Seen, held: StoredObject | null): number {
+export function unseen(policy: ConflictPolicy, seen: CausalContext, held: StoredObject | null): number {
   if (policy === "siblings" || held === null) return 0;
   return held.siblings.filter((sibling) => !sibling.tombstone && !hasSeen(seen, sibling)).length;
 }
 
 /** The part of an object that a reader gets. */
 export interface Shown {
-  /** The values, sorted by version id (actor id, then counter). */
+  /** The values, sorted by version id (writer id, then counter). */
   readonly values: readonly SiblingValue[];
   /**
    * The time of the newest delete among the siblings; absent if there is none. Clients that expect a single value,
@@ -75,7 +79,7 @@ export function shownValues(
   let goneMs = -1;
   for (const sibling of siblings) {
     const { tombstone, expiresMs } = sibling;
-    if (tombstone && expiresMs === undefined) goneMs = Math.max(goneMs, ageOf(sibling));
+    if (tombstone && expiresMs === undefined) goneMs = Math.max(goneMs, writeTimeOf(sibling));
     else if (!tombstone && (expiresMs ?? Infinity) > nowMs) values.push(valueOf(sibling));
   }
   return goneMs < 0 ? { values } : { values, goneMs };
@@ -102,10 +106,10 @@ function effective({ siblings }: StoredObject, nowMs: number): readonly Sibling[
 
 /** Whether `change` only changed when a value expires, and `by` has replaced that value or keeps it for longer. */
 function voids(by: Sibling, change: Sibling): boolean {
-  const { ageMs, tombstone, crc32c } = change;
-  if (ageMs === undefined || tombstone) return false;
-  if (by.isOverwrite && ageOf(by) > ageMs) return true;
-  return by.ageMs === ageMs && !by.tombstone && by.crc32c === crc32c && isYounger(by, change);
+  const { writtenAtMs, tombstone, crc32c } = change;
+  if (writtenAtMs === undefined || tombstone) return false;
+  if (by.isOverwrite && writeTimeOf(by) > writtenAtMs) return true;
+  return by.writtenAtMs === writtenAtMs && !by.tombstone && by.crc32c === crc32c && isYounger(by, change);
 }
 
 /** Whether a version has an expiry time. */
@@ -114,7 +118,7 @@ export function canExpire({ expiresMs }: Sibling): boolean {
 }
 
 function isYounger(a: Sibling, b: Sibling): boolean {
-  if (ageOf(a) !== ageOf(b)) return ageOf(a) > ageOf(b);
+  if (writeTimeOf(a) !== writeTimeOf(b)) return writeTimeOf(a) > writeTimeOf(b);
   if (a.expiresMs !== b.expiresMs) return (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity);
   return compareDots(a.dot, b.dot) > 0;
 }

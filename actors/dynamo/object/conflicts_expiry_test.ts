@@ -11,8 +11,8 @@ import { crc32c } from "../../../storage/util/crc32c.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { CONFLICT_POLICIES, type ConflictPolicy, expiresAt, shownValues, youngest } from "./conflicts.ts";
 import { merge } from "./merge.ts";
-import { createVersion, seenIn, type StoredObject, type Write } from "./object.ts";
-import { ageOf } from "./tally.ts";
+import { causalContextOf, createVersion, type StoredObject, type Write } from "./object.ts";
+import { writeTimeOf } from "./tally.ts";
 
 let writes = 0;
 
@@ -21,9 +21,9 @@ function write(read: StoredObject | null, text: string | null, over: Partial<Wri
   const id = `${++writes}`.padStart(30, "0");
   const value = text === null ? null : encodeUtf8(text);
   const outcome = createVersion(read, {
-    ...{ context: read?.clock ?? [], tally: read ? seenIn(read).tally : undefined, wallMs: writes },
+    ...{ context: read?.vector ?? [], tally: read ? causalContextOf(read).tally : undefined, wallMs: writes },
     ...{ value, crc32c: value === null ? 0 : crc32c(value), requestId: `00${id}` },
-    dot: { actor: `ff${id}`, counter: 1 },
+    dot: { writerId: `ff${id}`, counter: 1 },
     ...over,
   });
   assert(outcome.ok);
@@ -39,12 +39,15 @@ const [SOON, LATER, LATEST] = [1e9, 2e9, 3e9];
 /** Changes when the value expires, as EXPIRE does. Without a time, it does what PERSIST does. */
 function changeExpiry(read: StoredObject, expiresMs?: number): StoredObject {
   const { value, writtenMs } = youngest(shownValues("siblings", read, () => 0))!;
-  return write(read, decodeUtf8(value), { ageMs: writtenMs, expiresMs });
+  return write(read, decodeUtf8(value), { writtenAtMs: writtenMs, expiresMs });
 }
 
 /** Deletes the expired values, as the expirer does. */
 function expire(read: StoredObject): StoredObject {
-  return write(read, null, { ageMs: Math.max(...read.siblings.map(ageOf)), expiresMs: expiresAt(read) });
+  return write(read, null, {
+    writtenAtMs: Math.max(...read.siblings.map(writeTimeOf)),
+    expiresMs: expiresAt(read),
+  });
 }
 
 /** The values that a native client gets. Checks that a reader of a single value agrees on whether the key exists. */
@@ -134,9 +137,9 @@ for (const policy of CONFLICT_POLICIES) {
 
   Deno.test(`${policy}: a counter keeps its count if a PERSIST arrives after the expirer's tombstone`, () => {
     const counter = write(write(null, "5", { expiresMs: SOON }), "2", { adds: true, nowMs: 0 });
-    const { clock: context, tally } = seenIn(counter);
-    const { writtenMs: ageMs } = youngest(shownValues(policy, counter, () => 0))!;
-    const persisted = write(expire(counter), "7", { context, tally, ageMs, nowMs: LATER });
+    const { vector: context, tally } = causalContextOf(counter);
+    const { writtenMs: writtenAtMs } = youngest(shownValues(policy, counter, () => 0))!;
+    const persisted = write(expire(counter), "7", { context, tally, writtenAtMs, nowMs: LATER });
     for (const other of [counter, expire(counter), changeExpiry(counter), changeExpiry(counter, LATEST)]) {
       const both = merge(persisted, other);
       assertEquals([
@@ -193,7 +196,7 @@ Deno.test("siblings: a delete whose context is older than a value does not make 
   const value = write(old, "v", { expiresMs: SOON });
   const persisted = changeExpiry(value);
   for (const local of [old, value, persisted]) {
-    const both = merge(persisted, write(local, null, { context: old.clock }));
+    const both = merge(persisted, write(local, null, { context: old.vector }));
     const { values } = shownValues("siblings", both, () => LATER);
     assertEquals([values.map(({ value }) => decodeUtf8(value)), expiresAt(both)], [["v"], Infinity]);
   }

@@ -1,12 +1,12 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { replacedBy, shownValues, unseen, youngest } from "./conflicts.ts";
 
-/** A sibling that this actor wrote at this time. Its value is the actor's name. */
-const sibling = (actor: string, wallMs: number, expiresMs?: number) => ({
-  dot: { actor, counter: 1 },
+/** A sibling that this writer wrote at this time. Its value is the writer's name. */
+const sibling = (writerId: string, wallMs: number, expiresMs?: number) => ({
+  dot: { writerId, counter: 1 },
   requestId: "",
   tombstone: false,
-  value: new TextEncoder().encode(actor),
+  value: new TextEncoder().encode(writerId),
   crc32c: 0,
   wallMs,
   ...(expiresMs !== undefined && { expiresMs }),
@@ -17,11 +17,11 @@ function shown(
   siblings: ReturnType<typeof sibling>[],
   nowMs: number | null,
 ) {
-  const { values } = shownValues(policy, { clock: [], siblings }, () => nowMs);
+  const { values } = shownValues(policy, { vector: [], siblings }, () => nowMs);
   return values.map(({ value }) => new TextDecoder().decode(value));
 }
 
-Deno.test("conflicts: last-write-wins returns the newest value; at equal times, the greater actor id in the version wins", () => {
+Deno.test("conflicts: last-write-wins returns the newest value; at equal times, the greater writer id in the version wins", () => {
   for (const siblings of [[sibling("a", 3), sibling("b", 2)], [sibling("b", 2), sibling("a", 3)]]) {
     assertEquals(shown("last-write-wins", siblings, null), ["a"]);
     assertEquals(shown("siblings", siblings, null).sort(), ["a", "b"]);
@@ -41,20 +41,20 @@ Deno.test("conflicts: an expired value is not shown, unless the current time is 
 
 Deno.test("conflicts: with last-write-wins, a write replaces all siblings; those that its client never saw are counted", () => {
   const tombstone = { ...sibling("c", 1), tombstone: true };
-  const clock = ["a", "b", "c"].map((actor) => ({ actor, counter: 1 }));
-  const held = { clock, siblings: [sibling("a", 1), sibling("b", 1), tombstone] };
-  const seen = [{ actor: "a", counter: 1 }];
+  const vector = ["a", "b", "c"].map((writerId) => ({ writerId, counter: 1 }));
+  const held = { vector, siblings: [sibling("a", 1), sibling("b", 1), tombstone] };
+  const seen = [{ writerId: "a", counter: 1 }];
   const cases = [["siblings", held], ["siblings", null], ["last-write-wins", null], [
     "last-write-wins",
     held,
   ]] as const;
-  assertEquals(cases.map(([policy, held]) => replacedBy(policy, seen, held)), [seen, seen, seen, clock]);
-  assertEquals(cases.map(([policy, held]) => unseen(policy, { clock: seen }, held)), [0, 0, 0, 1]);
+  assertEquals(cases.map(([policy, held]) => replacedBy(policy, seen, held)), [seen, seen, seen, vector]);
+  assertEquals(cases.map(([policy, held]) => unseen(policy, { vector: seen }, held)), [0, 0, 0, 1]);
 });
 
 /** The value that a reader gets if it expects only one. */
 function single(...siblings: ReturnType<typeof sibling>[]) {
-  const found = youngest(shownValues("siblings", { clock: [], siblings }, () => 0));
+  const found = youngest(shownValues("siblings", { vector: [], siblings }, () => 0));
   return new TextDecoder().decode(found?.value);
 }
 

@@ -2,10 +2,10 @@
  * A context tells what a client has seen of a key. The client gets a context with each answer, and sends it with its
  * next write.
  *
- * A client that has read a key has seen a whole object, and the object's clock describes that. A client that has
- * written a key has seen what its previous context covers, and its own write. A clock cannot always describe that: the
+ * A client that has read a key has seen a whole object, and the object's vector describes that. A client that has
+ * written a key has seen what its previous context covers, and its own write. A vector cannot always describe that: the
  * entry (s, 5) also covers the version (s, 4), which may be a sibling that the client has never read. So a context may
- * name one single write in addition to its clock. The context of a counter also has the increments that the client has
+ * name one single write in addition to its vector. The context of a counter also has the increments that the client has
  * seen, so that a replica can tell them from later ones (`tally.ts`).
  *
  * A write with a damaged context, or with the context of another key, would silently replace values that the client
@@ -14,9 +14,9 @@
  *
  * | size | field |
  * | --- | --- |
- * | 4 | number of clock entries, at most `LIMITS.clockEntries`. Plus 2^31 if there is a tally |
- * | 32 each | actor id (16), counter (16), ascending by actor id, counters 1 to 2^53-1 |
- * | 32 or 0 | the same fields for the one write that was seen in addition to the clock |
+ * | 4 | number of vector entries, at most `LIMITS.vectorEntries`. Plus 2^31 if there is a tally |
+ * | 32 each | writer id (16), counter (16), ascending by writer id, counters 1 to 2^53-1 |
+ * | 32 or 0 | the same fields for the one write that was seen in addition to the vector |
  * | T + 4 or 0 | the increments of a counter (a tally: see `storage/FORMAT.md`), and their size T |
  * | 4 | CRC-32C of the cluster id in UTF-8, a zero byte, the key, and everything above |
  *
@@ -29,8 +29,8 @@ import { encodeUtf8, putU32, putU64, u32At, u64At } from "../../../storage/util/
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
-import { type Clock, type Dot, EMPTY_CLOCK, isCounter } from "./version_vector.ts";
-import { actorAt, ID_BYTES, putActor } from "./layout.ts";
+import { type Dot, EMPTY_VECTOR, isCounter, type VersionVector } from "./version_vector.ts";
+import { actorAt, ID_BYTES, putWriterId } from "./layout.ts";
 import { isTally } from "./tally_codec.ts";
 
 const COUNT_BYTES = 4;
@@ -53,23 +53,27 @@ function checksum(bytes: Uint8Array, key: Uint8Array, clusterId: string): number
 }
 
 /** What a client has seen of a key. */
-export interface Seen {
-  /** The client has seen all versions that this clock includes. */
-  readonly clock: Clock;
-  /** The client's own last write to the key. The client has seen it, although `clock` may not include it. */
+export interface CausalContext {
+  /** The client has seen all versions that this vector includes. */
+  readonly vector: VersionVector;
+  /** The client's own last write to the key. The client has seen it, although `vector` may not include it. */
   readonly own?: Dot;
   /** If the key is a counter: the increments that the client has seen. See {@link seenTally}. */
   readonly tally?: Uint8Array;
 }
 
-export function encodeContext({ clock, own, tally }: Seen, key: Uint8Array, clusterId: string): Uint8Array {
-  const dots = own === undefined ? clock : [...clock, own];
+export function encodeContext(
+  { vector, own, tally }: CausalContext,
+  key: Uint8Array,
+  clusterId: string,
+): Uint8Array {
+  const dots = own === undefined ? vector : [...vector, own];
   if (dots.length === 0) return new Uint8Array(0);
   const tallyBytes = tally === undefined ? 0 : tally.length + COUNT_BYTES;
   const bytes = slab.take(COUNT_BYTES + ENTRY_BYTES * dots.length + tallyBytes + CHECKSUM_BYTES);
-  let at = putU32(bytes, 0, clock.length + (tally === undefined ? 0 : TALLIED));
-  for (const { actor, counter } of dots) {
-    at = putActor(bytes, at, actor);
+  let at = putU32(bytes, 0, vector.length + (tally === undefined ? 0 : TALLIED));
+  for (const { writerId, counter } of dots) {
+    at = putWriterId(bytes, at, writerId);
     at = putU64(bytes, at + 8, counter);
   }
   if (tally !== undefined) {
@@ -81,21 +85,21 @@ export function encodeContext({ clock, own, tally }: Seen, key: Uint8Array, clus
 }
 
 /** Decodes a context. Returns null if the context is damaged, or belongs to another key or cluster. */
-export function decodeSeen(bytes: Uint8Array, key: Uint8Array, clusterId: string): Seen | null {
-  if (bytes.length === 0) return { clock: EMPTY_CLOCK };
+export function decodeSeen(bytes: Uint8Array, key: Uint8Array, clusterId: string): CausalContext | null {
+  if (bytes.length === 0) return { vector: EMPTY_VECTOR };
   if (bytes.length < COUNT_BYTES + ENTRY_BYTES + CHECKSUM_BYTES) return null;
   if (u32At(bytes, bytes.length - CHECKSUM_BYTES) !== checksum(bytes, key, clusterId)) return null;
   const first = u32At(bytes, 0);
   const count = first % TALLIED;
-  if (count > LIMITS.clockEntries) return null;
+  if (count > LIMITS.vectorEntries) return null;
   if (first !== count) return withTally(bytes, count);
-  return seenIn(bytes, count, bytes.length - CHECKSUM_BYTES);
+  return decodeVector(bytes, count, bytes.length - CHECKSUM_BYTES);
 }
 
-function withTally(bytes: Uint8Array, count: number): Seen | null {
+function withTally(bytes: Uint8Array, count: number): CausalContext | null {
   const end = bytes.length - CHECKSUM_BYTES - COUNT_BYTES;
   const tally = bytes.subarray(Math.max(0, end - u32At(bytes, end)), end);
-  const seen = seenIn(bytes, count, end - tally.length);
+  const seen = decodeVector(bytes, count, end - tally.length);
   return seen !== null && isTally(tally) ? { ...seen, tally } : null;
 }
 
@@ -103,18 +107,18 @@ function withTally(bytes: Uint8Array, count: number): Seen | null {
  * Decodes the version vector of a client's context, which has `count` entries. An optional extra entry may follow, up
  * to the offset `end`. That entry identifies the client's own last write.
  */
-function seenIn(bytes: Uint8Array, count: number, end: number): Seen | null {
+function decodeVector(bytes: Uint8Array, count: number, end: number): CausalContext | null {
   const dots = (end - COUNT_BYTES) / ENTRY_BYTES;
   if (dots !== count && dots !== count + 1) return null;
-  const clock: Dot[] = [];
+  const vector: Dot[] = [];
   for (let i = 0; i < dots; i++) {
     const at = COUNT_BYTES + ENTRY_BYTES * i;
-    const actor = actorAt(bytes, at);
+    const writerId = actorAt(bytes, at);
     const counter = u64At(bytes, at + ID_BYTES + 8);
     if (u64At(bytes, at + ID_BYTES) !== 0 || !isCounter(counter)) return null;
-    if (i === count) return { clock, own: { actor, counter } };
-    if (i > 0 && actor <= clock[i - 1]!.actor) return null;
-    clock.push({ actor, counter });
+    if (i === count) return { vector, own: { writerId, counter } };
+    if (i > 0 && writerId <= vector[i - 1]!.writerId) return null;
+    vector.push({ writerId, counter });
   }
-  return { clock };
+  return { vector };
 }

@@ -15,7 +15,7 @@ const CANONICAL = /^-?(?:0|[1-9]\d{0,307})(?:\.\d{0,16}[1-9])?$/;
 const LARGEST = 10n ** BigInt(WHOLE_DIGITS + FRACTION_DIGITS);
 
 /** Read a number such as `10`, `-1.5` or `3e2`, in units of 10^-17. Null if it is not a number, or too large. */
-export function unitsIn(text: string): bigint | null {
+export function parseUnits(text: string): bigint | null {
   const found = text.length <= TEXT_CHARACTERS && /^([+-]?)(\d*)\.?(\d*)(?:e([+-]?\d{1,4}))?$/i.exec(text);
   if (!found) return null;
   const [, sign, whole, fraction, exponent = "0"] = found;
@@ -28,7 +28,7 @@ export function unitsIn(text: string): bigint | null {
 }
 
 /** Parses a 64-bit integer. Returns null unless the text is in canonical form: `+1` and `01` are rejected. */
-export function int64In(text: string): bigint | null {
+export function parseInt64(text: string): bigint | null {
   const number = /^(0|-?[1-9]\d{0,18})$/.test(text) ? BigInt(text) : null;
   return number !== null && BigInt.asIntN(64, number) === number ? number : null;
 }
@@ -37,20 +37,20 @@ function rounded(digits: bigint, divisor: bigint): bigint {
   return (digits + divisor / 2n) / divisor;
 }
 
-/** Whether a number has too many digits before the point, so that {@link unitsIn} could not read it back. */
+/** Whether a number has too many digits before the point, so that {@link parseUnits} could not read it back. */
 export function isTooLarge(units: bigint): boolean {
   return units >= LARGEST || units <= -LARGEST;
 }
 
 /** Write a number without an exponent, and without zeros at the end of the fraction. */
-export function decimalOf(units: bigint): string {
+export function formatDecimal(units: bigint): string {
   const digits = String(units < 0n ? -units : units).padStart(FRACTION_DIGITS + 1, "0");
   const fraction = digits.slice(-FRACTION_DIGITS).replace(/0+$/, "");
   const sign = units < 0n ? "-" : "";
   return `${sign}${digits.slice(0, -FRACTION_DIGITS)}${fraction === "" ? "" : `.${fraction}`}`;
 }
 
-/** Whether a text is a number exactly as {@link decimalOf} writes it. */
+/** Whether a text is a number exactly as {@link formatDecimal} writes it. */
 export function isDecimal(text: string): boolean {
   return text !== "-0" && CANONICAL.test(text);
 }

@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { decimalOf, isDecimal, isTooLarge, unitsIn } from "./decimal.ts";
+import { formatDecimal, isDecimal, isTooLarge, parseUnits } from "./decimal.ts";
 
 Deno.test("decimal: numbers are added exactly, and texts that are not valid numbers are refused", () => {
-  const sum = (a: string, b: string) => decimalOf(unitsIn(a)! + unitsIn(b)!);
+  const sum = (a: string, b: string) => formatDecimal(parseUnits(a)! + parseUnits(b)!);
   assertEquals(
     [sum("0", "0.1"), sum("0.1", "0.2"), sum("10.50", "0.1"), sum("5.0e3", "+200"), sum("-1", "1")],
     ["0.1", "0.3", "10.6", "5200", "0"],
@@ -13,16 +13,16 @@ Deno.test("decimal: numbers are added exactly, and texts that are not valid numb
     ["1.000000001", "-0.5", `1${"0".repeat(29)}1`, "0"],
   );
   for (const text of ["", ".", "abc", " 1", "0x10", "1e999", "1e99999", "9".repeat(2_000)]) {
-    assertEquals(unitsIn(text), null);
+    assertEquals(parseUnits(text), null);
   }
-  assertEquals([isTooLarge(unitsIn("9e307")!), isTooLarge(2n * unitsIn("9e307")!)], [false, true]);
+  assertEquals([isTooLarge(parseUnits("9e307")!), isTooLarge(2n * parseUnits("9e307")!)], [false, true]);
 });
 
 Deno.test("decimal: sums are exact, and each number is written in only one way", () => {
   const digits = fc.bigInt(-(10n ** 40n), 10n ** 40n);
   fc.assert(fc.property(digits, digits, fc.nat(17), (a, b, places) => {
-    const sum = decimalOf(unitsIn(`${a}e-${places}`)! + unitsIn(`${b}e-${places}`)!);
-    assertEquals(unitsIn(sum), (a + b) * 10n ** BigInt(17 - places));
+    const sum = formatDecimal(parseUnits(`${a}e-${places}`)! + parseUnits(`${b}e-${places}`)!);
+    assertEquals(parseUnits(sum), (a + b) * 10n ** BigInt(17 - places));
     assertEquals(isDecimal(sum), true);
   }));
   for (const text of ["", "-0", "00", "01", "1.0", "1.", ".5", "+1", "1e3", " 1", `0.${"1".repeat(18)}`]) {

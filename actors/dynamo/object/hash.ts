@@ -14,13 +14,13 @@ import { putU32, u16At, u32At } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { murmur3 } from "../../../storage/util/murmur3.ts";
 import {
-  CLOCK_AT,
-  CLOCK_ENTRY_BYTES,
   FLAGS_AT,
   LENGTH_AT,
   SIBLING_BYTES,
   TOMBSTONE,
   valueAt,
+  VECTOR_AT,
+  VECTOR_ENTRY_BYTES,
 } from "./layout.ts";
 import type { EncodedObject } from "./ids.ts";
 
@@ -41,7 +41,7 @@ export function objectHash(key: Uint8Array, record: EncodedObject): ObjectHash {
   let low = murmur3(key, LOW_SEED);
   let high = murmur3(key, HIGH_SEED);
   let from = 0;
-  let at = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, 1);
+  let at = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
   let siblings = u32At(record, at);
   at += 4;
   for (; siblings > 0 && at < record.length; siblings--) {

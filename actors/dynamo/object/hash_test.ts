@@ -8,19 +8,19 @@ import { encodeHash, HASH_BYTES, objectHash } from "./hash.ts";
 
 const KEY = encodeUtf8("k");
 
-/** Three siblings of one actor, and one replaced write. Write number `deleted` is a delete. */
+/** Three siblings of one writer, and one replaced write. Write number `deleted` is a delete. */
 function objectOf(deleted = 2): StoredObject {
   let object: StoredObject | null = null;
   for (let n = 1; n <= 4; n++) {
     const value = n === deleted ? null : encodeUtf8("value".repeat(n));
-    const context: StoredObject["clock"] = n === 4 ? [{ actor: "aa".repeat(16), counter: 1 }] : [];
+    const context: StoredObject["vector"] = n === 4 ? [{ writerId: "aa".repeat(16), counter: 1 }] : [];
     const outcome = createVersion(object, {
       context,
       value,
       crc32c: value === null ? 0 : crc32c(value),
       requestId: `${n}`.padStart(32, "0"),
       wallMs: n,
-      dot: { actor: "aa".repeat(16), counter: n },
+      dot: { writerId: "aa".repeat(16), counter: n },
     });
     assert(outcome.ok);
     object = outcome.object;
@@ -30,8 +30,8 @@ function objectOf(deleted = 2): StoredObject {
 
 Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a value (values have their own checksums)", () => {
   const [first] = objectOf().siblings;
-  const resent = { ...first!, dot: { actor: first!.requestId, counter: 256 }, isOverwrite: true as const };
-  const marked = merge(objectOf(), { clock: [resent.dot], siblings: [resent] });
+  const resent = { ...first!, dot: { writerId: first!.requestId, counter: 256 }, isOverwrite: true as const };
+  const marked = merge(objectOf(), { vector: [resent.dot], siblings: [resent] });
   for (const object of [objectOf(), objectOf(4), marked, { ...marked, siblings: [] }]) {
     const record = encodeObject(object).slice();
     const hashOf = (key: Uint8Array) => encodeHash(objectHash(key, record)).toHex();
@@ -88,7 +88,7 @@ Deno.test("object hash: the hash covers the time at which a value expires, and a
       requestId: `${n}`.padStart(32, "0"),
       wallMs: 1_800_000_000_000,
       expiresMs: 1_900_000_000_000,
-      dot: { actor: "aa".repeat(16), counter: n },
+      dot: { writerId: "aa".repeat(16), counter: n },
     });
     assert(outcome.ok);
     object = outcome.object;
@@ -113,7 +113,7 @@ Deno.test("object hash: all releases with this format compute the same hash for 
       requestId: `${index}`.padStart(32, "0"),
       wallMs: 1_800_000_000_000,
       expiresMs: 1_900_000_000_000,
-      dot: { actor: "aa".repeat(16), counter: index + 1 },
+      dot: { writerId: "aa".repeat(16), counter: index + 1 },
     });
     assert(outcome.ok);
     object = outcome.object;

@@ -1,10 +1,10 @@
 /**
  * The history of an object is the data that is needed only to recognise older copies of the object: tombstones, and
- * the clock entries of actors that wrote none of the siblings. Retry markers are such entries, too. If the history were
- * never removed, it would grow larger than the values.
+ * the vector entries of writers that wrote none of the siblings. Retry markers are such entries, too. If the history
+ * were never removed, it would grow larger than the values.
  *
  * The history can be removed when no node holds an older copy any more. `actors/repair/collector.ts` explains how the
- * members find that out. A client may still have a context with a removed clock entry. That context stays valid,
+ * members find that out. A client may still have a context with a removed vector entry. That context stays valid,
  * because the client's next write adds the entry to the object again.
  *
  * A key may be written again while the members check for older copies. Then only the history that the key had at the
@@ -12,9 +12,9 @@
  */
 
 import { counterOf } from "./version_vector.ts";
-import type { ActorId } from "./ids.ts";
+import type { WriterId } from "./ids.ts";
 import type { StoredObject } from "./object.ts";
-import { CLOCK_ENTRY_BYTES } from "./layout.ts";
+import { VECTOR_ENTRY_BYTES } from "./layout.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
 /** The minimum number of obsolete metadata entries for which it is worth rewriting an object to remove them. */
@@ -25,7 +25,7 @@ const MOST_TIMES = 8;
  * With this many unused version vector entries, they are removed however large the object's values are. Otherwise the
  * vector could reach its maximum length.
  */
-const MANY_CLOCK_ENTRIES = 128;
+const MANY_VECTOR_ENTRIES = 128;
 
 /** Whether the object holds nothing but tombstones. */
 export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean {
@@ -38,14 +38,14 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
  * Always false for a deleted key.
  */
 export function hasLongHistory(object: StoredObject, least: number = LONG): boolean {
-  const { clock, siblings } = object;
+  const { vector, siblings } = object;
   const increments = siblings.length === 1 ? tallyEntries(siblings[0]!) : 0;
-  if (increments + clock.length < least || isDeleted(object)) return false;
-  const clockEntries = clock.length - writersOf(object).size;
-  if (increments + clockEntries < least) return false;
-  const historyBytes = CLOCK_ENTRY_BYTES * (increments + clockEntries);
+  if (increments + vector.length < least || isDeleted(object)) return false;
+  const vectorEntries = vector.length - writersOf(object).size;
+  if (increments + vectorEntries < least) return false;
+  const historyBytes = VECTOR_ENTRY_BYTES * (increments + vectorEntries);
   const valueBytes = siblings.reduce((sum, { value }) => sum + value.length, 0);
-  return valueBytes <= MOST_TIMES * historyBytes || clockEntries >= MANY_CLOCK_ENTRIES;
+  return valueBytes <= MOST_TIMES * historyBytes || vectorEntries >= MANY_VECTOR_ENTRIES;
 }
 
 /**
@@ -55,33 +55,33 @@ export function hasLongHistory(object: StoredObject, least: number = LONG): bool
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;
   const writers = writersOf(object);
-  const { clock, siblings: [first, ...others] } = object;
+  const { vector, siblings: [first, ...others] } = object;
   const siblings = others.length === 0 && hasTally(first!) ? [shortened(first!)] : object.siblings;
-  return { clock: clock.filter(({ actor }) => writers.has(actor)), siblings };
+  return { vector: vector.filter(({ writerId }) => writers.has(writerId)), siblings };
 }
 
 /** An object's obsolete metadata: version vector entries that no sibling uses. */
-export type History = Pick<StoredObject, "clock">;
+export type ObsoleteMetadata = Pick<StoredObject, "vector">;
 
-/** Returns the object's {@link History}. */
-export function historyOf(object: StoredObject): History {
+/** Returns the object's {@link ObsoleteMetadata}. */
+export function findObsoleteMetadata(object: StoredObject): ObsoleteMetadata {
   const writers = writersOf(object);
-  return { clock: object.clock.filter(({ actor }) => !writers.has(actor)) };
+  return { vector: object.vector.filter(({ writerId }) => !writers.has(writerId)) };
 }
 
 /**
  * Removes from an object the obsolete metadata that is listed in `old`. Metadata that was added after `old` was
  * recorded stays. Returns `object` itself if nothing is removed.
  */
-export function withoutOldHistory(object: StoredObject, old: History): StoredObject {
+export function withoutOldHistory(object: StoredObject, old: ObsoleteMetadata): StoredObject {
   const writers = writersOf(object);
-  const clock = object.clock.filter(({ actor, counter }) =>
-    counter > counterOf(old.clock, actor) || writers.has(actor)
+  const vector = object.vector.filter(({ writerId, counter }) =>
+    counter > counterOf(old.vector, writerId) || writers.has(writerId)
   );
-  return clock.length === object.clock.length ? object : { ...object, clock };
+  return vector.length === object.vector.length ? object : { ...object, vector };
 }
 
-/** The ids of the actors that wrote the object's current versions (its siblings). */
-function writersOf({ siblings }: StoredObject): ReadonlySet<ActorId> {
-  return new Set(siblings.map(({ dot }) => dot.actor));
+/** The ids of the writers that wrote the object's current versions (its siblings). */
+function writersOf({ siblings }: StoredObject): ReadonlySet<WriterId> {
+  return new Set(siblings.map(({ dot }) => dot.writerId));
 }

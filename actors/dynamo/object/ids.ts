@@ -7,7 +7,7 @@ export type NodeId = string;
  * The id of a writer in version vectors: 32 hex digits. A store takes a new one at each start, which begins with
  * {@link STORE_PREFIX}. A re-sent write uses its request id.
  */
-export type ActorId = string;
+export type WriterId = string;
 
 /** The id of one client write: 32 hex digits, unique in the cluster. All attempts of the write have the same id. */
 export type RequestId = string;

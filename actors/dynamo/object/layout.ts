@@ -4,7 +4,7 @@
  */
 
 import { u32At } from "../../../storage/util/bytes.ts";
-import type { ActorId, RequestId } from "./ids.ts";
+import type { RequestId, WriterId } from "./ids.ts";
 
 /** The version of the encoding. It is the first byte of an object. */
 export const VERSION = 3;
@@ -13,11 +13,11 @@ export const ID_BYTES = 16;
 const ID_DIGITS = 2 * ID_BYTES;
 
 /** Position of the version vector's entries in an encoded object, after the format version and the entry count. */
-export const CLOCK_AT = 3;
-/** Bytes of an entry of a version vector: actor id and counter. */
-export const CLOCK_ENTRY_BYTES: number = ID_BYTES + 8;
-/** Bytes of an object without its clock entries and its siblings. */
-export const OBJECT_BYTES: number = CLOCK_AT + 4;
+export const VECTOR_AT = 3;
+/** Bytes of an entry of a version vector: writer id and counter. */
+export const VECTOR_ENTRY_BYTES: number = ID_BYTES + 8;
+/** Bytes of an object without its vector entries and its siblings. */
+export const OBJECT_BYTES: number = VECTOR_AT + 4;
 
 // Positions of the fields in a sibling.
 export const FLAGS_AT = 10;
@@ -62,7 +62,7 @@ function digitAt(id: string, at: number): number {
 }
 
 /** Writes an id, and returns the position after it. This loop takes 50 ns; `fromHex` would take 390 ns. */
-export function putId(bytes: Uint8Array, at: number, id: ActorId | RequestId): number {
+export function putId(bytes: Uint8Array, at: number, id: WriterId | RequestId): number {
   if (id.length !== ID_DIGITS) throw new RangeError(`an id must have ${ID_DIGITS} digits, not ${id.length}`);
   for (let i = 0; i < ID_DIGITS; i += 2) {
     bytes[at++] = digitAt(id, i) << 4 | digitAt(id, i + 1);
@@ -71,33 +71,33 @@ export function putId(bytes: Uint8Array, at: number, id: ActorId | RequestId): n
 }
 
 /**
- * A cache of recent actor ids. This array holds their bytes, and `seenActors` holds their hex strings. The last byte of
- * an id selects its slot. Different ids can share a slot, so a lookup must compare all bytes.
+ * A cache of recent writer ids. This array holds their bytes, and `seenWriters` holds their hex strings. The last byte
+ * of an id selects its slot. Different ids can share a slot, so a lookup must compare all bytes.
  */
 const seenIds = new Uint8Array(256 * ID_BYTES);
-const seenActors: ActorId[] = new Array(256).fill("0".repeat(ID_DIGITS));
+const seenWriters: WriterId[] = new Array(256).fill("0".repeat(ID_DIGITS));
 
-/** Reads an actor id. The same few actors occur again and again, so most ids come from the cache. */
-export function actorAt(bytes: Uint8Array, at: number): ActorId {
+/** Reads a writer id. The same few writers occur again and again, so most ids come from the cache. */
+export function actorAt(bytes: Uint8Array, at: number): WriterId {
   const slot = bytes[at + ID_BYTES - 1]!;
   const seenAt = slot * ID_BYTES;
   for (let i = 0; i < ID_BYTES; i++) {
     if (bytes[at + i] !== seenIds[seenAt + i]) {
       const id = bytes.subarray(at, at + ID_BYTES);
       seenIds.set(id, seenAt);
-      return seenActors[slot] = id.toHex();
+      return seenWriters[slot] = id.toHex();
     }
   }
-  return seenActors[slot]!;
+  return seenWriters[slot]!;
 }
 
-/** Writes an actor id, and returns the position after it. Most ids come from the cache, as in {@link actorAt}. */
-export function putActor(bytes: Uint8Array, at: number, actor: ActorId): number {
-  const slot = digitAt(actor, ID_DIGITS - 2) << 4 | digitAt(actor, ID_DIGITS - 1);
+/** Writes a writer id, and returns the position after it. Most ids come from the cache, as in {@link actorAt}. */
+export function putWriterId(bytes: Uint8Array, at: number, writerId: WriterId): number {
+  const slot = digitAt(writerId, ID_DIGITS - 2) << 4 | digitAt(writerId, ID_DIGITS - 1);
   const seenAt = slot * ID_BYTES;
-  if (seenActors[slot] !== actor) {
-    putId(seenIds, seenAt, actor);
-    seenActors[slot] = actor;
+  if (seenWriters[slot] !== writerId) {
+    putId(seenIds, seenAt, writerId);
+    seenWriters[slot] = writerId;
   }
   for (let i = 0; i < ID_BYTES; i++) bytes[at + i] = seenIds[seenAt + i]!;
   return at + ID_BYTES;

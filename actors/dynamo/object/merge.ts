@@ -11,21 +11,21 @@ import { longerCopy } from "./tally.ts";
 /** Merges two objects of the same key. A merge never fails, even if the result exceeds the size or sibling limits. */
 export function merge(a: StoredObject, b: StoredObject): StoredObject {
   if (a === b) return a;
-  const clock = join(a.clock, b.clock);
+  const vector = join(a.vector, b.vector);
   // A sibling stays if both sides hold it, or if the other side has never heard of it.
-  const siblings: Sibling[] = b.siblings.filter(({ dot }) => !covers(a.clock, dot));
+  const siblings: Sibling[] = b.siblings.filter(({ dot }) => !covers(a.vector, dot));
   for (const mine of a.siblings) {
     const theirs = b.siblings.find(({ dot }) => compareDots(dot, mine.dot) === 0);
     if (theirs !== undefined) siblings.push(longerCopy(mine, theirs));
-    else if (!covers(b.clock, mine.dot)) siblings.push(mine);
+    else if (!covers(b.vector, mine.dot)) siblings.push(mine);
   }
   siblings.sort((x, y) => compareDots(x.dot, y.dot));
-  return { clock, siblings: siblings.filter((sibling) => !isAbandoned(clock, sibling)) };
+  return { vector, siblings: siblings.filter((sibling) => !isAbandoned(vector, sibling)) };
 }
 
 /** Whether `a` already contains everything that `b` contains. Then a replica that holds `a` need not merge `b`. */
 export function includes(a: StoredObject, b: StoredObject): boolean {
-  if (!descends(a.clock, b.clock)) return false;
+  if (!descends(a.vector, b.vector)) return false;
   const { siblings } = merge(a, b);
   return siblings.length === a.siblings.length && siblings.every((sibling, i) => sibling === a.siblings[i]);
 }

@@ -16,18 +16,18 @@
  * The idea: dotted version vectors (Preguiça, Baquero, Almeida, Fonte, Gonçalves 2010, "Dotted Version Vectors:
  * Efficient Causality Tracking for Distributed Key-Value Stores"; Almeida et al. 2014, "Scalable and Accurate Causality
  * Tracking for Eventually Consistent Stores", section 5). Each value is named by a dot of its own: (s, 2) is the second
- * version that server s created. The object has one version vector, its clock, which covers all dots that the object
- * knows about. If the clock covers a dot, but no sibling has that dot, the value with that dot was replaced. So
+ * version that server s created. The object has one version vector, its vector, which covers all dots that the object
+ * knows about. If the vector covers a dot, but no sibling has that dot, the value with that dot was replaced. So
  *  - a write with a context replaces exactly the siblings whose dots the context covers ({@link createVersion});
- *  - a merge keeps a sibling if the other side has it too, or if the other side's clock does not cover it
+ *  - a merge keeps a sibling if the other side has it too, or if the other side's vector does not cover it
  *    (`merge.ts`).
- * The siblings are then exactly the concurrent writes, and the clock has one entry per server.
+ * The siblings are then exactly the concurrent writes, and the vector has one entry per server.
  *
- * The gap rule: a clock entry (s, 2) also says that the replica knows what became of version (s, 1). So a replica that
+ * The gap rule: a vector entry (s, 2) also says that the replica knows what became of version (s, 1). So a replica that
  * holds dot (s, n) of a key must also hold every earlier version of s for that key, or know that it was replaced.
  * Therefore a coordinator merges a write into its own object first, and sends the whole merged object. For the same
- * reason a server that may have forgotten which dots it issued must take a new actor id (`dots.ts`). Otherwise the
- * clocks of other replicas would already cover its new dots, and its writes would vanish at the first merge.
+ * reason a server that may have forgotten which dots it issued must take a new writer id (`dots.ts`). Otherwise the
+ * vectors of other replicas would already cover its new dots, and its writes would vanish at the first merge.
  * `object_history_test.ts` breaks each of these rules on purpose, and shows that siblings go missing.
  *
  * Deletes: a delete creates a tombstone, which is a version like any other. Without it, replicas could not tell that
@@ -36,30 +36,37 @@
  * Re-sent writes: if a coordinator does not answer, the sender cannot know whether it has created a version. So the
  * sender makes another attempt with the same request id, and one write could become two siblings. To prevent that, only
  * the first attempt gets a dot of the store. A re-sent attempt gets the dot (request id, number of the attempt). This
- * entry of the clock is the retry marker. It replaces all earlier attempts:
- *  - earlier re-sent attempts, because their dots have the same actor and a lower number;
+ * entry of the vector is the retry marker. It replaces all earlier attempts:
+ *  - earlier re-sent attempts, because their dots have the same writer and a lower number;
  *  - the first attempt, because a sibling is dropped if its request id has a marker ({@link isAbandoned}).
- * A marker is forgotten like every other clock entry (`history.ts`). The marker alone does not keep a `set` from losing
- * writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
+ * A marker is forgotten like every other vector entry (`history.ts`). The marker alone does not keep a `set` from
+ * losing writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
  */
 
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import {
-  type Clock,
   compareDots,
   counterOf,
   covers,
   descends,
   type Dot,
-  EMPTY_CLOCK,
+  EMPTY_VECTOR,
   join,
+  type VersionVector,
   withDot,
 } from "./version_vector.ts";
-import type { Seen } from "./context.ts";
+import type { CausalContext } from "./context.ts";
 import type { RequestId } from "./ids.ts";
-import { CLOCK_ENTRY_BYTES, OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES } from "./layout.ts";
-import { ageOf, countedVersionOf, isCounting, seenTally, tallyAfter, versionOf } from "./tally.ts";
+import { OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES, VECTOR_ENTRY_BYTES } from "./layout.ts";
+import {
+  buildCountedVersion,
+  buildVersion,
+  isCounting,
+  seenTally,
+  tallyAfter,
+  writeTimeOf,
+} from "./tally.ts";
 
 /** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {
@@ -84,7 +91,7 @@ export interface Sibling {
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
   /** When the value was first written. Only set if this version just changed the expiry or deleted an expired value. */
-  readonly ageMs?: number;
+  readonly writtenAtMs?: number;
   /**
    * Set if the write was to replace all values of the key, and a quorum had told it which there
    * are. It wins against a concurrent change of an older value's expiry time (`conflicts.ts`).
@@ -97,7 +104,7 @@ export interface Sibling {
 /** Everything that a replica knows about one key. */
 export interface StoredObject {
   /** The version vector of the object. It includes all siblings, and all versions that are known to be replaced. */
-  readonly clock: Clock;
+  readonly vector: VersionVector;
   /** The current versions of the key, sorted by {@link Sibling.dot}. Without any, the key is deleted. */
   readonly siblings: readonly Sibling[];
 }
@@ -107,7 +114,7 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   /** The number of this attempt to make the write. 0 or absent: no earlier attempt can have created a version. */
   readonly attempt?: number | undefined;
   /** The versions that the writer had seen, as a version vector. The write replaces these versions. */
-  readonly context: Clock;
+  readonly context: VersionVector;
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
   /**
@@ -128,7 +135,7 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
    * value's expiry time or deletes an expired value. The new version keeps the original time, so it loses against a
    * concurrent write of a new value. An expiry change of a counter ignores `value`.
    */
-  readonly ageMs?: number | undefined;
+  readonly writtenAtMs?: number | undefined;
   /**
    * Whether this write is an increment: `value` is the amount to add, as decimal text. An increment ignores `context`,
    * and replaces exactly the versions that the replica holds.
@@ -151,16 +158,16 @@ export type VersionOutcome =
 
 const NO_BYTES = new Uint8Array(0);
 /** The object of a key that does not exist. */
-const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [] };
+const NOTHING: StoredObject = { vector: EMPTY_VECTOR, siblings: [] };
 
 /**
  * Creates a version from a client write and adds it to `local`, the object that the replica holds (null if it holds
  * none). The new version replaces the siblings that the client had seen, according to the context of the write.
  *
  * Only this function enforces the limits. It refuses a write only if the write increases the number of siblings, the
- * number of clock entries or the size of the object, and the result exceeds the limit. So clients can still make a
+ * number of vector entries or the size of the object, and the result exceeds the limit. So clients can still make a
  * large object smaller. The error `future-dot` means that the object or the context already includes the new dot. The
- * store has then forgotten which dots it has used (FAULTS 26, Riak's kv679), and must take a new actor id. The error
+ * store has then forgotten which dots it has used (FAULTS 26, Riak's kv679), and must take a new writer id. The error
  * `superseded` means that this attempt or a later one has already created a version.
  *
  * @example
@@ -171,7 +178,7 @@ const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [] };
  *
  * const write = (n: number) => {
  *   const value = Uint8Array.of(n);
- *   const dot = { actor: "a", counter: n };
+ *   const dot = { writerId: "a", counter: n };
  *   return { context: [], value, crc32c: crc32c(value), requestId: `${n}`.padStart(32, "0"), wallMs: 0, dot };
  * };
  * const one = createVersion(null, write(1));
@@ -179,17 +186,17 @@ const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [] };
  * const two = createVersion(one.object, write(2)); // no context: concurrent
  * if (!two.ok) throw new Error(two.message);
  * assert(two.object.siblings.length === 2);
- * const three = createVersion(two.object, { ...write(3), context: two.object.clock });
+ * const three = createVersion(two.object, { ...write(3), context: two.object.vector });
  * assert(three.ok && three.object.siblings.length === 1);
  * ```
  */
 export function createVersion(local: StoredObject | null, write: Write): VersionOutcome {
   const held = local ?? NOTHING;
   const { siblings } = held;
-  const known = join(held.clock, write.context);
+  const known = join(held.vector, write.context);
   if (covers(known, write.dot)) {
-    const { counter, actor } = write.dot;
-    const message = `the store has used the version number ${counter} of actor ${actor} before`;
+    const { counter, writerId } = write.dot;
+    const message = `the store has used the version number ${counter} of writerId ${writerId} before`;
     return { ok: false, code: "future-dot", message };
   }
   if (isSuperseded(write, known, siblings)) {
@@ -198,35 +205,35 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   }
   const named = nameAttempt(write, known);
   // The version comes after the values that its writer has read, even if this replica lacks them and its clock is slow.
-  const readMs = write.ageMs ?? write.afterMs ?? -1;
+  const readMs = write.writtenAtMs ?? write.afterMs ?? -1;
   const wallMs = Math.min(
     Number.MAX_SAFE_INTEGER,
-    Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(siblings), 1 + readMs),
+    Math.max(0, Math.trunc(write.wallMs), 1 + newestWriteMs(siblings), 1 + readMs),
   );
   // A counter's new version copies the increments of the versions that it replaces. So it may replace only versions
   // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.
   // A replica that lacks versions of the context changes a counter's expiry time by writing the sum as a plain value.
   const isCount = write.adds ||
-    write.ageMs !== undefined && write.value !== null && isCounting(siblings) &&
-      descends(held.clock, write.context);
-  const count = isCount ? countedVersionOf(siblings, named, wallMs) : null;
+    write.writtenAtMs !== undefined && write.value !== null && isCounting(siblings) &&
+      descends(held.vector, write.context);
+  const count = isCount ? buildCountedVersion(siblings, named, wallMs) : null;
   if (count === "not-a-number") {
     const message = "the value is not a number, or the sum would be too large";
     return { ok: false, code: count, message };
   }
   const { dot } = named;
-  const clock = withDot(count === null ? known : held.clock, dot);
-  const seen: Seen = write.own === undefined
-    ? { clock: write.context }
-    : { clock: write.context, own: write.own };
+  const vector = withDot(count === null ? known : held.vector, dot);
+  const seen: CausalContext = write.own === undefined
+    ? { vector: write.context }
+    : { vector: write.context, own: write.own };
   const gone = siblings.filter((one) =>
-    count !== null || hasSeen(seen, one) || one.dot.actor === write.requestId ||
-    isAbandoned(clock, one)
+    count !== null || hasSeen(seen, one) || one.dot.writerId === write.requestId ||
+    isAbandoned(vector, one)
   );
   const version = count ??
-    versionOf(named, tallyAfter(gone, write, wallMs), wallMs, isOverwrite(write, gone));
+    buildVersion(named, tallyAfter(gone, write, wallMs), wallMs, isOverwrite(write, gone));
   const object: StoredObject = {
-    clock,
+    vector,
     siblings: gone.length === siblings.length
       ? [version]
       : [...siblings.filter((one) => !gone.includes(one)), version].sort((a, b) => compareDots(a.dot, b.dot)),
@@ -234,15 +241,17 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   return limitExceeded(held, object, write) ?? { ok: true, object, dot };
 }
 
-/** Whether a sibling is the first attempt of a write that was re-sent: the clock has a retry marker for its request. */
-export function isAbandoned(clock: Clock, { dot, requestId }: Sibling): boolean {
-  return requestId !== dot.actor && counterOf(clock, requestId) > 0;
+/**
+ * Whether a sibling is the first attempt of a write that was re-sent: the vector has a retry marker for its request.
+ */
+export function isAbandoned(vector: VersionVector, { dot, requestId }: Sibling): boolean {
+  return requestId !== dot.writerId && counterOf(vector, requestId) > 0;
 }
 
 /** Whether this attempt of a write, or a later one, has already created a version. */
 function isSuperseded(
   { requestId, attempt = 0 }: Write,
-  known: Clock,
+  known: VersionVector,
   siblings: readonly Sibling[],
 ): boolean {
   if (counterOf(known, requestId) >= Math.max(1, attempt)) return true;
@@ -250,36 +259,36 @@ function isSuperseded(
 }
 
 /**
- * Gives a re-sent attempt its retry marker as its dot. If the clock has no room for more markers, the attempt counts as
- * a write of its own, under the store's id. An earlier attempt may then stay as a sibling, but nothing is lost.
+ * Gives a re-sent attempt its retry marker as its dot. If the vector has no room for more markers, the attempt counts
+ * as a write of its own, under the store's id. An earlier attempt may then stay as a sibling, but nothing is lost.
  */
-function nameAttempt(write: Write, known: Clock): Write {
+function nameAttempt(write: Write, known: VersionVector): Write {
   const { requestId, attempt = 0, dot } = write;
   if (attempt === 0) return write;
-  if (known.length >= LIMITS.markedClockEntries) return { ...write, requestId: dot.actor };
-  return { ...write, dot: { actor: requestId, counter: attempt } };
+  if (known.length >= LIMITS.markedClockEntries) return { ...write, requestId: dot.writerId };
+  return { ...write, dot: { writerId: requestId, counter: attempt } };
 }
 
 /** Whether a write makes an overwrite. A change of the expiry time does. An expiry keeps what its value was. */
-function isOverwrite({ value, ageMs, afterMs }: Write, gone: readonly Sibling[]): boolean {
-  if (ageMs === undefined) return afterMs !== undefined;
-  return value !== null || gone.some((one) => one.isOverwrite && ageOf(one) === ageMs);
+function isOverwrite({ value, writtenAtMs, afterMs }: Write, gone: readonly Sibling[]): boolean {
+  if (writtenAtMs === undefined) return afterMs !== undefined;
+  return value !== null || gone.some((one) => one.isOverwrite && writeTimeOf(one) === writtenAtMs);
 }
 
 /** Whether a client has seen this sibling. */
-export function hasSeen({ clock, own }: Seen, { dot }: Sibling): boolean {
-  return covers(clock, dot) || own !== undefined && compareDots(dot, own) === 0;
+export function hasSeen({ vector, own }: CausalContext, { dot }: Sibling): boolean {
+  return covers(vector, dot) || own !== undefined && compareDots(dot, own) === 0;
 }
 
 /** Returns the versions that a client has seen after it has read this object. */
-export function seenIn({ clock, siblings }: StoredObject): Seen {
+export function causalContextOf({ vector, siblings }: StoredObject): CausalContext {
   const tally = seenTally(siblings, 0);
-  return tally === undefined ? { clock } : { clock, tally };
+  return tally === undefined ? { vector } : { vector, tally };
 }
 
 /** Returns what a client has seen after its write: the versions in `before`, and the new version `own`. */
-export function seenAfter(object: StoredObject, before: Seen, own: Dot): Seen {
-  return object.siblings.length === 1 ? seenIn(object) : { ...before, own };
+export function seenAfter(object: StoredObject, before: CausalContext, own: Dot): CausalContext {
+  return object.siblings.length === 1 ? causalContextOf(object) : { ...before, own };
 }
 
 /** Returns the object with a tombstone in place of each value, for readers that need only the versions. */
@@ -289,7 +298,7 @@ export function withoutValues(object: StoredObject): StoredObject {
 }
 
 /** The creation time of the newest sibling; -1 if there is none. */
-function newestOf(siblings: readonly Sibling[]): number {
+function newestWriteMs(siblings: readonly Sibling[]): number {
   let newest = -1;
   for (const { wallMs } of siblings) newest = Math.max(newest, wallMs);
   return newest;
@@ -307,8 +316,8 @@ function limitExceeded(before: StoredObject, after: StoredObject, write: Write):
     const message = `the key has its limit of ${mostSiblings} siblings: read it, and write with its context`;
     return { ok: false, code: "too-many-siblings", message };
   }
-  const entries = after.clock.length;
-  if (entries > LIMITS.newClockEntries && entries > before.clock.length) {
+  const entries = after.vector.length;
+  if (entries > LIMITS.newClockEntries && entries > before.vector.length) {
     const message = `the version vector would have ${entries} entries, over ${LIMITS.newClockEntries}`;
     return { ok: false, code: "too-large", message };
   }
@@ -343,7 +352,7 @@ export function valueOf(sibling: Sibling): SiblingValue {
   return {
     value,
     crc32c,
-    writtenMs: ageOf(sibling),
+    writtenMs: writeTimeOf(sibling),
     ...(expiresMs !== undefined && { expiresMs }),
     ...(contentType !== undefined && { contentType }),
   };
@@ -362,12 +371,12 @@ export function verifyValues(object: StoredObject): boolean {
 
 /** The size of the object's encoding (`codec.ts`) in bytes. */
 export function sizeBytes(object: StoredObject): number {
-  let size = OBJECT_BYTES + CLOCK_ENTRY_BYTES * object.clock.length;
-  for (const { value, expiresMs, contentType, ageMs, tally } of object.siblings) {
+  let size = OBJECT_BYTES + VECTOR_ENTRY_BYTES * object.vector.length;
+  for (const { value, expiresMs, contentType, writtenAtMs, tally } of object.siblings) {
     size += SIBLING_BYTES + value.length;
     if (expiresMs !== undefined) size += TIME_BYTES;
     if (contentType !== undefined) size += 1 + contentType.length;
-    if (ageMs !== undefined) size += TIME_BYTES;
+    if (writtenAtMs !== undefined) size += TIME_BYTES;
     if (tally !== undefined) size += 4 + tally.length;
   }
   return size;

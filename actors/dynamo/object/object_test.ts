@@ -8,7 +8,7 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { type Dot, EMPTY_CLOCK, withDot } from "./version_vector.ts";
+import { type Dot, EMPTY_VECTOR, withDot } from "./version_vector.ts";
 import {
   createVersion,
   seenAfter,
@@ -23,13 +23,13 @@ import { clockOf, liveValues } from "./testing/objects.ts";
 const A = "a".repeat(32);
 const B = "b".repeat(32);
 const C = "c".repeat(32);
-const at = (actor: string, counter: number): Dot => ({ actor, counter });
+const at = (writerId: string, counter: number): Dot => ({ writerId, counter });
 const request = (n: number) => `${n}`.padStart(32, "0");
 
 function write(n: number, dot: Dot, over: Partial<Write> = {}): Write {
   const value = over.value === undefined ? new TextEncoder().encode(`bar${n}`) : over.value;
   const crc = value === null ? 0 : crc32c(value);
-  return { context: EMPTY_CLOCK, value, crc32c: crc, requestId: request(n), wallMs: n, dot, ...over };
+  return { context: EMPTY_VECTOR, value, crc32c: crc, requestId: request(n), wallMs: n, dot, ...over };
 }
 
 function created(local: StoredObject | null, write: Write): StoredObject {
@@ -38,13 +38,13 @@ function created(local: StoredObject | null, write: Write): StoredObject {
   return outcome.object;
 }
 
-const dotsOf = (object: StoredObject) => object.siblings.map(({ dot }) => `${dot.actor[0]}${dot.counter}`);
+const dotsOf = (object: StoredObject) => object.siblings.map(({ dot }) => `${dot.writerId[0]}${dot.counter}`);
 
 Deno.test("FAULTS 29: a write whose context is older than a delete is kept, and brings no deleted value back", () => {
   const one = created(null, write(1, at(A, 1)));
-  const deleted = created(one, write(2, at(A, 2), { value: null, context: one.clock }));
+  const deleted = created(one, write(2, at(A, 2), { value: null, context: one.vector }));
   assertEquals(liveValues(deleted), []);
-  const stale = created(deleted, write(3, at(A, 3), { context: one.clock }));
+  const stale = created(deleted, write(3, at(A, 3), { context: one.vector }));
   assertEquals(dotsOf(stale), ["a2", "a3"]);
   assertEquals(liveValues(stale).map((live) => new TextDecoder().decode(live.value)), ["bar3"]);
   assertEquals(merge(stale, one), stale);
@@ -52,8 +52,8 @@ Deno.test("FAULTS 29: a write whose context is older than a delete is kept, and 
 
 Deno.test("FAULTS 32: two writes with the same context through one coordinator become two siblings", () => {
   const one = created(null, write(1, at(A, 1)));
-  const two = created(one, write(2, at(A, 2), { context: one.clock }));
-  const three = created(two, write(3, at(A, 3), { context: one.clock }));
+  const two = created(one, write(2, at(A, 2), { context: one.vector }));
+  const three = created(two, write(3, at(A, 3), { context: one.vector }));
   assertEquals(dotsOf(three), ["a2", "a3"]);
   assert(verifyValues(three));
 });
@@ -63,7 +63,7 @@ Deno.test("FAULTS 26: a write is refused if the object or the context already co
   for (const dot of [at(A, 5), at(A, 4)]) {
     const refused = createVersion(five, write(2, dot));
     assert(!refused.ok && refused.code === "future-dot");
-    const byContext = createVersion(null, write(2, dot, { context: five.clock }));
+    const byContext = createVersion(null, write(2, dot, { context: five.vector }));
     assert(!byContext.ok && byContext.code === "future-dot");
   }
 });
@@ -83,7 +83,7 @@ Deno.test("FAULTS 28: above the sibling limit, writes that add a sibling are ref
   assertEquals(exchanged.siblings.length, 2 * LIMITS.siblings, "as many as before are not refused either");
   const half = created(over, write(5000, at(A, 5000), { context: clockOf(at(A, 50)) }));
   assertEquals(half.siblings.length, 2 * LIMITS.siblings - 49, "fewer than before is never refused");
-  const resolved = created(half, write(5001, at(A, 5001), { context: half.clock }));
+  const resolved = created(half, write(5001, at(A, 5001), { context: half.vector }));
   assertEquals(resolved.siblings.length, 1);
 });
 
@@ -96,9 +96,9 @@ Deno.test("limits: a write is refused if it makes an object too large, unless th
   assertEquals(createVersion(most, write(2, at(A, 2))).ok, false);
   const small = created(null, write(3, at(C, 1), sized(99)));
   const over = merge(merge(most, created(null, write(2, at(B, 1), sized(9)))), small);
-  const shrunk = created(over, write(4, at(C, 2), { ...sized(9), context: small.clock }));
+  const shrunk = created(over, write(4, at(C, 2), { ...sized(9), context: small.vector }));
   assertEquals(dotsOf(shrunk), ["a1", "b1", "c2"]);
-  assertEquals(liveValues(created(over, write(5, at(B, 2), { value: null, context: over.clock }))), []);
+  assertEquals(liveValues(created(over, write(5, at(B, 2), { value: null, context: over.vector }))), []);
 });
 
 Deno.test("limits: a write is refused if it makes the version vector of an object too long", () => {
@@ -133,8 +133,8 @@ Deno.test("object: verifyValues() detects a value that does not match its checks
 
 Deno.test("new version: a client's next write replaces its own last write, but no sibling that it has not read", () => {
   const write = (n: number, own?: Dot): Write => ({
-    ...{ context: EMPTY_CLOCK, value: Uint8Array.of(n), crc32c: crc32c(Uint8Array.of(n)), wallMs: n },
-    ...{ requestId: `${n}`.padStart(32, "0"), dot: { actor: "a", counter: n }, ...(own && { own }) },
+    ...{ context: EMPTY_VECTOR, value: Uint8Array.of(n), crc32c: crc32c(Uint8Array.of(n)), wallMs: n },
+    ...{ requestId: `${n}`.padStart(32, "0"), dot: { writerId: "a", counter: n }, ...(own && { own }) },
   });
   const after = (local: StoredObject | null, next: Write) => {
     const created = createVersion(local, next);
@@ -143,22 +143,22 @@ Deno.test("new version: a client's next write replaces its own last write, but n
   };
   const stranger = after(null, write(1));
   const first = after(stranger, write(2));
-  const seen = seenAfter(first, { clock: EMPTY_CLOCK }, write(2).dot);
-  assertEquals(seen, { clock: EMPTY_CLOCK, own: { actor: "a", counter: 2 } });
+  const seen = seenAfter(first, { vector: EMPTY_VECTOR }, write(2).dot);
+  assertEquals(seen, { vector: EMPTY_VECTOR, own: { writerId: "a", counter: 2 } });
   const second = after(first, write(3, seen.own));
   assertEquals(second.siblings.map(({ requestId }) => requestId), [request(1), request(3)]);
-  assertEquals(seenAfter(after(null, write(1)), { clock: EMPTY_CLOCK }, write(1).dot), {
-    clock: stranger.clock,
+  assertEquals(seenAfter(after(null, write(1)), { vector: EMPTY_VECTOR }, write(1).dot), {
+    vector: stranger.vector,
   });
 });
 
 Deno.test("object: withoutValues() removes the values and keeps the versions", () => {
   const value = new Uint8Array(10_000);
-  const write = { context: EMPTY_CLOCK, value, crc32c: crc32c(value), wallMs: 1, requestId: "1".repeat(32) };
-  const created = createVersion(null, { ...write, dot: { actor: "a", counter: 1 } });
+  const write = { context: EMPTY_VECTOR, value, crc32c: crc32c(value), wallMs: 1, requestId: "1".repeat(32) };
+  const created = createVersion(null, { ...write, dot: { writerId: "a", counter: 1 } });
   assert(created.ok);
   const short = withoutValues(created.object);
-  assertEquals(short.clock, created.object.clock);
+  assertEquals(short.vector, created.object.vector);
   assert(verifyValues(short));
   assertEquals(short.siblings.map(({ dot, requestId }) => [dot, requestId]), [[
     created.dot,
@@ -175,11 +175,11 @@ Deno.test("merge: the siblings of both objects are sorted by their version ids (
   }
 });
 
-Deno.test("includes(a, b): it is false if merging b into a would add clock entries or remove a sibling", () => {
+Deno.test("includes(a, b): it is false if merging b into a would add vector entries or remove a sibling", () => {
   const one = created(null, write(1, at(A, 1)));
   const two = created(one, write(2, at(A, 2)));
   assert(includes(one, { ...one }) && includes(two, one) && !includes(one, two));
-  assert(!includes(one, { ...one, clock: withDot(one.clock, at(C, 1)) }));
+  assert(!includes(one, { ...one, vector: withDot(one.vector, at(C, 1)) }));
   const less = { ...two, siblings: two.siblings.slice(0, 1) };
   assertEquals([dotsOf(merge(two, less)), includes(two, less)], [["a1"], false]);
 });

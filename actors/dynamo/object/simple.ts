@@ -9,11 +9,9 @@ import { u16At, u32At, u64At } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { isCounter } from "./version_vector.ts";
 import { LONG } from "./history.ts";
-import type { ActorId, EncodedObject } from "./ids.ts";
+import type { EncodedObject, WriterId } from "./ids.ts";
 import {
   actorAt,
-  CLOCK_AT,
-  CLOCK_ENTRY_BYTES,
   CRC_AT,
   FLAGS_AT,
   ID_BYTES,
@@ -21,6 +19,8 @@ import {
   OVERWRITE,
   SIBLING_BYTES,
   TIME_AT,
+  VECTOR_AT,
+  VECTOR_ENTRY_BYTES,
   VERSION,
 } from "./layout.ts";
 
@@ -29,49 +29,49 @@ import {
  * fields. Its version vector must have fewer than `long` entries.
  */
 export function isSimple(record: EncodedObject, long: number = LONG): boolean {
-  const clockEnd = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, 1);
-  const at = clockEnd + 4;
+  const vectorEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
+  const at = vectorEnd + 4;
   const valueAt = at + SIBLING_BYTES;
   if (
     record[0] !== VERSION || valueAt + u32At(record, at + LENGTH_AT) !== record.length ||
-    u32At(record, clockEnd) !== 1 || (record[at + FLAGS_AT]! & ~OVERWRITE) !== 0 || u16At(record, 1) >= long
+    u32At(record, vectorEnd) !== 1 || (record[at + FLAGS_AT]! & ~OVERWRITE) !== 0 || u16At(record, 1) >= long
   ) return false;
-  for (let entry = CLOCK_AT; entry < clockEnd; entry += CLOCK_ENTRY_BYTES) {
+  for (let entry = VECTOR_AT; entry < vectorEnd; entry += VECTOR_ENTRY_BYTES) {
     if (!isCounter(u64At(record, entry + ID_BYTES))) return false;
-    if (entry > CLOCK_AT && !isLess(record, entry - CLOCK_ENTRY_BYTES, entry)) return false;
+    if (entry > VECTOR_AT && !isLess(record, entry - VECTOR_ENTRY_BYTES, entry)) return false;
   }
-  const clockEntry = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, at);
+  const vectorEntry = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, at);
   const counter = u64At(record, at + 2);
-  return clockEntry < clockEnd && isCounter(counter) && counter <= u64At(record, clockEntry + ID_BYTES) &&
+  return vectorEntry < vectorEnd && isCounter(counter) && counter <= u64At(record, vectorEntry + ID_BYTES) &&
     u64At(record, at + TIME_AT) <= Number.MAX_SAFE_INTEGER &&
     crc32c(record, 0, valueAt) === u32At(record, at + CRC_AT);
 }
 
-/** Returns the actor's counter in the version vector of an encoded object; 0 if the actor has no entry. */
-export function counterIn(record: EncodedObject, actor: ActorId): number {
-  const clockEnd = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, 1);
-  for (let entry = CLOCK_AT; entry < clockEnd; entry += CLOCK_ENTRY_BYTES) {
-    if (actorAt(record, entry) === actor) return u64At(record, entry + ID_BYTES);
+/** Returns the writer's counter in the version vector of an encoded object; 0 if the writer has no entry. */
+export function readCounter(record: EncodedObject, writerId: WriterId): number {
+  const vectorEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
+  for (let entry = VECTOR_AT; entry < vectorEnd; entry += VECTOR_ENTRY_BYTES) {
+    if (actorAt(record, entry) === writerId) return u64At(record, entry + ID_BYTES);
   }
   return 0;
 }
 
 /**
- * A fast check that avoids a merge. `newer` must be simple. True if `older` has a single version, the clock of `newer`
- * covers the clock of `older`, and `older` does not know the version of `newer`. The merge would then be `newer`.
+ * A fast check that avoids a merge. `newer` must be simple. True if `older` has a single version, the vector of `newer`
+ * covers the vector of `older`, and `older` does not know the version of `newer`. The merge would then be `newer`.
  */
 export function replaces(newer: EncodedObject, older: EncodedObject): boolean {
-  const newerEnd = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(newer, 1);
-  const olderEnd = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(older, 1);
+  const newerEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(newer, 1);
+  const olderEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(older, 1);
   const olderAt = olderEnd + 4;
   if (
     older[0] !== VERSION || u32At(older, olderEnd) !== 1 || (older[olderAt + FLAGS_AT]! & ~OVERWRITE) !== 0 ||
     olderAt + SIBLING_BYTES + u32At(older, olderAt + LENGTH_AT) !== older.length
   ) return false;
-  const writerAt = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(newer, newerEnd + 4);
-  let at = CLOCK_AT;
-  for (let entry = CLOCK_AT; entry < olderEnd; entry += CLOCK_ENTRY_BYTES) {
-    while (at < newerEnd && !isSameId(older, entry, newer, at)) at += CLOCK_ENTRY_BYTES;
+  const writerAt = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(newer, newerEnd + 4);
+  let at = VECTOR_AT;
+  for (let entry = VECTOR_AT; entry < olderEnd; entry += VECTOR_ENTRY_BYTES) {
+    while (at < newerEnd && !isSameId(older, entry, newer, at)) at += VECTOR_ENTRY_BYTES;
     if (at === newerEnd) return false;
     const most = at === writerAt ? u64At(newer, newerEnd + 6) - 1 : u64At(newer, at + ID_BYTES);
     if (u64At(older, entry + ID_BYTES) > most) return false;

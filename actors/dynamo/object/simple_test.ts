@@ -8,14 +8,14 @@ import { LONG } from "./history.ts";
 import { FLAGS_AT, SIBLING_BYTES } from "./layout.ts";
 import { merge } from "./merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "./object.ts";
-import { counterIn, isSimple, replaces } from "./simple.ts";
+import { isSimple, readCounter, replaces } from "./simple.ts";
 
 const ACTORS = ["a1", "b2", "c3"].map((byte) => byte.repeat(16));
 
 /** Clients write a key, each with the context of an earlier object, or of none. Returns all objects that exist. */
 const histories = fc.array(
   fc.record({
-    actor: fc.nat(2),
+    writerId: fc.nat(2),
     onto: fc.constantFrom(0, 0, 0, 1, 2),
     seen: fc.constantFrom(0, 0, 0, 1, 9),
     value: fc.constantFrom("", "v", "value"),
@@ -25,19 +25,19 @@ const histories = fc.array(
 ).map((steps) => {
   const objects: (StoredObject | null)[] = [null];
   const latest = (back: number) => objects[Math.max(0, objects.length - 1 - back)]!;
-  steps.forEach(({ actor, onto, seen, value: text, is }, n) => {
+  steps.forEach(({ writerId, onto, seen, value: text, is }, n) => {
     const [local, other] = [latest(onto), latest(seen)];
     if (is === "merge") return void objects.push(local && other && merge(local, other));
     const value = is === "delete" ? null : encodeUtf8(text);
     const outcome = createVersion(local, {
-      context: other?.clock ?? [],
+      context: other?.vector ?? [],
       value,
       crc32c: value === null ? 0 : crc32c(value),
-      requestId: `${is === "retry" ? Math.max(0, n - 1 - actor) : n}`.padStart(32, "0"),
+      requestId: `${is === "retry" ? Math.max(0, n - 1 - writerId) : n}`.padStart(32, "0"),
       attempt: is === "retry" ? n + 1 : 0,
       wallMs: 1e12 + n % 3,
       expiresMs: is === "expiring" ? 5 : undefined,
-      dot: { actor: ACTORS[actor]!, counter: n + 1 },
+      dot: { writerId: ACTORS[writerId]!, counter: n + 1 },
     });
     if (outcome.ok) objects.push(outcome.object);
   });
@@ -48,12 +48,12 @@ Deno.test("isSimple() is true only for an object with a single value that does n
   let simple = 0;
   fc.assert(fc.property(histories, (objects) => {
     for (const object of objects) {
-      const { clock, siblings: [first, ...others] } = object;
+      const { vector, siblings: [first, ...others] } = object;
       const isPlain = first !== undefined && !first.tombstone && first.expiresMs === undefined;
-      const expected = others.length === 0 && isPlain && clock.length < LONG;
+      const expected = others.length === 0 && isPlain && vector.length < LONG;
       const record = encodeObject(object);
       assertEquals(isSimple(record), expected);
-      for (const actor of ACTORS) assertEquals(counterIn(record, actor), counterOf(clock, actor));
+      for (const writerId of ACTORS) assertEquals(readCounter(record, writerId), counterOf(vector, writerId));
       if (expected) simple++;
     }
   }));
@@ -101,8 +101,8 @@ Deno.test("isSimple(), which validates an object without decoding it, never acce
 function write(local: StoredObject | null, counter: number): StoredObject {
   const requestId = `${counter}`.padStart(32, "0");
   const value = Uint8Array.of(counter);
-  const dot = { actor: ACTORS[0]!, counter };
-  const context = local?.clock ?? [];
+  const dot = { writerId: ACTORS[0]!, counter };
+  const context = local?.vector ?? [];
   const outcome = createVersion(local, {
     context,
     value,
@@ -118,8 +118,8 @@ function write(local: StoredObject | null, counter: number): StoredObject {
 Deno.test("replaces(newer, older) is false if a retry marker of the older object abandons the newer value", () => {
   const older = write(null, 1);
   const newer = write(older, 2);
-  const marker = { actor: newer.siblings[0]!.requestId, counter: 256 };
-  const marked = { ...older, clock: withDot(older.clock, marker) };
+  const marker = { writerId: newer.siblings[0]!.requestId, counter: 256 };
+  const marked = { ...older, vector: withDot(older.vector, marker) };
   assertEquals([older, marked].map((one) => replaces(encodeObject(newer), encodeObject(one))), [true, false]);
 });
 

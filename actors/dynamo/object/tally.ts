@@ -5,8 +5,8 @@
  * Both write 11. If one value wins, an increment is lost. If the two values are added up, the 10 counts twice.
  *
  * The idea: an increment does not change the value. It only changes the tally, a list that is stored with the value. It
- * has an entry for each actor (a writing node) that has incremented the key, with the sum of all its increments. Only
- * the actor itself changes its entry. So if two copies of an entry differ, the newer one is right, and two tallies can
+ * has an entry for each writer (a writing node) that has incremented the key, with the sum of all its increments. Only
+ * the writer itself changes its entry. So if two copies of an entry differ, the newer one is right, and two tallies can
  * be joined in any order (a PN-counter: Shapiro, Preguiça, Baquero, Zawirski 2011, "Conflict-Free Replicated Data
  * Types", section 3.1). The number that a reader gets is the value plus the sums of all entries.
  *
@@ -23,9 +23,9 @@
  * A change of the expiry time may be concurrent with another one, or with the tombstone of the expired value. Then the
  * later expiry time counts ({@link outlives}).
  *
- * A node gets a new actor id at every start, so tallies would grow for ever. To prevent that, all entries are replaced
- * by a single entry with their total when all replicas are equal ({@link shortened}). If an actor without an entry
- * increments the counter, its sum begins at 0. This loses no earlier increment of that actor. The actor's own copy of
+ * A node gets a new writer id at every start, so tallies would grow for ever. To prevent that, all entries are replaced
+ * by a single entry with their total when all replicas are equal ({@link shortened}). If a writer without an entry
+ * increments the counter, its sum begins at 0. This loses no earlier increment of that writer. The writer's own copy of
  * the object includes all its writes, so its entry can be missing only if its increments are in the total, or a client
  * has reset them.
  */
@@ -33,14 +33,14 @@
 import { decodeUtf8, encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { Dot } from "./version_vector.ts";
-import { decimalOf, isTooLarge, unitsIn } from "./decimal.ts";
-import type { ActorId } from "./ids.ts";
+import { formatDecimal, isTooLarge, parseUnits } from "./decimal.ts";
+import type { WriterId } from "./ids.ts";
 import { ID_BYTES } from "./layout.ts";
 import type { Sibling, Write } from "./object.ts";
 import { decodeTally, encodeTally, type Tally, type TallyEntry } from "./tally_codec.ts";
 
 /** A reserved writer id. In a counter's list of increments, its entry holds the combined sum of several writers. */
-const ALL: ActorId = "0".repeat(2 * ID_BYTES);
+const ALL: WriterId = "0".repeat(2 * ID_BYTES);
 
 /** The state of a counter, from all its siblings together. */
 interface Counter extends Tally {
@@ -54,8 +54,8 @@ interface Counter extends Tally {
 type Summands = Pick<Counter, "base" | "entries">;
 
 /** When the value of a sibling was written. A later change of only the expiry time does not count as a write. */
-export function ageOf({ ageMs, wallMs }: Pick<Sibling, "ageMs" | "wallMs">): number {
-  return ageMs ?? wallMs;
+export function writeTimeOf({ writtenAtMs, wallMs }: Pick<Sibling, "writtenAtMs" | "wallMs">): number {
+  return writtenAtMs ?? wallMs;
 }
 
 /** Whether a sibling is a counter: it stores increments beside its value. {@link counted} adds them up. */
@@ -75,26 +75,26 @@ export function isCounting(siblings: readonly Sibling[], nowMs = -Infinity): boo
 export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Sibling {
   const counter = counterAt(siblings, nowMs);
   const { wallMs } = counter;
-  const { ageMs: _, ...base } = counter.base!;
+  const { writtenAtMs: _, ...base } = counter.base!;
   const sum = counter.entries.some(isOpen) && !hasExpired(base, -Infinity) ? sumOf(counter) : null;
   if (sum === null) return { ...base, wallMs };
-  const value = encodeUtf8(decimalOf(sum));
+  const value = encodeUtf8(formatDecimal(sum));
   return { ...base, tombstone: false, value, crc32c: crc32c(value), wallMs };
 }
 
 /** Returns a counter's state at `nowMs`. If its base value has expired, only increments after the expiry count. */
 function counterAt(siblings: readonly Sibling[], nowMs: number): Counter {
-  const counter = counterOf(siblings);
+  const counter = combineCounter(siblings);
   if (!hasExpired(counter.base, nowMs)) return counter;
   const expiredMs = counter.base!.expiresMs!;
   const later = siblings.filter((one) =>
     hasTally(one) && !one.tombstone && one.wallMs > expiredMs && (one.expiresMs ?? Infinity) > one.wallMs
   );
-  const expired = counterOf(siblings.filter((one) => !later.includes(one)));
-  const rest = counterOf(later);
+  const expired = combineCounter(siblings.filter((one) => !later.includes(one)));
+  const rest = combineCounter(later);
   const entries = joined([{ ...expired, entries: allSeen(expired) }, rest]);
   if (later.length === 0 || !entries.some(isOpen)) return counter;
-  const base = { ...rest.base!, ...NEW, ageMs: ageOf(counter.base!) };
+  const base = { ...rest.base!, ...NEW, writtenAtMs: writeTimeOf(counter.base!) };
   return { ...counter, base, changedMs: Math.max(counter.changedMs, expiredMs) + 1, entries };
 }
 
@@ -104,7 +104,7 @@ function hasExpired(base: Pick<Sibling, "tombstone" | "expiresMs"> | null, nowMs
 }
 
 /** Combines the siblings of a counter, and the increments in the client's context (`seen`), into one state. */
-function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
+function combineCounter(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
   const tallies = seen === undefined ? [] : [decodeTally(seen)];
   let base: Sibling | null = null;
   let [changedMs, wallMs] = [0, 0];
@@ -126,13 +126,15 @@ function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
 
 /** Whether `a` has the same value as `b`, but expires later because of a change that `b` does not know. */
 function outlives(a: Sibling, b: Sibling): boolean {
-  if (a.tombstone || a.ageMs !== ageOf(b) || (a.expiresMs ?? Infinity) <= (b.expiresMs ?? Infinity)) {
+  if (
+    a.tombstone || a.writtenAtMs !== writeTimeOf(b) || (a.expiresMs ?? Infinity) <= (b.expiresMs ?? Infinity)
+  ) {
     return false;
   }
   const changedMs = (one: Sibling) => one.tally && decodeTally(one.tally).changedMs;
   const aChangedMs = changedMs(a) ?? a.wallMs;
   // An increment only repeats the expiry time that it has found. If `a` is the change itself, `b` cannot know it.
-  return aChangedMs === a.wallMs || aChangedMs > (changedMs(b) ?? (b.tombstone ? ageOf(b) : b.wallMs));
+  return aChangedMs === a.wallMs || aChangedMs > (changedMs(b) ?? (b.tombstone ? writeTimeOf(b) : b.wallMs));
 }
 
 /**
@@ -145,45 +147,45 @@ function changeOf({ tombstone, expiresMs, wallMs }: Sibling, tally: Tally | null
 
 /** Whether the value of `a` was written later than that of `b`. Ties are broken the same way on all replicas. */
 function isYounger(a: Sibling, aChangedMs: number, b: Sibling, bChangedMs: number): boolean {
-  const order = ageOf(a) - ageOf(b) || aChangedMs - bChangedMs || a.crc32c - b.crc32c;
+  const order = writeTimeOf(a) - writeTimeOf(b) || aChangedMs - bChangedMs || a.crc32c - b.crc32c;
   return order > 0 || order === 0 && (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity);
 }
 
-/** Merges the increments of several versions of a counter. The result has one entry for each actor. */
+/** Merges the increments of several versions of a counter. The result has one entry for each writer. */
 function joined(tallies: readonly Tally[]): TallyEntry[] {
-  const entries = new Map<ActorId, TallyEntry>();
+  const entries = new Map<WriterId, TallyEntry>();
   for (const entry of tallies.flatMap(({ entries }) => entries)) {
-    const known = entries.get(entry.actor);
-    entries.set(entry.actor, known === undefined ? entry : joinedEntry(known, entry));
+    const known = entries.get(entry.writerId);
+    entries.set(entry.writerId, known === undefined ? entry : joinedEntry(known, entry));
   }
   return sorted([...entries.values()]);
 }
 
-/** Merges two copies of an actor's entry in a list of counter increments. */
+/** Merges two copies of a writer's entry in a list of counter increments. */
 function joinedEntry(a: TallyEntry, b: TallyEntry): TallyEntry {
-  const { actor, counter, total } = a.counter >= b.counter ? a : b;
+  const { writerId, counter, total } = a.counter >= b.counter ? a : b;
   // `seenCounter` is the number of the last increment that a client has reset by setting or deleting the counter. Take
   // it from the copy where it is higher. On a tie, take it from the newer copy.
   const isSeenLater = a.seenCounter - b.seenCounter || a.counter - b.counter;
   const { seenCounter, seenTotal } = isSeenLater >= 0 ? a : b;
-  return { actor, counter, total, seenCounter, seenTotal };
+  return { writerId, counter, total, seenCounter, seenTotal };
 }
 
 function sorted(entries: readonly TallyEntry[]): TallyEntry[] {
-  return entries.toSorted((a, b) => a.actor < b.actor ? -1 : 1);
+  return entries.toSorted((a, b) => a.writerId < b.writerId ? -1 : 1);
 }
 
-/** Whether an actor's entry has increments that no client has reset by setting or deleting the counter. */
+/** Whether a writer's entry has increments that no client has reset by setting or deleting the counter. */
 function isOpen({ counter, seenCounter }: TallyEntry): boolean {
   return counter > seenCounter;
 }
 
 /** A counter's base value plus its increments, in units of 10^-17. Null if the base value is not a number. */
 function sumOf({ base, entries }: Summands): bigint | null {
-  let sum = base === null || base.tombstone ? 0n : unitsIn(decodeUtf8(base.value));
+  let sum = base === null || base.tombstone ? 0n : parseUnits(decodeUtf8(base.value));
   if (sum === null) return null;
   for (const entry of entries) {
-    if (isOpen(entry)) sum += unitsIn(entry.total)! - unitsIn(entry.seenTotal)!;
+    if (isOpen(entry)) sum += parseUnits(entry.total)! - parseUnits(entry.seenTotal)!;
   }
   return sum;
 }
@@ -194,8 +196,8 @@ const ZERO = encodeUtf8("0");
 const NEW = { value: ZERO, crc32c: crc32c(ZERO) };
 
 /** Returns the version that a write creates at `wallMs`. Fields that are undefined are left out. */
-export function versionOf(
-  { dot, requestId, value, crc32c, expiresMs, contentType, ageMs }: Omit<Write, "context" | "wallMs">,
+export function buildVersion(
+  { dot, requestId, value, crc32c, expiresMs, contentType, writtenAtMs }: Omit<Write, "context" | "wallMs">,
   tally: Uint8Array | undefined,
   wallMs: number,
   isOverwrite = false,
@@ -210,7 +212,7 @@ export function versionOf(
   };
   if (expiresMs !== undefined) version.expiresMs = Math.max(0, Math.trunc(expiresMs));
   if (contentType !== undefined) version.contentType = contentType;
-  if (ageMs !== undefined && ageMs < wallMs) version.ageMs = ageMs;
+  if (writtenAtMs !== undefined && writtenAtMs < wallMs) version.writtenAtMs = writtenAtMs;
   if (isOverwrite) version.isOverwrite = true;
   if (tally !== undefined) version.tally = tally;
   return version;
@@ -220,19 +222,19 @@ export function versionOf(
  * Returns a counter's new version after an increment or a change of its expiry time. The version replaces all
  * `siblings`. Returns null for a change of the expiry time if this replica holds only a tombstone.
  */
-export function countedVersionOf(
+export function buildCountedVersion(
   siblings: readonly Sibling[],
   { adds, value, expiresMs, nowMs = -Infinity, dot, requestId }: Omit<Write, "wallMs">,
   wallMs: number,
 ): Sibling | null | "not-a-number" {
   let counter = counterAt(siblings, nowMs);
   const { base } = counter;
-  const ageMs = base === null ? 0 : ageOf(base);
+  const writtenAtMs = base === null ? 0 : writeTimeOf(base);
   if (!adds) {
     // The sender has found the counter alive at R replicas. That counts, even if the old time has passed since.
     if (hasExpired(base, -Infinity) || base!.tombstone && !counter.entries.some(isOpen)) return null;
-    const tally = tallyOf(wallMs, counter.entries);
-    return versionOf({ ...valueIn(counter), ageMs, expiresMs, dot, requestId }, tally, wallMs);
+    const tally = encodeTallyEntries(wallMs, counter.entries);
+    return buildVersion({ ...counterValue(counter), writtenAtMs, expiresMs, dot, requestId }, tally, wallMs);
   }
   if (hasExpired(base, nowMs)) {
     const changedMs = Math.max(wallMs, base!.expiresMs! + 1);
@@ -241,23 +243,23 @@ export function countedVersionOf(
   const entries = incremented(counter, decodeUtf8(value!), dot);
   if (entries === null) return "not-a-number";
   const tally = encodeTally({ changedMs: counter.changedMs, entries });
-  return versionOf({ ...valueIn(counter), ageMs, dot, requestId }, tally, wallMs);
+  return buildVersion({ ...counterValue(counter), writtenAtMs, dot, requestId }, tally, wallMs);
 }
 
-function valueIn({ base }: Counter): Pick<Sibling, "value" | "crc32c" | "expiresMs" | "contentType"> {
+function counterValue({ base }: Counter): Pick<Sibling, "value" | "crc32c" | "expiresMs" | "contentType"> {
   return base === null || base.tombstone ? NEW : base;
 }
 
-/** Adds `amount` to an actor's sum. Returns null if the amount or the counter is not a number, or on overflow. */
-function incremented(counter: Summands, amount: string, { actor, counter: n }: Dot): TallyEntry[] | null {
-  const [sum, added] = [sumOf(counter), unitsIn(amount)];
+/** Adds `amount` to a writer's sum. Returns null if the amount or the counter is not a number, or on overflow. */
+function incremented(counter: Summands, amount: string, { writerId, counter: n }: Dot): TallyEntry[] | null {
+  const [sum, added] = [sumOf(counter), parseUnits(amount)];
   if (sum === null || added === null || isTooLarge(sum + added)) return null;
-  const others = counter.entries.filter((entry) => entry.actor !== actor);
-  const own = counter.entries.find((entry) => entry.actor === actor) ??
+  const others = counter.entries.filter((entry) => entry.writerId !== writerId);
+  const own = counter.entries.find((entry) => entry.writerId === writerId) ??
     { total: "0", seenCounter: n - 1, seenTotal: "0" };
-  const total = unitsIn(own.total)! + added;
+  const total = parseUnits(own.total)! + added;
   if (isTooLarge(total)) return null;
-  return sorted([...others, { ...own, actor, counter: n, total: decimalOf(total) }]);
+  return sorted([...others, { ...own, writerId, counter: n, total: formatDecimal(total) }]);
 }
 
 /**
@@ -271,20 +273,20 @@ export function seenTally(
   seen?: Uint8Array,
 ): Uint8Array | undefined {
   if (seen === undefined && !siblings.some(hasTally)) return undefined;
-  return tallyOf(changedMs, allSeen(counterOf(siblings, seen)));
+  return encodeTallyEntries(changedMs, allSeen(combineCounter(siblings, seen)));
 }
 
 /** Encodes a tally, which is never empty. Returns undefined if there are no entries. */
-function tallyOf(changedMs: number, entries: readonly TallyEntry[]): Uint8Array | undefined {
+function encodeTallyEntries(changedMs: number, entries: readonly TallyEntry[]): Uint8Array | undefined {
   return entries.length === 0 ? undefined : encodeTally({ changedMs, entries });
 }
 
 /** Returns the list of increments for the version that a set, a delete or an expiry creates in place of `gone`. */
 export function tallyAfter(gone: readonly Sibling[], write: Write, wallMs: number): Uint8Array | undefined {
-  if (write.value !== null || write.ageMs === undefined) return seenTally(gone, wallMs, write.tally);
+  if (write.value !== null || write.writtenAtMs === undefined) return seenTally(gone, wallMs, write.tally);
   // An expiry keeps the increments as they are, because a concurrent change of its time may keep the counter alive.
   const tallies = gone.flatMap(({ tally }) => tally === undefined ? [] : [decodeTally(tally)]);
-  return tallyOf(counterOf(gone).changedMs, joined(tallies));
+  return encodeTallyEntries(combineCounter(gone).changedMs, joined(tallies));
 }
 
 function allSeen(counter: Pick<Counter, "entries" | "wallMs">): TallyEntry[] {
@@ -300,13 +302,13 @@ function withAllSeen(entry: TallyEntry): TallyEntry {
  * own entries stay, but no longer count. Returns null if the sum is too large.
  */
 function addedUp({ entries, wallMs }: Pick<Counter, "entries" | "wallMs">): readonly TallyEntry[] | null {
-  const single = entries.filter(({ actor }) => actor !== ALL);
+  const single = entries.filter(({ writerId }) => writerId !== ALL);
   if (!single.some(isOpen)) return entries;
-  const all = entries.filter(({ actor }) => actor === ALL);
-  const sum = decimalOf(sumOf({ base: null, entries: single })!);
+  const all = entries.filter(({ writerId }) => writerId === ALL);
+  const sum = formatDecimal(sumOf({ base: null, entries: single })!);
   const counter = Math.max(1, wallMs, ...all.map((one) => one.counter));
   const seen = { base: null, entries: [...all, ...single.map(withAllSeen)] };
-  return incremented(seen, sum, { actor: ALL, counter });
+  return incremented(seen, sum, { writerId: ALL, counter });
 }
 
 /** The number of entries in a sibling's list of counter increments. */
@@ -330,9 +332,9 @@ export function tallyEntries({ tally }: Sibling): number {
  */
 export function shortened(sibling: Sibling): Sibling {
   const { tally: _, ...rest } = sibling;
-  const counter = counterOf([sibling]);
+  const counter = combineCounter([sibling]);
   const { changedMs, entries } = counter;
-  const isFirstStep = entries.some((entry) => entry.actor !== ALL && isOpen(entry));
+  const isFirstStep = entries.some((entry) => entry.writerId !== ALL && isOpen(entry));
   const left = isFirstStep ? addedUp(counter) : entries.filter(isOpen);
   if (left === null) return sibling;
   return left.length === 0 ? rest : { ...rest, tally: encodeTally({ changedMs, entries: left }) };

@@ -4,12 +4,12 @@ import { ByteReader, LayoutError, readWhole } from "../../../storage/util/byte_r
 import { encodeUtf8, putU16, putU64 } from "../../../storage/util/bytes.ts";
 import { isCounter } from "./version_vector.ts";
 import { isDecimal } from "./decimal.ts";
-import type { ActorId } from "./ids.ts";
+import type { WriterId } from "./ids.ts";
 import { ID_BYTES, putId, TIME_BYTES } from "./layout.ts";
 
-/** The increments that one actor (a store between two restarts) has made to a counter. The sums are decimal text. */
+/** The increments that one writer (a store between two restarts) has made to a counter. The sums are decimal text. */
 export interface TallyEntry {
-  readonly actor: ActorId;
+  readonly writerId: WriterId;
   /** The number (`Dot.counter`) of the version that this store's last increment created. */
   readonly counter: number;
   /** The sum of this store's increments up to the version number `counter`. */
@@ -27,7 +27,7 @@ export interface Tally {
    * disagree on the base value or the expiry time, this time helps to decide which sibling is up to date.
    */
   readonly changedMs: number;
-  /** One entry for each store that has incremented the counter, sorted by the field `actor`. Never empty. */
+  /** One entry for each store that has incremented the counter, sorted by the field `writerId`. Never empty. */
   readonly entries: readonly TallyEntry[];
 }
 
@@ -38,8 +38,8 @@ export function encodeTally({ changedMs, entries }: Tally): Uint8Array {
   const digits = entries.reduce((sum, { total, seenTotal }) => sum + total.length + seenTotal.length, 0);
   const bytes = new Uint8Array(TIME_BYTES + ENTRY_BYTES * entries.length + digits);
   let at = putU64(bytes, 0, changedMs);
-  for (const { actor, counter, total, seenCounter, seenTotal } of entries) {
-    at = putSum(bytes, putU64(bytes, putId(bytes, at, actor), counter), total);
+  for (const { writerId, counter, total, seenCounter, seenTotal } of entries) {
+    at = putSum(bytes, putU64(bytes, putId(bytes, at, writerId), counter), total);
     at = putSum(bytes, putU64(bytes, at, seenCounter), seenTotal);
   }
   return bytes;
@@ -66,14 +66,14 @@ function readTally(reader: ByteReader): Tally {
   const entries: TallyEntry[] = [];
   let last = "";
   do {
-    const actor = reader.hex(ID_BYTES);
+    const writerId = reader.hex(ID_BYTES);
     const [counter, total] = [reader.u64(), readSum(reader)];
     const [seenCounter, seenTotal] = [reader.u64(), readSum(reader)];
-    if (actor <= last || !isCounter(counter) || seenCounter > counter) {
+    if (writerId <= last || !isCounter(counter) || seenCounter > counter) {
       throw new LayoutError("the encoded increments of a counter are not valid");
     }
-    entries.push({ actor, counter, total, seenCounter, seenTotal });
-    last = actor;
+    entries.push({ writerId, counter, total, seenCounter, seenTotal });
+    last = writerId;
   } while (reader.left > 0);
   return { changedMs, entries };
 }

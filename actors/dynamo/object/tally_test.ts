@@ -9,14 +9,14 @@ import fc from "fast-check";
 import { decodeUtf8, encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { descends, EMPTY_CLOCK, withDot } from "./version_vector.ts";
-import type { Seen } from "./context.ts";
+import { descends, EMPTY_VECTOR, withDot } from "./version_vector.ts";
+import type { CausalContext } from "./context.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
 import { shownValues } from "./conflicts.ts";
 import { isDeleted, withoutHistory } from "./history.ts";
 import { merge } from "./merge.ts";
-import { createVersion, seenIn, type Sibling, type StoredObject, type Write } from "./object.ts";
-import { ageOf, counted, isCounting } from "./tally.ts";
+import { causalContextOf, createVersion, type Sibling, type StoredObject, type Write } from "./object.ts";
+import { counted, isCounting, writeTimeOf } from "./tally.ts";
 import { decodeTally, encodeTally, type Tally } from "./tally_codec.ts";
 
 /** The functions under test. A test plants a bug by replacing one of them. */
@@ -83,14 +83,14 @@ type Known = ReadonlySet<string>;
 interface Replica {
   object: StoredObject | null;
   known: Known;
-  actor: string;
+  writerId: string;
   counter: number;
 }
 
 /** Four replicas of one key, and the model. */
 class World {
   readonly replicas: Replica[] = ["c", "a", "d", "b"].map((letter) => {
-    return { object: null, known: new Set(), actor: letter.repeat(32), counter: 0 };
+    return { object: null, known: new Set(), writerId: letter.repeat(32), counter: 0 };
   });
   now = 1000;
   readonly #core: Core;
@@ -99,8 +99,8 @@ class World {
   readonly #versions = new Map<string, Known>();
   /** Maps the request id of each version to its value, and to the time of the last set or change that it knows. */
   readonly #bases = new Map<string, { readonly base: ValueEvent | undefined; readonly changed: number }>();
-  #context: { readonly seen: Seen; readonly known: Known } = {
-    seen: { clock: EMPTY_CLOCK },
+  #context: { readonly seen: CausalContext; readonly known: Known } = {
+    seen: { vector: EMPTY_VECTOR },
     known: new Set(),
   };
   /** Events that only an outlived tombstone included. They count again only if another version brings them back. */
@@ -144,7 +144,7 @@ class World {
         const replica = this.replicas[step.at]!;
         this.#count++;
         Object.assign(replica, { object: null, known: new Set(), counter: 0 });
-        replica.actor = this.#core.actorAfterWipe(this.#count) || replica.actor;
+        replica.writerId = this.#core.actorAfterWipe(this.#count) || replica.writerId;
       }
     }
   }
@@ -230,7 +230,8 @@ class World {
     const outlives = (a: Sibling, b: Sibling) => {
       const [mine, theirs] = [this.#bases.get(a.requestId)!, this.#bases.get(b.requestId)!];
       const isUnseen = mine.changed === a.wallMs || mine.changed > theirs.changed;
-      return !a.tombstone && a.ageMs === ageOf(b) && (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity) &&
+      return !a.tombstone && a.writtenAtMs === writeTimeOf(b) &&
+        (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity) &&
         isUnseen;
     };
     const staying = siblings.filter((one) => !siblings.some((by) => outlives(by, one)));
@@ -280,13 +281,13 @@ class World {
   ): { id: string; wallMs: number } | null {
     const requestId = (++this.#count + 0x1000).toString(16).padStart(32, "0");
     const outcome = this.#core.createVersion(replica.object, {
-      ...{ context: EMPTY_CLOCK, value: null, crc32c: write.value ? crc32c(write.value) : 0, requestId },
+      ...{ context: EMPTY_VECTOR, value: null, crc32c: write.value ? crc32c(write.value) : 0, requestId },
       ...{
         wallMs: 1000 * (this.now + this.#count % 3) + this.#count,
         nowMs: 1000 * this.now,
         ...(expires < Infinity && { expiresMs: 1000 * expires }),
       },
-      dot: { actor: replica.actor, counter: ++replica.counter },
+      dot: { writerId: replica.writerId, counter: ++replica.counter },
       ...write,
     });
     if (!outcome.ok) return null;
@@ -327,7 +328,7 @@ class World {
   }
 
   #set(replica: Replica, value: string | null, ttlMs: number): void {
-    const { seen: { clock: context, tally }, known } = this.#context;
+    const { seen: { vector: context, tally }, known } = this.#context;
     this.#catchUp(replica);
     const expires = value === null ? Infinity : ttlMs;
     const created = this.#createVersion(
@@ -344,7 +345,7 @@ class World {
 
   /** A store fetches the versions that a writer has seen before it creates the new version. */
   #catchUp(replica: Replica): void {
-    if (descends(replica.object?.clock ?? EMPTY_CLOCK, this.#context.seen.clock)) return;
+    if (descends(replica.object?.vector ?? EMPTY_VECTOR, this.#context.seen.vector)) return;
     for (const other of this.replicas) this.sync(other, replica);
   }
 
@@ -356,7 +357,7 @@ class World {
     // The sender changes only a counter that it has found. The counter may have expired since, and then lives on.
     // But nobody finds a counter that the expirer has deleted, whatever increments it had before.
     if (base?.value === null && (base.expires < Infinity || this.#open(known).length === 0)) return;
-    const created = this.#createVersion(replica, { value: encodeUtf8("ignored"), ageMs: 1 }, expires);
+    const created = this.#createVersion(replica, { value: encodeUtf8("ignored"), writtenAtMs: 1 }, expires);
     assert(created !== null);
     replica.known = known;
     const [value, age] = [base?.value ?? "0", base?.age ?? 0]; // a deleted value is written again, as 0
@@ -370,11 +371,11 @@ class World {
     const { object } = replica;
     const { tombstone, expiresMs = Infinity } = object === null ? {} : counted(object.siblings, Infinity);
     if (object === null || tombstone || expiresMs > 1000 * this.now) return;
-    const age = Math.max(...object.siblings.map(ageOf));
+    const age = Math.max(...object.siblings.map(writeTimeOf));
     const expires = expiresMs / 1000;
     const known = replica.known = this.#withoutOutlived(replica.known, object.siblings);
     const changed = this.#base(known)?.changed ?? 0;
-    const created = this.#createVersion(replica, { context: object.clock, ageMs: age }, expires);
+    const created = this.#createVersion(replica, { context: object.vector, writtenAtMs: age }, expires);
     this.#expiries.add(created!.id);
     const times = { age, changed: expiresMs, expires };
     this.#learn(replica, created!.id, { kind: "value", value: null, ...times, sees: this.#adds(known) });
@@ -386,7 +387,7 @@ class World {
     if (objects.length === 0) return;
     const merged = objects.reduce((a, b) => this.#core.merge(a, b));
     const known = from.reduce<Known>((all, { known }) => all.union(known), new Set());
-    this.#context = { seen: seenIn(merged), known: this.#withoutOutlived(known, merged.siblings) };
+    this.#context = { seen: causalContextOf(merged), known: this.#withoutOutlived(known, merged.siblings) };
   }
 
   /** Collect the old data of a replica, if it still holds the object on which all have agreed. */
@@ -441,7 +442,9 @@ function changing(change: (tally: Tally, write: Write) => Tally | null): Core["c
 
 const PLANTED: Record<string, Partial<Core>> = {
   "a set forgets which increments it has seen": {
-    createVersion: changing((tally, { adds, ageMs }) => adds || ageMs !== undefined ? tally : null),
+    createVersion: changing((tally, { adds, writtenAtMs }) =>
+      adds || writtenAtMs !== undefined ? tally : null
+    ),
   },
   "a set does not know which increments its client had seen": {
     createVersion: (local, { tally: _, ...write }) => createVersion(local, write),
@@ -450,19 +453,19 @@ const PLANTED: Record<string, Partial<Core>> = {
     createVersion: (local, write) => {
       const outcome = createVersion(local, write);
       if (!outcome.ok || !write.adds) return outcome;
-      const clock = withDot(outcome.object.clock, { actor: "c".repeat(32), counter: 5 });
-      return { ...outcome, object: { ...outcome.object, clock } };
+      const vector = withDot(outcome.object.vector, { writerId: "c".repeat(32), counter: 5 });
+      return { ...outcome, object: { ...outcome.object, vector } };
     },
   },
   "a change of the expiry counts as a new value": {
-    createVersion: changing((tally, { ageMs }) =>
-      ageMs === undefined ? tally : {
+    createVersion: changing((tally, { writtenAtMs }) =>
+      writtenAtMs === undefined ? tally : {
         ...tally,
         entries: tally.entries.map((one) => ({ ...one, seenCounter: one.counter, seenTotal: one.total })),
       }
     ),
   },
-  "a store that has lost its data continues with its old actor id": { actorAfterWipe: () => "" },
+  "a store that has lost its data continues with its old writer id": { actorAfterWipe: () => "" },
   "the increments that are added up are not marked as seen": {
     withoutHistory(object) {
       const short = withoutHistory(object);
@@ -470,7 +473,9 @@ const PLANTED: Record<string, Partial<Core>> = {
       if (!was || !is) return short;
       const { entries } = decodeTally(was);
       const all = decodeTally(is);
-      const mixed = all.entries.map((one) => entries.find(({ actor }) => actor === one.actor) ?? one);
+      const mixed = all.entries.map((one) =>
+        entries.find(({ writerId }) => writerId === one.writerId) ?? one
+      );
       const tally = encodeTally({ ...all, entries: mixed });
       return { ...short!, siblings: [{ ...short!.siblings[0]!, tally }] };
     },
@@ -531,9 +536,9 @@ Deno.test("counter: an increment is kept if it is made after the counter expired
 Deno.test("counter: of two values that were set in the same millisecond, the same one wins in either order", () => {
   const sibling = (text: string, expiresMs?: number) => {
     const value = encodeUtf8(text);
-    const dot = { actor: "aa".repeat(16), counter: 1 };
+    const dot = { writerId: "aa".repeat(16), counter: 1 };
     const write = {
-      context: EMPTY_CLOCK,
+      context: EMPTY_VECTOR,
       value,
       crc32c: crc32c(value),
       requestId: "bb".repeat(16),
@@ -557,8 +562,8 @@ Deno.test("counter: of two values that were set in the same millisecond, the sam
 Deno.test("counter: an increment expires with its value, even if the node that made it has a fast clock", () => {
   const write = (counter: number, text: string) => {
     const value = encodeUtf8(text);
-    const ids = { requestId: `${counter}`.padStart(32, "0"), dot: { actor: "a".repeat(32), counter } };
-    return { ...ids, context: EMPTY_CLOCK, value, crc32c: crc32c(value) };
+    const ids = { requestId: `${counter}`.padStart(32, "0"), dot: { writerId: "a".repeat(32), counter } };
+    return { ...ids, context: EMPTY_VECTOR, value, crc32c: crc32c(value) };
   };
   const set = createVersion(null, { ...write(1, "100"), wallMs: 1_000, expiresMs: 2_000 });
   assert(set.ok);
@@ -572,9 +577,12 @@ function replicaWith(letter: string, ...writes: (Partial<Write> & { text: string
   let object: StoredObject | null = null;
   for (const [n, { text, ...more }] of writes.entries()) {
     const value = text === null ? null : encodeUtf8(text);
-    const ids = { requestId: `${n}`.padStart(32, letter), dot: { actor: letter.repeat(32), counter: n + 1 } };
+    const ids = {
+      requestId: `${n}`.padStart(32, letter),
+      dot: { writerId: letter.repeat(32), counter: n + 1 },
+    };
     const write = { ...ids, value, crc32c: value === null ? 0 : crc32c(value), wallMs: 0, ...more };
-    const created = createVersion(object, { ...write, context: object?.clock ?? EMPTY_CLOCK });
+    const created = createVersion(object, { ...write, context: object?.vector ?? EMPTY_VECTOR });
     assert(created.ok);
     object = created.object;
   }
@@ -605,7 +613,7 @@ Deno.test("counter: if a node with a slow clock removes an expired counter, late
     "c",
     { text: "20", wallMs: 500, expiresMs: 6_000 },
     { text: "1", adds: true, wallMs: 600 },
-    { text: null, ageMs: 500, wallMs: 5_000, expiresMs: 6_000 },
+    { text: null, writtenAtMs: 500, wallMs: 5_000, expiresMs: 6_000 },
   );
   assertEquals(shownAfterExpiry(removed, addedAt(7_000)), ["5"]);
 });

@@ -14,18 +14,21 @@ import {
 } from "../../../storage/util/binary.ts";
 
 /** The round of tombstone collection in which the sender read or created an object. */
-export const stamp = u64;
+export const gcRound = u64;
 
 /** The tombstone collection round in which a replica read an object. Undefined is encoded as 0. */
-const heldStamp: Layout<number | undefined> = { ...stamp, write: (to, value) => stamp.write(to, value ?? 0) };
+const heldGcRound: Layout<number | undefined> = {
+  ...gcRound,
+  write: (to, value) => gcRound.write(to, value ?? 0),
+};
 
-const found = { stamp: heldStamp, object: rest };
+const found = { gcRound: heldGcRound, object: rest };
 
 /** The replica does not have the key. */
 const missing = { object: constant(null) };
 
 /** The replica's copy of the partition may lack acknowledged writes, so its answer does not count towards R. */
-const incomplete = { ok: constant(false), code: constant("not-whole") };
+const incomplete = { ok: constant(false), code: constant("incomplete") };
 
 /** The replica's ring epoch. Only sent with the error `wrong-epoch`: the partition's owners have changed. */
 const epoch = optional(2, u64);

@@ -7,7 +7,7 @@
  * Versions solve this. Among any R replicas, at least one took part in the last acknowledged write (R + W > N). So
  * every answer counts, and the merge of R answers contains that write and all writes that were concurrent with it.
  *
- * A replica that does not have the key counts, too. A replica with an incomplete partition (`not-whole`) does not
+ * A replica that does not have the key counts, too. A replica with an incomplete partition (`incomplete`) does not
  * count, but its object is merged.
  *
  * A sloppy read also asks the nodes that may hold hints for replicas that are away (Dynamo, section 4.6). A node
@@ -46,7 +46,7 @@ interface Held {
 }
 
 /** The meaning of a node's answer to a read. `silent`: the node failed, so it is unknown whether it has the key. */
-type Finding = Held | "nothing" | "unreadable" | "silent";
+type AnswerMeaning = Held | "nothing" | "unreadable" | "silent";
 
 const NOBODY: readonly NodeId[] = [];
 const NO_REPAIRS: readonly Repair[] = [];
@@ -72,16 +72,18 @@ export class ReadQuorum {
   /** The nodes that were asked: first the replicas, then nodes that may hold hints. */
   #asked: readonly NodeId[];
   /** The answers of the nodes in `#asked`, in the same order. An entry is undefined until the node has answered. */
-  readonly #findings: (Finding | undefined)[] = [];
+  readonly #findings: (AnswerMeaning | undefined)[] = [];
   /** The first answer that arrived. `#isMixed` is true if a later answer differs from it. */
-  #first: Finding | undefined;
+  #first: AnswerMeaning | undefined;
   #isMixed = false;
   #doubted = NOBODY;
   #heard = 0;
   #counted = 0;
   #merged: Held | null = null;
-  /** The lowest `stamp` of all answers. A stamp is the round of tombstone collection in which an object was read. */
-  stamp = Infinity;
+  /**
+   * The lowest `gcRound` of all answers. A GC round is the round of tombstone collection in which an object was read.
+   */
+  gcRound = Infinity;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
   constructor({ needed, replicas }: QuorumOptions) {
@@ -183,14 +185,14 @@ export class ReadQuorum {
     return typeof finding !== "object" || !includes(finding.object, merged.object);
   }
 
-  #meaningOf(answer: ReadAnswer): Finding {
-    if (!answer.ok && answer.code !== "not-whole") {
+  #meaningOf(answer: ReadAnswer): AnswerMeaning {
+    if (!answer.ok && answer.code !== "incomplete") {
       return answer.code === "unreadable" ? "unreadable" : "silent";
     }
     if (answer.object === null) return "nothing";
     // The merged object must count as old as its oldest part: replicas refuse objects that were read in an old round of
-    // tombstone collection (`stamp`), because such objects could bring back deleted values.
-    this.stamp = Math.min(this.stamp, answer.stamp ?? 0);
+    // tombstone collection (`gcRound`), because such objects could bring back deleted values.
+    this.gcRound = Math.min(this.gcRound, answer.gcRound ?? 0);
     const bytes = answer.object;
     for (const finding of this.#findings) {
       if (typeof finding === "object" && equalBytes(finding.bytes, bytes)) return finding;

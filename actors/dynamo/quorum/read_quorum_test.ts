@@ -7,17 +7,17 @@ import {
 } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import { type Clock, EMPTY_CLOCK } from "../object/version_vector.ts";
+import { EMPTY_VECTOR, type VersionVector } from "../object/version_vector.ts";
 import { createVersion, type StoredObject } from "../object/object.ts";
 import { merge } from "../object/merge.ts";
 import { decodeObject, encodeObject } from "../object/codec.ts";
 import {
   CORE,
+  type HistoryStep,
   type Replica,
-  type Step,
+  ReplicaWorld,
   steps,
   stepsWithRetries,
-  World,
 } from "../../replica_store/testing/history.ts";
 import type { ReadAnswer } from "./answers.ts";
 import { type QuorumOptions, ReadQuorum } from "./read_quorum.ts";
@@ -25,13 +25,13 @@ import { type QuorumOptions, ReadQuorum } from "./read_quorum.ts";
 const REPLICAS = ["n0", "n1", "n2", "n3"];
 
 /** How a replica answers a read. `damaged`: it reports success, but its object cannot be decoded. */
-type Mood = "ok" | "not-whole" | "damaged" | "unreadable" | "wrong-epoch" | "overloaded" | "unavailable";
+type Mood = "ok" | "incomplete" | "damaged" | "unreadable" | "wrong-epoch" | "overloaded" | "unavailable";
 const mood: fc.Arbitrary<Mood> = fc.oneof(
   { weight: 4, arbitrary: fc.constant("ok" as const) },
   {
     weight: 2,
     arbitrary: fc.constantFrom<Mood>(
-      "not-whole",
+      "incomplete",
       "damaged",
       "unreadable",
       "wrong-epoch",
@@ -44,7 +44,7 @@ const mood: fc.Arbitrary<Mood> = fc.oneof(
 function answerOf(object: StoredObject | null, mood: Mood): ReadAnswer {
   const bytes = object === null ? null : encodeObject(object);
   if (mood === "ok") return { ok: true, object: bytes };
-  if (mood === "not-whole") return { ok: false, code: mood, object: bytes };
+  if (mood === "incomplete") return { ok: false, code: mood, object: bytes };
   if (mood === "damaged") return { ok: true, object: Uint8Array.of(9, 9) };
   return mood === "wrong-epoch" ? { ok: false, code: mood, epoch: 7 } : { ok: false, code: mood };
 }
@@ -53,14 +53,14 @@ function answerOf(object: StoredObject | null, mood: Mood): ReadAnswer {
 const answers = fc.array(fc.tuple(fc.nat({ max: 4 }), mood), { maxLength: 8 });
 
 interface Case {
-  readonly world: World;
+  readonly world: ReplicaWorld;
   readonly needed: number;
   readonly answers: readonly (readonly [number, Mood])[];
 }
 
-const caseOf = (steps: fc.Arbitrary<Step[]>): fc.Arbitrary<Case> =>
+const caseOf = (steps: fc.Arbitrary<HistoryStep[]>): fc.Arbitrary<Case> =>
   fc.tuple(steps, fc.integer({ min: 1, max: 4 }), answers).map(([history, needed, answers]) => {
-    const world = new World(CORE);
+    const world = new ReplicaWorld(CORE);
     for (const step of history) world.step(step);
     return { world, needed, answers };
   });
@@ -88,7 +88,7 @@ function countsLikeTheTwin(make: Make) {
       assertEquals(quorum.settled(), first.size === REPLICAS.length);
       let known: Replica["known"] = new Set();
       for (const [index, mood] of first) {
-        if (mood === "ok" || mood === "not-whole") known = known.union(world.replicas[index]!.known);
+        if (mood === "ok" || mood === "incomplete") known = known.union(world.replicas[index]!.known);
       }
       const response = quorum.response()?.siblings.map((sibling) => sibling.requestId).sort() ?? [];
       assertEquals(response, world.current(known));
@@ -113,8 +113,8 @@ function repairsWhatIsStale(make: Make) {
     assertEquals(repairs.size, quorum.repairs().length);
     for (const [index, mood] of first) {
       const repair = repairs.get(`n${index}`);
-      const held = mood === "ok" || mood === "not-whole" ? world.replicas[index]!.object : null;
-      const answered = mood === "ok" || mood === "not-whole" || mood === "damaged" || mood === "unreadable";
+      const held = mood === "ok" || mood === "incomplete" ? world.replicas[index]!.object : null;
+      const answered = mood === "ok" || mood === "incomplete" || mood === "damaged" || mood === "unreadable";
       if (repair !== undefined) {
         assert(answered);
         const repaired = held === null ? repair : merge(held, repair);
@@ -169,7 +169,7 @@ class CountsIdenticalReplies extends ReadQuorum {
 
 class CountsIncomplete extends ReadQuorum {
   override add(replica: string, answer: ReadAnswer): void {
-    const counted = !answer.ok && answer.code === "not-whole"
+    const counted = !answer.ok && answer.code === "incomplete"
       ? { ok: true as const, object: answer.object }
       : answer;
     super.add(replica, counted);
@@ -178,7 +178,7 @@ class CountsIncomplete extends ReadQuorum {
 
 class IgnoresIncomplete extends ReadQuorum {
   override add(replica: string, answer: ReadAnswer): void {
-    const silent = !answer.ok && answer.code === "not-whole"
+    const silent = !answer.ok && answer.code === "incomplete"
       ? { ok: false, code: "unavailable" } as const
       : answer;
     super.add(replica, silent);
@@ -233,17 +233,22 @@ Deno.test("read quorum: planted bugs are detected: read repair skips replicas th
 
 // --- examples ---------------------------------------------------------------------------------------------
 
-function created(local: StoredObject | null, text: string, counter: number, context: Clock = EMPTY_CLOCK) {
+function created(
+  local: StoredObject | null,
+  text: string,
+  counter: number,
+  context: VersionVector = EMPTY_VECTOR,
+) {
   const value = encodeUtf8(text);
   const requestId = counter.toString(16).padStart(32, "0");
-  const dot = { actor: "a".repeat(32), counter };
+  const dot = { writerId: "a".repeat(32), counter };
   const outcome = createVersion(local, { context, value, crc32c: crc32c(value), requestId, wallMs: 0, dot });
   assert(outcome.ok);
   return outcome.object;
 }
 
 const v1 = created(null, "v1", 1);
-const v2 = created(v1, "v2", 2, v1.clock);
+const v2 = created(v1, "v2", 2, v1.vector);
 const ok = (object: StoredObject | null): ReadAnswer => answerOf(object, "ok");
 
 Deno.test("read quorum: with R = 2, if the replicas return v2, v1 and nothing, the read returns v2, although no two answers agree", () => {
@@ -286,10 +291,10 @@ Deno.test("read quorum: an object whose value does not match its CRC-32C does no
 Deno.test("read quorum: if one answer contains all writes, read repair reuses its encoded bytes", () => {
   const quorum = new ReadQuorum({ needed: 2, replicas: ["a", "b", "c"] });
   const bytes = encodeObject(v2);
-  quorum.add("a", { ok: true, object: encodeObject(v1), stamp: 7 });
-  quorum.add("b", { ok: true, object: bytes, stamp: 5 });
+  quorum.add("a", { ok: true, object: encodeObject(v1), gcRound: 7 });
+  quorum.add("b", { ok: true, object: bytes, gcRound: 5 });
   assertStrictEquals(quorum.repairs()[0]!.object, bytes);
-  assertEquals(quorum.stamp, 5, "the lowest stamp");
+  assertEquals(quorum.gcRound, 5, "the lowest gcRound");
 });
 
 Deno.test("read quorum: with two concurrent writes, only the replica that missed one is repaired", () => {
@@ -335,9 +340,9 @@ Deno.test("stand-ins: a read uses a hint only if the remaining replicas cannot g
 /** One version of a key, encoded. */
 function stored(): Uint8Array {
   const value = encodeUtf8("v");
-  const dot = { actor: "12".repeat(16), counter: 1 };
+  const dot = { writerId: "12".repeat(16), counter: 1 };
   const created = createVersion(null, {
-    context: EMPTY_CLOCK,
+    context: EMPTY_VECTOR,
     value,
     crc32c: crc32c(value),
     requestId: "34".repeat(16),

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import { EMPTY_CLOCK } from "../object/version_vector.ts";
+import { EMPTY_VECTOR } from "../object/version_vector.ts";
 import { createVersion } from "../object/object.ts";
 import { encodeObject } from "../object/codec.ts";
 import type { WriteAnswer, WriteRefusal } from "./answers.ts";
@@ -59,10 +59,10 @@ function acknowledgedIsRead(make: Make) {
   const some = fc.shuffledSubarray(["a", "b", "c"]);
   return fc.property(some, some, (keep, read) => {
     const value = encodeUtf8("bar");
-    const dot = { actor: "a".repeat(32), counter: 1 };
+    const dot = { writerId: "a".repeat(32), counter: 1 };
     const requestId = "1".repeat(32);
     const outcome = createVersion(null, {
-      context: EMPTY_CLOCK,
+      context: EMPTY_VECTOR,
       value,
       crc32c: crc32c(value),
       requestId,

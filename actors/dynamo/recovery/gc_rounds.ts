@@ -2,9 +2,9 @@
  * Tombstones are removed in numbered rounds, which `actors/repair/collector.ts` explains. This module remembers how far
  * this node has come. It saves three round numbers on disk, each before the node acts on it:
  *
- * - `announced`: the node attaches this number, the stamp, to every object that it sends.
- * - `closed`: the node's hint store has no objects with a lower stamp, and refuses them.
- * - `sealed`: the node's replica store refuses objects with a lower stamp.
+ * - `announced`: the node attaches this number, the GC round, to every object that it sends.
+ * - `closed`: the node's hint store has no objects with a lower GC round, and refuses them.
+ * - `sealed`: the node's replica store refuses objects with a lower GC round.
  *
  * A node is `sure` if it knows that these numbers are up to date; `actors/dynamo/recovery/trust.ts` decides this. If it
  * is not sure, it copies them from a member that is sure, or else asks all members. While it waits for the numbers:
@@ -34,7 +34,7 @@ export interface RoundsReport extends Rounds {
   readonly isSure: boolean;
 }
 
-export interface CollectionOptions {
+export interface GcRoundsOptions {
   readonly node: NodeId;
   readonly known: Rounds;
   readonly trust: TrustKeeper;
@@ -46,19 +46,19 @@ export interface CollectionOptions {
 export const NO_ROUNDS: Rounds = { announced: 0, closed: 0, sealed: 0 };
 
 /**
- * Whether an incoming object is too old to accept, because it could bring back a deleted value. `stamp` is the
+ * Whether an incoming object is too old to accept, because it could bring back a deleted value. `gcRound` is the
  * tombstone collection round in which the object was read. `sealed` is the oldest round that the store still accepts.
  */
-export function isStale(stamp: number, sealed: number): boolean {
-  return stamp < sealed;
+export function isStale(gcRound: number, sealed: number): boolean {
+  return gcRound < sealed;
 }
 
-export class Collection {
+export class GcRounds {
   #rounds: Rounds;
   /** Each other member's last reported progress in tombstone collection. Used only while this node catches up. */
   readonly #heard = new Map<NodeId, RoundsReport>();
 
-  constructor(readonly options: CollectionOptions) {
+  constructor(readonly options: GcRoundsOptions) {
     this.#rounds = options.known;
   }
 

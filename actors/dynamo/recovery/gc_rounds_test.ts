@@ -3,7 +3,7 @@ import { testTrust } from "../../node/testing/trust.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import { Collection, NO_ROUNDS, type Rounds } from "./gc_rounds.ts";
+import { GcRounds, NO_ROUNDS, type Rounds } from "./gc_rounds.ts";
 import { createVersion } from "../object/object.ts";
 import { merge } from "../object/merge.ts";
 import { encodeObject } from "../object/codec.ts";
@@ -19,8 +19,8 @@ function collectionOf(
   rounds: SavedTrust["rounds"],
   known: Rounds = NO_ROUNDS,
   saved: Rounds[] = [],
-): Collection {
-  return new Collection({
+): GcRounds {
+  return new GcRounds({
     node: IDS[0]!,
     known,
     trust: testTrust({ rounds }),
@@ -32,20 +32,20 @@ function collectionOf(
   });
 }
 
-const mayTake = ({ options }: Collection) => options.trust.now.mayTake;
+const mayTake = ({ options }: GcRounds) => options.trust.now.mayTake;
 
 /** A tombstone that replaces the version of `objectOf`. */
 function tombstoneOf(text: string) {
-  const before = { actor: "cd".repeat(16), counter: 1 };
+  const before = { writerId: "cd".repeat(16), counter: 1 };
   const made = createVersion(null, write(text, "01", before));
   assert(made.ok);
-  const dot = { actor: "cd".repeat(16), counter: 2 };
-  const outcome = createVersion(made.object, { ...write(null, "03", dot), context: made.object.clock });
+  const dot = { writerId: "cd".repeat(16), counter: 2 };
+  const outcome = createVersion(made.object, { ...write(null, "03", dot), context: made.object.vector });
   assert(outcome.ok);
   return outcome.object;
 }
 
-function write(text: string | null, id: string, dot: { actor: string; counter: number }) {
+function write(text: string | null, id: string, dot: { writerId: string; counter: number }) {
   const value = text === null ? null : encodeUtf8(text);
   const sum = value === null ? 0 : crc32c(value);
   return { context: [], value, crc32c: sum, requestId: id.repeat(16), wallMs: 1, dot };
@@ -66,7 +66,7 @@ Deno.test("tombstone collection: collections are numbered; a node saves the numb
 Deno.test("tombstone collection: a node does not start a collection if it cannot save the collection's number on disk", async () => {
   const save = () => Promise.reject(new Error("the disk is full"));
   const options = { node: IDS[0]!, known: NO_ROUNDS, trust: testTrust(), members: () => IDS, save } as const;
-  const one = new Collection(options);
+  const one = new GcRounds(options);
   assertEquals([await one.announce(1), one.announced], [false, 0]);
 });
 
@@ -108,10 +108,10 @@ Deno.test("tombstone collection: a member that missed a completed collection ass
     const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 2 });
     one.options.trust.onOlderCopy = () => alarms++;
     one.hear(IDS[1]!, { announced: sealed, closed: sealed, sealed, isSure: true });
-    return { alarms, mayTake: mayTake(one), stamp: one.announced };
+    return { alarms, mayTake: mayTake(one), gcRound: one.announced };
   };
-  assertEquals(afterReport(3), { alarms: 0, mayTake: true, stamp: 3 });
-  assertEquals(afterReport(4), { alarms: 1, mayTake: false, stamp: 3 });
+  assertEquals(afterReport(3), { alarms: 0, mayTake: true, gcRound: 3 });
+  assertEquals(afterReport(4), { alarms: 1, mayTake: false, gcRound: 3 });
 });
 
 Deno.test("tombstone collection: a new node learns from the member that admits it which tombstones were collected", () => {
@@ -142,40 +142,40 @@ Deno.test("a late tombstone does not delete a new value of a key whose tombstone
   assert(isDeleted(tombstone));
   // The key was collected, and the same actor writes it again. The actor's counter runs over all keys, so the
   // tombstone does not cover the new dot.
-  const reborn = createVersion(null, write("new", "04", { actor: "cd".repeat(16), counter: 3 }));
+  const reborn = createVersion(null, write("new", "04", { writerId: "cd".repeat(16), counter: 3 }));
   assert(reborn.ok);
   for (const [a, b] of [[reborn.object, tombstone], [tombstone, reborn.object]] as const) {
     const values = merge(a, b).siblings.filter((sibling) => !sibling.tombstone);
     assertEquals(values.map(({ value }) => new TextDecoder().decode(value)), ["new"]);
   }
   // If the counter began again with each new key, as in Riak, the tombstone would delete the new value.
-  const reissued = createVersion(null, write("new", "04", { actor: "cd".repeat(16), counter: 1 }));
+  const reissued = createVersion(null, write("new", "04", { writerId: "cd".repeat(16), counter: 1 }));
   assert(reissued.ok);
   assertEquals(isDeleted(merge(reissued.object, tombstone)), true);
 });
 
 Deno.test("replica store: both writes and anti-entropy refuse an object that was read before the last garbage collection of tombstones", async () => {
   const stage = await storeStage({ others: OTHERS, lossy: true });
-  const { store, collection } = stage;
-  for (const step of ["announce", "close", "seal"] as const) assert(await collection[step](2));
+  const { store, gcRounds } = stage;
+  for (const step of ["announce", "close", "seal"] as const) assert(await gcRounds[step](2));
   const entries = [{ key: KEY, object: objectOf("v") }];
   await stage.write(objectOf("v"), 1, 1);
   await stage.write(objectOf("v"), 2, 2);
   assertEquals(stage.heard, ["1 wrote collected", "2 wrote ok"]);
   const merged = { partition: 0, epoch: 1, entries };
-  assertEquals(await store.ask("treeMerge", { ...merged, stamp: 1 }, ASK), "refused");
-  assertEquals(await store.ask("treeMerge", { ...merged, stamp: 2 }, ASK), "taken");
-  const { stamp } = await store.ask("treeObjects", { partition: 0, epoch: 1, keys: [KEY] }, ASK);
-  assertEquals(stamp, 2);
+  assertEquals(await store.ask("treeMerge", { ...merged, gcRound: 1 }, ASK), "refused");
+  assertEquals(await store.ask("treeMerge", { ...merged, gcRound: 2 }, ASK), "taken");
+  const { gcRound } = await store.ask("treeObjects", { partition: 0, epoch: 1, keys: [KEY] }, ASK);
+  assertEquals(gcRound, 2);
   await stage.stop();
 });
 
 Deno.test("replica store: anti-entropy refuses an object that its sender read before the last completed tombstone collection", async () => {
   const stage = await storeStage({ others: OTHERS });
-  for (const step of ["announce", "close", "seal"] as const) assert(await stage.collection[step](2));
-  const merge = async (stamp: number) => {
+  for (const step of ["announce", "close", "seal"] as const) assert(await stage.gcRounds[step](2));
+  const merge = async (gcRound: number) => {
     const entries = [{ key: KEY, object: objectOf("v") }];
-    const answer = await stage.store.ask("treeMerge", { partition: 0, epoch: 1, entries, stamp }, ASK);
+    const answer = await stage.store.ask("treeMerge", { partition: 0, epoch: 1, entries, gcRound }, ASK);
     const held = await stage.store.ask("inspect", { key: KEY, partition: 0 }, ASK);
     return [answer, "object" in held && held.object !== null];
   };
@@ -211,7 +211,7 @@ Deno.test("replica store: a partition that may be outdated is neither served nor
     assertEquals([sent.ok, await held()], [false, false]);
     stage.store.tell("resolve", { partition: 0, isRebuilt });
     await settled();
-    const later = createVersion(null, write("x", "06", { actor: "ef".repeat(16), counter: 1 }));
+    const later = createVersion(null, write("x", "06", { writerId: "ef".repeat(16), counter: 1 }));
     assert(later.ok);
     await stage.write(encodeObject(later.object), 4);
     assertEquals(stage.heard, ["1 wrote ok", "2 wrote unavailable", "3 created unavailable", "4 wrote ok"]);

@@ -17,7 +17,8 @@
  * member that has just joined, or runs on an older copy itself, knows neither. It confirms the node, until another
  * member objects.
  *
- * {@link atStart} and {@link after} collect the {@link Evidence}, and {@link trustOf} turns it into the {@link Trust}.
+ * {@link atStart} and {@link after} collect the {@link TrustEvidence}, and {@link decideTrust} turns it into the {@link
+ * Trust}.
  */
 
 import type { Damage } from "../../../storage/engine/engine.ts";
@@ -87,7 +88,7 @@ export interface PlaceInRing {
 }
 
 /** The facts that show whether a node's data directory is up to date. They are collected from the node's start on. */
-export interface Evidence extends SavedTrust, PlaceInRing {
+export interface TrustEvidence extends SavedTrust, PlaceInRing {
   /** True if the data directory was moved or restored, until all members have checked that it is up to date. */
   readonly isCopy: boolean;
   /** Whether the node was the only member at its start. Then no other node can tell that its directory is outdated. */
@@ -132,14 +133,14 @@ export type TrustEvent =
 export function atStart(
   saved: SavedTrust,
   { hasRounds, ...found }: PlaceInRing & { readonly isCopy: boolean; readonly hasRounds: boolean },
-): Evidence {
+): TrustEvidence {
   const wasAlone = found.others.length === 0;
   const rounds = saved.rounds === "sure" && !hasRounds && !wasAlone ? "new" : saved.rounds;
   return { ...saved, ...found, rounds, wasAlone, acceptedBy: [], hasComparedRounds: false };
 }
 
 /** Returns the facts about the data directory, updated with an event. May return `known` itself if nothing changes. */
-export function after(known: Evidence, event: TrustEvent): Evidence {
+export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
   // After a rollback, ignore the events `refilled` and `outdated` until the store has checked all its partitions.
   const isStoreBehind = known.outdated === "all";
   switch (event.kind) {
@@ -162,7 +163,7 @@ export function after(known: Evidence, event: TrustEvent): Evidence {
     case "missedRound":
       // A missed round of tombstone collection usually means that the data directory is an older copy. A joining node
       // keeps its right to vote, because it can miss a round with an intact directory (simulation seed 9501037).
-      return { ...known, ...NO_TRUST, remembersVotes: known.isJoining && trustOf(known).mayVote };
+      return { ...known, ...NO_TRUST, remembersVotes: known.isJoining && decideTrust(known).mayVote };
     case "voteRestored":
       return { ...known, remembersVotes: true };
     case "storeChecked":
@@ -177,7 +178,7 @@ export function after(known: Evidence, event: TrustEvent): Evidence {
 }
 
 /** Decides from the evidence whether the node may vote on rings, serve data and accept objects. */
-export function trustOf(known: Evidence): Trust {
+export function decideTrust(known: TrustEvidence): Trust {
   const { remembersVotes, isCopy, missing, outdated, rounds, others } = known;
   const isConfirmed = isChecked(known) && outdated !== "all";
   const knowsCollected = rounds === "sure" || others.length === 0;
@@ -197,7 +198,7 @@ export function trustOf(known: Evidence): Trust {
  * Whether other members have checked if this node's data directory is an older copy. The check needs gossip from one
  * member, and a handshake with one member. A moved or restored directory needs a handshake with all members.
  */
-export function isChecked(known: Evidence): boolean {
+export function isChecked(known: TrustEvidence): boolean {
   const { others, gone, isCopy, wasAlone, acceptedBy, hasComparedRounds } = known;
   const asked = others.filter((id) => !gone.includes(id));
   if (asked.length === 0 || wasAlone && !isCopy) return true;

@@ -6,13 +6,13 @@ import { CONFIRMED, testTrust } from "../../node/testing/trust.ts";
 import {
   after,
   atStart,
-  type Evidence,
+  decideTrust,
   FULL_TRUST,
   NO_TRUST,
   type SavedTrust,
   type TrustEvent,
+  type TrustEvidence,
   trustInStore,
-  trustOf,
 } from "./trust.ts";
 import { JournalTrustKeeper } from "../../node/trust_keeper.ts";
 import { savedTrust, trustRecord } from "../../node/trust_record.ts";
@@ -20,7 +20,8 @@ import { savedTrust, trustRecord } from "../../node/trust_record.ts";
 const FOUND = { others: ["a", "b"], gone: [], isJoining: false, isCopy: false, hasRounds: true };
 const COMPARED = { kind: "comparedRounds" } as const;
 const accepted = (member: string) => ({ kind: "accepted", member }) as const;
-const trustAfter = (known: Evidence, ...events: TrustEvent[]) => trustOf(events.reduce(after, known));
+const trustAfter = (known: TrustEvidence, ...events: TrustEvent[]) =>
+  decideTrust(events.reduce(after, known));
 
 function read(record: readonly Fact[]): SavedTrust {
   const facts = new Map(record);
@@ -74,20 +75,23 @@ Deno.test("trust in the data directory: a node on an outdated copy stops voting,
   } as const;
   for (const kind of ["forgotStart", "missedRound"] as const) {
     const older = after(CONFIRMED, { kind });
-    assertEquals(trustOf(older), nothing);
+    assertEquals(decideTrust(older), nothing);
     assertEquals(trustAfter(older, { kind: "voteRestored" }), { ...nothing, mayVote: true });
     const checked = after(older, { kind: "storeChecked", missing: "any", outdated: [4] });
-    assertEquals(trustOf(checked), { ...nothing, outdated: [4], isConfirmed: true });
+    assertEquals(decideTrust(checked), { ...nothing, outdated: [4], isConfirmed: true });
     const rest: TrustEvent[] = [{ kind: "learnedRounds" }, { kind: "outdated", partitions: [] }, {
       kind: "refilled",
     }];
-    assertEquals(trustAfter(checked, ...rest), { ...trustOf(CONFIRMED), mayVote: false });
+    assertEquals(trustAfter(checked, ...rest), { ...decideTrust(CONFIRMED), mayVote: false });
   }
 });
 
 Deno.test("trust in the data directory: if the directory is an outdated copy, the store's reports of repairs are ignored until it has checked all partitions", () => {
   const older = after(CONFIRMED, { kind: "forgotStart" });
-  assertEquals(trustAfter(older, { kind: "refilled" }, { kind: "outdated", partitions: [] }), trustOf(older));
+  assertEquals(
+    trustAfter(older, { kind: "refilled" }, { kind: "outdated", partitions: [] }),
+    decideTrust(older),
+  );
 });
 
 Deno.test("trust in the data directory: a joining node may vote on rings after it missed a tombstone collection, but not if its journal lacks one of its starts", () => {
@@ -103,7 +107,7 @@ Deno.test("trust in the data directory: a joining node may vote on rings after i
 });
 
 Deno.test("trust in the data directory: a node that does not know the latest tombstone collection accepts data if it is new, but not if it may have forgotten", () => {
-  const claims = (known: Evidence) => {
+  const claims = (known: TrustEvidence) => {
     const { knowsCollected, mayTake } = trustAfter(known, accepted("a"), COMPARED);
     return [knowsCollected, mayTake];
   };
@@ -131,7 +135,7 @@ Deno.test("trust in the data directory: the state that is saved in the node's jo
 });
 
 Deno.test("trust in the data directory: the saved state has the bytes given in FORMAT.md, and unknown bytes mean that the node may have forgotten anything", () => {
-  const names = ["abstains", "not-whole", "unsure", "suspects"];
+  const names = ["abstains", "incomplete", "unsure", "suspects"];
   const filled = (...bytes: number[]) => names.map((name): Fact => [name, Uint8Array.from(bytes)]);
   assertEquals([trustRecord(FULL_TRUST), trustRecord(NO_TRUST)], [filled(), filled(1)]);
   assertEquals([read([]), read(filled(9))], [FULL_TRUST, NO_TRUST]);

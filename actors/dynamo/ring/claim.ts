@@ -32,11 +32,11 @@
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { murmur3 } from "../../../storage/util/murmur3.ts";
-import { Flow } from "./flow.ts";
+import { FlowNetwork } from "./flow.ts";
 import type { Member } from "./ring.ts";
 
 /** An assignment of partitions to members. */
-export interface Ownership {
+export interface Assignment {
   /** The members, sorted by id. */
   readonly members: readonly Member[];
   /** The owners of each partition, as indexes into `members`. */
@@ -49,10 +49,10 @@ export interface ClaimInput {
   readonly partitions: number;
   /** The number of owners of each partition, if there are enough members. */
   readonly n: number;
-  readonly previous?: Ownership;
+  readonly previous?: Assignment;
 }
 
-type Range = { readonly least: number; readonly most: number };
+type Bounds = { readonly least: number; readonly most: number };
 
 /** The owners of every partition, in preference order, as indexes into `members`. Equal input gives equal output. */
 export function claim(input: ClaimInput): number[][] {
@@ -71,7 +71,7 @@ export function claim(input: ClaimInput): number[][] {
  * Returns, for each zone, the minimum and maximum number of replicas of one partition that the zone may hold. Replicas
  * are dealt to the zones round-robin. A zone is skipped once each of its members has a replica.
  */
-function spreadOver(sizes: readonly number[], copies: number): Range[] {
+function spreadOver(sizes: readonly number[], copies: number): Bounds[] {
   let rounds = 0;
   let dealt = 0;
   while (dealt < copies) {
@@ -84,7 +84,7 @@ function spreadOver(sizes: readonly number[], copies: number): Range[] {
 }
 
 /** The limits for an assignment: partitions per member (`members`), and replicas of a partition per zone (`spread`). */
-type Shares = { readonly members: readonly Range[]; readonly spread: readonly Range[] };
+type Shares = { readonly members: readonly Bounds[]; readonly spread: readonly Bounds[] };
 
 /** The cost of giving one more partition to a member that has `count` partitions. The cheapest member gets it. */
 function price(count: number, { weight }: Member): number {
@@ -96,7 +96,7 @@ function shareOut(
   input: ClaimInput,
   copies: number,
   zones: readonly number[][],
-  spread: readonly Range[],
+  spread: readonly Bounds[],
 ): number[] {
   const { members, partitions } = input;
   const counts = new Array<number>(members.length).fill(0);
@@ -138,7 +138,7 @@ function rangesAround(
   { members, partitions }: ClaimInput,
   counts: readonly number[],
   zones: readonly number[][],
-  spread: readonly Range[],
+  spread: readonly Bounds[],
 ): Shares {
   // For a member, `last` returns the `price` of its latest partition, and `next` the price of one more partition.
   const last = (member: number) =>
@@ -155,7 +155,7 @@ function rangesAround(
   const going = growing.length > 0
     ? Math.min(...growing.map((margin) => margin.next))
     : Math.max(0, ...shrinking.map((margin) => margin.last));
-  const ranges = new Array<Range>(members.length);
+  const ranges = new Array<Bounds>(members.length);
   const fixed = zones.map((zone, z) => {
     const margin = margins[z]!;
     const own = Math.min(Math.max(going, margin.last), margin.next);
@@ -181,14 +181,14 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
   // partition followed by its zones.
   const [source, sink, firstMember, firstPartition] = [0, 1, 2, 2 + members.length];
   const stride = 1 + zones.length;
-  const flow = new Flow(
+  const flow = new FlowNetwork(
     firstPartition + stride * partitions,
     2 * members.length + partitions * (1 + 2 * zones.length + members.length),
   );
   // The penalty for each replica that a member or zone gets above its minimum. The penalty exceeds the cost of moving
   // all replicas, so the min-cost flow satisfies every minimum first.
   const above = 1 + partitions * copies;
-  const between = (from: number, to: number, { least, most }: Range) => {
+  const between = (from: number, to: number, { least, most }: Bounds) => {
     if (least > 0) flow.arc(from, to, least, 0);
     if (most > least) flow.arc(from, to, most - least, above);
   };

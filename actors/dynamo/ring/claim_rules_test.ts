@@ -6,7 +6,7 @@
  */
 
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
-import { claim, type Ownership } from "./claim.ts";
+import { type Assignment, claim } from "./claim.ts";
 import { movesBetween } from "./plan.ts";
 import type { Member } from "./ring.ts";
 
@@ -20,13 +20,13 @@ function membersOf(words: string): Member[] {
   }));
 }
 
-function claimed(words: string, partitions: number, n: number, previous?: Ownership): Ownership {
+function claimed(words: string, partitions: number, n: number, previous?: Assignment): Assignment {
   const members = membersOf(words);
   return { members, owners: claim({ members, partitions, n, ...(previous && { previous }) }) };
 }
 
 /** The number of partitions that each member owns. */
-function countsOf({ members, owners }: Ownership): number[] {
+function countsOf({ members, owners }: Assignment): number[] {
   return members.map((_, member) => owners.filter((list) => list.includes(member)).length);
 }
 

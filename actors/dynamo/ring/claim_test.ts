@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { claim, type ClaimInput, type Ownership } from "./claim.ts";
+import { type Assignment, claim, type ClaimInput } from "./claim.ts";
 import { movesBetween } from "./plan.ts";
 import type { Member } from "./ring.ts";
 
@@ -64,12 +64,12 @@ function isSpread(members: readonly Member[], counts: ReadonlyMap<string, number
   return Math.max(...counts.values()) <= least + 1;
 }
 
-function countsOf({ members, owners }: Ownership): number[] {
+function countsOf({ members, owners }: Assignment): number[] {
   return members.map((_, m) => owners.filter((list) => list.includes(m)).length);
 }
 
 /** Returns how uneven an assignment is: SCALE times the sum of count^2 / weight. The lowest value is best. */
-function unevenness(ownership: Ownership): number {
+function unevenness(ownership: Assignment): number {
   return countsOf(ownership).reduce((sum, c, m) => sum + SCALE * c * c / ownership.members[m]!.weight, 0);
 }
 
@@ -88,7 +88,7 @@ function unsound(
 }
 
 /** The previous assignment. Without one, nobody owned any partition. */
-function previousOf({ previous, partitions }: ClaimInput): Ownership {
+function previousOf({ previous, partitions }: ClaimInput): Assignment {
   return previous ?? { members: [], owners: Array.from({ length: partitions }, () => []) };
 }
 
@@ -243,7 +243,7 @@ Deno.test("placement: if nothing changes, no partition moves", () => {
 });
 
 Deno.test("placement: in a cluster that grew node by node, members are the first owner about equally often", () => {
-  let previous: Ownership = { members: [], owners: [] };
+  let previous: Assignment = { members: [], owners: [] };
   for (let size = 1; size <= 10; size++) {
     const members = membersOf(Array.from({ length: size }, () => [0, 1] as const));
     previous = { members, owners: claim({ members, partitions: 1024, n: 3, previous }) };

@@ -8,7 +8,7 @@
  */
 
 /** A flow network. Each arc has a capacity and a cost, which are integers of at least 0. */
-export class Flow {
+export class FlowNetwork {
   readonly #nodes: number;
   /** The target node of each arc. Arc number i is stored at index 2i, and its reverse (residual) arc at 2i + 1. */
   readonly #to: Int32Array;
@@ -37,7 +37,7 @@ export class Flow {
     this.#closed = new Uint8Array(nodes);
   }
 
-  /** Adds an arc. Returns its number, for {@link Flow.carried}. */
+  /** Adds an arc. Returns its number, for {@link FlowNetwork.carried}. */
   arc(from: number, to: number, capacity: number, cost: number): number {
     const arc = this.#half(from, to, capacity, cost);
     this.#half(to, from, 0, -cost);

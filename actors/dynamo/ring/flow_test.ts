@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { Flow } from "./flow.ts";
+import { FlowNetwork } from "./flow.ts";
 
 type Arc = readonly [from: number, to: number, capacity: number, cost: number];
 
@@ -7,7 +7,7 @@ type Arc = readonly [from: number, to: number, capacity: number, cost: number];
  * Sends as much as possible from node 0 to the last node. Returns how many units arrive, and what each arc carries.
  */
 function send(nodes: number, ...arcs: Arc[]) {
-  const flow = new Flow(nodes, arcs.length);
+  const flow = new FlowNetwork(nodes, arcs.length);
   const numbers = arcs.map((arc) => flow.arc(...arc));
   const sent = flow.send(0, nodes - 1);
   return { sent, carried: numbers.map((arc) => flow.carried(arc)) };

@@ -14,7 +14,7 @@ import {
   receiversOf,
   sourcesOf,
 } from "./moves.ts";
-import { type Change, plan } from "./plan.ts";
+import { type MembershipChange, plan } from "./plan.ts";
 import { isColocated } from "./testing/rings.ts";
 import { checkRing, createRing, type Member, ownersOf, type Ring } from "./ring.ts";
 import { decodeRing, encodeRing } from "./ring_codec.ts";
@@ -50,9 +50,9 @@ function finish(from: Ring): Ring {
   return ring;
 }
 
-function changeOf(ring: Ring, kind: number, pick: number, i: number): Change {
+function changeOf(ring: Ring, kind: number, pick: number, i: number): MembershipChange {
   const victim = ring.members[pick % ring.members.length]!.id;
-  const changes: Change[] = [
+  const changes: MembershipChange[] = [
     { kind: "join", member: member(i) },
     { kind: "leave", id: victim },
     { kind: "replace", id: victim, member: member(i) },
@@ -304,7 +304,7 @@ Deno.test("ring change: a partition does not move if all its new owners have fai
 });
 
 /** Returns the first ring of a change in a cluster of the members 1 to 4. */
-function beginWithFour(change: Change): Ring {
+function beginWithFour(change: MembershipChange): Ring {
   const four = [2, 3, 4].reduce((ring, i) => {
     const planned = plan(ring, { kind: "join", member: member(i) });
     assert(planned.ok);

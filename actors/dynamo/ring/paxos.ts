@@ -47,18 +47,18 @@ import {
   bytes,
   flag,
   hexId,
+  type Infer,
   integer,
   nullable,
   record,
-  type Shaped,
   tagged,
   text,
-} from "../../../storage/util/shape.ts";
+} from "../../../storage/util/schema.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 
 /** Identifies one attempt to get a ring chosen. Ballots are ordered by `round`, and then by the random `proposal`. */
-export const ballotShape = record({ round: integer(1), proposal: hexId(16) });
-export type Ballot = Shaped<typeof ballotShape>;
+export const ballotSchema = record({ round: integer(1), proposal: hexId(16) });
+export type Ballot = Infer<typeof ballotSchema>;
 
 /** A member's Paxos acceptor state in the vote on the next ring. */
 export interface Acceptor {
@@ -72,41 +72,41 @@ export interface Acceptor {
 }
 
 /** A ring, as `ring_codec.ts` encodes it. */
-export const ringShape = bytes(LIMITS.frameBytes);
+export const ringSchema = bytes(LIMITS.frameBytes);
 
 /** Phase 1 of the vote: asks a member to ignore lower ballots. */
 export const prepareRequest = record({
-  ballot: ballotShape,
+  ballot: ballotSchema,
   /** The proposer's current ring. A member with an older ring adopts it first. */
-  ring: ringShape,
+  ring: ringSchema,
   /** If true, a member that holds no data must block client writes until the vote is over, so that it stays empty. */
   fence: flag,
 });
-export type PrepareRequest = Shaped<typeof prepareRequest>;
+export type PrepareRequest = Infer<typeof prepareRequest>;
 
 /** Phase 2 of the vote: asks a member to accept a ring. */
-export const acceptRequest = record({ ballot: ballotShape, ring: ringShape });
-export type AcceptRequest = Shaped<typeof acceptRequest>;
+export const acceptRequest = record({ ballot: ballotSchema, ring: ringSchema });
+export type AcceptRequest = Infer<typeof acceptRequest>;
 
 /** Why a node does not vote in a ballot. */
 const refusals = {
   /** The node has promised a higher ballot. */
-  outbid: { promised: ballotShape },
+  outbid: { promised: ballotSchema },
   /** The vote is over, and `ring` is the chosen ring or a later one. */
-  "newer-ring": { ring: ringShape },
+  "newer-ring": { ring: ringSchema },
   /** The node cannot take part, for example because it is not a member. */
   refused: { message: text(1024) },
 };
 export type NoVote = Exclude<AcceptReply, { kind: "accepted" }>;
 
 export const prepareReply = tagged("kind", {
-  promise: { ballot: ballotShape, accepted: nullable(acceptRequest), holdsData: flag },
+  promise: { ballot: ballotSchema, accepted: nullable(acceptRequest), holdsData: flag },
   ...refusals,
 });
-export type PrepareReply = Shaped<typeof prepareReply>;
+export type PrepareReply = Infer<typeof prepareReply>;
 
-export const acceptReply = tagged("kind", { accepted: { ballot: ballotShape }, ...refusals });
-export type AcceptReply = Shaped<typeof acceptReply>;
+export const acceptReply = tagged("kind", { accepted: { ballot: ballotSchema }, ...refusals });
+export type AcceptReply = Infer<typeof acceptReply>;
 
 /** Returns a negative number if `a` is lower than `b`. Null is lower than any ballot. */
 export function compareBallots(a: Ballot | null, b: Ballot | null): number {
@@ -134,13 +134,15 @@ export function leftBy(ring: Ring, next: Ring): NodeId[] | null {
 }
 
 /** The state of a member that has not voted on the successor of `ring` yet. */
-export function acceptorOf(ring: Ring): Acceptor {
+export function createAcceptor(ring: Ring): Acceptor {
   return { ring, promised: null, accepted: null, fenced: null };
 }
 
 /** The new state of a member that receives a ring. Only a newer ring of the same cluster changes the state. */
 export function learnRing(acceptor: Acceptor, ring: Ring): Acceptor {
-  return ring.epoch > acceptor.ring.epoch && isSameCluster(acceptor.ring, ring) ? acceptorOf(ring) : acceptor;
+  return ring.epoch > acceptor.ring.epoch && isSameCluster(acceptor.ring, ring)
+    ? createAcceptor(ring)
+    : acceptor;
 }
 
 /** Returns the same ring with the next epoch. Proposing it ends an open vote without changing the membership. */

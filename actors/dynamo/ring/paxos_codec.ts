@@ -1,14 +1,14 @@
 /** How a node's journal stores the node's vote on the next ring. */
 
 import { decodeMsgpack, encodeMsgpack, MsgpackError } from "../../../storage/util/msgpack.ts";
-import { nullable, record, shape, ShapeError } from "../../../storage/util/shape.ts";
-import { type Acceptor, acceptRequest, ballotShape, ringShape } from "./paxos.ts";
+import { nullable, record, schema, SchemaError } from "../../../storage/util/schema.ts";
+import { type Acceptor, acceptRequest, ballotSchema, ringSchema } from "./paxos.ts";
 import type { Ring } from "./ring.ts";
 import { decodeRing, encodeRing } from "./ring_codec.ts";
 
-const ballot = nullable(ballotShape);
+const ballot = nullable(ballotSchema);
 const stored = record({
-  ring: ringShape,
+  ring: ringSchema,
   promised: ballot,
   accepted: nullable(acceptRequest),
   fenced: ballot,
@@ -27,11 +27,11 @@ export type DecodedAcceptor =
 /** Decodes a member's Paxos acceptor state. If the bytes are damaged, `ok` is false; the function never throws. */
 export function decodeAcceptor(bytes: Uint8Array): DecodedAcceptor {
   try {
-    const { ring, promised, accepted, fenced } = shape(stored, decodeMsgpack(bytes));
+    const { ring, promised, accepted, fenced } = schema(stored, decodeMsgpack(bytes));
     const vote = accepted && { ballot: accepted.ballot, ring: soundRing(accepted.ring) };
     return { ok: true, acceptor: { ring: soundRing(ring), promised, accepted: vote, fenced } };
   } catch (error) {
-    if (error instanceof MsgpackError || error instanceof ShapeError) {
+    if (error instanceof MsgpackError || error instanceof SchemaError) {
       return { ok: false, message: error.message };
     }
     throw error;
@@ -40,6 +40,6 @@ export function decodeAcceptor(bytes: Uint8Array): DecodedAcceptor {
 
 function soundRing(bytes: Uint8Array): Ring {
   const decoded = decodeRing(bytes);
-  if (!decoded.ok) throw new ShapeError("ring", `a valid ring (${decoded.message})`, bytes);
+  if (!decoded.ok) throw new SchemaError("ring", `a valid ring (${decoded.message})`, bytes);
   return decoded.ring;
 }

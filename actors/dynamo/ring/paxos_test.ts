@@ -9,10 +9,10 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SimulatedRandom } from "../../simulated/random.ts";
 import {
   type Acceptor,
-  acceptorOf,
   type Ballot,
   ballotAbove,
   compareBallots,
+  createAcceptor,
   isSameCluster,
   learnRing,
   leftBy,
@@ -48,7 +48,7 @@ Deno.test("ring vote: ballots are totally ordered, and a new ballot is higher th
 });
 
 Deno.test("ring vote: a member that has promised a ballot refuses lower ones, and reports the ring that it accepted before", () => {
-  const promised = onPrepare(acceptorOf(RING), SELF, prepare(2), false);
+  const promised = onPrepare(createAcceptor(RING), SELF, prepare(2), false);
   assertEquals(promised.reply, { kind: "promise", ballot: ballot(2), accepted: null, holdsData: false });
   const outbid = { acceptor: promised.acceptor, reply: { kind: "outbid", promised: ballot(2) } as const };
   assertEquals(onPrepare(promised.acceptor, SELF, prepare(1), false), outbid);
@@ -63,16 +63,16 @@ Deno.test("ring vote: a member that has promised a ballot refuses lower ones, an
 Deno.test("ring vote: a member adopts a proposer's newer ring, and sends its own ring to an outdated proposer", () => {
   const next = following(RING, { kind: "leave", id: id(3) });
   const newer = {
-    acceptor: acceptorOf(next),
+    acceptor: createAcceptor(next),
     reply: { kind: "newer-ring", ring: encodeRing(next) } as const,
   };
-  assertEquals(onPrepare(acceptorOf(next), SELF, prepare(1), false), newer);
-  assertEquals(onAccept(acceptorOf(next), SELF, accept(1, next)), newer);
-  const behind = onPrepare(acceptorOf(RING), SELF, prepare(1, next), false);
+  assertEquals(onPrepare(createAcceptor(next), SELF, prepare(1), false), newer);
+  assertEquals(onAccept(createAcceptor(next), SELF, accept(1, next)), newer);
+  const behind = onPrepare(createAcceptor(RING), SELF, prepare(1, next), false);
   assertEquals([behind.reply.kind, behind.acceptor.ring], ["promise", next]);
-  assertEquals(onAccept(acceptorOf(RING), SELF, accept(1, unchanged(next))).reply.kind, "refused");
+  assertEquals(onAccept(createAcceptor(RING), SELF, accept(1, unchanged(next))).reply.kind, "refused");
   assertEquals(
-    onPrepare(acceptorOf(RING), id(3), prepare(1, next), false).reply.kind,
+    onPrepare(createAcceptor(RING), id(3), prepare(1, next), false).reply.kind,
     "refused",
     "no member",
   );
@@ -83,14 +83,15 @@ Deno.test("ring vote: two rings belong to one cluster only if they have the same
   for (const other of [{ clusterId: id(7) }, { cluster: "d" }, { n: 3 }, { partitions: 4 }]) {
     const stranger = { ...RING, epoch: 9, ...other };
     assert(!isSameCluster(RING, stranger), JSON.stringify(other));
-    assertEquals(learnRing(acceptorOf(RING), stranger).ring, RING);
+    assertEquals(learnRing(createAcceptor(RING), stranger).ring, RING);
   }
 });
 
 Deno.test("ring vote: while members vote on a join, a member without data blocks client writes, and one with data does not", () => {
-  const fence = (holdsData: boolean) => onPrepare(acceptorOf(RING), SELF, prepare(1, RING, true), holdsData);
+  const fence = (holdsData: boolean) =>
+    onPrepare(createAcceptor(RING), SELF, prepare(1, RING, true), holdsData);
   assertEquals([fence(false).acceptor.fenced, fence(true).acceptor.fenced], [ballot(1), null]);
-  assertEquals(onPrepare(acceptorOf(RING), SELF, prepare(1), false).acceptor.fenced, null);
+  assertEquals(onPrepare(createAcceptor(RING), SELF, prepare(1), false).acceptor.fenced, null);
   // A later ballot without a fence does not end the fence, because the join may still be chosen.
   assertEquals(onPrepare(fence(false).acceptor, SELF, prepare(2), false).acceptor.fenced, ballot(1));
 });
@@ -106,7 +107,7 @@ Deno.test("ring vote: `leftBy` lists the members that stay when another member s
 });
 
 Deno.test("FAULTS 56: votes on invalid rings and on rings of other clusters are refused", () => {
-  const state = acceptorOf({ ...RING, epoch: 5 });
+  const state = createAcceptor({ ...RING, epoch: 5 });
   const damaged = encodeRing(unchanged(state.ring));
   damaged[20]! ^= 1;
   const unsound = encodeRing({ ...unchanged(state.ring), n: 1 });

@@ -5,12 +5,12 @@
 
 import type { NodeId } from "../object/ids.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { claim, type Ownership } from "./claim.ts";
+import { type Assignment, claim } from "./claim.ts";
 import { beginChange } from "./moves.ts";
 import type { Refusal } from "./refusal.ts";
 import { applyUpdates, checkMember, type Member, type MemberUpdate, type Ring } from "./ring.ts";
 
-export type Change =
+export type MembershipChange =
   | { readonly kind: "join"; readonly member: Member }
   | { readonly kind: "leave"; readonly id: NodeId }
   /** `member` replaces the member `id`. `isGone` is true if the old member cannot hand over its data. */
@@ -28,28 +28,28 @@ export type Move = {
 };
 
 /** A weakness of the next ring, such as too few zones. The change is allowed, but the operator is warned. */
-export type Violation =
+export type RingWarning =
   /** There are fewer members than replicas. */
   | { readonly code: "under-replicated"; readonly members: number; readonly n: number }
   /** There are several zones, but fewer than replicas. So some replicas of a partition share a zone. */
   | { readonly code: "too-few-zones"; readonly zones: number; readonly n: number };
 
-export type Plan =
+export type ChangePlan =
   | {
     readonly ok: true;
     readonly next: Ring;
     readonly begun: Ring;
     readonly moves: readonly Move[];
-    readonly violations: readonly Violation[];
+    readonly violations: readonly RingWarning[];
   }
   | Refusal;
 
 /** Plans a membership change, or says why it is refused. `addressOf` returns the current address of a member. */
 export function plan(
   ring: Ring,
-  change: Change,
+  change: MembershipChange,
   addressOf: (member: Member) => string = ({ address }) => address,
-): Plan {
+): ChangePlan {
   const refusal = refuse(ring, change, addressOf);
   if (refusal !== null) return refusal;
   const joining = "member" in change ? change.member : null;
@@ -75,11 +75,11 @@ export function plan(
   const gone = isGone && leaving !== null ? [leaving] : [];
   const transition = { joining: joining?.id ?? null, leaving, gone, ...(updates.length > 0 && { updates }) };
   const begun = beginChange(ring, next, transition);
-  return { ok: true, next, begun, moves: movesBetween(ring, next), violations: violationsOf(next) };
+  return { ok: true, next, begun, moves: movesBetween(ring, next), violations: findWarnings(next) };
 }
 
 /** Returns the partitions that must be copied to new owners when the ownership changes from `before` to `after`. */
-export function movesBetween(before: Ownership, after: Ownership): Move[] {
+export function movesBetween(before: Assignment, after: Assignment): Move[] {
   return after.owners.flatMap((owners, partition) => {
     const old = before.owners[partition]!.map((owner) => before.members[owner]!.id);
     const now = owners.map((owner) => after.members[owner]!.id);
@@ -89,7 +89,7 @@ export function movesBetween(before: Ownership, after: Ownership): Move[] {
   });
 }
 
-function refuse(ring: Ring, change: Change, addressOf: (member: Member) => string): Refusal | null {
+function refuse(ring: Ring, change: MembershipChange, addressOf: (member: Member) => string): Refusal | null {
   if (ring.change !== null) {
     const message = "another membership change is under way; wait for its end, or cancel it";
     return refused("change-under-way", message);
@@ -132,7 +132,7 @@ function refused(code: string, message: string): Refusal {
   return { ok: false, code, message };
 }
 
-function violationsOf({ members, n }: Ring): Violation[] {
+function findWarnings({ members, n }: Ring): RingWarning[] {
   const zones = new Set(members.map(({ zone }) => zone)).size;
   if (members.length < n) return [{ code: "under-replicated", members: members.length, n }];
   if (zones > 1 && zones < n) return [{ code: "too-few-zones", zones, n }];

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { type Change, plan } from "./plan.ts";
+import { type MembershipChange, plan } from "./plan.ts";
 import { isColocated } from "./testing/rings.ts";
 import { checkRing, createRing, type Member, type Ring } from "./ring.ts";
 
@@ -12,7 +12,7 @@ function member(i: number, zone = i % 3): Member {
 
 const first = createRing({ clusterId: id(0), cluster: "c", n: 3, partitions: 32, member: member(1) });
 
-function apply(ring: Ring, change: Change) {
+function apply(ring: Ring, change: MembershipChange) {
   const planned = plan(ring, change);
   assert(planned.ok, JSON.stringify(planned));
   return planned;
@@ -23,7 +23,7 @@ function grown(size: number, ring = first): Ring {
   return ring;
 }
 
-function code(ring: Ring, change: Change): string {
+function code(ring: Ring, change: MembershipChange): string {
   const planned = plan(ring, change);
   return planned.ok ? "ok" : planned.code;
 }
@@ -36,7 +36,7 @@ Deno.test("ring change: any sequence of changes gives valid rings, and every new
         let ring = first;
         for (const [kind, pick, i] of steps) {
           const victim = ring.members[pick % ring.members.length]!.id;
-          const changes: Change[] = [
+          const changes: MembershipChange[] = [
             { kind: "join", member: member(i) },
             { kind: "leave", id: victim },
             { kind: "replace", id: victim, member: member(i) },
@@ -89,7 +89,7 @@ Deno.test("ring change: a replacement takes over exactly the partitions of the o
 Deno.test("ring change: when a change begins, the ring records which members are joining, leaving or lost", () => {
   const ring = grown(4);
   const [old, fresh] = [id(2), id(9)];
-  const changes: [Change, joining: string | null, leaving: string | null, gone: string[]][] = [
+  const changes: [MembershipChange, joining: string | null, leaving: string | null, gone: string[]][] = [
     [{ kind: "join", member: member(9) }, fresh, null, []],
     [{ kind: "leave", id: old }, null, old, []],
     [{ kind: "force-remove", id: old }, null, old, [old]],

@@ -19,7 +19,7 @@ interface Owners {
 }
 
 /** A partition, and the nodes that take part in requests for it, as one ring defines them. */
-export class Place {
+export class PreferenceList {
   /** The owners of the partition, in order of preference. */
   readonly replicas: readonly NodeId[];
   /** While the partition moves: the owners (old or new) that get writes but serve no reads. Otherwise empty. */

@@ -42,13 +42,13 @@ export type ProposalOutcome =
   | { readonly kind: "in-doubt"; readonly missing: readonly NodeId[] };
 
 /** The proposer's next step after a reply. */
-export type Step =
+export type ProposalStep =
   | { readonly kind: "wait" }
   | { readonly kind: "accept"; readonly request: AcceptRequest }
   /** The ballot is over. `learn` is the ring that was chosen, to be sent to all members; null if none is known. */
   | { readonly kind: "done"; readonly outcome: ProposalOutcome; readonly learn: Ring | null };
 
-const WAIT: Step = { kind: "wait" };
+const WAIT: ProposalStep = { kind: "wait" };
 
 /** The proposer's state in one ballot. Replies can arrive in any order, and more than once. */
 export class Proposal {
@@ -82,7 +82,7 @@ export class Proposal {
     return this.#value !== null;
   }
 
-  onPrepareReply(from: NodeId, reply: PrepareReply): Step {
+  onPrepareReply(from: NodeId, reply: PrepareReply): ProposalStep {
     if (this.#isOver || this.#value !== null || !this.#members.has(from)) return WAIT;
     if (reply.kind === "refused") {
       this.#abstained.add(from);
@@ -100,7 +100,7 @@ export class Proposal {
     return this.#afterPromise();
   }
 
-  onAcceptReply(from: NodeId, reply: AcceptReply): Step {
+  onAcceptReply(from: NodeId, reply: AcceptReply): ProposalStep {
     if (this.#isOver || this.#value === null || !this.#members.has(from)) return WAIT;
     if (reply.kind !== "accepted") return this.#onNoVote(reply);
     if (compareBallots(reply.ballot, this.input.ballot) !== 0) return WAIT;
@@ -109,14 +109,14 @@ export class Proposal {
     return this.#onChosen(this.#value);
   }
 
-  giveUp(): Step {
+  giveUp(): ProposalStep {
     if (this.#isOver) return WAIT;
     const missing = this.missing;
     if (this.#value === null) return this.#abandon({ kind: "unreachable", missing });
     return this.#end(this.#verdict ?? { kind: "in-doubt", missing }, null);
   }
 
-  #afterPromise(): Step {
+  #afterPromise(): ProposalStep {
     const { ring, next, fence } = this.input;
     if (this.#promises.size < majority(ring)) return WAIT;
     if (this.#pending !== null) return this.#propose(this.#pending.ring);
@@ -142,7 +142,7 @@ export class Proposal {
   }
 
   /** Abandons the membership change. If the vote has blocked client writes, proposes a no-op ring to unblock them. */
-  #abandon(outcome: ProposalOutcome): Step {
+  #abandon(outcome: ProposalOutcome): ProposalStep {
     const { ring, fence } = this.input;
     const allHoldData = this.missing.length === 0 && [...this.#promises.values()].every(Boolean);
     if (!fence || allHoldData || this.#promises.size < majority(ring)) return this.#end(outcome, null);
@@ -150,12 +150,12 @@ export class Proposal {
     return this.#propose(unchanged(ring));
   }
 
-  #propose(ring: Ring): Step {
+  #propose(ring: Ring): ProposalStep {
     this.#value = ring;
     return { kind: "accept", request: { ballot: this.input.ballot, ring: encodeRing(ring) } };
   }
 
-  #onNoVote(reply: NoVote): Step {
+  #onNoVote(reply: NoVote): ProposalStep {
     if (reply.kind === "outbid") return this.#end(this.#verdict ?? reply, null);
     if (reply.kind === "refused") return WAIT;
     const decoded = decodeRing(reply.ring);
@@ -163,12 +163,12 @@ export class Proposal {
     return this.#onChosen(decoded.ring);
   }
 
-  #onChosen(ring: Ring): Step {
+  #onChosen(ring: Ring): ProposalStep {
     const kind = sameRing(this.input.next, ring) ? "committed" : "superseded";
     return this.#end(this.#verdict ?? { kind }, ring);
   }
 
-  #end(outcome: ProposalOutcome, learn: Ring | null): Step {
+  #end(outcome: ProposalOutcome, learn: Ring | null): ProposalStep {
     this.#isOver = true;
     return { kind: "done", outcome, learn };
   }

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { type Ballot, type NoVote, type PrepareReply, unchanged } from "./paxos.ts";
-import { Proposal, type ProposalInput, type Step } from "./proposal.ts";
+import { Proposal, type ProposalInput, type ProposalStep } from "./proposal.ts";
 import type { Ring } from "./ring.ts";
 import { encodeRing } from "./ring_codec.ts";
 import { begun, following, id, member, ringOf } from "./testing/rings.ts";
@@ -20,19 +20,19 @@ function promise(more: Partial<PrepareReply & { kind: "promise" }> = {}): Prepar
 }
 
 /** Lets these members promise, one after the other. Returns the step that follows the last promise. */
-function promises(proposal: Proposal, ...members: number[]): Step {
+function promises(proposal: Proposal, ...members: number[]): ProposalStep {
   return members.map((i) => proposal.onPrepareReply(id(i), promise())).at(-1)!;
 }
 
 /** Returns the ring that the members are asked to accept. */
-function asked(step: Step): Uint8Array {
+function asked(step: ProposalStep): Uint8Array {
   assert(step.kind === "accept", step.kind);
   assertEquals(step.request.ballot, BALLOT);
   return step.request.ring;
 }
 
 /** Returns the outcome of a completed ballot, and the chosen ring that the members must learn. */
-function ended(step: Step) {
+function ended(step: ProposalStep) {
   assert(step.kind === "done", step.kind);
   return { outcome: step.outcome, learn: step.learn };
 }

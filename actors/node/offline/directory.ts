@@ -4,7 +4,7 @@
  */
 
 import { type Disk, DiskError, type Environment } from "../../../storage/env/environment.ts";
-import { StillDisk } from "../../../storage/env/overlay_disk.ts";
+import { OverlayDisk } from "../../../storage/env/overlay_disk.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
 import { type Damage, type Engine, EngineError } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
@@ -15,19 +15,19 @@ import { journalDirectory, loadVote, openJournal } from "../data_directory.ts";
 export type Tools = Pick<Environment, "disk" | "clock" | "random" | "log">;
 
 /** Thrown when work on a data directory cannot begin, for example because it is in use. The message says why. */
-export class Refused extends Error {
+export class DirectoryError extends Error {
   override readonly name = "Refused";
 }
 
-/** Returns the storage engines that have data in `path`. @throws {Refused} when `path` is no data directory */
-export function storesIn(disk: Disk, path: string): EngineName[] {
+/** Returns the storage engines that have data in `path`. @throws {DirectoryError} when `path` is no data directory */
+export function findStores(disk: Disk, path: string): EngineName[] {
   try {
     const engines = ENGINES.filter((engine) => disk.exists(storeDirectory(path, engine)));
     if (engines.length > 0 || disk.exists(journalDirectory(path))) return engines;
   } catch (error) {
     throw asRefusal(path, error);
   }
-  throw new Refused(`${path} is not the data directory of a node`);
+  throw new DirectoryError(`${path} is not the data directory of a node`);
 }
 
 /** Run `task` with the node's journal. If the journal is unreadable, pass null and add the reason to `damage`. */
@@ -43,7 +43,7 @@ export async function withJournal(
     say("the node's own journal is missing, so it is unknown to which node the data belongs");
     return await task(null);
   }
-  const looking = { ...tools, disk: new StillDisk(tools.disk) };
+  const looking = { ...tools, disk: new OverlayDisk(tools.disk) };
   await using journal = await openJournal({ path }, looking).catch(damageInstead(path, say));
   if (journal === null) return await holding(tools, path, () => task(null));
   try {
@@ -82,7 +82,7 @@ export async function withStore(
 export async function holding(tools: Tools, path: string, task: () => Promise<void>): Promise<void> {
   let lock;
   try {
-    lock = new StillDisk(tools.disk).lock(`${journalDirectory(path)}/lock`);
+    lock = new OverlayDisk(tools.disk).lock(`${journalDirectory(path)}/lock`);
   } catch (error) {
     throw asRefusal(path, error);
   }
@@ -104,9 +104,12 @@ function damageInstead(path: string, say: (detail: string) => void): (error: unk
   };
 }
 
-/** Turn an error of a disk or an engine into a {@link Refused}. Other errors are bugs, and are returned unchanged. */
+/**
+ * Turn an error of a disk or an engine into a {@link DirectoryError}. Other errors are bugs, and are returned
+ * unchanged.
+ */
 export function asRefusal(path: string, error: unknown): unknown {
   if (!(error instanceof EngineError) && !(error instanceof DiskError)) return error;
-  if (error.code === "locked") return new Refused(`${path} is in use: stop its node first`);
-  return new Refused(error.message);
+  if (error.code === "locked") return new DirectoryError(`${path} is in use: stop its node first`);
+  return new DirectoryError(error.message);
 }

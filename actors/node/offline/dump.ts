@@ -3,7 +3,7 @@
 import { decodeObject } from "../../dynamo/object/codec.ts";
 import { type StoredObject, verifyValues } from "../../dynamo/object/object.ts";
 import { type Damage, type Engine, EngineError } from "../../../storage/engine/engine.ts";
-import { holding, storesIn, type Tools, withStore } from "./directory.ts";
+import { findStores, holding, type Tools, withStore } from "./directory.ts";
 
 export interface DumpedKey {
   readonly partition: number;
@@ -27,14 +27,14 @@ export async function dumpDirectory(
   onPage: (keys: readonly DumpedKey[]) => "go on" | "enough",
 ): Promise<void> {
   const unread: Damage[] = [];
-  const engines = storesIn(tools.disk, path);
+  const engines = findStores(tools.disk, path);
   let isEnough = false;
   await holding(tools, path, async () => {
     for (const engine of engines) {
       if (isEnough) return;
       await withStore(tools, path, engine, unread, async (store) => {
         unread.push(...store.damageAtOpen.filter(({ kind }) => kind === "corrupt"));
-        for await (const keys of pagesOf(store, partition, unread)) {
+        for await (const keys of readPages(store, partition, unread)) {
           isEnough = onPage(keys) === "enough";
           if (isEnough) return;
         }
@@ -45,7 +45,7 @@ export async function dumpDirectory(
 }
 
 /** Reads a store, or only its partition `only`, page by page. Adds a description of each damaged place to `unread`. */
-async function* pagesOf(
+async function* readPages(
   store: Engine,
   only: number | undefined,
   unread: Damage[],

@@ -1,39 +1,46 @@
 /** Describes, verifies and compacts a data directory. The node must not run. */
 
-import type { Damage, EngineStats } from "../../../storage/engine/engine.ts";
+import type { Damage, EngineStats, OnProgress } from "../../../storage/engine/engine.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { loadVote } from "../data_directory.ts";
-import type { OnProgress } from "../directories.ts";
 import { missingFrom } from "../backup_manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { backupProblem } from "../occupied.ts";
 import { Reserve, reserveDisk } from "../../../storage/env/reserve.ts";
 import { fileSizes } from "../stores.ts";
 import { savedTrust } from "../trust_record.ts";
-import { asRefusal, holding, Refused, storesIn, type Tools, withJournal, withStore } from "./directory.ts";
+import {
+  asRefusal,
+  DirectoryError,
+  findStores,
+  holding,
+  type Tools,
+  withJournal,
+  withStore,
+} from "./directory.ts";
 
 export interface DirectorySummary {
   /** A summary of the node's journal. Null if the journal is missing or cannot be read. */
-  readonly node: ReturnType<typeof summaryOf> | null;
+  readonly node: ReturnType<typeof summarizeJournal> | null;
   readonly stores: readonly EngineStats[];
 }
 
-/** Summarizes a node's data directory. @throws {Refused} when `path` is not a data directory, or is in use */
+/** Summarizes a node's data directory. @throws {DirectoryError} when `path` is not a data directory, or is in use */
 export async function describeDirectory(tools: Tools, path: string): Promise<DirectorySummary> {
   const stores: EngineStats[] = [];
   const unread: Damage[] = [];
   let node: DirectorySummary["node"] = null;
   await withJournal(tools, path, unread, async (journal) => {
-    node = journal && summaryOf(journal);
-    for (const engine of storesIn(tools.disk, path)) {
+    node = journal && summarizeJournal(journal);
+    for (const engine of findStores(tools.disk, path)) {
       await withStore(tools, path, engine, unread, (store) => void stores.push(store.stats()));
     }
   });
   return { node, stores };
 }
 
-function summaryOf(journal: NodeJournal) {
+function summarizeJournal(journal: NodeJournal) {
   const { ring } = loadVote(journal);
   const { missing, remembersVotes } = savedTrust(journal);
   return {
@@ -57,13 +64,13 @@ export interface Verification {
   readonly stores: readonly EngineStats[];
 }
 
-/** Finds damage, and changes nothing. @throws {Refused} when `path` is not a data directory, or is in use */
+/** Finds damage, and changes nothing. @throws {DirectoryError} when `path` is not a data directory, or is in use */
 export async function verifyDirectory(
   tools: Tools,
   path: string,
   onProgress: OnProgress,
 ): Promise<Verification> {
-  const engines = storesIn(tools.disk, path);
+  const engines = findStores(tools.disk, path);
   const damage = missingFrom(tools.disk, path);
   const stores: EngineStats[] = [];
   await withJournal(tools, path, damage, async (journal) => {
@@ -88,7 +95,7 @@ export interface Compactions {
 /**
  * Free the space of replaced and deleted data.
  *
- * @throws {Refused} when `path` is no data directory, is in use, or is a backup
+ * @throws {DirectoryError} when `path` is no data directory, is in use, or is a backup
  */
 export async function compactDirectory(
   tools: Tools,
@@ -96,8 +103,8 @@ export async function compactDirectory(
   onProgress: OnProgress,
 ): Promise<Compactions> {
   const problem = backupProblem(tools.disk, path);
-  if (problem !== null) throw new Refused(problem);
-  const engines = storesIn(tools.disk, path);
+  if (problem !== null) throw new DirectoryError(problem);
+  const engines = findStores(tools.disk, path);
   const stores: Compactions["stores"][number][] = [];
   const damage: Damage[] = [];
   // Compaction needs some space before it frees any. On a full disk it uses the space that the node has reserved.

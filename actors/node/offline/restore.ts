@@ -16,17 +16,17 @@
  * reach each other.
  */
 
-import type { Damage } from "../../../storage/engine/engine.ts";
+import type { Damage, OnProgress } from "../../../storage/engine/engine.ts";
 import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../../storage/engine/files.ts";
 import { type BackupManifest, MANIFEST, readManifest } from "../backup_manifest.ts";
 import type { Ring } from "../../dynamo/ring/ring.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
-import { namesIn } from "../../../storage/env/tree_disk.ts";
-import { claimEmpty, contentsOf, copyFiles, isFree, type OnProgress, removeTree } from "../directories.ts";
+import { listDirectory } from "../../../storage/env/tree_disk.ts";
+import { claimEmpty, contentsOf, copyFiles, isFree, removeTree } from "../directories.ts";
 import { beginCluster, journalDirectory } from "../data_directory.ts";
 import { nestingProblem, RESTORING } from "../occupied.ts";
-import { Refused, type Tools } from "./directory.ts";
+import { DirectoryError, type Tools } from "./directory.ts";
 import { verifyDirectory } from "./inspect.ts";
 
 export interface RestoreOptions {
@@ -51,7 +51,7 @@ export interface Restoration {
  * `target`, each backup is restored to its node's old data directory. With `target`, a single backup is restored to
  * `target`, and backups from subdirectories are restored to the subdirectories of `target` with the same names.
  *
- * @throws {Refused} when there is no backup, or a backup cannot be restored to its path
+ * @throws {DirectoryError} when there is no backup, or a backup cannot be restored to its path
  */
 export function planRestore(
   tools: Tools,
@@ -62,18 +62,18 @@ export function planRestore(
   const isOne = !wholeCluster || isBackup(backup);
   const subdirectories = () => contentsOf(disk, backup).map((name) => `/${name}`);
   const found = isOne ? [""] : subdirectories().filter((suffix) => isBackup(backup + suffix));
-  if (found.length === 0) throw new Refused(`${backup} contains no backups of members`);
+  if (found.length === 0) throw new DirectoryError(`${backup} contains no backups of members`);
   const plans = new Map<string, RestoreOptions>();
   for (const suffix of found) {
     const from = backup + suffix;
-    const path = target === undefined ? manifestOf(tools, from).directory : target + suffix;
+    const path = target === undefined ? loadManifest(tools, from).directory : target + suffix;
     if (path === undefined) {
-      throw new Refused(`the backup ${from} does not name the node's old data directory: name a PATH`);
+      throw new DirectoryError(`the backup ${from} does not name the node's old data directory: name a PATH`);
     }
     refuseTarget(tools, path);
     const other = plans.get(path);
     if (other !== undefined) {
-      throw new Refused(
+      throw new DirectoryError(
         `${other.backup} and ${from} are backups of ${path} on two machines: restore each on its own machine ` +
           `(restore --all ${from}), or name a PATH`,
       );
@@ -83,7 +83,10 @@ export function planRestore(
   return [...plans.values()];
 }
 
-/** Restore a backup into the directory `path`. @throws {Refused} if the backup is unreadable or `path` is not empty */
+/**
+ * Restore a backup into the directory `path`. @throws {DirectoryError} if the backup is unreadable or `path` is not
+ * empty
+ */
 export async function restore(
   tools: Tools,
   options: RestoreOptions,
@@ -91,7 +94,7 @@ export async function restore(
 ): Promise<Restoration> {
   const { backup, path, wholeCluster } = options;
   refuseTarget(tools, path);
-  const manifest = manifestOf(tools, backup);
+  const manifest = loadManifest(tools, backup);
   const { damage } = await verifyDirectory(tools, backup, (fraction) => onProgress(fraction / 2));
   if (damage.length > 0) return { manifest, damage, ring: null };
   const files = manifest.files.filter((file) => file.path !== MANIFEST);
@@ -114,7 +117,7 @@ async function fillOrDiscard<T>({ disk }: Tools, path: string, fill: () => Promi
   };
   await makeDurableDirectory(disk, path);
   const claim = claimEmpty(disk, path, RESTORING);
-  if (claim === null) throw new Refused(`another process writes to ${path}`);
+  if (claim === null) throw new DirectoryError(`another process writes to ${path}`);
   try {
     disk.open(marker, { write: true, create: true }).close();
     discard();
@@ -137,17 +140,17 @@ async function fillOrDiscard<T>({ disk }: Tools, path: string, fill: () => Promi
 
 function refuseTarget({ disk }: Tools, path: string): void {
   const nesting = nestingProblem(disk, path);
-  if (nesting !== null) throw new Refused(`${nesting}: name another PATH`);
-  if (namesIn(disk, path) === null && disk.exists(path)) throw new Refused(`${path} is a file`);
+  if (nesting !== null) throw new DirectoryError(`${nesting}: name another PATH`);
+  if (listDirectory(disk, path) === null && disk.exists(path)) throw new DirectoryError(`${path} is a file`);
   if (!isFree(disk, path, RESTORING)) {
-    throw new Refused(`${path} is not empty: move it away, or name another PATH`);
+    throw new DirectoryError(`${path} is not empty: move it away, or name another PATH`);
   }
 }
 
-function manifestOf({ disk }: Tools, backup: string): BackupManifest {
+function loadManifest({ disk }: Tools, backup: string): BackupManifest {
   try {
     return readManifest(disk, backup);
   } catch (error) {
-    throw new Refused(errorMessage(error));
+    throw new DirectoryError(errorMessage(error));
   }
 }

@@ -1,11 +1,11 @@
 /** Creates the trust of a node for tests of a single actor. */
 
 import type { NodeJournal } from "../node_journal.ts";
-import { type Evidence, FULL_TRUST } from "../../dynamo/recovery/trust.ts";
+import { FULL_TRUST, type TrustEvidence } from "../../dynamo/recovery/trust.ts";
 import { JournalTrustKeeper } from "../trust_keeper.ts";
 
 /** The evidence of a member that has forgotten nothing, and that the other member has confirmed. */
-export const CONFIRMED: Evidence = {
+export const CONFIRMED: TrustEvidence = {
   ...FULL_TRUST,
   others: ["other"],
   gone: [],
@@ -18,7 +18,7 @@ export const CONFIRMED: Evidence = {
 
 /** Returns a keeper that starts with full trust, except for `doubts`. By default, every save succeeds. */
 export function testTrust(
-  doubts: Partial<Evidence> = {},
+  doubts: Partial<TrustEvidence> = {},
   setAll: NodeJournal["setAll"] = () => Promise.resolve(),
 ): JournalTrustKeeper {
   return new JournalTrustKeeper({ ...CONFIRMED, ...doubts }, { setAll, settle: () => Promise.resolve() });

@@ -104,7 +104,7 @@ export function objectOf(actor: number, counter: number, text = `${actor} ${coun
     crc32c: crc32c(value),
     requestId: `${actor}${`${counter}`.padStart(16, "0")}`.padStart(32, "0"),
     wallMs: 1,
-    dot: { actor: `${actor}`.padStart(32, "0"), counter },
+    dot: { writerId: `${actor}`.padStart(32, "0"), counter },
   });
   assert(outcome.ok);
   return encodeObject(outcome.object).slice();

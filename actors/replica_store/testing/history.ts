@@ -8,11 +8,11 @@
 
 import fc from "fast-check";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import { type Clock, EMPTY_CLOCK } from "../../dynamo/object/version_vector.ts";
+import { EMPTY_VECTOR, type VersionVector } from "../../dynamo/object/version_vector.ts";
 import { clockOf } from "../../dynamo/object/testing/objects.ts";
 import { createVersion, type StoredObject, type Write } from "../../dynamo/object/object.ts";
 import { merge } from "../../dynamo/object/merge.ts";
-import type { ActorId, RequestId } from "../../dynamo/object/ids.ts";
+import type { RequestId, WriterId } from "../../dynamo/object/ids.ts";
 
 /** The functions under test. A test plants a bug by replacing one of them. */
 export interface Core {
@@ -24,8 +24,8 @@ export interface Core {
   toSend(merged: StoredObject, write: Write): StoredObject;
   /** Returns the part of an object that a replica keeps; null if it keeps nothing. */
   keep(object: StoredObject): StoredObject | null;
-  /** The actor id under which a replica creates versions after it has lost its disk. */
-  actorAfterWipe(actor: ActorId, wipes: number): ActorId;
+  /** The writer id under which a replica creates versions after it has lost its disk. */
+  actorAfterWipe(actor: WriterId, wipes: number): WriterId;
 }
 
 /** The real functions, without a planted bug. */
@@ -38,7 +38,7 @@ export const CORE: Core = {
 };
 
 /** One step of a history. If the number of a context or a write is too large, the count starts again at 0. */
-export type Step =
+export type HistoryStep =
   /**
    * A client writes at replica `at`, with the context of an earlier read or none. The replicas `to` get the write at
    * once.
@@ -75,7 +75,7 @@ const retry = fc.record({
 });
 
 /** Histories of up to 40 steps. */
-export const steps: fc.Arbitrary<Step[]> = fc.array(
+export const steps: fc.Arbitrary<HistoryStep[]> = fc.array(
   fc.oneof(
     { weight: 4, arbitrary: put },
     { weight: 4, arbitrary: read },
@@ -86,7 +86,7 @@ export const steps: fc.Arbitrary<Step[]> = fc.array(
 );
 
 /** Histories of up to 40 steps, some of them retries. */
-export const stepsWithRetries: fc.Arbitrary<Step[]> = fc.array(
+export const stepsWithRetries: fc.Arbitrary<HistoryStep[]> = fc.array(
   fc.oneof(
     { weight: 4, arbitrary: put },
     { weight: 4, arbitrary: read },
@@ -111,22 +111,22 @@ export interface Replica {
   object: StoredObject | null;
   /** The model: the attempts that this replica knows. */
   known: ReadonlySet<Attempt>;
-  /** The actor id under which the replica creates versions. */
-  actor: ActorId;
+  /** The writer id under which the replica creates versions. */
+  actor: WriterId;
   /** The counter of the last version that the replica created. */
   counter: number;
 }
 
 /** The context of a client, and what the client has seen according to the model. */
 interface Seen {
-  readonly clock: Clock;
+  readonly clock: VersionVector;
   readonly known: ReadonlySet<Attempt>;
 }
 
-const NOTHING_SEEN: Seen = { clock: EMPTY_CLOCK, known: new Set() };
+const NOTHING_SEEN: Seen = { clock: EMPTY_VECTOR, known: new Set() };
 
 /** Four replicas of one key, and their clients. */
-export class World {
+export class ReplicaWorld {
   /** The replicas. */
   readonly replicas: Replica[] = ["c", "a", "d", "b"].map((letter) => ({
     object: null,
@@ -154,7 +154,7 @@ export class World {
   }
 
   /** Run one step of a history. */
-  step(step: Step): void {
+  step(step: HistoryStep): void {
     const { replicas } = this;
     if (step.kind === "put") this.#put(step);
     else if (step.kind === "read") this.#read(step.from);
@@ -177,7 +177,7 @@ export class World {
     this.#receive(to, from.object, from.known);
   }
 
-  #put({ at, context, tombstone, to }: Step & { kind: "put" }): void {
+  #put({ at, context, tombstone, to }: HistoryStep & { kind: "put" }): void {
     const seen = context === null
       ? NOTHING_SEEN
       : this.#contexts[context % this.#contexts.length] ?? NOTHING_SEEN;
@@ -197,7 +197,7 @@ export class World {
   }
 
   #createVersion(coordinator: Replica, unnamed: Omit<Write, "dot">, seen: Seen): StoredObject | null {
-    const write = { ...unnamed, dot: { actor: coordinator.actor, counter: ++coordinator.counter } };
+    const write = { ...unnamed, dot: { writerId: coordinator.actor, counter: ++coordinator.counter } };
     const attempt = { requestId: write.requestId, number: write.attempt ?? 0, saw: seen.known };
     this.#attempts.push(attempt);
     const outcome = this.#core.createVersion(coordinator.object, write);
@@ -220,7 +220,7 @@ export class World {
       object = object === null ? replica.object : this.#core.merge(object, replica.object);
       known = known.union(replica.known);
     }
-    if (object !== null) this.#contexts.push({ clock: object.clock, known });
+    if (object !== null) this.#contexts.push({ clock: object.vector, known });
   }
 
   #wipe(replica: Replica): void {
@@ -235,7 +235,7 @@ export class World {
 export const SENDS_ONLY_THE_NEW_VERSION: Core = {
   ...CORE,
   toSend: (merged, { dot, context }) => ({
-    clock: clockOf(...context, dot),
+    vector: clockOf(...context, dot),
     siblings: merged.siblings.filter((sibling) => sibling.dot === dot),
   }),
 };
@@ -243,7 +243,7 @@ export const SENDS_ONLY_THE_NEW_VERSION: Core = {
 /** The objects that occur in one history. */
 export const objectsOfOneKey: fc.Arbitrary<StoredObject[]> = fc.oneof(steps, stepsWithRetries).map(
   (history) => {
-    const world = new World(CORE);
+    const world = new ReplicaWorld(CORE);
     const objects: StoredObject[] = [];
     for (const step of history) {
       world.step(step);

@@ -15,7 +15,7 @@ import type { ActorSpec } from "../../runtime/actor.ts";
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../../runtime/testing/stage.ts";
 import { Simulation } from "../../simulated/simulation.ts";
-import { Collection, NO_ROUNDS } from "../../dynamo/recovery/gc_rounds.ts";
+import { GcRounds, NO_ROUNDS } from "../../dynamo/recovery/gc_rounds.ts";
 import { createVersion } from "../../dynamo/object/object.ts";
 import { encodeObject } from "../../dynamo/object/codec.ts";
 import type { ReplicaStoreProtocol, VersionAnswer } from "../../messages/store_protocol.ts";
@@ -79,7 +79,7 @@ export interface StoreStage {
   /** The lines that were logged, each with its level. */
   readonly lines: readonly string[];
   /** The collection rounds that the store knows. */
-  readonly collection: Collection;
+  readonly gcRounds: GcRounds;
   readonly trust: TrustKeeper;
   /** The store under test. */
   readonly store: Ref<ReplicaStoreProtocol>;
@@ -93,7 +93,7 @@ export interface StoreStage {
    */
   fail(by: EngineError | null, next: () => Promise<void>): void;
   /** Send an object to the store, as a coordinator does. */
-  write(object: EncodedObject, ticket: number, stamp?: number): Promise<void>;
+  write(object: EncodedObject, ticket: number, gcRound?: number): Promise<void>;
   /** Read the key, as a coordinator does. */
   read(deadline: number, ticket: number, more?: Partial<ReplicaRead>): Promise<void>;
   /** Ask the store to create a version, as its coordinator does. */
@@ -135,7 +135,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     const saved = note(event);
     return event.kind === "lostWrites" && options.onIncomplete?.() || saved;
   };
-  const collection = new Collection({
+  const gcRounds = new GcRounds({
     node: NODE,
     known: NO_ROUNDS,
     trust,
@@ -147,8 +147,8 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     wallMs: () => null,
     node: NODE,
     trust,
-    collection,
-    current: () => ({ ring, isFenced: false }),
+    gcRounds,
+    current: () => ({ ring, writesBlocked: false }),
     core: { ...REPLICA_STORE_CORE, ...options.core },
     async open() {
       engine = await openMemoryEngine({
@@ -181,7 +181,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     answers,
     told,
     lines: started.lines,
-    collection,
+    gcRounds,
     trust,
     store: ref,
     engine: () => engine,
@@ -190,8 +190,8 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       refusal = by;
       durability = next;
     },
-    write(object, ticket, stamp = 0) {
-      ref.tell("write", { ...placed, object, stamp, ticket, from: NODE });
+    write(object, ticket, gcRound = 0) {
+      ref.tell("write", { ...placed, object, gcRound, ticket, from: NODE });
       return settled();
     },
     read(deadline, ticket, more) {
@@ -256,7 +256,7 @@ export async function settled(): Promise<void> {
 /** An encoded object with one version. */
 export function objectOf(text: string, requestId = "01".repeat(16)): EncodedObject {
   const value = encodeUtf8(text);
-  const dot = { actor: "cd".repeat(16), counter: 1 };
+  const dot = { writerId: "cd".repeat(16), counter: 1 };
   const outcome = createVersion(null, {
     context: [],
     value,

@@ -50,7 +50,7 @@ export function puppet(
 }
 
 /** An actor system under test, and its fake environment. */
-export interface Stage extends Fake {
+export interface ActorStage extends Fake {
   /** The system, already started. */
   readonly system: ActorSystem;
 }
@@ -61,7 +61,7 @@ export function oneForOne(...children: (AnyActorSpec | SupervisorSpec)[]): Super
 }
 
 /** Start a system with this supervisor tree. */
-export async function stage(tree: SupervisorSpec, node = "n1"): Promise<Stage> {
+export async function stage(tree: SupervisorSpec, node = "n1"): Promise<ActorStage> {
   const world = fake();
   const system = new ActorSystem({ node, environment: world.environment });
   await system.start(tree);

@@ -12,7 +12,7 @@ import { Simulation, type SimulationOptions } from "../simulation.ts";
 const NODES = ["n1", "n2", "n3"];
 
 /** The results that must be equal in two runs with the same seed. */
-export interface Outcome {
+export interface EchoResult {
   readonly traceHash: number;
   readonly eventCount: number;
   readonly disks: readonly number[];
@@ -22,7 +22,7 @@ export interface Outcome {
 export async function echoWorkload(
   seed: number,
   watch: Omit<SimulationOptions, "seed"> = {},
-): Promise<Outcome> {
+): Promise<EchoResult> {
   const simulation = new Simulation({ seed, ...watch });
   Object.assign(simulation.network.faults, {
     lossRate: 0.02,

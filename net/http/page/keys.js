@@ -9,7 +9,7 @@ import { fromBase64, keyOf, keyPath, keyText, piecesOf, valueText } from "./word
 const ANSWERS = {
   "found": "has it",
   "missing": "does not have it",
-  "not-whole": "may lack writes, because it is being filled",
+  "incomplete": "may lack writes, because it is being filled",
   "unreadable": "cannot read its copy",
   "wrong-epoch": "has another ring",
   "unavailable": "cannot answer now",

@@ -8,7 +8,7 @@ import {
 } from "../../../actors/messages/coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { fake } from "../../../actors/runtime/testing/fake.ts";
-import { type PutTerms, refusalOf, type Requests } from "../../../actors/kv/kv.ts";
+import { checkAccess, type Kv, type PutRequestOptions } from "../../../actors/kv/kv.ts";
 import type { Admission } from "../admission.ts";
 import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
@@ -25,15 +25,15 @@ interface Kept {
  * Imitates a cluster with a single copy of each key. A context is the number of the writes that a client has seen. A
  * write keeps the values that its context does not cover.
  */
-export class FakeStore implements Pick<Requests, "get" | "put"> {
+export class FakeStore implements Pick<Kv, "get" | "put"> {
   /** The options of the last write. */
-  last: PutTerms = {};
+  last: PutRequestOptions = {};
   /** Called before each write, for example to write something at the same moment. */
   onPut: () => void = () => {};
   readonly #keys = new Map<string, { writes: number; values: Kept[] }>();
 
   get(user: User | null, key: Uint8Array): Promise<GetOutcome> {
-    const refused = refusalOf(user, "read", key);
+    const refused = checkAccess(user, "read", key);
     if (refused !== null) return Promise.resolve(refused);
     const { writes, values } = this.#keys.get(toHex(key)) ?? { writes: 0, values: [] };
     const shown = values.map(({ at, ...more }) => ({ ...more, crc32c: 0, writtenMs: at * 1000 }));
@@ -45,20 +45,20 @@ export class FakeStore implements Pick<Requests, "get" | "put"> {
     user: User | null,
     key: Uint8Array,
     value: Uint8Array | null,
-    terms: PutTerms = {},
+    options: PutRequestOptions = {},
   ): Promise<PutOutcome> {
-    const refused = refusalOf(user, "write", key);
+    const refused = checkAccess(user, "write", key);
     if (refused !== null) return Promise.resolve(refused);
     const { onPut } = this;
     this.onPut = () => {};
     onPut();
-    this.last = terms;
+    this.last = options;
     const { writes, values } = this.#keys.get(toHex(key)) ?? { writes: 0, values: [] };
-    const seen = terms.replace ? writes : terms.context?.[0] ?? 0;
+    const seen = options.replace ? writes : options.context?.[0] ?? 0;
     if (seen > writes) return Promise.resolve(definitely("bad-context", "the context is damaged"));
     const at = writes + 1;
     const kept = values.filter((one) => one.at > seen);
-    const { contentType } = terms;
+    const { contentType } = options;
     const added = value === null ? [] : [{ at, value, ...(contentType !== undefined && { contentType }) }];
     this.#keys.set(toHex(key), { writes: at, values: [...kept, ...added] });
     return Promise.resolve({ ok: true, context: Uint8Array.of(at) });
@@ -91,7 +91,7 @@ export function requestWith({ body = "", ...more }: Asked): HttpRequest {
 }
 
 /** An answer whose body is text. */
-export interface Answered extends Omit<HttpAnswer, "body"> {
+export interface TextAnswer extends Omit<HttpAnswer, "body"> {
   readonly headers: Readonly<Record<string, string>>;
   readonly text: string;
 }
@@ -100,7 +100,7 @@ export interface Answered extends Omit<HttpAnswer, "body"> {
 export function sender(
   all: readonly Route[],
   admission: Partial<Admission> = {},
-): (method: string, target: string, more?: Asked) => Promise<Answered> {
+): (method: string, target: string, more?: Asked) => Promise<TextAnswer> {
   const routes = new Routes(all);
   const rules: Admission = {
     hasSecret: false,

@@ -14,6 +14,7 @@ import {
   exact,
   flag,
   hexId,
+  type Infer,
   integer,
   list,
   nullable,
@@ -21,11 +22,10 @@ import {
   optional,
   real,
   type Same,
-  type Shape,
-  type Shaped,
-  ShapeError,
+  type Schema,
+  SchemaError,
   text,
-} from "../../../storage/util/shape.ts";
+} from "../../../storage/util/schema.ts";
 
 const nothing = exact({});
 const address = text(LIMITS.nameBytes, 1);
@@ -37,10 +37,10 @@ const member = exact({
 });
 
 /** A new password. It must be random, because nodes check passwords with a fast hash. */
-const password: Shape<string> = (value, path) => {
+const password: Schema<string> = (value, path) => {
   const given = text(LIMITS.nameBytes, LIMITS.passwordChars)(value, path);
   if (!isGuessable(given, LIMITS.passwordChars)) return given;
-  throw new ShapeError(path, `at least ${LIMITS.passwordChars} random characters without a pattern`, value);
+  throw new SchemaError(path, `at least ${LIMITS.passwordChars} random characters without a pattern`, value);
 };
 
 /** An optional field of membership requests: the ring version (epoch) on which the change was planned. */
@@ -48,7 +48,7 @@ const planned = { epoch: optional(integer(1)) };
 
 /** A kind of administrative request. */
 interface AdminRequest<K extends Kind<OperatorProtocol>> {
-  readonly body: Shape<Body<OperatorProtocol, K>>;
+  readonly body: Schema<Body<OperatorProtocol, K>>;
   /** Whether the request changes state. A client never retries a state-changing request on another node. */
   readonly isChange?: true;
   /** Whether every user may send the request, even a user who is limited to some keys. */
@@ -141,13 +141,13 @@ const REQUESTS = {
 } as const;
 
 /**
- * All administrative requests, by kind. The type makes the compiler check that each request's validator (shape) has
+ * All administrative requests, by kind. The type makes the compiler check that each request's validator (schema) has
  * exactly the fields that `OperatorProtocol` declares for the request.
  */
 export const ADMIN_REQUESTS: {
   readonly [K in Kind<OperatorProtocol>]:
     & AdminRequest<K>
-    & Same<Body<OperatorProtocol, K>, Shaped<typeof REQUESTS[K]["body"]>>;
+    & Same<Body<OperatorProtocol, K>, Infer<typeof REQUESTS[K]["body"]>>;
 } = REQUESTS;
 
 /** Whether there is a kind of request with this name. */

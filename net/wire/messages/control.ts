@@ -7,24 +7,24 @@
 import type { AskErrorCode } from "../../../actors/runtime/messages.ts";
 import { decodeMsgpack, encodeMsgpack, MsgpackError } from "../../../storage/util/msgpack.ts";
 import {
+  type Infer,
   list,
   nullable,
   oneOf,
-  type Shape,
-  shape,
-  type Shaped,
-  ShapeError,
+  type Schema,
+  schema,
+  SchemaError,
   text,
-} from "../../../storage/util/shape.ts";
+} from "../../../storage/util/schema.ts";
 import { WireError } from "../frames/frame.ts";
 import type { Message } from "./message.ts";
 
 /** Declare a message. On the wire, its body is a list of the values of `fields`, in the same order. */
-function packed<F extends { readonly [name: string]: Shape<unknown> }>(
+function packed<F extends { readonly [name: string]: Schema<unknown> }>(
   number: number,
   name: string,
   fields: F,
-): Message<{ readonly [K in keyof F]: Shaped<F[K]> }> {
+): Message<{ readonly [K in keyof F]: Infer<F[K]> }> {
   const names = Object.keys(fields);
   return {
     number,
@@ -32,14 +32,14 @@ function packed<F extends { readonly [name: string]: Shape<unknown> }>(
     encode: (writer, body) => writer.bytes(encodeMsgpack(names.map((name) => body[name]))),
     decode(frame) {
       try {
-        const values = shape(list(anything, names.length), decodeMsgpack(frame.rest()));
+        const values = schema(list(anything, names.length), decodeMsgpack(frame.rest()));
         if (values.length !== names.length) {
-          throw new ShapeError("message body", `a list of ${names.length} fields`, values);
+          throw new SchemaError("message body", `a list of ${names.length} fields`, values);
         }
         const body = names.map((name, at) => [name, fields[name]!(values[at], name)]);
-        return Object.fromEntries(body) as { readonly [K in keyof F]: Shaped<F[K]> };
+        return Object.fromEntries(body) as { readonly [K in keyof F]: Infer<F[K]> };
       } catch (error) {
-        if (!(error instanceof ShapeError || error instanceof MsgpackError)) throw error;
+        if (!(error instanceof SchemaError || error instanceof MsgpackError)) throw error;
         throw new WireError("bad-body", error.message);
       }
     },
@@ -48,7 +48,7 @@ function packed<F extends { readonly [name: string]: Shape<unknown> }>(
 
 const name = text(64);
 /** A validator that accepts any message body. The receiver of the message validates the body later. */
-const anything: Shape<unknown> = (value) => value;
+const anything: Schema<unknown> = (value) => value;
 const ASK_ERRORS: readonly AskErrorCode[] = [
   "timeout",
   "dead",

@@ -7,7 +7,7 @@ import {
   type ProcessStart,
   processStart,
 } from "../../../actors/dynamo/gossip/facts.ts";
-import { PROTOCOL_VERSION, type Version } from "../../../storage/util/protocol_version.ts";
+import { PROTOCOL_VERSION, type ProtocolVersion } from "../../../storage/util/protocol_version.ts";
 import {
   constant,
   type LaidOut,
@@ -40,7 +40,7 @@ export const REFUSAL_CODES = [
   "too-many-connections",
   "draining",
   "not-a-member",
-  "forgotten-life",
+  "forgotten-start",
   "itself",
   "stranger",
   "not-reached",
@@ -51,7 +51,7 @@ const refused = variants(...REFUSAL_CODES.map((code) =>
   struct({
     code: constant(code),
     /** A start of the refused node that is missing from its data directory. It proves that the directory is old. */
-    forgotten: (code === "forgotten-life" ? processStart : constant(undefined)) as Layout<
+    forgotten: (code === "forgotten-start" ? processStart : constant(undefined)) as Layout<
       ProcessStart | undefined
     >,
     message: sentence,
@@ -62,12 +62,12 @@ export type Refused = LaidOut<typeof refused>;
 /** The first message on a connection. */
 export interface Hello {
   /** The newest protocol version that the connecting side speaks. Null if it does not speak denamo's protocol. */
-  readonly version: Version | null;
+  readonly version: ProtocolVersion | null;
   /** The connecting node's id, cluster and ring epoch. Null for a client, or if this release cannot decode them. */
   readonly facts: Facts | null;
 }
 
-const protocolVersion = published<Version>()(struct({ major: u16, minor: u16 }));
+const protocolVersion = published<ProtocolVersion>()(struct({ major: u16, minor: u16 }));
 
 /** The fields of the `hello` message whose layout may differ between major protocol versions. */
 const introduction = struct({ flags: u8, facts: nullable(1, "follows", facts) });

@@ -109,7 +109,7 @@ export async function assertWhole(engine: Engine): Promise<void> {
 }
 
 /** A change, and where it is. */
-export interface Standing extends PlacedChange {
+export interface LocatedChange extends PlacedChange {
   /** The segment. */
   readonly segment: number;
   /** Size of the change. */
@@ -117,10 +117,10 @@ export interface Standing extends PlacedChange {
 }
 
 /** All changes in the files of a closed store, in order. */
-export async function changesOf(world: SimulatedWorld): Promise<Standing[]> {
+export async function changesOf(world: SimulatedWorld): Promise<LocatedChange[]> {
   const before = world.disk.snapshot();
   const journal = await world.settle(openJournal({ ...world.place(), sync: "always" }, () => true));
-  const changes: Standing[] = [];
+  const changes: LocatedChange[] = [];
   for (const { number: segment } of journal.segments()) {
     for (const found of journal.read(segment)) {
       assert(found.kind === "record");
@@ -139,8 +139,8 @@ export async function changesOf(world: SimulatedWorld): Promise<Standing[]> {
 }
 
 /** The last change of key `n`. */
-export async function lastOf(world: SimulatedWorld, n: number): Promise<Standing> {
-  const isIt = (change: Standing) => change.key[0] === n >> 8 && change.key[1] === (n & 255);
+export async function lastOf(world: SimulatedWorld, n: number): Promise<LocatedChange> {
+  const isIt = (change: LocatedChange) => change.key[0] === n >> 8 && change.key[1] === (n & 255);
   return (await changesOf(world)).findLast(isIt)!;
 }
 

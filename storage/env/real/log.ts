@@ -37,7 +37,7 @@ export function realLog(node: string, level: LogLevel): Log {
 }
 
 /** Encode a value as JSON with all control characters escaped, so that a log line cannot control the terminal. */
-function jsonOf(value: unknown): string | undefined {
+function encodeJson(value: unknown): string | undefined {
   // `stringify` escapes U+0000 to U+001F, but not the control characters U+007F to U+009F.
   return JSON.stringify(value, showable)
     ?.replace(/[\x7f-\x9f]/g, (character) => `\\u00${character.charCodeAt(0).toString(16)}`);
@@ -48,7 +48,7 @@ function word(value: unknown): string {
   const shown = showable("", value);
   if (typeof shown === "string" && /^[^\s"\\\p{Cc}]+$/u.test(shown)) return shown;
   try {
-    return jsonOf(shown) ?? String(shown);
+    return encodeJson(shown) ?? String(shown);
   } catch {
     return "(circular)"; // logging must not throw
   }
@@ -79,7 +79,7 @@ function jsonLine(record: LogRecord): string {
   const fields = Object.entries(record.properties)
     .map(([name, value]) => [Object.hasOwn(fixed, name) ? `${name}Field` : name, value]);
   try {
-    return `${jsonOf({ ...fixed, ...Object.fromEntries(fields) })}\n`;
+    return `${encodeJson({ ...fixed, ...Object.fromEntries(fields) })}\n`;
   } catch {
     return JSON.stringify({ ...fixed, fields: "(circular)" }) + "\n";
   }

@@ -11,7 +11,7 @@ import { timingSafeEqual } from "@std/crypto/timing-safe-equal";
 const SALT_BYTES = 16;
 
 /** Create the text that is stored instead of a password, for {@link isRight}: `hmac-sha256$SALT$HASH`. */
-export function verifierOf(password: string): string {
+export function createVerifier(password: string): string {
   const salt = randomBytes(SALT_BYTES);
   return ["hmac-sha256", salt.toString("base64"), hashOf(password, salt).toBase64()].join("$");
 }

@@ -4,14 +4,14 @@ import { resolve } from "node:path";
 import { cpuUsage, memoryUsage } from "node:process";
 
 /** The processor time and the memory that a process uses. */
-export interface ProcessFigures {
+export interface ProcessMetrics {
   /** Processor time of all threads since the start of the process, in milliseconds. */
   readonly cpuMs: number;
   /** Memory that the process uses now. */
   readonly residentBytes: number;
 }
 
-export function processFigures(): ProcessFigures {
+export function processMetrics(): ProcessMetrics {
   const { user, system } = cpuUsage();
   return { cpuMs: (user + system) / 1_000, residentBytes: memoryUsage.rss() };
 }

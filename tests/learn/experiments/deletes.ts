@@ -1,4 +1,4 @@
-import { COLLECTOR_CORE } from "../../../actors/messages/collection_core.ts";
+import { COLLECTOR_CORE } from "../../../actors/messages/collector_protocol.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
@@ -25,7 +25,7 @@ export const deletes = experiment({
   see: "The store that forgets too early gets the deleted cart back.",
   flags: {},
   files: [
-    ["actors/messages/collection_core.ts", "when a tombstone may be removed"],
+    ["actors/messages/collector_protocol.ts", "when a tombstone may be removed"],
     ["actors/repair/collector.ts", "how the members agree on it"],
   ],
   exercise:

@@ -12,7 +12,7 @@ import type { NodeView, ReplicaState, Violation } from "./evidence.ts";
 const SERVING = "serving";
 const UNDER_REPLICATED = "under-replicated";
 
-/** The actor ids of stores begin with these digits. Every other entry of a version vector is a retry marker. */
+/** The writer ids of stores begin with these digits. Every other entry of a version vector is a retry marker. */
 const STORE_PREFIX = "ff";
 
 /** Up to this many waiting messages or jobs, and connected clients, are normal: the checker causes some itself. */
@@ -165,7 +165,7 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
     if (state !== (members < n ? UNDER_REPLICATED : SERVING)) {
       say("a node does not serve after healing", state);
     }
-    if (store.notWhole > 0) say("a store is incomplete after healing", `${store.notWhole} partitions`);
+    if (store.incomplete > 0) say("a store is incomplete after healing", `${store.incomplete} partitions`);
     const { refusing } = store.engine;
     if (refusing !== null) say("a store takes no writes after healing", refusing);
     if (store.alarms > 0 && !losses) say("an alarm without a cause", `${store.alarms}`);
@@ -176,7 +176,7 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
 /**
  * Invariant 7: when all calls have ended, no request is under way, mailboxes are empty, and nothing has grown
  * without limit: connections, keys, and entries of version vectors. A vector has one entry for each actor
- * that wrote the key. A store takes a new actor id when it starts and, if disks may lose data, also when it
+ * that wrote the key. A store takes a new writer id when it starts and, if disks may lose data, also when it
  * notices a loss. A vector also has one retry marker for each write that was re-sent.
  *
  * Assumes that the checker is the only client by then. All members are up, so all hints have been delivered

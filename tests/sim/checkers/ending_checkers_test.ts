@@ -47,7 +47,7 @@ Deno.test("the checkers report replicas that differ, are missing, or cannot be r
   assertEquals(spoiled((e) => e.ending.replicas.pop()), ["not 3 replicas"]);
   assertEquals(spoiled((e) => e.ending.replicas = []), ["not 3 replicas"]);
   assertEquals(spoiled((e) => replica(e).node = replica(e, 0).node), ["not 3 replicas"]);
-  for (const answer of ["not-whole", "unreadable", "wrong-epoch", "unavailable", "silent"]) {
+  for (const answer of ["incomplete", "unreadable", "wrong-epoch", "unavailable", "silent"]) {
     assertEquals(spoiled((e) => e.ending.replicas.forEach((each) => each.answer = answer)), [
       "a replica cannot say",
     ]);
@@ -130,10 +130,10 @@ Deno.test("the checkers report a partition without N distinct owners, even if al
 });
 
 Deno.test("the checkers report a node that does not recover, or that raises an alarm without a cause", () => {
-  assertEquals(spoiled((e) => node(e).status.store.notWhole = 1), ["a store is incomplete after healing"]);
+  assertEquals(spoiled((e) => node(e).status.store.incomplete = 1), ["a store is incomplete after healing"]);
   const refusing = (e: Draft<Evidence>) => node(e).status.store.engine.refusing = "poisoned: a sync failed";
   assertEquals(spoiled(refusing), ["a store takes no writes after healing"]);
-  for (const state of ["joining", "poisoned: a sync failed", "not-whole", "under-replicated"]) {
+  for (const state of ["joining", "poisoned: a sync failed", "incomplete", "under-replicated"]) {
     assertEquals(spoiled((e) => node(e).status.state = state), ["a node does not serve after healing"]);
   }
   const boasts = spoiled((e) => node(e).status.state = "serving", { members: 2 });
@@ -182,7 +182,7 @@ Deno.test("the checkers allow one retry marker for each write that was re-sent, 
 Deno.test("each violation that the checkers report names the affected key or node, and fits on one line", () => {
   const evidence = honest();
   replica(evidence).version[0] = "ff:9";
-  node(evidence).status.store.notWhole = 2;
+  node(evidence).status.store.incomplete = 2;
   const [differ, incomplete] = check(evidence);
   assertEquals(differ?.key, "k");
   assertEquals(incomplete?.detail, "11111111: 2 partitions");

@@ -17,7 +17,7 @@ export interface NodeView {
     };
     readonly store: {
       readonly engine: { readonly keys: number; readonly refusing: string | null };
-      readonly notWhole: number;
+      readonly incomplete: number;
       readonly damage: number;
       readonly alarms: number;
       readonly trees: { readonly wrong: number };
@@ -121,7 +121,7 @@ export interface Evidence {
    */
   readonly isTimeUnknown?: boolean;
   /**
-   * An upper limit for how often stores that create versions took an actor id, for all nodes together. A replica
+   * An upper limit for how often stores that create versions took a writer id, for all nodes together. A replica
    * store takes one at each start, and one for each partition that it hands over. A hint store takes one each time
    * that it has delivered hints.
    */

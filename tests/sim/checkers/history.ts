@@ -4,7 +4,7 @@
  */
 
 /** How a call ended, as its client saw it. */
-export type Outcome =
+export type CallOutcome =
   /** The call succeeded. */
   | "ok"
   /** The call certainly changed nothing (`definite: true`). */
@@ -56,7 +56,7 @@ export interface Operation {
   /** When the call ended; Infinity while it has not. */
   endMs: number;
   /** How the call ended. */
-  outcome: Outcome;
+  outcome: CallOutcome;
   /** The values that a read returned. A range returns `item=value` for each value of each item. */
   values: readonly string[];
   /** The error message, for people; null if there was none. */

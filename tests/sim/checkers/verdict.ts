@@ -21,7 +21,7 @@ export function countOfKind(kind: KindName): string {
 export const VERDICT = "verdict ";
 
 /** The result of one history. */
-export interface Verdict {
+export interface HistoryVerdict {
   /** The seed of the history. */
   readonly seed: number;
   /** The findings of the checkers. Empty if everything is correct. */
@@ -39,7 +39,7 @@ export interface Verdict {
 }
 
 /** The verdict on a history that did not end normally. `checker` says how it ended, and `detail` what is known. */
-export function brokenOff({ seed }: Plan, checker: string, detail: string): Verdict {
+export function brokenOff({ seed }: Plan, checker: string, detail: string): HistoryVerdict {
   return {
     seed,
     violations: [{ checker, detail }],
@@ -52,7 +52,7 @@ export function brokenOff({ seed }: Plan, checker: string, detail: string): Verd
 }
 
 /** Summarize a report. */
-export function verdictOf(report: Report): Verdict {
+export function verdictOf(report: Report): HistoryVerdict {
   const { plan, violations, injected, figures, lateRetries, traceHash, events, simulatedMs } = report;
   const explained = violations.length === 0 ? "" : explainRun(report);
   const counts = {
@@ -65,7 +65,7 @@ export function verdictOf(report: Report): Verdict {
 }
 
 /** Play the history of a plan and judge it. Never rejects. */
-export async function judge(plan: Plan, options: SimulateOptions = {}): Promise<Verdict> {
+export async function judge(plan: Plan, options: SimulateOptions = {}): Promise<HistoryVerdict> {
   return (await attempt(plan, options)).verdict;
 }
 
@@ -73,7 +73,7 @@ export async function judge(plan: Plan, options: SimulateOptions = {}): Promise<
 export async function attempt(
   plan: Plan,
   options: SimulateOptions = {},
-): Promise<{ readonly verdict: Verdict; readonly report: Report | null }> {
+): Promise<{ readonly verdict: HistoryVerdict; readonly report: Report | null }> {
   try {
     const report = await simulate(plan, options);
     return { verdict: verdictOf(report), report };
@@ -86,7 +86,7 @@ export async function attempt(
  * The error message is part of the violation's name, so that different mistakes have different names. Numbers are
  * left out, because they vary.
  */
-function threw(plan: Plan, error: unknown): Verdict {
+function threw(plan: Plan, error: unknown): HistoryVerdict {
   const cause = error instanceof Error && error.cause !== undefined ? error.cause : error; // `Cluster.run` wraps it
   const { name, message, stack } = cause instanceof Error ? cause : new Error(String(cause));
   const what = message.replaceAll(/\d+(\.\d+)?/g, "…").slice(0, 60);
@@ -94,11 +94,11 @@ function threw(plan: Plan, error: unknown): Verdict {
 }
 
 /** The kind of a failure: the first finding of the checkers. */
-export function kindOf({ violations }: Verdict): string {
+export function kindOf({ violations }: HistoryVerdict): string {
   return violations[0]!.checker;
 }
 
 /** Whether a history fails in the same way as another one. */
-export function failsAs({ violations }: Verdict, kind: string): boolean {
+export function failsAs({ violations }: HistoryVerdict, kind: string): boolean {
   return violations.some(({ checker }) => checker === kind);
 }

@@ -40,7 +40,7 @@ for (const loss of ["kept in memory only", "wiped while it was stopped"]) {
         }
         await cluster.start(0);
         const after = await cluster.connect({ to: [0] });
-        assert((await after.admin("status", {})).store.actorId !== store.actorId);
+        assert((await after.admin("status", {})).store.writerId !== store.writerId);
         await after.put("k", "second"); // without a context: concurrent with the first
         await sleep(5_000);
         assertEquals((await after.get("k", { r: 3 })).texts().sort(), ["first", "second"]);

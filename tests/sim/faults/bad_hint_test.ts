@@ -12,7 +12,7 @@ const KEY = encodeUtf8("k");
 const FAULTS: Record<string, Partial<HintRecord>> = {
   "names a partition that the ring lacks": { partition: 16 },
   "names the partition of other keys": { partition: (partitionOf(KEY, 16) + 1) % 16 },
-  "has a round number that no message can carry": { stamp: 2 ** 53 },
+  "has a round number that no message can carry": { gcRound: 2 ** 53 },
   "has an object that cannot be decoded": { object: encodeUtf8("rotten") },
 };
 /** Another key in the partition of `KEY`. Its hint has the same target and the same stand-in. */

@@ -60,7 +60,9 @@ for (const trouble of ["killed", "stopped"]) {
       const holder = await coordinatorOf(cluster, primaries);
       if (trouble === "killed") cluster.kill(holder);
       else world.pauseNode(machine(holder));
-      for (const primary of others(5, holder)) world.network.mend(machine(primary), machine(strangers[0]!));
+      for (const primary of others(5, holder)) {
+        world.network.reconnect(machine(primary), machine(strangers[0]!));
+      }
       await put;
       const { coordinator } = await client.admin("status", {});
       assert(coordinator.failovers > 0, "nobody took over");

@@ -72,7 +72,7 @@ async function flap(network: SimulatedNetwork, { cuts, cutMs, wellMs }: Flapping
     const pairs = cuts(n);
     for (const [from, to] of pairs) network.cut(machine(from), machine(to));
     await stage.sleep(cutMs);
-    for (const [from, to] of pairs) network.mend(machine(from), machine(to));
+    for (const [from, to] of pairs) network.reconnect(machine(from), machine(to));
     await stage.sleep(wellMs);
   }
 }

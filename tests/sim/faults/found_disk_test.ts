@@ -63,7 +63,7 @@ Deno.test("a node with a damaged journal does not fall back to the one-member ri
       assertEquals(members, 3, `byte ${at}`);
       // After damage any fact in the journal may be outdated, so the store counts as incomplete.
       const isDamaged = disk.snapshot().has(`${journal}.damaged`);
-      assertEquals(store.notWhole > 0, isDamaged, `byte ${at}`);
+      assertEquals(store.incomplete > 0, isDamaged, `byte ${at}`);
       world.heal();
       cluster.kill(2);
     }
@@ -94,7 +94,7 @@ Deno.test("damage to the last acknowledged write in a store's log is not taken f
     const { cluster, world, until } = stage;
     world.disk(machine(2)).flipBit(STORE, bytesOf(stage, 2, STORE).length - 30);
     await startAlone(stage, 2);
-    assertEquals((await statusOf(stage, 2)).state, "not-whole");
+    assertEquals((await statusOf(stage, 2)).state, "incomplete");
     world.heal();
     await until(async () => (await statusOf(stage, 2)).state === "serving");
     await using client = await cluster.connect({ to: [0] });
@@ -109,7 +109,7 @@ Deno.test("a store whose log was truncated is marked as possibly missing acknowl
     await file.sync();
     world.killNode(machine(2));
     await startAlone(stage, 2);
-    assertEquals((await statusOf(stage, 2)).state, "not-whole");
+    assertEquals((await statusOf(stage, 2)).state, "incomplete");
     world.heal();
     await until(async () => (await statusOf(stage, 2)).state === "serving");
     await using client = await cluster.connect({ to: [0] });
@@ -135,7 +135,7 @@ Deno.test("a damaged store stays marked as possibly missing writes, even after a
       disk.beforeEach = null;
       if (isUp) return assert(crashAt > 20);
       await cluster.start(2);
-      assert((await statusOf(stage, 2)).store.notWhole > 0, `crash at ${crashAt}`);
+      assert((await statusOf(stage, 2)).store.incomplete > 0, `crash at ${crashAt}`);
       world.heal();
       cluster.kill(2);
     }

@@ -121,7 +121,7 @@ Deno.test("if a member is rolled back to before its join and takes a write while
     await start();
     const again = await reach();
     await again.put("k", "alone");
-    world.network.mend(machine(0), "m4001");
+    world.network.reconnect(machine(0), "m4001");
     await until(() => again.put("k", "v").then(() => false, () => true));
     const error = await failureOf(again.put("k", "v"));
     assertEquals([error.code, error.definite], ["unavailable", true]);
@@ -139,7 +139,7 @@ Deno.test("if the network duplicates a write, the copy that arrives after a dele
     assertEquals((await other.get("k")).texts(), ["once"]);
     for (let n = 0; n < 40; n++) await other.put("k", `${n}`, { context: (await other.get("k")).context });
     await other.delete("k", { context: (await other.get("k")).context });
-    world.network.mend("writer", machine(0));
+    world.network.reconnect("writer", machine(0));
     await sleep(1_000);
     assertEquals((await other.get("k", { r: 3 })).texts(), []);
   }));

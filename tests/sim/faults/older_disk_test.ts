@@ -61,7 +61,7 @@ for (const [name, before] of Object.entries(MEETINGS)) {
         }
         await sleep(20);
       }
-      assertEquals(await answerOf(stage, through[0]!, 2, "k"), "not-whole");
+      assertEquals(await answerOf(stage, through[0]!, 2, "k"), "incomplete");
       world.heal();
       // If node 1 has lost power, it also fetches data from the others.
       for (const index of [1, 2]) {
@@ -129,7 +129,7 @@ Deno.test("after its data directory was moved, a node serves as soon as it has r
     assertMatch((await statusOf(stage, 2)).state, /^moved: /);
     world.heal();
     await stage.until(async () => (await statusOf(stage, 2)).state === "serving");
-    assertEquals((await statusOf(stage, 2)).store.notWhole, 0);
+    assertEquals((await statusOf(stage, 2)).store.incomplete, 0);
     cluster.kill(2); // the node remembers this after a restart
     await startAlone(stage, 2);
     assertEquals((await statusOf(stage, 2)).state, "serving");
@@ -144,14 +144,14 @@ Deno.test("FAULTS 50: a node with an older copy of its disk is not mistaken for 
       await cluster.start(2);
       await sleep(2_000); // until all members have heard of this start
     }
-    const { actorId } = (await statusOf(stage, 2)).store;
+    const { writerId } = (await statusOf(stage, 2)).store;
     for (const power of [false, true]) {
       cluster.kill(2, { power });
       world.disk(machine(2)).restore(backup);
       await cluster.start(2);
       await sleep(10_000);
       await until(async () => (await statusOf(stage, 2)).state === "serving");
-      assert((await statusOf(stage, 2)).store.actorId !== actorId);
+      assert((await statusOf(stage, 2)).store.writerId !== writerId);
     }
   }));
 

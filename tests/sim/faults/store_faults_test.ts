@@ -31,10 +31,10 @@ function emptyWithoutSource(cores: NodeCores = {}): Promise<void> {
     world.network.partition([machine(1)], [machine(0)]);
     await cluster.start(2);
     await sleep(60_000); // time for many attempts to fetch the data
-    assertEquals(await stateOf(stage, 1), "not-whole");
+    assertEquals(await stateOf(stage, 1), "incomplete");
     const empty = await cluster.connect({ to: [1] });
     assertEquals((await failureOf(empty.get("k1", { timeoutMs: 500 }))).definite, true);
-    assertEquals(await answerOf(stage, empty, 1, "k1"), "not-whole");
+    assertEquals(await answerOf(stage, empty, 1, "k1"), "incomplete");
     world.heal();
     await until(async () => await stateOf(stage, 1) === "serving" && await stateOf(stage, 2) === "serving");
     for (let n = 0; n < 20; n++) assertEquals((await empty.get(`k${n}`, { r: 3 })).texts(), [`v${n}`]);
@@ -47,7 +47,7 @@ Deno.test("with persist: false, a restarted node reports incomplete data until i
 Deno.test("planted bug: an empty node ignores that it could not fetch its data, and claims to have all of it", async () => {
   const refiller = { sourcesOf: () => [] };
   const error = await emptyWithoutSource({ refiller }).then(() => null, (error: unknown) => error);
-  assertMatch(String(error), /serving|not-whole/);
+  assertMatch(String(error), /serving|incomplete/);
 });
 
 Deno.test("with persist: false, reads with R = 2 find every acknowledged write, although nodes restart empty", () =>
@@ -88,7 +88,7 @@ function wipeStore({ world }: Stage, index: number): void {
 
 /**
  * Checks that the node `lost` notices when `lose` takes its data. Only `lost` and node 0 have the newest write, and
- * then node 0 is cut off. `lost` must report `not-whole`, so that its answers do not count and no read with R = 2
+ * then node 0 is cut off. `lost` must report `incomplete`, so that its answers do not count and no read with R = 2
  * returns the old value. When the network is whole again, `lost` must get the write back.
  */
 async function assertNoticed(stage: Stage, lost: number, lose: () => Promise<void>): Promise<void> {
@@ -102,14 +102,14 @@ async function assertNoticed(stage: Stage, lost: number, lose: () => Promise<voi
   await lose();
   world.heal();
   world.network.partition([machine(0)], [machine(behind), machine(lost)]);
-  assertEquals(await stateOf(stage, lost), "not-whole");
+  assertEquals(await stateOf(stage, lost), "incomplete");
   const through = await cluster.connect({ to: [behind] });
   for (let read = 0; read < 20; read++) {
     const answer = await through.get("k", { timeoutMs: 300 }).then((got) => got.texts(), () => null);
     if (answer !== null) assertEquals(answer, ["new"]);
     await sleep(20);
   }
-  assertEquals(await answerOf(stage, through, lost, "k"), "not-whole");
+  assertEquals(await answerOf(stage, through, lost, "k"), "incomplete");
   world.heal();
   await until(async () => await stateOf(stage, lost) === "serving");
   assertEquals(await answerOf(stage, client, lost, "k"), "found");
@@ -130,7 +130,7 @@ Deno.test("FAULTS 51: a node with a wiped store reports incomplete data, even af
     world.network.partition([machine(2)], [machine(0), machine(1)]); // it can fetch nothing
     await restart(stage, 2, () => wipeStore(stage, 2));
     for (let run = 0; run < 3; run++) {
-      assertEquals(await stateOf(stage, 2), "not-whole");
+      assertEquals(await stateOf(stage, 2), "incomplete");
       cluster.kill(2, { power: true });
       await cluster.start(2);
     }
@@ -148,7 +148,7 @@ Deno.test("a node that is switched to persist: false and back notices that its o
     const client = await cluster.connect({ to: [0, 1] });
     await client.put("k", "older", { w: 3 });
     await restart(stage, 2, () => storage.persist = false);
-    assertEquals(await stateOf(stage, 2), "not-whole");
+    assertEquals(await stateOf(stage, 2), "incomplete");
     await until(async () => await stateOf(stage, 2) === "serving");
     assertEquals(await answerOf(stage, client, 2, "k"), "found");
     await assertNoticed(stage, 2, () => restart(stage, 2, () => storage.persist = true));
@@ -198,7 +198,7 @@ Deno.test("FAULTS 38: after a failed sync, a replica counts neither towards W no
     );
     assertEquals(error.definite, false);
     assertMatch(await stateOf(stage, 2), /^poisoned: /);
-    assertEquals(await answerOf(stage, client, 2, "k"), "not-whole");
+    assertEquals(await answerOf(stage, client, 2, "k"), "incomplete");
     assertEquals((await failureOf(client.get("k", { r: 3, timeoutMs: 1_000 }))).code, "quorum-unmet");
     assertEquals((await client.get("k")).texts(), ["w"]);
     const through = await cluster.connect({ to: [2] });

@@ -49,7 +49,7 @@ async function wrongUnderJumps(cores: NodeCores): Promise<number> {
     }
     const { clusterId } = await clients[0]!.admin("clusterState", {});
     const { context } = await clients[0]!.get("k", { r: 3 });
-    const clock = decodeSeen(context, encodeUtf8("k"), clusterId)!.clock;
+    const clock = decodeSeen(context, encodeUtf8("k"), clusterId)!.vector;
     if (clock.some(({ counter }) => counter > 24)) wrong++;
   });
   return wrong;
@@ -210,7 +210,7 @@ async function setLate(cores: NodeCores, isRefused: boolean): Promise<string[]> 
     await failureOf(late.set("k", "late", { timeoutMs: 3_000 }));
     const other = await cluster.connect({ to: [1] });
     await other.set("k", "new");
-    world.network.mend("late", machine(0));
+    world.network.reconnect("late", machine(0));
     await sleep(3_000);
     values = (await other.get("k")).texts();
   });

@@ -10,11 +10,11 @@ import {
   list,
   oneOf,
   optional,
-  type Shape,
-  shape,
-  ShapeError,
-} from "../../../storage/util/shape.ts";
-import { type Fault, faultShape } from "../../../actors/simulated/faults.ts";
+  type Schema,
+  schema,
+  SchemaError,
+} from "../../../storage/util/schema.ts";
+import { type Fault, faultSchema } from "../../../actors/simulated/faults.ts";
 import { ENGINES } from "../../../storage/engine/engines.ts";
 import { counted } from "../../../cli/common/paint.ts";
 import { KEY_TYPES } from "./key_types.ts";
@@ -73,8 +73,8 @@ const plan = exact({
 });
 
 /** The format of a list of faults for this many machines. */
-function faultsOf(machines: number): Shape<readonly Fault[]> {
-  return list(faultShape(machines, ms), MOST_CALLS);
+function faultsOf(machines: number): Schema<readonly Fault[]> {
+  return list(faultSchema(machines, ms), MOST_CALLS);
 }
 
 /** Return the text of a plan's file. */
@@ -96,7 +96,7 @@ export function readPlan(text: string): Plan {
   }
   try {
     // Old plan files lack these fields.
-    const read = { engine: "memory" as const, sloppy: false, hintBytes: 0, ...shape(plan, value) };
+    const read = { engine: "memory" as const, sloppy: false, hintBytes: 0, ...schema(plan, value) };
     if (read.members > read.nodes) throw new Error(`members: ${read.members} of ${read.nodes} nodes`);
     const { n, r, w } = read.quorum;
     if (r > n || w > n) throw new Error(`quorum: R ${r} and W ${w} of N ${n}`);
@@ -110,7 +110,7 @@ export function readPlan(text: string): Plan {
     }
     return { ...read, clients: read.clients.map(byTime), faults: byTime(read.faults) };
   } catch (error) {
-    if (error instanceof ShapeError) throw new Error(`it is no plan: ${error.message}`);
+    if (error instanceof SchemaError) throw new Error(`it is no plan: ${error.message}`);
     throw error;
   }
 }

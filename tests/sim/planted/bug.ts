@@ -48,7 +48,7 @@ export interface Bug {
 export const SEEDS = 30;
 
 /** How a bug was caught. */
-export interface Conviction {
+export interface Detection {
   /** The first seed whose history was convicted. */
   readonly seed: number;
   /** The name of the checker's finding. */
@@ -103,12 +103,12 @@ export function planFor(
 function planted({ isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptions {
   if (hasNoReserve) return { ...plant, node: { storage: { engine: "memory", reserveBytes: 0 } } };
   if (!isUnmended) return plant;
-  const antiEntropy = { partnersOf: () => [] };
+  const antiEntropy = { choosePartners: () => [] };
   return { ...plant, cores: { ...plant.cores, antiEntropy }, judgesTrees: false };
 }
 
 /** Play one history after the other until the bug is caught. Returns null if no seed shows it. */
-export async function hunt(bug: Bug, seeds = SEEDS): Promise<Conviction | null> {
+export async function hunt(bug: Bug, seeds = SEEDS): Promise<Detection | null> {
   const { from = 1 } = bug.plan;
   for (let seed = from; seed < from + seeds; seed++) {
     const { violations: [violation] } = await simulate(planFor(bug, seed), planted(bug, bug.plant()));
@@ -125,7 +125,7 @@ export class HonestTwins {
   readonly #known = new Map<string, Promise<readonly Violation[]>>();
 
   /** Returns what the checkers find without the bug. If they find anything, denamo itself has a bug. */
-  of(bug: Bug, { seed }: Conviction): Promise<readonly Violation[]> {
+  of(bug: Bug, { seed }: Detection): Promise<readonly Violation[]> {
     const plan = planFor(bug, seed);
     const name = JSON.stringify([plan, bug.isUnmended, bug.hasNoReserve]);
     let twin = this.#known.get(name);

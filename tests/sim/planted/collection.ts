@@ -4,7 +4,7 @@
  * @module
  */
 
-import { COLLECTOR_CORE } from "../../../actors/messages/collection_core.ts";
+import { COLLECTOR_CORE } from "../../../actors/messages/collector_protocol.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import type { Bug, Plant } from "./bug.ts";
 import {
@@ -26,7 +26,7 @@ const WITHOUT_ALL: NodeCores = {
     agreed: (keys, owners) => COLLECTOR_CORE.agreed(keys, owners.filter(({ ok }) => ok)),
   },
   // The owner that was away notices that it has missed a round. It would drop its copy, and so hide the bug.
-  refiller: { fateOf: () => "merge" },
+  refiller: { chooseRecovery: () => "merge" },
 };
 
 /** The default quorum. Calls of the timetables may ask for more replicas. */
@@ -72,6 +72,6 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     name: "a restored node merges data from before a tombstone collection",
     breaks: "a directory restored from a backup brings back values that were deleted since",
     plan: { quorum: STRICT, faults: [], adjust: putBackAfterCollection },
-    plant: nodes({ refiller: { fateOf: () => "merge" } }),
+    plant: nodes({ refiller: { chooseRecovery: () => "merge" } }),
   },
 ];

@@ -39,7 +39,7 @@ export const HINT_BUGS: readonly Bug[] = [
     }),
   },
   {
-    name: "a hint store keeps its actor id after it has deleted hints",
+    name: "a hint store keeps its writer id after it has deleted hints",
     breaks: "the next version that it creates claims that the deleted one was replaced (Riak's kv679)",
     plan: { ...PLAN, adjust: halfAway },
     plant: hints({ hintStore: { mustRenew: () => false } }),

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Bug, Conviction } from "./bug.ts";
+import type { Bug, Detection } from "./bug.ts";
 import { CLIENT_BUGS } from "./clients.ts";
 import { COLLECTION_BUGS } from "./collection.ts";
 import { HINT_BUGS } from "./hints.ts";
@@ -31,7 +31,7 @@ export const PLANTED: readonly Bug[] = [
 const NAME_WIDTH = Math.max(...PLANTED.map(({ name }) => name.length));
 
 /** One row of the table: the bug, the seed that convicted it, and the checker's finding. */
-export function row({ name }: Bug, conviction: Conviction | null): string {
+export function row({ name }: Bug, conviction: Detection | null): string {
   const caught = conviction === null
     ? "   - not caught"
     : `${String(conviction.seed).padStart(4)} ${conviction.checker}`;

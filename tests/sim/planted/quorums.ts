@@ -97,7 +97,7 @@ class IncompleteCounts extends ReadQuorum {
   override add(replica: NodeId, answer: ReadAnswer): void {
     super.add(
       replica,
-      !answer.ok && answer.code === "not-whole" ? { ok: true, object: answer.object } : answer,
+      !answer.ok && answer.code === "incomplete" ? { ok: true, object: answer.object } : answer,
     );
   }
 }

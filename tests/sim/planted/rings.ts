@@ -6,7 +6,7 @@
 
 import {
   type Acceptor,
-  acceptorOf,
+  createAcceptor,
   isSameCluster,
   onAccept,
   onPrepare,
@@ -59,7 +59,7 @@ export const RING_BUGS: readonly Bug[] = [
         ringManager: {
           learnRing: (acceptor, ring) =>
             isSameCluster(acceptor.ring, ring) && ring.epoch !== acceptor.ring.epoch
-              ? acceptorOf(ring)
+              ? createAcceptor(ring)
               : acceptor,
         },
       },

@@ -8,7 +8,7 @@ import { ANTI_ENTROPY_CORE } from "../../../actors/repair/anti_entropy.ts";
 import { HashTree } from "../../../actors/dynamo/merkle/hash_tree.ts";
 import type { ObjectHash } from "../../../actors/dynamo/object/hash.ts";
 import { REPLICA_STORE_CORE } from "../../../actors/replica_store/options.ts";
-import type { ExchangeOptions, Outcome, Side } from "../../../actors/repair/exchange.ts";
+import type { ExchangeOptions, ExchangeOutcome, Side } from "../../../actors/repair/exchange.ts";
 import { APART, type Bug, ONE_OF_TWO } from "./bug.ts";
 
 const { objectHash } = REPLICA_STORE_CORE;
@@ -27,7 +27,7 @@ class DeafTree extends HashTree {
 }
 
 /** When it copies a whole partition, takes the first page of objects for the last. */
-function firstPageOnly(options: ExchangeOptions): Promise<Outcome> {
+function firstPageOnly(options: ExchangeOptions): Promise<ExchangeOutcome> {
   const theirs: Side = {
     ask: async (kind, body) => ({ ...await options.theirs.ask(kind, body) as object, next: null }) as never,
   };

@@ -79,7 +79,7 @@ function unaware(object: StoredObject, { adds, dot }: Write): StoredObject {
   if (adds) return object;
   return withSiblings(object, (sibling) => {
     const { tally: _, ...rest } = sibling;
-    return sibling.dot.actor === dot.actor && sibling.dot.counter === dot.counter ? rest : sibling;
+    return sibling.dot.writerId === dot.writerId && sibling.dot.counter === dot.counter ? rest : sibling;
   });
 }
 
@@ -87,7 +87,7 @@ function unaware(object: StoredObject, { adds, dot }: Write): StoredObject {
 function withOwnSum(object: StoredObject, actor: string): StoredObject {
   return withSiblings(object, ({ tally, ...sibling }) => {
     const { changedMs, entries } = tally === undefined ? { changedMs: 0, entries: [] } : decodeTally(tally);
-    const own = entries.filter((entry) => entry.actor === actor);
+    const own = entries.filter((entry) => entry.writerId === actor);
     return own.length === 0 ? sibling : { ...sibling, tally: encodeTally({ changedMs, entries: own }) };
   });
 }
@@ -101,7 +101,9 @@ function addedUpTwice(object: StoredObject): StoredObject | null {
   return withSiblings(left, ({ tally, ...sibling }) => {
     if (tally === undefined) return sibling;
     const { changedMs, entries } = decodeTally(tally);
-    const unmarked = entries.map((entry) => known.find(({ actor }) => actor === entry.actor) ?? entry);
+    const unmarked = entries.map((entry) =>
+      known.find(({ writerId }) => writerId === entry.writerId) ?? entry
+    );
     return { ...sibling, tally: encodeTally({ changedMs, entries: unmarked }) };
   });
 }
@@ -123,7 +125,7 @@ const COUNTING = inTurns(
   [["add", 0], ["put", 100], ["get", 300]],
 );
 
-/** Clients increment counters while nodes restart. A store has a new actor id after each start. */
+/** Clients increment counters while nodes restart. A store has a new writer id after each start. */
 const ADDING = inTurns("counter", [["add", 0], ["get", 200]], [["add", 100]]);
 const RESTARTING: Bug["plan"] = {
   ...ADDING,
@@ -174,11 +176,11 @@ export const TYPE_BUGS: readonly Bug[] = [
     plant: () =>
       store({
         createVersion: (local, write) =>
-          createVersion(local && write.adds ? withOwnSum(local, write.dot.actor) : local, write),
+          createVersion(local && write.adds ? withOwnSum(local, write.dot.writerId) : local, write),
       }),
   },
   {
-    name: "a restarted store adds increments under its old actor id, and has forgotten its sum",
+    name: "a restarted store adds increments under its old writer id, and has forgotten its sum",
     breaks: "two different sums have the same name, and one of them vanishes",
     plan: RESTARTING,
     plant: withOldActorId,
@@ -201,7 +203,7 @@ export const TYPE_BUGS: readonly Bug[] = [
     plan: inTurns("string", [["put", 0], ["put", 100], ["get", 200]], [["expire", 100, 60_000]]),
     plant: () =>
       writing((write) => {
-        const { ageMs: _, ...young } = write;
+        const { writtenAtMs: _, ...young } = write;
         return write.value === null ? write : young;
       }),
   },
@@ -222,7 +224,7 @@ export const TYPE_BUGS: readonly Bug[] = [
     isUnmended: true,
     plant: () => ({
       cores: {
-        expirer: { contextOf: ({ key, clock }, _, clusterId) => encodeContext({ clock }, key, clusterId) },
+        expirer: { contextOf: ({ key, vector }, _, clusterId) => encodeContext({ vector }, key, clusterId) },
       },
     }),
   },

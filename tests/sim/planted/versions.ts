@@ -4,7 +4,12 @@
  * @module
  */
 
-import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../../../actors/dynamo/object/version_vector.ts";
+import {
+  type Dot,
+  EMPTY_VECTOR,
+  type VersionVector,
+  withDot,
+} from "../../../actors/dynamo/object/version_vector.ts";
 import { createVersion, type Sibling, type StoredObject } from "../../../actors/dynamo/object/object.ts";
 import { merge } from "../../../actors/dynamo/object/merge.ts";
 import { STORE_PREFIX } from "../../../actors/dynamo/object/ids.ts";
@@ -33,7 +38,7 @@ function merging(change: (object: StoredObject) => StoredObject): typeof merge {
 }
 
 function isSame(a: Dot, b: Dot): boolean {
-  return a.actor === b.actor && a.counter === b.counter;
+  return a.writerId === b.writerId && a.counter === b.counter;
 }
 
 /** Sort the siblings by dot, and remove duplicates. */
@@ -42,13 +47,13 @@ function sorted(siblings: readonly Sibling[]): Sibling[] {
     siblings.findIndex((other) => isSame(other.dot, dot)) === index
   );
   return once.sort(({ dot: a }, { dot: b }) =>
-    a.actor < b.actor ? -1 : a.actor > b.actor ? 1 : a.counter - b.counter
+    a.writerId < b.writerId ? -1 : a.writerId > b.writerId ? 1 : a.counter - b.counter
   );
 }
 
 /** The smallest clock that covers all dots of the siblings. */
-function clockOf({ siblings }: StoredObject): Clock {
-  return siblings.map(({ dot }) => dot).reduce(withDot, EMPTY_CLOCK);
+function clockOf({ siblings }: StoredObject): VersionVector {
+  return siblings.map(({ dot }) => dot).reduce(withDot, EMPTY_VECTOR);
 }
 
 /** Keeps only the new version, without the siblings that it does not replace. */
@@ -64,7 +69,7 @@ function mergeWithoutClock(a: StoredObject, b: StoredObject): StoredObject {
 
 /** Removes all knowledge of replaced writes: the clock covers only the siblings. */
 function forgetful(object: StoredObject): StoredObject {
-  return { clock: clockOf(object), siblings: object.siblings };
+  return { vector: clockOf(object), siblings: object.siblings };
 }
 
 /** Removes the expiry times of all values. */
@@ -94,17 +99,17 @@ function latest(object: StoredObject): StoredObject {
 /** Merges without the filter that drops the first attempt of a re-sent write. */
 function mergeKeepingAbandoned(a: StoredObject, b: StoredObject): StoredObject {
   const all = [...a.siblings, ...b.siblings];
-  const masked = ({ clock, siblings }: StoredObject): StoredObject => ({
-    clock,
-    siblings: siblings.map((one) => ({ ...one, requestId: one.dot.actor })),
+  const masked = ({ vector, siblings }: StoredObject): StoredObject => ({
+    vector,
+    siblings: siblings.map((one) => ({ ...one, requestId: one.dot.writerId })),
   });
-  const { clock, siblings } = merge(masked(a), masked(b));
-  return { clock, siblings: siblings.map(({ dot }) => all.find((one) => isSame(one.dot, dot))!) };
+  const { vector, siblings } = merge(masked(a), masked(b));
+  return { vector, siblings: siblings.map(({ dot }) => all.find((one) => isSame(one.dot, dot))!) };
 }
 
-/** Lets every store take the same actor id at each start. */
+/** Lets every store take the same writer id at each start. */
 export function withOldActorId(): Plant {
-  return store({ newActorId: (_, node) => STORE_PREFIX + node.slice(STORE_PREFIX.length) });
+  return store({ newWriterId: (_, node) => STORE_PREFIX + node.slice(STORE_PREFIX.length) });
 }
 
 /** Bugs in creating and merging versions. */
@@ -113,7 +118,7 @@ export const VERSION_BUGS: readonly Bug[] = [
     name: "a write ignores its context",
     breaks: "a value that the client has read and replaced stays as a sibling",
     plan: APART,
-    plant: () => store({ decodeSeen: () => ({ clock: [] }) }),
+    plant: () => store({ decodeSeen: () => ({ vector: [] }) }),
   },
   {
     name: "a coordinator sends only the new version, without its siblings",
@@ -126,7 +131,7 @@ export const VERSION_BUGS: readonly Bug[] = [
     breaks: "a client that mixes up two keys gets no error, and its write becomes a sibling",
     plan: OPTIONS,
     plant: () =>
-      store({ decodeSeen: (...of) => REPLICA_STORE_CORE.decodeSeen(...of) ?? { clock: EMPTY_CLOCK } }),
+      store({ decodeSeen: (...of) => REPLICA_STORE_CORE.decodeSeen(...of) ?? { vector: EMPTY_VECTOR } }),
   },
   {
     name: "a merge drops the expiry times of values",
@@ -141,7 +146,7 @@ export const VERSION_BUGS: readonly Bug[] = [
     plant: () =>
       store({
         createVersion: (local, write) =>
-          createVersion(local, write.context.length > 0 ? write : { ...write, context: local?.clock ?? [] }),
+          createVersion(local, write.context.length > 0 ? write : { ...write, context: local?.vector ?? [] }),
       }),
   },
   {
@@ -151,7 +156,7 @@ export const VERSION_BUGS: readonly Bug[] = [
     plant: () =>
       store({
         createVersion: (local, write) =>
-          createVersion(local, write.value !== null ? write : { ...write, context: local?.clock ?? [] }),
+          createVersion(local, write.value !== null ? write : { ...write, context: local?.vector ?? [] }),
       }),
   },
   {
@@ -203,7 +208,7 @@ export const VERSION_BUGS: readonly Bug[] = [
     plant: () => store({ merge: mergeKeepingAbandoned }),
   },
   {
-    name: "a store that has lost its counter uses its old actor id again",
+    name: "a store that has lost its counter uses its old writer id again",
     breaks: "two writes get the same dot, and one of them vanishes (Riak's kv679)",
     plan: { ...APART, faults: ["wipe", "kill", "majority"] },
     plant: withOldActorId,

@@ -8,7 +8,7 @@ import { FAULT_KINDS, type FaultKind } from "../../../actors/simulated/faults.ts
 import { type Figure, FIGURES, HINT_FIGURES } from "./figures.ts";
 import { KIND_NAMES } from "../plans/kinds.ts";
 import type { PlanOptions } from "../plans/plan.ts";
-import { countOfKind, LATE_RETRIES, type Verdict } from "../checkers/verdict.ts";
+import { countOfKind, type HistoryVerdict, LATE_RETRIES } from "../checkers/verdict.ts";
 
 /**
  * With at least this many histories, it is no accident if something never happened. Even the rarest events occur in
@@ -54,7 +54,7 @@ export class Totals {
   readonly #counts = new Map<string, number>();
 
   /** Add a history. */
-  add({ violations, counts, events, simulatedMs }: Verdict): void {
+  add({ violations, counts, events, simulatedMs }: HistoryVerdict): void {
     this.histories++;
     if (violations.length > 0) this.failed++;
     if ((counts[LATE_RETRIES] ?? 0) > 0) this.withLateRetries++;

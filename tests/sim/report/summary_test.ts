@@ -6,7 +6,7 @@ import { KIND_NAMES } from "../plans/kinds.ts";
 import { planOf } from "../plans/plan.ts";
 import { FIGURES } from "./figures.ts";
 import { ENOUGH, summarize, Totals } from "./summary.ts";
-import { countOfKind, LATE_RETRIES, type Verdict } from "../checkers/verdict.ts";
+import { countOfKind, type HistoryVerdict, LATE_RETRIES } from "../checkers/verdict.ts";
 
 const UNSYNCED = ["unsynced-lost", "unsynced-torn", "unsynced-reordered"];
 const EVERYTHING: readonly string[] = [
@@ -20,7 +20,7 @@ const EVERYTHING: readonly string[] = [
 function totalsOf(histories: number, names: readonly string[]): Totals {
   const totals = new Totals();
   const counts = Object.fromEntries(names.map((name) => [name, 1]));
-  const verdict: Verdict = {
+  const verdict: HistoryVerdict = {
     seed: 1,
     violations: [],
     explained: "",

@@ -37,7 +37,7 @@ import {
 import { DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
 
 /** The fate of a message on its way. */
-export type Fate =
+export type MessageFate =
   /** It arrived in order. */
   | "arrived"
   /** It is still on its way, or its receiver no longer exists. */
@@ -73,7 +73,7 @@ export interface Spoken {
   /** When its last part arrived; null if it has not arrived. */
   readonly arrivedMs: number | null;
   /** Its fate on its way. */
-  readonly fate: Fate;
+  readonly fate: MessageFate;
   /** Whether a network partition held it back. */
   readonly held: boolean;
 }

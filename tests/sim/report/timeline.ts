@@ -13,8 +13,8 @@ import type { Report } from "../scenario.ts";
 import { READINGS, type Spoken, spokenIn } from "./tap.ts";
 import type {
   CallMade,
-  Effect,
   FaultBegun,
+  FaultStyle,
   Group,
   LineLogged,
   MessageSent,
@@ -206,7 +206,7 @@ const DOWN: ReadonlySet<FaultKind> = new Set(["kill", "power", "all-power", "wip
 const CUT: ReadonlySet<FaultKind> = new Set(["one-way", "two-way", "majority", "ring", "bridge"]);
 const NETWORK: ReadonlySet<FaultKind> = new Set(["loss", "delay", "duplicate", "reorder", "reset"]);
 
-function effectOf(kind: FaultKind): Effect {
+function effectOf(kind: FaultKind): FaultStyle {
   if (DOWN.has(kind)) return "down";
   if (CUT.has(kind)) return "cut";
   if (NETWORK.has(kind)) return "network";

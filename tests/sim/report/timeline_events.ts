@@ -56,7 +56,7 @@ export interface CallMade extends Pick<Operation, "id" | "outcome"> {
 }
 
 /** How the timeline shows a fault. */
-export type Effect = "down" | "paused" | "cut" | "network" | "clock" | "harm" | "news";
+export type FaultStyle = "down" | "paused" | "cut" | "network" | "clock" | "harm" | "news";
 
 /** The beginning of a fault, or another step of the nemesis. */
 export interface FaultBegun {
@@ -74,7 +74,7 @@ export interface FaultBegun {
   /** The fault as text. */
   readonly text: string;
   /** How the timeline shows the fault. */
-  readonly effect: Effect;
+  readonly effect: FaultStyle;
 }
 
 /** A line of a log. */

@@ -8,13 +8,13 @@ import * as kind from "../../../cli/common/kinds.ts";
 import { paint } from "../../../cli/common/paint.ts";
 import { RealTerminal, type Terminal } from "../../../cli/common/terminal.ts";
 import { Progress } from "../../../cli/common/progress.ts";
-import { type Job, LIFE, type Outcome } from "./scale_measure.ts";
+import { LIFE, type ScaleJob, type ScaleResult } from "./scale_measure.ts";
 import { drawChart, svgOf } from "./scale_plot.ts";
 import { chartsOf, Findings, SCALE_LIMITS, tablesOf } from "./scale_report.ts";
 
 const MOST_NODES = 1_024;
 
-const percent: kind.Kind<number> = {
+const percent: kind.ValueKind<number> = {
   expected: "a percentage from 0 to 99",
   placeholder: "PERCENT",
   fromText: (text) => /^\d{1,2}(\.\d{1,3})?$/.test(text) ? percent.fromJson(Number(text)) : undefined,
@@ -81,15 +81,15 @@ export function jobsOf(
   losses: readonly number[],
   seeds: number,
   from: number,
-): Job[] {
+): ScaleJob[] {
   const jobs = sizes.flatMap((nodes) => {
     // The cost of one measurement grows with the square of the nodes. So large clusters are measured less often.
     const fewer = Math.min(1, (100 / nodes) ** 2.3);
     const spreads = Math.max(1, Math.round(seeds * fewer));
     const lives = Math.max(1, Math.round(seeds * fewer * 2 / Math.min(nodes, 100)));
     return losses.flatMap((loss) => [
-      ...numbered(spreads, (i): Job => ({ kind: "spread", nodes, loss, seed: from + i })),
-      ...numbered(lives, (i): Job => ({ kind: "life", nodes, loss, seed: from + i })),
+      ...numbered(spreads, (i): ScaleJob => ({ kind: "spread", nodes, loss, seed: from + i })),
+      ...numbered(lives, (i): ScaleJob => ({ kind: "life", nodes, loss, seed: from + i })),
     ]);
   });
   return jobs.sort((a, b) => costOf(b) - costOf(a));
@@ -100,20 +100,20 @@ function numbered<T>(count: number, make: (index: number) => T): T[] {
 }
 
 /** Estimate how long a measurement takes, relative to others. */
-function costOf(job: Job): number {
+function costOf(job: ScaleJob): number {
   return job.nodes ** 1.7 * lengthMs(job);
 }
 
-function lengthMs({ kind }: Job): number {
+function lengthMs({ kind }: ScaleJob): number {
   return kind === "spread" ? 3_000 : LIFE.warmUpMs + LIFE.watchMs;
 }
 
 /** Let workers take all measurements, and show a progress bar. */
 async function takeAll(
-  jobs: readonly Job[],
+  jobs: readonly ScaleJob[],
   workers: number,
   terminal: Terminal,
-  onOutcome: (outcome: Outcome) => void,
+  onOutcome: (outcome: ScaleResult) => void,
 ): Promise<void> {
   const progress = new Progress(terminal);
   const all = jobs.reduce((sum, job) => sum + costOf(job), 0);
@@ -145,10 +145,10 @@ async function takeAll(
 }
 
 /** A message of a worker: its progress or its result. */
-type Word = { readonly ms: number } | { readonly outcome: Outcome };
+type Word = { readonly ms: number } | { readonly outcome: ScaleResult };
 
-function take(worker: Worker, job: Job, onTime: (ms: number) => void): Promise<Outcome> {
-  const { promise, resolve, reject } = Promise.withResolvers<Outcome>();
+function take(worker: Worker, job: ScaleJob, onTime: (ms: number) => void): Promise<ScaleResult> {
+  const { promise, resolve, reject } = Promise.withResolvers<ScaleResult>();
   worker.onmessage = ({ data }: MessageEvent<Word>) => "ms" in data ? onTime(data.ms) : resolve(data.outcome);
   worker.onerror = (event) => {
     event.preventDefault();

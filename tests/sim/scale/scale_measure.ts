@@ -6,16 +6,16 @@
 import { GossipCluster, type GossipClusterOptions, INTERVAL_MS } from "./scale_cluster.ts";
 
 /** One measurement, as a worker receives it. */
-export interface Job extends Pick<GossipClusterOptions, "nodes" | "seed" | "loss"> {
+export interface ScaleJob extends Pick<GossipClusterOptions, "nodes" | "seed" | "loss"> {
   /** The measurement: {@link spread} or {@link live}. */
   readonly kind: "spread" | "life";
 }
 
-/** The result of a {@link Job}. */
-export type Outcome = Job & ({ readonly spread: Spread } | { readonly life: Life });
+/** The result of a {@link ScaleJob}. */
+export type ScaleResult = ScaleJob & ({ readonly spread: Spread } | { readonly life: ClusterEvents });
 
 /** Take one measurement. `onTime` receives the progress in simulated milliseconds. */
-export function measure(job: Job, onTime: (ms: number) => void): Outcome {
+export function measure(job: ScaleJob, onTime: (ms: number) => void): ScaleResult {
   const options = { ...job, onTime };
   return job.kind === "spread" ? { ...job, spread: spread(options) } : { ...job, life: live(options) };
 }
@@ -52,7 +52,7 @@ export function spread(options: GossipClusterOptions): Spread {
  * The events in a cluster while it was watched. One node dies at the beginning, and another one is wrongly
  * suspected at the end.
  */
-export interface Life {
+export interface ClusterEvents {
   /** How long the cluster was watched, in hours, multiplied by the number of nodes that were alive. */
   readonly nodeHours: number;
   /** How often the detector of a node suspected another node that was alive. */
@@ -73,7 +73,7 @@ export interface Life {
 export const LIFE = { warmUpMs: 20_000, watchMs: 30_000, mostSuspectMs: 180_000, mostRefuteMs: 60_000 };
 
 /** Watch a cluster for a while. */
-export function live(options: GossipClusterOptions, times: typeof LIFE = LIFE): Life {
+export function live(options: GossipClusterOptions, times: typeof LIFE = LIFE): ClusterEvents {
   const cluster = new GossipCluster(options);
   const others = options.nodes - 1;
   pass(cluster, times.warmUpMs / 2);
@@ -128,7 +128,7 @@ function doubtedSince(cluster: GossipCluster, of: number): number[] {
 }
 
 /** Let one node wrongly suspect another. Measure how long it takes until no node does, and how many nodes did. */
-function refute(cluster: GossipCluster, by: number, of: number, mostMs: number): Life["refuted"] {
+function refute(cluster: GossipCluster, by: number, of: number, mostMs: number): ClusterEvents["refuted"] {
   const beganMs = cluster.now;
   const before = cluster.opinions.length;
   cluster.misjudge(by, of);

@@ -7,7 +7,7 @@ import { type Paint, table } from "../../../cli/common/paint.ts";
 import { gossipBytes } from "../../../actors/dynamo/gossip/gossip_codec.ts";
 import { MOST_RUMOURS } from "../../../actors/dynamo/gossip/rumour.ts";
 import { FANOUT } from "./scale_cluster.ts";
-import type { Life, Outcome, Spread } from "./scale_measure.ts";
+import type { ClusterEvents, ScaleResult, Spread } from "./scale_measure.ts";
 import type { Chart, Curve } from "./scale_plot.ts";
 
 /** The limits that must be kept. */
@@ -47,13 +47,13 @@ export class Findings {
   readonly #lessons: number[] = [];
   /** How many nodes received a new ring in each tenth of a round, over all seeds. */
   readonly #had: number[] = [];
-  readonly #lives: Life[] = [];
+  readonly #lives: ClusterEvents[] = [];
 
   /** @param nodes the number of nodes @param loss the share of messages that are lost */
   constructor(readonly nodes: number, readonly loss: number) {}
 
   /** Add a measurement. */
-  add(outcome: Outcome): void {
+  add(outcome: ScaleResult): void {
     if ("spread" in outcome) this.#addSpread(outcome.spread);
     else this.#lives.push(outcome.life);
   }

@@ -8,7 +8,7 @@ import { type Heard, Membership, type Round } from "../../../actors/dynamo/gossi
 import { compareRumours, type Gossip, type Rumour } from "../../../actors/dynamo/gossip/rumour.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { GossiperCore } from "../../../actors/membership/gossiper.ts";
-import { World } from "../../../cli/testing/world.ts";
+import { CliWorld } from "../../../cli/testing/world.ts";
 import { jobsOf, main } from "./scale.ts";
 import { GossipCluster, type GossipClusterOptions } from "./scale_cluster.ts";
 import { LIFE, live, spread } from "./scale_measure.ts";
@@ -226,7 +226,7 @@ Deno.test("scale: an invalid command line is explained, with exit code 2", async
       [["more"], /unexpected argument "more"/],
     ] as const
   ) {
-    const world = new World();
+    const world = new CliWorld();
     assertEquals(await main(line, world), 2);
     assertMatch(world.stderr, words);
   }

@@ -73,7 +73,7 @@ Deno.test("FAULTS 72: a restarted node remembers the new address of a member tha
     // The moved node cannot connect to the restarted one, which has to use the address that it remembers.
     world.network.cut(machine(2), machine(1));
     await cluster.start(1);
-    world.network.mend(machine(2), machine(1));
+    world.network.reconnect(machine(2), machine(1));
     const back = await cluster.connect({ to: [1] });
     assertEquals(
       (await back.admin("clusterState", {})).members.map(({ address }) => address).sort(),

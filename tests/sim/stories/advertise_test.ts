@@ -108,7 +108,7 @@ Deno.test("a node that one live member does not reach is admitted only when that
     assertEquals((await addresses(stage)).length, 3);
     const { problems } = await (await connect(stage, NEW)).admin("health", {});
     assertMatch(problems[0]!.message, /the member at node3\.invalid:3003 does not reach the node/);
-    stage.world.network.mend(machine(2), "new");
+    stage.world.network.reconnect(machine(2), "new");
     await stage.until(async () => (await addresses(stage)).includes(NEW));
   }));
 

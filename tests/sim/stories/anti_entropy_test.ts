@@ -117,9 +117,9 @@ async function ageWhileApart(cores: NodeCores): Promise<number | null> {
     await sleep(20_000);
     const { repair } = await statusOf(stage, 0);
     assert(repair.failures > 0);
-    oldest = repair.oldestWholeMs;
+    oldest = repair.oldestComparedMs;
     await cluster.start(2);
-    await until(async () => (await statusOf(stage, 0)).repair.oldestWholeMs! < 10_000);
+    await until(async () => (await statusOf(stage, 0)).repair.oldestComparedMs! < 10_000);
   });
   return oldest;
 }

@@ -129,7 +129,7 @@ for (const engine of ENGINES) {
       const client = await cluster.connect({ to: [0, 1] });
       for (let n = 0; n < 20; n++) await client.put(`k${n}`, "old", { w: 3 });
       await backUp(stage, 2);
-      const { node, store: { actorId } } = await statusOf(stage, 2);
+      const { node, store: { writerId } } = await statusOf(stage, 2);
       lose(stage, 2);
       for (let n = 10; n < 30; n++) {
         await client.put(`k${n}`, "new", { context: (await client.get(`k${n}`)).context });
@@ -139,7 +139,7 @@ for (const engine of ENGINES) {
       await cluster.start(2);
       const first = await statusOf(stage, 2);
       assertEquals(first.node, node);
-      assert(first.store.notWhole > 0 && first.store.actorId !== actorId);
+      assert(first.store.incomplete > 0 && first.store.writerId !== writerId);
       await until(async () => (await statusOf(stage, 2)).state === "serving");
       // Node 2 and one other node are enough to read everything.
       cluster.kill(0);
@@ -492,7 +492,7 @@ async function isRestoredComplete(during: DuringBackup): Promise<boolean> {
     for (const index of [0, 1, 2]) lose(stage, index);
     await putBack(stage, 2, true);
     await cluster.start(2);
-    isComplete = (await statusOf(stage, 2)).store.notWhole === 0;
+    isComplete = (await statusOf(stage, 2)).store.incomplete === 0;
   });
   return isComplete;
 }
@@ -524,7 +524,7 @@ for (const isRefilled of [false, true]) {
       await copy();
       if (!isRefilled) return;
       stage.world.heal();
-      await stage.until(async () => (await statusOf(stage, 2)).store.notWhole === 0);
+      await stage.until(async () => (await statusOf(stage, 2)).store.incomplete === 0);
       await stage.sleep(1_000); // the journal saves that the store is complete again
     });
     assertEquals(isComplete, false);

@@ -49,10 +49,10 @@ play(
     const key = encodeUtf8("a");
     const clusterId = await clusterIdOf(client);
     const clock = (count: number) =>
-      Array.from({ length: count }, (_, n) => ({ actor: `${n}`.padStart(32, "0"), counter: 7 }));
-    await client.put("a", "1", { context: encodeContext({ clock: clock(100) }, key, clusterId) });
+      Array.from({ length: count }, (_, n) => ({ writerId: `${n}`.padStart(32, "0"), counter: 7 }));
+    await client.put("a", "1", { context: encodeContext({ vector: clock(100) }, key, clusterId) });
     assertEquals((await client.get("a", { r: 3 })).texts(), ["1"]);
-    const most = encodeContext({ clock: clock(LIMITS.newClockEntries) }, key, clusterId);
+    const most = encodeContext({ vector: clock(LIMITS.newClockEntries) }, key, clusterId);
     await refusedAs("too-large", client.put("a", "2", { context: most }));
   },
 );
@@ -63,11 +63,14 @@ play(
     await client.put("a", "1");
     const clusterId = await clusterIdOf(client);
     const { context } = await client.get("a");
-    const clock = decodeSeen(context, encodeUtf8("a"), clusterId)!.clock;
-    const ahead = clock.map(({ actor, counter }) => ({ actor, counter: counter + 1_000_000 }));
+    const clock = decodeSeen(context, encodeUtf8("a"), clusterId)!.vector;
+    const ahead = clock.map(({ writerId, counter }) => ({
+      writerId: writerId,
+      counter: counter + 1_000_000,
+    }));
     await refusedAs(
       "bad-context",
-      client.put("a", "2", { context: encodeContext({ clock: ahead }, encodeUtf8("a"), clusterId) }),
+      client.put("a", "2", { context: encodeContext({ vector: ahead }, encodeUtf8("a"), clusterId) }),
     );
     const alarms = await Promise.all(cluster.nodes.map(async (_, index) => {
       await using asked = await cluster.connect({ to: [index] });
@@ -82,9 +85,9 @@ play(
 play("FAULTS 27: a context with 100,000 clock entries is refused", async (_, client) => {
   const entries = Array.from(
     { length: 100_000 },
-    (_, n) => ({ actor: n.toString(16).padStart(32, "0"), counter: 1 }),
+    (_, n) => ({ writerId: n.toString(16).padStart(32, "0"), counter: 1 }),
   );
-  const context = encodeContext({ clock: entries }, encodeUtf8("a"), await clusterIdOf(client));
+  const context = encodeContext({ vector: entries }, encodeUtf8("a"), await clusterIdOf(client));
   const { definite } = await failureOf(client.put("a", "1", { context }));
   assert(definite);
   await client.put("a", "1");

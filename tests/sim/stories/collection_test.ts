@@ -60,7 +60,7 @@ Deno.test("the tombstone of a deleted key is removed from all replicas, and the 
 Deno.test("FAULTS 75: the long version vector of a key is shortened, and contexts that were read before stay valid", () =>
   onStage({ nodes: NODES, cores: SOON }, async (stage) => {
     const { cluster, sleep, until } = stage;
-    // A node uses a new actor id after each start, and each id adds an entry to the version vector.
+    // A node uses a new writer id after each start, and each id adds an entry to the version vector.
     for (let start = 0; start < 5; start++) {
       for (let node = 0; node < NODES; node++) {
         cluster.kill(node);
@@ -75,7 +75,7 @@ Deno.test("FAULTS 75: the long version vector of a key is shortened, and context
       const { replicas } = await one.admin("explain", { key: encodeUtf8("k"), timeoutMs: 1_000 });
       return replicas.map(({ version }) => version.length);
     };
-    assert((await entries()).every((count) => count > 10), "the clock has an entry for each actor id");
+    assert((await entries()).every((count) => count > 10), "the clock has an entry for each writer id");
     const { context } = await one.get("k", { r: 3 });
     for (let n = 0; n < 20; n++) await one.set("k", `write ${n}`, { w: 3 });
     const last = await one.get("k", { r: 3 });
@@ -185,7 +185,7 @@ Deno.test("a hint revived by a disk rollback does not resurrect a key whose tomb
   }));
 
 /** Hints are never delivered, because their recipient does not exist. */
-const KEPT: NodeCores = { ...SOON, handoff: { recipientsOf: () => ["ff".repeat(16)] } };
+const KEPT: NodeCores = { ...SOON, handoff: { chooseRecipients: () => ["ff".repeat(16)] } };
 
 Deno.test("while a node holds undelivered hints, tombstone garbage collection removes no tombstone", () =>
   onStage({ nodes: 4, cores: KEPT }, async (stage) => {
@@ -229,7 +229,7 @@ Deno.test("after tombstones were collected, every node accepts writes immediatel
   }));
 
 /** The size of the largest version vector of a key at any replica. */
-async function clockEntries(one: Client, key: string): Promise<number> {
+async function vectorEntries(one: Client, key: string): Promise<number> {
   const { replicas } = await one.admin("explain", { key: encodeUtf8(key), timeoutMs: 1_000 });
   return Math.max(...replicas.map(({ version }) => version.length));
 }
@@ -244,7 +244,7 @@ Deno.test("FAULTS 75: the version vector of a key is shortened even if the key i
     let writes = 0;
     await stage.until(async () => {
       await one.set("k", `write ${++writes}`, { w: 3 });
-      return await clockEntries(one, "k") === 1;
+      return await vectorEntries(one, "k") === 1;
     });
     assertEquals((await one.get("k", { r: 3 })).texts(), [`write ${writes}`]);
   }));
@@ -256,7 +256,7 @@ async function afterMissedWrite(replicaStore: NodeCores["replicaStore"] = {}): P
     ...KEPT,
     collector,
     replicaStore: { ...EAGER, ...replicaStore },
-    antiEntropy: { partnersOf: () => [] },
+    antiEntropy: { choosePartners: () => [] },
   };
   let values: string[] = [];
   await onStage({ nodes: NODES, cores, node: { quorum: { sloppy: false } } }, async (stage) => {
@@ -315,14 +315,14 @@ Deno.test("a deleted key stays deleted if a delayed attempt of an old write is s
     await sleep(2_000); // by then a round has listed the key
     network.partition(owners.map(machine), standIns.map(machine));
     await sleep(25_000);
-    network.mend("late", machine(standIns[0]!));
+    network.reconnect("late", machine(standIns[0]!));
     await sleep(18_000);
     assert((await statusOf(stage, standIns[0]!)).hints.count > 0, "the first attempt has become a hint");
     await one.delete(key, { w: 3 });
     // The stand-ins can take part in the round again, but cannot deliver all their hints.
     for (const index of standIns) {
-      network.mend(machine(index), machine(owners[2]!));
-      network.mend(machine(owners[2]!), machine(index));
+      network.reconnect(machine(index), machine(owners[2]!));
+      network.reconnect(machine(owners[2]!), machine(index));
     }
     await sleep(200_000);
     network.heal();

@@ -75,7 +75,7 @@ for (const [first, second] of PAIRS) {
       disk.restore(new Map(away));
       storage.engine = second;
       await cluster.start(2);
-      assert((await statusOf(stage, 2)).store.notWhole > 0);
+      assert((await statusOf(stage, 2)).store.incomplete > 0);
       await until(async () => (await statusOf(stage, 2)).state === "serving");
       const { engine } = (await statusOf(stage, 2)).store;
       assertEquals([engine.engine, engine.keys], [second, 20]);

@@ -23,7 +23,7 @@ const EXTENSIONS = ["PERSIST $", "EXPIRE $ 1000", "GETEX $ EX 1000", "GETEX $ PE
 for (const how of ["restarted", "paused"] as const) {
   Deno.test(`FAULTS 76: a member that was ${how} does not undo PERSIST, EXPIRE or GETEX, of strings or counters`, () =>
     // Without anti-entropy, the expirer always sees the stale copies before they are repaired.
-    onStage({ ...OPTIONS, cores: { antiEntropy: { partnersOf: () => [] } } }, async (stage) => {
+    onStage({ ...OPTIONS, cores: { antiEntropy: { choosePartners: () => [] } } }, async (stage) => {
       const { cluster, world, sleep } = stage;
       const [client, redis] = [await cluster.connect({ to: [0] }), await redisAt(stage, 0)];
       const keys = others(32).map((n) => `k${n}`);

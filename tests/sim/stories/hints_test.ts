@@ -194,12 +194,12 @@ Deno.test("planted bug: a hint store reuses its version-vector id after a handof
   assertCaught(createAgain({ hintStore: { mustRenew: () => false } })));
 
 Deno.test("planted bug: hints go to the wrong owner, and the right one lacks the write", () => {
-  const recipientsOf: typeof HANDOFF_CORE.recipientsOf = (ring, partition, target) => {
-    const [first] = HANDOFF_CORE.recipientsOf({ ...ring }, partition, "");
+  const chooseRecipients: typeof HANDOFF_CORE.chooseRecipients = (ring, partition, target) => {
+    const [first] = HANDOFF_CORE.chooseRecipients({ ...ring }, partition, "");
     return first === undefined ? [target] : [first];
   };
   // Anti-entropy is off, because it would bring the write to the right owner.
-  return assertCaught(giveBack({ handoff: { recipientsOf }, antiEntropy: { partnersOf: () => [] } }));
+  return assertCaught(giveBack({ handoff: { chooseRecipients }, antiEntropy: { choosePartners: () => [] } }));
 });
 
 Deno.test("a hint is sent again if its target has refused it", () => refuse());

@@ -85,7 +85,7 @@ Deno.test("FAULTS 55: a network partition interrupts a join, which is completed 
       assertEquals(await leftNow(), left, "no partition moves meanwhile");
       world.heal();
       await until(async () => await isAtRest(client, 5) && await isAtRest(joiner, 5));
-      assertEquals((await joiner.admin("status", {})).store.notWhole, 0);
+      assertEquals((await joiner.admin("status", {})).store.incomplete, 0);
       return joiner;
     });
     assertEquals(lost, []);
@@ -192,7 +192,7 @@ Deno.test("during a join, hints are delivered to owners that are up, and kept fo
 
 Deno.test("after a partition has moved, reads ignore hints for its old owners if enough new owners are up", async () => {
   for (const lost of [0, 1, 2, 4]) {
-    const cores: NodeCores = { mover: { isSettled: () => false } };
+    const cores: NodeCores = { rebalancer: { isSettled: () => false } };
     await onStage({ nodes: 4, cores }, async (stage) => {
       const { cluster, until } = stage;
       const client = await cluster.connect({ to: [0] });
@@ -259,7 +259,7 @@ for (const [what, cores] of Object.entries(PLANTED)) {
 Deno.test("with R = 1, no write is lost while partitions move, even if new owners take over before they have the data", async () => {
   for (let seed = 1; seed <= 5; seed++) assertEquals(await lostWith({}, seed), 0);
   // Owners change before the copy is made. This planted bug does no harm: without a copy an owner does not count.
-  assertEquals(await lostWith({ mover: { isCopied: () => true } }, 1), 0);
+  assertEquals(await lostWith({ rebalancer: { isCopied: () => true } }, 1), 0);
 });
 
 Deno.test("a ring change succeeds although an earlier proposer died with a vote still open (seed 5127)", async () => {

@@ -8,14 +8,14 @@ import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
-import { MOVER_CORE } from "../../../actors/membership/rebalancer.ts";
+import { REBALANCER_CORE } from "../../../actors/membership/rebalancer.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
 
 /** Writes all keys while node 2 is cut off, so that only nodes 0 and 1 have them. */
 async function writeWithoutThird(stage: Stage, client: Client): Promise<void> {
   const { world, sleep, until } = stage;
-  await until(async () => (await statusOf(stage, 2)).store.notWhole === 0);
+  await until(async () => (await statusOf(stage, 2)).store.incomplete === 0);
   world.network.partition([machine(2)], [machine(0), machine(1)]);
   await sleep(20_000);
   for (const key of KEYS) await client.put(key, "value");
@@ -35,7 +35,7 @@ function slowTransfers() {
   const slow = new Map<number, PromiseWithResolvers<void>>();
   const waiting = new Set<number>();
   const cores = (index: number) => ({
-    antiEntropy: { partnersOf: () => [] },
+    antiEntropy: { choosePartners: () => [] },
     refiller: {
       async exchange(...[options]: Parameters<typeof REFILLER_CORE.exchange>) {
         if (slow.has(index)) waiting.add(index);
@@ -60,7 +60,7 @@ async function joinFourth({ cluster }: Stage): Promise<void> {
 }
 
 Deno.test("a damaged copy is kept if another owner is removed by force, because it may be the last copy of a write", () => {
-  const cores = { collector: { everyMs: 500, waitMs: 2_000 }, antiEntropy: { partnersOf: () => [] } };
+  const cores = { collector: { everyMs: 500, waitMs: 2_000 }, antiEntropy: { choosePartners: () => [] } };
   return onStage({ nodes: 3, cores }, async (stage) => {
     const { cluster, world, until } = stage;
     const client = await cluster.connect({ to: [2] });
@@ -82,7 +82,7 @@ Deno.test("a damaged copy is kept if another owner is removed by force, because 
     await until(async () => (await statusOf(stage, 1)).store.suspects > 0);
     await until(async () => (await client.admin("forceRemove", { id, alive: true })).ok);
     await until(() => isAtRest(client, 2));
-    await until(async () => (await statusOf(stage, 1)).store.notWhole === 0);
+    await until(async () => (await statusOf(stage, 1)).store.incomplete === 0);
     assertEquals(await missingKeys(client, 2), []);
   });
 });
@@ -145,7 +145,7 @@ Deno.test("no write is lost if one owner has restored its lost data, and another
     await until(() => waiting.has(3));
     // The new member has found nothing at node 0. Node 0 gets its data back, and only then node 1's records rot.
     goOn(0);
-    await until(async () => (await statusOf(stage, 0)).store.notWhole === 0);
+    await until(async () => (await statusOf(stage, 0)).store.incomplete === 0);
     for (const key of KEYS) rotten.add(key);
     goOn(3);
     await until(() => isAtRest(client, 4));
@@ -162,7 +162,7 @@ async function missesAcknowledgedWrite(coordinator: NodeCores["coordinator"] = {
   let isMissed = false;
   const node = { partitions: 1, storage: { persist: false } };
   await onStage(
-    { nodes: 3, node, cores: { antiEntropy: { partnersOf: () => [] }, coordinator } },
+    { nodes: 3, node, cores: { antiEntropy: { choosePartners: () => [] }, coordinator } },
     async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const client = await cluster.connect({ to: [0] });
@@ -190,7 +190,7 @@ async function missesAcknowledgedWrite(coordinator: NodeCores["coordinator"] = {
       await dropped[0];
       cluster.node(0).crash("replica_store");
       await sleep(1_000);
-      await until(async () => (await statusOf(stage, 0)).store.notWhole === 0);
+      await until(async () => (await statusOf(stage, 0)).store.incomplete === 0);
       await client.get("other");
       const [isAcknowledged] = await Promise.all([put, ...dropped]);
       world.pauseNode(machine(1));
@@ -212,8 +212,8 @@ Deno.test("planted bug is caught: a replica acknowledges a write and then loses 
 });
 
 /** Ends a move although an owner lacks data, so that only the refiller protects the writes. */
-const isSettled: typeof MOVER_CORE.isSettled = (ring, motion, reports) =>
-  MOVER_CORE.isSettled(
+const isSettled: typeof REBALANCER_CORE.isSettled = (ring, motion, reports) =>
+  REBALANCER_CORE.isSettled(
     ring,
     motion,
     new Map([...reports].map(([id, one]) => [id, { ...one, incomplete: [] }])),
@@ -225,12 +225,12 @@ async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<stri
   const { cores: slow, waiting, holdUp, goOn } = slowTransfers();
   const cores = (index: number) => ({
     ...slow(index),
-    mover: { isSettled },
+    rebalancer: { isSettled },
     refiller: { ...slow(index).refiller, ...core },
   });
   await onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
     const { cluster, sleep, until } = stage;
-    const isComplete = async (index: number) => (await statusOf(stage, index)).store.notWhole === 0;
+    const isComplete = async (index: number) => (await statusOf(stage, index)).store.incomplete === 0;
     const client = await cluster.connect({ to: [0] });
     await writeWithoutThird(stage, client);
     for (const index of [0, 1, 3]) holdUp(index);

@@ -69,7 +69,7 @@ Deno.test("a leaving member hands over its hints for a member that is down, so t
 });
 
 Deno.test("planted bug: a member leaves without handing over its hints, and an acknowledged write is lost", async () => {
-  const goes: NodeCores = { mover: { isEmptied: () => true }, handoff: { standInsFor: () => [] } };
+  const goes: NodeCores = { rebalancer: { isEmptied: () => true }, handoff: { standInsFor: () => [] } };
   assertEquals(await leave(goes), []);
 });
 

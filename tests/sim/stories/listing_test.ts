@@ -70,19 +70,22 @@ Deno.test("listing: it works while one of three nodes is dead, and fails while t
  */
 async function mistakesOf(cores: NodeCores, count = 100): Promise<{ missing: string[]; deleted: string[] }> {
   const mistakes = { missing: [] as string[], deleted: [] as string[] };
-  await onStage({ nodes: 3, cores: { antiEntropy: { partnersOf: () => [] }, ...cores } }, async (stage) => {
-    const { cluster, sleep } = stage;
-    const writer = await cluster.connect({ to: [1, 2] });
-    const old = await fill(writer, count, "old");
-    cluster.kill(0);
-    const fresh = await fill(writer, count, "new");
-    await Promise.all(old.slice(count / 2).map((key) => writer.delete(key)));
-    await cluster.start(0);
-    await sleep(5_000);
-    const listed = await keysOf(await cluster.connect({ to: [0] }));
-    mistakes.missing = [...fresh, ...old.slice(0, count / 2)].filter((key) => !listed.includes(key));
-    mistakes.deleted = old.slice(count / 2).filter((key) => listed.includes(key));
-  });
+  await onStage(
+    { nodes: 3, cores: { antiEntropy: { choosePartners: () => [] }, ...cores } },
+    async (stage) => {
+      const { cluster, sleep } = stage;
+      const writer = await cluster.connect({ to: [1, 2] });
+      const old = await fill(writer, count, "old");
+      cluster.kill(0);
+      const fresh = await fill(writer, count, "new");
+      await Promise.all(old.slice(count / 2).map((key) => writer.delete(key)));
+      await cluster.start(0);
+      await sleep(5_000);
+      const listed = await keysOf(await cluster.connect({ to: [0] }));
+      mistakes.missing = [...fresh, ...old.slice(0, count / 2)].filter((key) => !listed.includes(key));
+      mistakes.deleted = old.slice(count / 2).filter((key) => listed.includes(key));
+    },
+  );
   return mistakes;
 }
 
@@ -124,7 +127,7 @@ const NOBODY = "0".repeat(32);
 async function listedAfterLoss(cores: NodeCores): Promise<string[] | ClientErrorCode> {
   let outcome: string[] | ClientErrorCode = [];
   const node = { storage: { engine: "memory" as const, persist: false } };
-  const unrepaired = { antiEntropy: { partnersOf: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
+  const unrepaired = { antiEntropy: { choosePartners: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
   await onStage({ nodes: 3, node, cores: { ...unrepaired, ...cores } }, async ({ cluster, sleep }) => {
     await fill(await cluster.connect(), 50);
     cluster.kill(0);
@@ -144,7 +147,7 @@ Deno.test("listing: it fails if too many owners of a partition have incomplete c
 Deno.test("listing: if all owners of a partition have lost their data, the listing fails, and does not omit the partition", () => {
   const node = { storage: { engine: "memory" as const, persist: false } };
   const onlyFirst = (_: unknown, partition: number) => partition === 0 ? [] : [NOBODY];
-  const cores = { antiEntropy: { partnersOf: () => [] }, refiller: { sourcesOf: onlyFirst } };
+  const cores = { antiEntropy: { choosePartners: () => [] }, refiller: { sourcesOf: onlyFirst } };
   return onStage({ nodes: 3, node, cores }, async ({ cluster, sleep }) => {
     await fill(await cluster.connect(), 50);
     for (const index of [0, 1, 2]) {
@@ -180,7 +183,7 @@ async function listDuring({ cluster, world, sleep }: Stage, fault: () => void): 
 async function itemsDuringLoss(cores: NodeCores): Promise<string[]> {
   let items: string[] = [];
   const node = { storage: { engine: "memory" as const, persist: false } };
-  const unrepaired = { antiEntropy: { partnersOf: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
+  const unrepaired = { antiEntropy: { choosePartners: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
   await onStage({ nodes: 3, node, cores: { ...unrepaired, ...cores } }, async (stage) => {
     items = await listDuring(stage, () => stage.cluster.node(0).crash("replica_store"));
   });

@@ -2,7 +2,7 @@
  * Joining a cluster, and nodes with an outdated ring or a copied id: the parts of FAULTS 52 to 57 that concern joins.
  */
 
-import { acceptorOf, unchanged } from "../../../actors/dynamo/ring/paxos.ts";
+import { createAcceptor, unchanged } from "../../../actors/dynamo/ring/paxos.ts";
 import { decodeAcceptor, encodeAcceptor } from "../../../actors/dynamo/ring/paxos_codec.ts";
 import { plan } from "../../../actors/dynamo/ring/plan.ts";
 import { partitionOf, type Ring } from "../../../actors/dynamo/ring/ring.ts";
@@ -315,7 +315,7 @@ async function writeRing({ world }: Stage, index: number, next: (ring: Ring) => 
   const journal = await openNodeJournal({ ...environment, directory: "data/node" });
   const vote = decodeAcceptor(journal.get("vote")!);
   assert(vote.ok);
-  await journal.set("vote", encodeAcceptor(acceptorOf(next(vote.acceptor.ring))));
+  await journal.set("vote", encodeAcceptor(createAcceptor(next(vote.acceptor.ring))));
   await journal.close();
   world.killNode(machine(index));
 }

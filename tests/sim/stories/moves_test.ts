@@ -10,7 +10,7 @@ Deno.test("FAULTS 55: if a node joins a cluster with data while clients write, n
     const { lost, failures } = await underLoad(stage, async (client) => {
       const joiner = await joined(stage, client);
       const { state, store } = await joiner.admin("status", {});
-      assertEquals([state, store.awaited, store.notWhole], ["serving", 0, 0]);
+      assertEquals([state, store.awaited, store.incomplete], ["serving", 0, 0]);
       assert(store.engine.keys > 0);
       const { owners, members } = await joiner.admin("ring", {});
       const index = members.findIndex(({ address }) => address === "newcomer4001.invalid:4001");
@@ -207,7 +207,7 @@ Deno.test("FAULTS 59: a leaving member remains a member while it keeps hints, an
   }));
 
 Deno.test("planted bug: a member leaves with undelivered hints, and its exit reason wrongly says `removed`", () =>
-  onStage({ nodes: 5, cores: { ...UNDELIVERED, mover: { isEmptied: () => true } } }, async (stage) => {
+  onStage({ nodes: 5, cores: { ...UNDELIVERED, rebalancer: { isEmptied: () => true } } }, async (stage) => {
     const { client, terminated } = await leaveWithHints(stage);
     const { reason } = await terminated;
     assert(reason.includes("removed"), reason);

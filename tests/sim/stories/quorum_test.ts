@@ -75,7 +75,7 @@ async function disagreement(stage: Stage): Promise<{ replicas: number[]; client:
 }
 
 /** Without anti-entropy, so that only reads repair replicas. */
-const UNMENDED: NodeCores = { antiEntropy: { partnersOf: () => [] } };
+const UNMENDED: NodeCores = { antiEntropy: { choosePartners: () => [] } };
 
 Deno.test("if three replicas hold a new value, an old value and no value, a read with R = 2 returns the new value", () =>
   onStage({ nodes: 3, cores: UNMENDED }, async (stage) => {

@@ -3,14 +3,14 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { PROTOCOL_VERSION, type Version } from "../../../storage/util/protocol_version.ts";
+import { PROTOCOL_VERSION, type ProtocolVersion } from "../../../storage/util/protocol_version.ts";
 import { onStage } from "../stage.ts";
 import { spokenIn } from "../report/tap.ts";
 
 const OLD = PROTOCOL_VERSION;
 /** A future minor version. It adds nothing to the messages. */
-const NEW: Version = { ...OLD, minor: OLD.minor + 1 };
-const nameOf = ({ major, minor }: Version) => `${major}.${minor}`;
+const NEW: ProtocolVersion = { ...OLD, minor: OLD.minor + 1 };
+const nameOf = ({ major, minor }: ProtocolVersion) => `${major}.${minor}`;
 
 /** A client that writes one new key after the other, and reads each once. */
 class Worker {

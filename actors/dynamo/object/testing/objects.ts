@@ -1,11 +1,11 @@
-/** Short ways to make clocks and to read objects, for tests. */
+/** Short ways to make vectors and to read objects, for tests. */
 
-import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../version_vector.ts";
+import { type Dot, EMPTY_VECTOR, type VersionVector, withDot } from "../version_vector.ts";
 import { type SiblingValue, type StoredObject, valueOf } from "../object.ts";
 
-/** Makes a clock that includes these writes, in any order, and all earlier writes of their actors. */
-export function clockOf(...dots: readonly Dot[]): Clock {
-  return dots.reduce(withDot, EMPTY_CLOCK);
+/** Makes a vector that includes these writes, in any order, and all earlier writes of their writers. */
+export function clockOf(...dots: readonly Dot[]): VersionVector {
+  return dots.reduce(withDot, EMPTY_VECTOR);
 }
 
 /** The values of all siblings except tombstones, sorted by the names (dots) of their versions. */

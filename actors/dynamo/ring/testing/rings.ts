@@ -5,8 +5,8 @@
  */
 
 import { assert } from "../../../../storage/util/testing/assert.ts";
-import type { Ownership } from "../claim.ts";
-import { type Change, plan } from "../plan.ts";
+import type { Assignment } from "../claim.ts";
+import { type MembershipChange, plan } from "../plan.ts";
 import { createRing, type Member, type Ring } from "../ring.ts";
 
 /** Creates an id of 32 hex digits from a number. */
@@ -27,23 +27,23 @@ export function ringOf(size: number): Ring {
 }
 
 /** Returns the ring at the end of a membership change. */
-export function following(ring: Ring, change: Change): Ring {
+export function following(ring: Ring, change: MembershipChange): Ring {
   return planned(ring, change).next;
 }
 
 /** Returns the first ring of a membership change. */
-export function begun(ring: Ring, change: Change): Ring {
+export function begun(ring: Ring, change: MembershipChange): Ring {
   return planned(ring, change).begun;
 }
 
-function planned(ring: Ring, change: Change) {
+function planned(ring: Ring, change: MembershipChange) {
   const planned = plan(ring, change);
   assert(planned.ok);
   return planned;
 }
 
 /** Returns whether replicas of a partition share a zone, although there are enough zones for all of them. */
-export function isColocated({ members, owners }: Ownership): boolean {
+export function isColocated({ members, owners }: Assignment): boolean {
   const zones = new Set(members.map(({ zone }) => zone)).size;
   return owners.some((list) =>
     new Set(list.map((owner) => members[owner]!.zone)).size < Math.min(list.length, zones)

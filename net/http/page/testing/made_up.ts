@@ -3,13 +3,18 @@
  * that the page gets what a real node would send.
  */
 
-import { History } from "../../../../actors/admin/recent_news.ts";
-import { flowsOf, type Known, type NodeSummary, Reports } from "../../../../actors/messages/overview.ts";
+import { RecentHistory } from "../../../../actors/admin/recent_news.ts";
+import {
+  groupMoves,
+  type KnownCluster,
+  type NodeSummary,
+  Reports,
+} from "../../../../actors/messages/overview.ts";
 import { findProblems } from "../../../../actors/admin/problems.ts";
 import { WELL } from "../../../../actors/admin/testing/facts.ts";
 import { type Finding, Memory, type Problem } from "../../../../actors/messages/verdict.ts";
 import { claim } from "../../../../actors/dynamo/ring/claim.ts";
-import { type Change, type Move, movesBetween, plan } from "../../../../actors/dynamo/ring/plan.ts";
+import { type MembershipChange, type Move, movesBetween, plan } from "../../../../actors/dynamo/ring/plan.ts";
 import { createRing, type Member, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
 import { SimulatedRandom } from "../../../../actors/simulated/random.ts";
 import { EVERY_MS, SAMPLES } from "../../event_routes.ts";
@@ -58,7 +63,7 @@ export class MadeUp {
   readonly #joining: Member | null = null;
   readonly #random = new SimulatedRandom("made up");
   /** The figures and changes of the past. */
-  readonly past = new History(SAMPLES);
+  readonly past = new RecentHistory(SAMPLES);
   readonly #reports = new Reports();
   readonly #memories = new Map<string, Memory>();
   readonly #found = new Map<string, readonly Finding[]>();
@@ -77,7 +82,7 @@ export class MadeUp {
     this.ring = { ...createRing(seed), epoch: 17, members, owners: claim({ ...seed, members }) };
     if (scene.change !== undefined) {
       const member = memberOf(scene.members + 1, scene);
-      const change: Change = scene.change === "join"
+      const change: MembershipChange = scene.change === "join"
         ? { kind: "join", member }
         : { kind: "leave", id: id(scene.members) };
       const planned = plan(this.ring, change);
@@ -111,7 +116,7 @@ export class MadeUp {
     return this.#down.includes(id);
   }
 
-  #known(): Known {
+  #known(): KnownCluster {
     const { ring } = this;
     const owns = ring.members.map((_, index) => ring.owners.filter((list) => list.includes(index)).length);
     const isRecent = this.#elapsedMs > LONG_MS - 25_000;
@@ -148,7 +153,7 @@ export class MadeUp {
         bytesLeft: 402_000 * this.moves.length,
         hintsLeft: null,
         away: this.#down,
-        flows: flowsOf(this.moves),
+        flows: groupMoves(this.moves),
       },
     };
   }

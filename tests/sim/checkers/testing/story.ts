@@ -5,7 +5,7 @@
 
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";
 import { check } from "../checkers.ts";
-import type { Operation, Outcome } from "../history.ts";
+import type { CallOutcome, Operation } from "../history.ts";
 import { PARENT } from "../../plans/key_types.ts";
 import type { Ending, Evidence, NodeView, ReplicaState } from "../evidence.ts";
 
@@ -24,7 +24,7 @@ export interface Told
   /** R or W. Default: 2. */
   readonly quorum?: number;
   /** Default: `ok`. */
-  readonly outcome?: Outcome;
+  readonly outcome?: CallOutcome;
   /** The start and the end of the call. Default: after all earlier calls. */
   readonly atMs?: readonly [startMs: number, endMs: number];
 }
@@ -193,7 +193,7 @@ function viewOf(
       hints: { count: 0, bytes: 0, taken: 0, delivered: 0, refused: 0 },
       background: { waiting: 0 },
       store: {
-        ...{ engine: { keys, refusing: null }, notWhole: 0, damage: 0, alarms: 0, trees: { wrong: 0 } },
+        ...{ engine: { keys, refusing: null }, incomplete: 0, damage: 0, alarms: 0, trees: { wrong: 0 } },
         tombstones: { known: 0, collected: 0 },
       },
       connections: { clients: 1, peers: ids.length - 1 },

@@ -5,32 +5,32 @@ import type { RoundsReport } from "../dynamo/recovery/gc_rounds.ts";
 import type { Hashes, RemovableKey } from "./removal_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
-import { flag, integer, type ProtocolOf, record, type Shaped, text } from "../../storage/util/shape.ts";
+import { flag, type Infer, integer, type ProtocolOf, record, text } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** A store's random id, which changes whenever the store starts or loses data. On the wire it is called `life`. */
+/** A store's random id, which changes whenever the store starts or loses data. */
 const runId = text(64);
 
-/** A member's report at the start of a round of tombstone collection. `ring` is the epoch of its ring. */
+/** A member's report at the start of a round of tombstone collection. `epoch` is the epoch of its ring. */
 const report = record({
-  ring: integer(1),
+  epoch: integer(1),
   /** Whether the member can collect tombstones: it knows the latest ring and collection round, and lacks no data. */
   isWell: flag,
   announced: integer(0),
-  life: runId,
+  runId,
   listed: integer(0),
 });
-export type Report = Shaped<typeof report>;
+export type GcReport = Infer<typeof report>;
 
 /**
  * A request to take one step of tombstone collection. A member refuses it if its ring has changed since the collection
- * began, or if its store has restarted or lost data. On the wire, the round's number is called `epoch`.
+ * began, or if its store has restarted or lost data.
  */
 const step = {
-  body: record({ epoch: integer(1), ring: integer(1), life: runId }),
+  body: record({ round: integer(1), epoch: integer(1), runId }),
   reply: record({ ok: flag }),
 };
-export type Step = Shaped<typeof step.body>;
+export type GcStep = Infer<typeof step.body>;
 
 /** The part of the node's status report about tombstone collection. */
 export type CollectionStatus = RoundsReport & {
@@ -43,7 +43,7 @@ export type CollectionStatus = RoundsReport & {
 };
 
 export const COLLECTOR_MESSAGES = {
-  list: { body: record({ ring: integer(1) }), reply: report },
+  list: { body: record({ epoch: integer(1) }), reply: report },
   /** Start a round of tombstone collection. Objects that are read or created from now on carry the round's number. */
   announce: step,
   /** Make the hint store refuse objects that were read or created before this round of tombstone collection. */
@@ -61,12 +61,12 @@ export type CollectorProtocol = ProtocolOf<typeof COLLECTOR_MESSAGES> & {
 };
 
 /** The member with the lowest id leads the rounds of tombstone collection. */
-export function leaderOf(ring: Ring): NodeId | null {
+export function chooseLeader(ring: Ring): NodeId | null {
   return ring.change === null ? ring.members[0]!.id : null;
 }
 
 /** The number of the next round of tombstone collection: higher than every round number in the members' reports. */
-export function nextRound(reports: Iterable<Report>): number {
+export function nextRound(reports: Iterable<GcReport>): number {
   return 1 + Math.max(0, ...Array.from(reports, ({ announced }) => announced));
 }
 
@@ -82,10 +82,10 @@ export const COLLECTOR_CORE = {
   waitMs: 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs,
 
   /** The members that prevent a round of collection: they did not answer, cannot take part, or have another ring. */
-  waitedFor: (ring: Ring, reports: ReadonlyMap<NodeId, Report>): NodeId[] =>
+  waitedFor: (ring: Ring, reports: ReadonlyMap<NodeId, GcReport>): NodeId[] =>
     ring.members.map(({ id }) => id).filter((id) => {
       const report = reports.get(id);
-      return report === undefined || !report.isWell || report.ring !== ring.epoch;
+      return report === undefined || !report.isWell || report.epoch !== ring.epoch;
     }),
 
   /**

@@ -3,7 +3,7 @@ import type { ActorContext } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
 import { COORDINATOR_CORE } from "./coordinator_core.ts";
-import { Nodes } from "./nodes.ts";
+import { PeerTable } from "./peer_table.ts";
 import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 
 /** The first of three members, whose clock stands at 0. */
@@ -13,7 +13,7 @@ function firstOfThree() {
   const seed = { clusterId: "00".repeat(16), cluster: "c", n: 1, partitions: 1, member: members[0]! };
   const ring = { ...createRing(seed), members };
   const context = { environment: { clock: { now: () => 0 } }, ref: () => ({}) };
-  const nodes = new Nodes(
+  const nodes = new PeerTable(
     { node: ids[0]!, core: COORDINATOR_CORE } as CoordinatorOptions,
     context as unknown as ActorContext<CoordinatorProtocol>,
     ring,

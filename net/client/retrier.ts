@@ -8,9 +8,9 @@ import {
   type ItemsRequest,
   type Listed,
   type ListedItems,
+  type ListPosition,
   type ListRequest,
   MOST_LISTED,
-  type Place,
 } from "../../actors/messages/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { toHex } from "../../storage/util/bytes.ts";
@@ -25,16 +25,16 @@ import {
   toBytes,
   type UpdateOptions,
 } from "./client_options.ts";
-import { type Requests, timeoutOf, type WriteOptions } from "./client_requests.ts";
+import { type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
-import { type TurnKind, Turns } from "./turns.ts";
+import { KeyQueue, type TurnKind } from "./key_queue.ts";
 
 /** A function that merges the current values of a key into one new value; see `Client.update`. */
 export type Merge = (values: readonly Uint8Array[], found: GetResult) => Bytes | null | undefined;
 
 /** A request for one page of a listing, without the fields that `#list` adds. */
-type Page<T> = Omit<T, "most" | "timeoutMs">;
+type PageRequest<T> = Omit<T, "most" | "timeoutMs">;
 
 /** The error codes after which a request is retried, as long as the call's own deadline has not passed. */
 const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
@@ -45,10 +45,10 @@ const PASSING_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "quo
 const RETRY_MIN_MS = 10;
 const RETRY_MAX_MS = 500;
 
-export class Verbs {
-  readonly #turns = new Turns();
+export class Retrier {
+  readonly #turns = new KeyQueue();
 
-  constructor(readonly requests: Requests, readonly environment: ClientEnvironment) {}
+  constructor(readonly requests: RequestBuilder, readonly environment: ClientEnvironment) {}
 
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>> {
     const reader = (deadline: number) => () => this.#read(key, options, deadline);
@@ -75,8 +75,13 @@ export class Verbs {
           const merged = merge(found.values, found);
           refusePromise(merged);
           if (merged === undefined) return read;
-          const terms = { ...shared, ...lifetimeOf(found, ttlMs), ...typeOf(found), context: read.context };
-          write = this.#writer(key, merged === null ? null : toBytes(merged), terms, deadline);
+          const requestOptions = {
+            ...shared,
+            ...chooseExpiry(found, ttlMs),
+            ...chooseContentType(found),
+            context: read.context,
+          };
+          write = this.#writer(key, merged === null ? null : toBytes(merged), requestOptions, deadline);
         }
         const outcome = await write();
         if (!outcome.ok && outcome.definite) write = null;
@@ -96,17 +101,17 @@ export class Verbs {
     });
   }
 
-  items(request: Page<ItemsRequest>, options: CallOptions): Promise<Outcome<ListedItems>> {
+  items(request: PageRequest<ItemsRequest>, options: CallOptions): Promise<Outcome<ListedItems>> {
     return this.#list("items", request, storedKeyOf(request.key), options);
   }
 
-  list(place: Place | null, prefix: Uint8Array, options: CallOptions): Promise<Outcome<Listed>> {
+  list(place: ListPosition | null, prefix: Uint8Array, options: CallOptions): Promise<Outcome<Listed>> {
     return this.#list("keys", { place, prefix }, place?.after ?? prefix, options);
   }
 
   async #list<T extends Listed | ListedItems>(
     kind: "keys" | "items",
-    request: Page<ListRequest> | Page<ItemsRequest>,
+    request: PageRequest<ListRequest> | PageRequest<ItemsRequest>,
     key: Uint8Array,
     options: CallOptions,
   ): Promise<Outcome<T>> {
@@ -234,7 +239,7 @@ function refusePromise(merged: unknown): void {
 }
 
 /** Returns the expiry of an updated value: `ttlMs` if given, otherwise the latest expiry of the replaced values. */
-function lifetimeOf(
+function chooseExpiry(
   { expiresMs }: GetResult,
   ttlMs: number | null | undefined,
 ): Pick<WriteOptions, "ttlMs" | "expiresAtMs"> {
@@ -245,6 +250,8 @@ function lifetimeOf(
 }
 
 /** Returns the content type for an updated value. The old type is kept if all replaced values have the same type. */
-function typeOf({ contentTypes: [first = null, ...others] }: GetResult): Pick<WriteOptions, "contentType"> {
+function chooseContentType(
+  { contentTypes: [first = null, ...others] }: GetResult,
+): Pick<WriteOptions, "contentType"> {
   return first === null || others.some((type) => type !== first) ? {} : { contentType: first };
 }

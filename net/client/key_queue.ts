@@ -15,7 +15,7 @@ interface Line {
 }
 
 /** Keeps the calls on each key in order: a write waits for all earlier calls, a read for earlier writes. */
-export class Turns {
+export class KeyQueue {
   readonly #lines = new Map<string, Line>();
 
   /** Returns null if a call on `key` may begin now. Otherwise calls `begin` later, and returns a cancel function. */

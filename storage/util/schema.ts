@@ -1,24 +1,24 @@
 /**
- * A shape describes the fields that a decoded value must have, and gives the value its type.
+ * A schema describes the fields that a decoded value must have, and gives the value its type.
  *
- * Bytes from a peer or a disk decode to `unknown`. A shape checks every field that it knows, and copies only these
+ * Bytes from a peer or a disk decode to `unknown`. A schema checks every field that it knows, and copies only these
  * fields into a new value. So fields that a newer version of denamo has added are left out, and the new value does
  * not have the prototype of the input. An error names the first field that is wrong.
  *
  * @example
  * ```ts
- * import { hexId, integer, list, optional, record, type Shaped, shape, ShapeError, text } from "./shape.ts";
+ * import { hexId, integer, list, optional, record, type Infer, schema, SchemaError, text } from "./schema.ts";
  * import { assertEquals, assertThrows } from "@std/assert";
  *
  * const member = record({ id: hexId(16), zone: optional(text(256)) });
  * const ring = record({ epoch: integer(1), members: list(member, 1024) });
- * type RingShape = Shaped<typeof ring>;
+ * type RingShape = Infer<typeof ring>;
  *
- * const good: RingShape = shape(ring, { epoch: 1, members: [{ id: "00".repeat(16) }], later: true });
+ * const good: RingShape = schema(ring, { epoch: 1, members: [{ id: "00".repeat(16) }], later: true });
  * assertEquals(good, { epoch: 1, members: [{ id: "00".repeat(16) }] });
  * assertThrows(
- *   () => shape(ring, { epoch: 1, members: [{ id: "0x" }] }),
- *   ShapeError,
+ *   () => schema(ring, { epoch: 1, members: [{ id: "0x" }] }),
+ *   SchemaError,
  *   "members[0].id: expected 32 lower-case hex digits, got text",
  * );
  * ```
@@ -26,9 +26,9 @@
 
 import { Buffer } from "node:buffer";
 
-/** The error for a value that does not have the expected shape. */
-export class ShapeError extends Error {
-  override readonly name = "ShapeError";
+/** The error for a value that does not have the expected schema. */
+export class SchemaError extends Error {
+  override readonly name = "SchemaError";
   /**
    * @param path the wrong field, such as `members[3].zone`; empty for the whole value
    * @param expected a description of the right value, for people
@@ -39,24 +39,24 @@ export class ShapeError extends Error {
   }
 }
 
-/** Checks a value and returns it with its type. Throws a {@link ShapeError} with `path` if the value is wrong. */
-export type Shape<T> = (value: unknown, path: string) => T;
+/** Checks a value and returns it with its type. Throws a {@link SchemaError} with `path` if the value is wrong. */
+export type Schema<T> = (value: unknown, path: string) => T;
 
-/** The type of the values that a shape accepts. */
-export type Shaped<S> = S extends Shape<infer T> ? T : never;
+/** The type of the values that a schema accepts. */
+export type Infer<S> = S extends Schema<infer T> ? T : never;
 
 /** A field that may be missing. {@link optional} creates it. */
 export interface OptionalField<T> {
-  /** The shape of the field if it is there. */
-  readonly optional: Shape<T>;
+  /** The schema of the field if it is there. */
+  readonly optional: Schema<T>;
 }
 
 /** The fields of a {@link record}. */
-export type Fields = { readonly [name: string]: Shape<unknown> | OptionalField<unknown> };
+export type Fields = { readonly [name: string]: Schema<unknown> | OptionalField<unknown> };
 
 /** The type of a record with the fields `F`. */
 export type RecordOf<F extends Fields> =
-  & { readonly [K in keyof F as F[K] extends OptionalField<unknown> ? never : K]: Shaped<F[K]> }
+  & { readonly [K in keyof F as F[K] extends OptionalField<unknown> ? never : K]: Infer<F[K]> }
   & { readonly [K in keyof F as F[K] extends OptionalField<unknown> ? K : never]?: OptionalOf<F[K]> };
 
 /** The type of an optional field if it is there. */
@@ -64,23 +64,23 @@ export type OptionalOf<F> = F extends OptionalField<infer T> ? T : never;
 
 /** The messages that an actor accepts from other nodes. A message without a `reply` can only be sent with `tell`. */
 export type Messages = {
-  readonly [kind: string]: { readonly body: Shape<unknown>; readonly reply?: Shape<unknown> };
+  readonly [kind: string]: { readonly body: Schema<unknown>; readonly reply?: Schema<unknown> };
 };
 
-/** Derives the body type and the reply type of each message from the validators (shapes) that `M` declares. */
+/** Derives the body type and the reply type of each message from the validators (schemas) that `M` declares. */
 export type ProtocolOf<M extends Messages> = {
   [K in keyof M]: [
-    M[K]["body"] extends Shape<infer T> ? T : never,
-    M[K] extends { readonly reply: Shape<infer T> } ? T : void,
+    M[K]["body"] extends Schema<infer T> ? T : never,
+    M[K] extends { readonly reply: Schema<infer T> } ? T : void,
   ];
 };
 
 /**
  * Check a value, and return it with its type.
  *
- * @throws {ShapeError} with the name of the first wrong field.
+ * @throws {SchemaError} with the name of the first wrong field.
  */
-export function shape<T>(expected: Shape<T>, value: unknown): T {
+export function schema<T>(expected: Schema<T>, value: unknown): T {
   return expected(value, "");
 }
 
@@ -88,76 +88,76 @@ export function shape<T>(expected: Shape<T>, value: unknown): T {
 export function integer(
   least = Number.MIN_SAFE_INTEGER,
   most: number = Number.MAX_SAFE_INTEGER,
-): Shape<number> {
+): Schema<number> {
   return (value, path) => {
     if (Number.isSafeInteger(value) && (value as number) >= least && (value as number) <= most) {
       return value as number;
     }
-    throw new ShapeError(path, `a whole number from ${least} to ${most}`, value);
+    throw new SchemaError(path, `a whole number from ${least} to ${most}`, value);
   };
 }
 
 /** A finite number from `least` to `most`. */
-export function real(least: number, most: number): Shape<number> {
+export function real(least: number, most: number): Schema<number> {
   return (value, path) => {
     if (typeof value === "number" && value >= least && value <= most && Number.isFinite(value)) return value;
-    throw new ShapeError(path, `a number from ${least} to ${most}`, value);
+    throw new SchemaError(path, `a number from ${least} to ${most}`, value);
   };
 }
 
 /** True or false. */
-export const flag: Shape<boolean> = (value, path) => {
+export const flag: Schema<boolean> = (value, path) => {
   if (typeof value === "boolean") return value;
-  throw new ShapeError(path, "true or false", value);
+  throw new SchemaError(path, "true or false", value);
 };
 
 /** A text whose size in UTF-8 is from `leastBytes` to `mostBytes`. */
-export function text(mostBytes: number, leastBytes = 0): Shape<string> {
+export function text(mostBytes: number, leastBytes = 0): Schema<string> {
   return (value, path) => {
     if (typeof value === "string" && value.length <= mostBytes) {
       const sizeBytes = Buffer.byteLength(value);
       if (sizeBytes >= leastBytes && sizeBytes <= mostBytes) return value;
     }
-    throw new ShapeError(path, `text of ${leastBytes} to ${mostBytes} bytes`, value);
+    throw new SchemaError(path, `text of ${leastBytes} to ${mostBytes} bytes`, value);
   };
 }
 
 /** An id of `sizeBytes` bytes, written as lower-case hex. */
-export function hexId(sizeBytes: number): Shape<string> {
+export function hexId(sizeBytes: number): Schema<string> {
   const pattern = new RegExp(`^[0-9a-f]{${2 * sizeBytes}}$`);
   return (value, path) => {
     if (typeof value === "string" && pattern.test(value)) return value;
-    throw new ShapeError(path, `${2 * sizeBytes} lower-case hex digits`, value);
+    throw new SchemaError(path, `${2 * sizeBytes} lower-case hex digits`, value);
   };
 }
 
 /** A byte array of `leastBytes` to `mostBytes` bytes. The bytes are not copied. */
-export function bytes(mostBytes: number, leastBytes = 0): Shape<Uint8Array> {
+export function bytes(mostBytes: number, leastBytes = 0): Schema<Uint8Array> {
   return (value, path) => {
     if (value instanceof Uint8Array && value.length >= leastBytes && value.length <= mostBytes) return value;
-    throw new ShapeError(path, `${leastBytes} to ${mostBytes} bytes`, value);
+    throw new SchemaError(path, `${leastBytes} to ${mostBytes} bytes`, value);
   };
 }
 
 /** One of several texts. */
-export function oneOf<const T extends string>(...choices: readonly T[]): Shape<T> {
+export function oneOf<const T extends string>(...choices: readonly T[]): Schema<T> {
   return (value, path) => {
     const found = choices.find((choice) => choice === value);
     if (found !== undefined) return found;
-    throw new ShapeError(path, `one of ${choices.join(", ")}`, value);
+    throw new SchemaError(path, `one of ${choices.join(", ")}`, value);
   };
 }
 
-/** Null, or a value of the shape `inner`. */
-export function nullable<T>(inner: Shape<T>): Shape<T | null> {
+/** Null, or a value of the schema `inner`. */
+export function nullable<T>(inner: Schema<T>): Schema<T | null> {
   return (value, path) => value === null ? null : inner(value, path);
 }
 
-/** A list of at most `most` values of the shape `inner`. */
-export function list<T>(inner: Shape<T>, most: number): Shape<readonly T[]> {
+/** A list of at most `most` values of the schema `inner`. */
+export function list<T>(inner: Schema<T>, most: number): Schema<readonly T[]> {
   return (value, path) => {
     if (!Array.isArray(value) || value.length > most) {
-      throw new ShapeError(path, `a list of at most ${most} items`, value);
+      throw new SchemaError(path, `a list of at most ${most} items`, value);
     }
     const items: T[] = [];
     for (const item of value) {
@@ -173,15 +173,15 @@ export function list<T>(inner: Shape<T>, most: number): Shape<readonly T[]> {
 }
 
 /** A field of a {@link record} that may be missing. */
-export function optional<T>(inner: Shape<T>): OptionalField<T> {
+export function optional<T>(inner: Schema<T>): OptionalField<T> {
   return { optional: inner };
 }
 
 /** A plain object with the given fields. Other fields are left out of the result. */
-export function record<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
+export function record<const F extends Fields>(fields: F): Schema<RecordOf<F>> {
   const names = Object.entries(fields);
   return (value, path) => {
-    if (!isPlain(value)) throw new ShapeError(path, "a record", value);
+    if (!isPlain(value)) throw new SchemaError(path, "a record", value);
     const known: Record<string, unknown> = {};
     for (const [name, field] of names) {
       const inner = Object.hasOwn(value, name) ? value[name] : undefined;
@@ -194,14 +194,14 @@ export function record<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
 }
 
 /** Like {@link record}, but refuses unknown fields. Use it for what people write, to find misspelt names. */
-export function exact<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
+export function exact<const F extends Fields>(fields: F): Schema<RecordOf<F>> {
   const known = record(fields);
   return (value, path) => {
     for (const [name, stranger] of Object.entries(isPlain(value) ? value : {})) {
       if (stranger === undefined || Object.hasOwn(fields, name)) continue;
       const names = Object.keys(fields).join(", ");
       const expected = names === "" ? "no field" : `no field but ${names}`;
-      throw new ShapeError(pathTo(path, name), expected, stranger);
+      throw new SchemaError(pathTo(path, name), expected, stranger);
     }
     return known(value, path);
   };
@@ -211,21 +211,21 @@ export function exact<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
 export function tagged<const K extends string, const C extends { readonly [tag: string]: Fields }>(
   tag: K,
   cases: C,
-): Shape<{ [T in keyof C & string]: { readonly [P in K]: T } & RecordOf<C[T]> }[keyof C & string]> {
-  const shapes = new Map(Object.entries(cases).map(([name, fields]) => [name, record(fields)]));
-  const names = oneOf(...shapes.keys());
+): Schema<{ [T in keyof C & string]: { readonly [P in K]: T } & RecordOf<C[T]> }[keyof C & string]> {
+  const schemas = new Map(Object.entries(cases).map(([name, fields]) => [name, record(fields)]));
+  const names = oneOf(...schemas.keys());
   return (value, path) => {
-    if (!isPlain(value)) throw new ShapeError(path, "a record", value);
+    if (!isPlain(value)) throw new SchemaError(path, "a record", value);
     const name = names(Object.hasOwn(value, tag) ? value[tag] : undefined, pathTo(path, tag));
-    return { [tag]: name, ...shapes.get(name)!(value, path) } as never;
+    return { [tag]: name, ...schemas.get(name)!(value, path) } as never;
   };
 }
 
-/** A result record: it has the shape `success` if its field `ok` is true, and the shape `failure` if it is false. */
+/** A result record: it has the schema `success` if its field `ok` is true, and the schema `failure` if it is false. */
 export function outcome<S, F>(
-  success: Shape<S>,
-  failure: Shape<F>,
-): Shape<Flat<{ readonly ok: true } & S> | Flat<{ readonly ok: false } & F>> {
+  success: Schema<S>,
+  failure: Schema<F>,
+): Schema<Flat<{ readonly ok: true } & S> | Flat<{ readonly ok: false } & F>> {
   const head = record({ ok: flag });
   return (value, path) => {
     const { ok } = head(value, path);

@@ -36,16 +36,16 @@ interface Turn<T> {
  *
  * @example
  * ```ts
- * import { JoinedRequests } from "./joined_requests.ts";
+ * import { Coalescer } from "./coalescer.ts";
  * import { assertEquals } from "@std/assert";
  *
- * const writes = new JoinedRequests<string>();
+ * const writes = new Coalescer<string>();
  * const write = (value: string) =>
  *   new Promise((answer) => writes.run(Uint8Array.of(1), (done) => queueMicrotask(() => done(value)), true, answer));
  * assertEquals(await Promise.all([write("a"), write("b"), write("c")]), ["a", "c", "c"]);
  * ```
  */
-export class JoinedRequests<T> {
+export class Coalescer<T> {
   /** The latest request for each key, indexed by the key's hash. The value is a list because hashes can collide. */
   readonly #latest = new NumberMap<Turn<T>[]>();
 

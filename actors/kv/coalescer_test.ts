@@ -2,10 +2,10 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { type Done, JoinedRequests } from "./joined_requests.ts";
+import { Coalescer, type Done } from "./coalescer.ts";
 
 Deno.test("requests for the same key run one after the other; a waiting request that may be skipped gets the answer of a later one", async () => {
-  const writes = new JoinedRequests<string>();
+  const writes = new Coalescer<string>();
   const begun: string[] = [];
   const ends: (() => void)[] = [];
   const write = (key: string, value: string, mayBeLeftOut = true) =>
@@ -36,7 +36,7 @@ Deno.test("requests for the same key run one after the other; a waiting request 
 Deno.test("requests for two keys with the same hash neither wait for each other nor share an answer", async () => {
   const [one, other] = ["user:21620", "user:32611"] as const;
   assertEquals(murmur3(encodeUtf8(one)), murmur3(encodeUtf8(other)));
-  const reads = new JoinedRequests<string>();
+  const reads = new Coalescer<string>();
   const sent: string[] = [];
   const read = (key: string) =>
     new Promise<string>((answer) => {

@@ -26,23 +26,23 @@ import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import { decodeSeen, encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { seenIn, valueOf } from "../dynamo/object/object.ts";
-import { ageOf, counted } from "../dynamo/object/tally.ts";
+import { causalContextOf, valueOf } from "../dynamo/object/object.ts";
+import { counted, writeTimeOf } from "../dynamo/object/tally.ts";
 import { covers, descends } from "../dynamo/object/version_vector.ts";
 import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import { Attempts, CLIENT_STEP, NODE_STEP } from "../dynamo/quorum/attempts.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { Creation, isCutOff, leaseMs } from "./creation.ts";
-import { KeyRead, type ReadTerms } from "./key_read.ts";
-import type { Nodes } from "./nodes.ts";
-import type { Place } from "../dynamo/ring/preference_list.ts";
+import { KeyRead, type KeyReadOptions } from "./key_read.ts";
+import type { PeerTable } from "./peer_table.ts";
+import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { GetSuccess, PutOutcome, PutRequest, PutSuccess } from "../messages/coordinator_protocol.ts";
 import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 import { Replication } from "./replication.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
 
-export interface PutTerms extends ReadTerms {
+export interface PutOperationOptions extends KeyReadOptions {
   /** The read quorum, for a write that first asks the replicas which versions of the key exist. */
   readonly r: number;
   readonly conflicts: ConflictPolicy;
@@ -58,7 +58,7 @@ const LEAST_LEFT_MS = 2_000;
 const FINAL = ["bad-context", "too-many-siblings", "too-large", "not-a-number", "bad-request", "timeout"];
 
 /** The phase of a write. `work` keeps track of the requests of this phase and their answers. */
-type Phase =
+type PutPhase =
   /** A large write waits for its turn (`large_writes.ts`). */
   | { readonly name: "waiting"; readonly work: null }
   | { readonly name: "asking"; readonly work: KeyRead }
@@ -68,21 +68,21 @@ type Phase =
   | { readonly name: "replicating"; readonly work: Replication; readonly success: PutSuccess }
   | { readonly name: "answered"; readonly work: null };
 
-const WAITING: Phase = { name: "waiting", work: null };
-const ANSWERED: Phase = { name: "answered", work: null };
+const WAITING: PutPhase = { name: "waiting", work: null };
+const ANSWERED: PutPhase = { name: "answered", work: null };
 const NOBODY: readonly NodeId[] = [];
 
 /** A version that this node's replica store or hint store has created. */
 type Created = VersionAnswer & { readonly ok: true };
 
 /** A write under way. The top of this file describes its phases. */
-export class PutUnderWay {
+export class PutOperation {
   /** When the write began, on the coordinator's clock. */
   readonly begunAt: number;
   /** Whether a replica has a newer ring than this node. The write starts again when that ring arrives here. */
   outdated = false;
   #phase = WAITING;
-  place!: Place;
+  place!: PreferenceList;
   /** The nodes that were asked, in this order, to create the new version of the key. */
   tried: NodeId[] = [];
   /** The nodes that have answered this write's read; none if it has not read. */
@@ -98,19 +98,19 @@ export class PutUnderWay {
   #isUninformed = false;
   #created: Created | null = null;
   #lastFailure: Failure | null = null;
-  readonly nodes: Nodes;
+  readonly nodes: PeerTable;
 
   /** @param request the client's request. If `replace` is set, the write later reads its context from the replicas */
   constructor(
     public request: PutRequest,
-    readonly terms: PutTerms,
+    readonly requestOptions: PutOperationOptions,
     public ticket: number,
     readonly coordinator: Pick<Coordinator, "nodes" | "renew" | "answer">,
   ) {
     this.nodes = coordinator.nodes;
     this.begunAt = this.nodes.now();
     this.#attempts = new Attempts(request.attempt ?? 0, NODE_STEP);
-    this.#isBlind = request.replace === true || terms.conflicts === "last-write-wins";
+    this.#isBlind = request.replace === true || requestOptions.conflicts === "last-write-wins";
   }
 
   /** Begins the write, or begins it again under a newer ring. A version that exists is only replicated again. */
@@ -168,7 +168,7 @@ export class PutUnderWay {
    * client has seen.
    */
   #createAt(coordinator: NodeId, caughtUp = false): void {
-    const { nodes, terms: { needed: w, sloppy }, place: { replicas } } = this;
+    const { nodes, requestOptions: { needed: w, sloppy }, place: { replicas } } = this;
     const attempts = this.#attempts;
     // The numbers from the next multiple of `CLIENT_STEP` on belong to the client.
     if (attempts.isInDoubt && (this.isOnce || attempts.next % CLIENT_STEP < NODE_STEP)) {
@@ -236,10 +236,10 @@ export class PutUnderWay {
   #createVersion(attempt: number, createBy: number, caughtUp: boolean): VersionRequest {
     const { request, ticket, place: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, trace } = request;
-    const { replace, ttlMs, expiresMs, contentType, ageMs, adds, afterMs, readMs, isImport } = request;
+    const { replace, ttlMs, expiresMs, contentType, writtenAtMs, adds, afterMs, readMs, isImport } = request;
     // deno-fmt-ignore
     return {
-      key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType, ageMs, adds,
+      key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType, writtenAtMs, adds,
       afterMs, readMs, isImport, ticket, partition, epoch, attempt, createBy, caughtUp,
     };
   }
@@ -278,12 +278,12 @@ export class PutUnderWay {
   }
 
   /** Sends the merged object to all replicas. `isStored` is true if this node's store already has the object. */
-  #replicate({ object, stamp, seen }: Created, isStored: boolean): void {
-    const { ticket, terms, request: { key, span, adds } } = this;
+  #replicate({ object, gcRound, seen }: Created, isStored: boolean): void {
+    const { ticket, requestOptions, request: { key, span, adds } } = this;
     span?.set({ siblings: decodeObject(object).siblings.length });
-    const version = { key, object, stamp, ticket };
+    const version = { key, object, gcRound, ticket };
     const standsInFor = isStored ? this.#standsInFor : null;
-    const work = new Replication(this.nodes, version, terms, { isStored, standsInFor, span });
+    const work = new Replication(this.nodes, version, requestOptions, { isStored, standsInFor, span });
     this.place = work.place; // the ring may have changed
     const context = encodeContext(seen, key, this.place.ring.clusterId);
     const success: PutSuccess | GetSuccess = adds
@@ -359,19 +359,24 @@ export class PutUnderWay {
     if (this.settled) return;
     if (phase === WAITING) return this.#failBusy();
     const answered = phase.name === "replicating" ? phase.work.quorum.answered : 0;
-    this.#answer({ ok: false, ...this.nodes.core.expiry(answered, this.terms.needed) });
+    this.#answer({ ok: false, ...this.nodes.core.expiry(answered, this.requestOptions.needed) });
   }
 
   #ask(): void {
-    const work = this.#read(this.terms.r, true);
+    const work = this.#read(this.requestOptions.r, true);
     this.#phase = { name: "asking", work };
     this.#endQuestion(work);
   }
 
   #read(needed: number, withoutValues: boolean): KeyRead {
-    const { request: { key, value, deadline, span }, terms: { sloppy, patient = false } } = this;
-    const terms = { needed, sloppy, patient, valueBytes: value?.length ?? 0 };
-    const read = new KeyRead(this.nodes, { key, deadline, ticket: this.ticket, withoutValues }, terms, span);
+    const { request: { key, value, deadline, span }, requestOptions: { sloppy, patient = false } } = this;
+    const requestOptions = { needed, sloppy, patient, valueBytes: value?.length ?? 0 };
+    const read = new KeyRead(
+      this.nodes,
+      { key, deadline, ticket: this.ticket, withoutValues },
+      requestOptions,
+      span,
+    );
     this.place = read.place; // the ring may have changed
     return read;
   }
@@ -380,7 +385,7 @@ export class PutUnderWay {
   #endQuestion(question: KeyRead): void {
     const state = question.state();
     if (state === "open" || state === "impossible" && this.outdated) return;
-    const { request, terms: { sloppy, needed: w, r } } = this;
+    const { request, requestOptions: { sloppy, needed: w, r } } = this;
     const isShort = state === "impossible";
     if (isShort && sloppy && question.isAwaited) return;
     this.heard = question.heard;
@@ -394,9 +399,9 @@ export class PutUnderWay {
       this.tried.push(this.nodes.self, ...this.place.replicas.filter((node) => question.isLost(node)));
     } else if (request.replace) {
       const found = question.quorum.response();
-      const context = found && encodeContext(seenIn(found), request.key, this.place.ring.clusterId);
+      const context = found && encodeContext(causalContextOf(found), request.key, this.place.ring.clusterId);
       this.#isUninformed = question.quorum.isSloppy;
-      const afterMs = this.#isUninformed ? undefined : Math.max(0, ...found?.siblings.map(ageOf) ?? []);
+      const afterMs = this.#isUninformed ? undefined : Math.max(0, ...found?.siblings.map(writeTimeOf) ?? []);
       this.request = { ...request, context: context ?? request.context, afterMs, replace: false };
     }
     this.#tryNext();
@@ -422,7 +427,7 @@ export class PutUnderWay {
     // If no other replica answers, this node may be cut off and unable to get W acknowledgements. Then another node
     // should try the write.
     const isHeard = read.heard.some((node) => node !== self);
-    const isAnswerMissing = !isHeard && this.terms.needed > 1 && this.place.replicas.length > 1;
+    const isAnswerMissing = !isHeard && this.requestOptions.needed > 1 && this.place.replicas.length > 1;
     const patienceMs = CATCH_UP_MS +
       (isAnswerMissing ? LOST_MS + carryMs(this.request.value?.length ?? 0) : 0);
     if (read.isAwaited && this.nodes.now() < read.askedAt + patienceMs && !this.#hasCaughtUp(read)) return;
@@ -434,7 +439,7 @@ export class PutUnderWay {
     const found = read.quorum.response();
     if (found !== null) {
       const { partition, epoch } = this.place;
-      const merged = { object: encodeObject(found), stamp: read.quorum.stamp };
+      const merged = { object: encodeObject(found), gcRound: read.quorum.gcRound };
       const write = { ...merged, key: this.request.key, partition, epoch, ticket: 0, from: self };
       if (this.#standsInFor === null) this.nodes.write(self, write);
       else this.nodes.keepHint(self, this.#standsInFor, write);
@@ -445,9 +450,9 @@ export class PutUnderWay {
   /** Whether the answers so far have all versions that the client has seen. */
   #hasCaughtUp({ quorum }: KeyRead): boolean {
     const { key, context } = this.request;
-    const clock = quorum.response()?.clock ?? [];
+    const clock = quorum.response()?.vector ?? [];
     const seen = context && decodeSeen(context, key, this.place.ring.clusterId);
-    return seen !== null && descends(clock, seen.clock) &&
+    return seen !== null && descends(clock, seen.vector) &&
       (seen.own === undefined || covers(clock, seen.own));
   }
 }

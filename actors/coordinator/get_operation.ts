@@ -7,18 +7,18 @@ import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { shownValues } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
-import { seenIn } from "../dynamo/object/object.ts";
+import { causalContextOf } from "../dynamo/object/object.ts";
 import { isItemKey } from "../dynamo/object/stored_key.ts";
 import type { Coordinator, CoordinatorOptions } from "./coordinator.ts";
-import { KeyRead, type ReadTerms } from "./key_read.ts";
-import type { Place } from "../dynamo/ring/preference_list.ts";
+import { KeyRead, type KeyReadOptions } from "./key_read.ts";
+import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { GetOutcome, GetRequest } from "../messages/coordinator_protocol.ts";
 
 /** How long a read still waits for slow replicas after the client has its answer, to repair them. */
 const LINGER_MS = 250;
 const NOTHING: GetOutcome = { ok: true, values: [], context: new Uint8Array(0) };
 
-type Phase =
+type GetPhase =
   /** The client waits for its answer. */
   | { readonly name: "reading" }
   /** The client has its answer. The read waits for slow replicas until `endsAt`. */
@@ -26,10 +26,10 @@ type Phase =
   /** The read is over, and no longer waits for slow replicas. */
   | { readonly name: "ended" };
 
-const READING: Phase = { name: "reading" };
-const ENDED: Phase = { name: "ended" };
+const READING: GetPhase = { name: "reading" };
+const ENDED: GetPhase = { name: "ended" };
 
-export class GetUnderWay {
+export class GetOperation {
   /** When the read began, on the coordinator's clock. */
   readonly begunAt: number;
   /** Whether a replica has a newer ring than this node. The read starts again when that ring arrives here. */
@@ -39,7 +39,7 @@ export class GetUnderWay {
 
   constructor(
     readonly request: GetRequest,
-    readonly terms: ReadTerms,
+    readonly requestOptions: KeyReadOptions,
     public ticket: number,
     readonly coordinator: Pick<Coordinator, "nodes" | "answer">,
     readonly options: Pick<CoordinatorOptions, "budget" | "conflicts" | "wallMs">,
@@ -54,13 +54,13 @@ export class GetUnderWay {
     this.#read = new KeyRead(
       this.coordinator.nodes,
       { key, ticket: this.ticket, deadline },
-      this.terms,
+      this.requestOptions,
       span,
     );
     this.#conclude();
   }
 
-  get place(): Place {
+  get place(): PreferenceList {
     return this.#read.place;
   }
 
@@ -97,14 +97,14 @@ export class GetUnderWay {
 
   /** Sends the merged object to the stale replicas. */
   repair(): void {
-    const { quorum, quorum: { stamp }, place: { partition, epoch } } = this.#read;
+    const { quorum, quorum: { gcRound }, place: { partition, epoch } } = this.#read;
     const { coordinator: { nodes }, options: { budget } } = this;
     for (const { replica, object } of quorum.repairs()) {
       // Skip the repair if the budget for background work is spent: the next read or anti-entropy will do it.
       if (budget.trySpend(object.length)) {
         nodes.counts.readRepairs++;
         const { key } = this.request;
-        nodes.write(replica, { key, object, stamp, partition, epoch, ticket: 0, from: nodes.self });
+        nodes.write(replica, { key, object, gcRound, partition, epoch, ticket: 0, from: nodes.self });
       } else nodes.counts.repairsLeft++;
     }
   }
@@ -119,7 +119,7 @@ export class GetUnderWay {
     if (object === null) return this.#answer(NOTHING);
     const { values, goneMs } = shownValues(this.options.conflicts, object, () => this.#begunWallMs());
     const { key } = this.request;
-    const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
+    const context = encodeContext(causalContextOf(object), key, this.#read.place.ring.clusterId);
     // `goneMs` is the time of the key's latest delete; the Redis port hides values that are older. It is omitted for
     // items such as hash fields, where a write wins over a concurrent delete.
     const isGoneShown = goneMs !== undefined && !isItemKey(key);
@@ -137,7 +137,7 @@ export class GetUnderWay {
 
   #fail(code: "quorum-unmet" | "timeout"): void {
     const { quorum: { answered }, shortage } = this.#read;
-    const { needed } = this.terms;
+    const { needed } = this.requestOptions;
     const message = code === "quorum-unmet"
       ? shortage
       : `${answered} of ${needed} needed replicas answered the read in time`;

@@ -1,9 +1,9 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { type TurnKind, Turns } from "./turns.ts";
+import { KeyQueue, type TurnKind } from "./key_queue.ts";
 
 /** Ask for each of these calls on one key whether it may begin. `begun` lists the calls that have begun, in order. */
-function line(...kinds: readonly TurnKind[]): { turns: Turns; begun: string[]; withdraw: (() => void)[] } {
-  const turns = new Turns();
+function line(...kinds: readonly TurnKind[]): { turns: KeyQueue; begun: string[]; withdraw: (() => void)[] } {
+  const turns = new KeyQueue();
   const begun: string[] = [];
   const withdraw: (() => void)[] = [];
   for (const [index, kind] of kinds.entries()) {

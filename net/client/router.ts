@@ -21,12 +21,12 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { NumberMap } from "../../storage/util/number_map.ts";
 import type { ClientCore, ClientSettings } from "./client_core.ts";
-import type { ClientFailure, Done } from "./errors.ts";
+import type { ClientFailure, OnOutcome } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";
-import { adminCall, type Call, Pending, type Retries } from "./pending.ts";
+import { adminCall, type ClientCall, Pending, type Retries } from "./pending.ts";
 import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { driftMs } from "../wire/frames/sent_at.ts";
@@ -39,7 +39,7 @@ const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.nu
  * The client treats a node as unresponsive if the node has unanswered calls and sends nothing for too long. The limit
  * is this factor times the usual call latency, clamped between `PATIENCE_MIN_MS` and `PATIENCE_MAX_MS`.
  */
-const PATIENCE = 4;
+const TIMEOUT_PER_LATENCY = 4;
 const PATIENCE_MIN_MS = 160;
 const PATIENCE_MAX_MS = 1_000;
 /** How often the client fetches the ring again, to learn which members own which partitions now. */
@@ -48,7 +48,7 @@ const RING_MS = 30_000;
 const HELD_UP_MS = 200;
 
 /** The calls of one client that are under way. */
-export class Calls {
+export class Router {
   readonly #core: ClientCore;
   readonly #clock: Clock;
   readonly #links: Links;
@@ -87,7 +87,11 @@ export class Calls {
   }
 
   /** Send a call now, or as soon as there is a node for it. Returns the call; null if it has failed at once. */
-  submit<T extends { readonly ok: true }>(call: Call<T>, deadline: number, done: Done<T>): Pending | null {
+  submit<T extends { readonly ok: true }>(
+    call: ClientCall<T>,
+    deadline: number,
+    done: OnOutcome<T>,
+  ): Pending | null {
     if (this.#links.isClosed) done(definitely("closed", "the client is closed"));
     else if (this.#pending.size >= LIMITS.requestsInFlight) {
       done(definitely("overloaded", `this client has ${LIMITS.requestsInFlight} calls under way`));
@@ -356,7 +360,10 @@ export class Calls {
     // skip one timeout check, to read those answers before any call is failed.
     this.#wasHeldUp = !this.#wasHeldUp && this.#clock.now() - this.#beatAt > BEAT_MS + HELD_UP_MS;
     if (this.#wasHeldUp) return this.#startBeat();
-    const patienceMs = Math.min(PATIENCE_MAX_MS, Math.max(PATIENCE_MIN_MS, PATIENCE * this.#hedges.usualMs));
+    const patienceMs = Math.min(
+      PATIENCE_MAX_MS,
+      Math.max(PATIENCE_MIN_MS, TIMEOUT_PER_LATENCY * this.#hedges.usualMs),
+    );
     this.#patienceBeats = patienceMs / BEAT_MS;
     // With only one connected node, the client cannot fail over. So it waits the maximum time before it treats that
     // node as unresponsive.
@@ -367,7 +374,7 @@ export class Calls {
     if (now >= this.#askForRingAt) {
       this.#askForRingAt = now + RING_MS;
       this.submit(adminCall("ring", {}), now + LIMITS.defaultDeadlineMs, (answer) => {
-        if (answer.ok) this.#ownersOf = ownersIn(answer.reply as RingView);
+        if (answer.ok) this.#ownersOf = createOwnerLookup(answer.reply as RingView);
       });
     }
     this.#links.closeRetired();
@@ -410,7 +417,7 @@ export class Calls {
 }
 
 /** Returns a function that looks up the addresses of a key's owners in this ring. */
-function ownersIn({ members, owners }: RingView): (key: Uint8Array) => readonly string[] {
+function createOwnerLookup({ members, owners }: RingView): (key: Uint8Array) => readonly string[] {
   const addresses = owners.map((indexes) => indexes.map((index) => members[index]!.address));
   return (key) => addresses[partitionOf(key, addresses.length)]!;
 }

@@ -10,11 +10,11 @@ import type { VersionRequest } from "../messages/store_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { COORDINATOR_CORE } from "./coordinator_core.ts";
-import type { Nodes } from "./nodes.ts";
-import { Place } from "../dynamo/ring/preference_list.ts";
+import type { PeerTable } from "./peer_table.ts";
+import { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { PutOutcome, PutRequest } from "../messages/coordinator_protocol.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
-import { PutUnderWay } from "./put_request.ts";
+import { PutOperation } from "./put_operation.ts";
 import { LOST_MS } from "./resend.ts";
 
 const KEY = Uint8Array.of(1);
@@ -25,7 +25,7 @@ const SELF = "ab".repeat(16);
 const OTHERS = ["cd".repeat(16), "ef".repeat(16)];
 
 /** The parts of the coordinator, and of the place of the key, that a test can replace. */
-type Known = Partial<Nodes & Pick<Place, "others" | "standIns" | "hintHolders">>;
+type Known = Partial<PeerTable & Pick<PreferenceList, "others" | "standIns" | "hintHolders">>;
 
 /** Begin a write at this node, and record the messages that it sends. `away`: nodes that count as lost. */
 function begin(
@@ -62,7 +62,7 @@ function begin(
     hintHolders,
     standIns,
     recipients,
-    nextStandIn: Place.prototype.nextStandIn,
+    nextStandIn: PreferenceList.prototype.nextStandIn,
   };
   const nodes = {
     self: SELF,
@@ -101,8 +101,8 @@ function begin(
     },
     forward: (_: NodeId, request: PutRequest) => forwarded.push(request) > 0,
     ...known,
-  } as unknown as Nodes;
-  const coordinator: ConstructorParameters<typeof PutUnderWay>[3] = {
+  } as unknown as PeerTable;
+  const coordinator: ConstructorParameters<typeof PutOperation>[3] = {
     nodes,
     renew: (request) => void request.ticket++,
     answer: (_, given) => {
@@ -119,15 +119,15 @@ function begin(
     ...more,
   } as unknown as PutRequest;
   const r = Math.min(2, replicas.length);
-  const terms = { needed: more.w ?? 1, r, sloppy: more.sloppy ?? false, conflicts };
-  const put = new PutUnderWay(request, terms, 1, coordinator);
+  const requestOptions = { needed: more.w ?? 1, r, sloppy: more.sloppy ?? false, conflicts };
+  const put = new PutOperation(request, requestOptions, 1, coordinator);
   put.start();
   return { put, said, stored, created, forwarded, world };
 }
 
 function object(text: string, counter = 1): EncodedObject {
   const value = encodeUtf8(text);
-  const dot = { actor: ACTOR, counter };
+  const dot = { writerId: ACTOR, counter };
   const write = { context: [], value, crc32c: crc32c(value), requestId: REQUEST, wallMs: 1, dot };
   const created = createVersion(null, write);
   assert(created.ok);
@@ -176,7 +176,7 @@ Deno.test("put: an unconditional overwrite uses the merged version vectors of R 
   assertEquals(created, []);
   put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("younger", 4) });
   assertEquals(said.slice(2), ["createVersion"]);
-  assertEquals(decodeSeen(created[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
+  assertEquals(decodeSeen(created[0]!.context!, KEY, CLUSTER)?.vector, [{ writerId: ACTOR, counter: 4 }]);
 });
 
 Deno.test("put: if this node is a key's only replica, it overwrites the key without reading it first", () => {
@@ -190,7 +190,7 @@ Deno.test("put: an unconditional overwrite reads the key's version vectors befor
   assertEquals([said, forwarded], [["ask cd", "ask ef"], []]);
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("old", 4) });
   assertEquals(forwarded.map(({ replace, attempt }) => [replace, attempt]), [[false, 0]]);
-  assertEquals(decodeSeen(forwarded[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
+  assertEquals(decodeSeen(forwarded[0]!.context!, KEY, CLUSTER)?.vector, [{ writerId: ACTOR, counter: 4 }]);
 });
 
 Deno.test("put: a write that replaces all values has no context if the key has no value yet", () => {
@@ -230,8 +230,8 @@ const NEW = "f0".repeat(16);
 const KEPT = { ok: true } as const;
 
 /** The local store creates the version. */
-function made(put: PutUnderWay): void {
-  put.onCreated({ ok: true, object: object("v"), stamp: 0, seen: { clock: [] } });
+function made(put: PutOperation): void {
+  put.onCreated({ ok: true, object: object("v"), gcRound: 0, seen: { vector: [] } });
 }
 
 Deno.test("put: while a partition moves, W of the old and W of the new owners must acknowledge a write", () => {
@@ -276,7 +276,7 @@ Deno.test("put: a stand-in keeps the write for a replica that is down or refuses
 
 Deno.test("put: after a failover, the attempt has a higher number if the write may already be stored", () => {
   const unavailable = { ok: false, code: "unavailable", message: "" } as const;
-  const falls: Record<string, (put: PutUnderWay, world: { now: number }) => void> = {
+  const falls: Record<string, (put: PutOperation, world: { now: number }) => void> = {
     "it was silent": (put, world) => {
       world.now = 2_000;
       put.onSweep(world.now);
@@ -461,17 +461,17 @@ Deno.test("put: if the local replica lacks writes that the client has seen, it f
 });
 
 Deno.test("put: with W = 2, a replica that lacks writes which the client has seen first fetches them from another replica", () => {
-  const after = (w: number, answer: (put: PutUnderWay) => void, replicas = ALL) => {
+  const after = (w: number, answer: (put: PutOperation) => void, replicas = ALL) => {
     const { put, said, forwarded } = begin(replicas, { w });
     put.onCreated(BEHIND);
     answer(put);
     return { isMade: said.includes("createVersion, caught up"), isSentOn: forwarded.length > 0 };
   };
-  const lose = (put: PutUnderWay) => {
+  const lose = (put: PutOperation) => {
     OTHERS.forEach((node) => put.onPeerLost(node));
     put.onReplicaRead(SELF, { ok: true, object: null });
   };
-  const tell = (put: PutUnderWay) =>
+  const tell = (put: PutOperation) =>
     ALL.forEach((node) => put.onReplicaRead(node, { ok: true, object: null }));
   assertEquals(after(2, lose), { isMade: false, isSentOn: true });
   assertEquals(after(2, tell), { isMade: true, isSentOn: false });
@@ -686,7 +686,7 @@ Deno.test("put: a sloppy set goes on with one owner, waits for that owner's vers
   put.onReplicaRead(NEW, NO_OBJECT);
   assertEquals(created, []);
   put.onReplicaRead(SELF, { ok: true, object: object("old", 4) });
-  assertEquals(decodeSeen(created[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
+  assertEquals(decodeSeen(created[0]!.context!, KEY, CLUSTER)?.vector, [{ writerId: ACTOR, counter: 4 }]);
   made(put);
   for (const node of [SELF, OTHERS[0]!]) put.onReplicaWrote(node, KEPT); // one owner is back
   assertEquals(world.outcome?.ok && "sloppy" in world.outcome && world.outcome.sloppy, true);

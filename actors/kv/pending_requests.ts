@@ -1,6 +1,6 @@
 /**
- * Tracks the requests of an actor that have no answer yet. `Tickets` numbers the requests to the coordinator, and the
- * coordinator's answer contains the same number. `Questions` cancels the requests to other members.
+ * Tracks the requests of an actor that have no answer yet. `PendingRequests` numbers the requests to the coordinator,
+ * and the coordinator's answer contains the same number. `Questions` cancels the requests to other members.
  */
 
 import type { GetOutcome, PutOutcome } from "../messages/coordinator_protocol.ts";
@@ -26,7 +26,7 @@ export interface Ticket {
 /** How long after its deadline a request still waits for the coordinator's answer. After that, it fails. */
 const GRACE_MS = 250;
 
-export class Tickets {
+export class PendingRequests {
   readonly #open = new NumberMap<Ticket>();
   #last: number;
 

@@ -20,9 +20,9 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
-import type { Calls } from "./calls.ts";
-import { adminCall, type Call, Retries } from "./pending.ts";
-import { ABORTED, type ClientFailure, type Done, type Outcome } from "./errors.ts";
+import type { Router } from "./router.ts";
+import { adminCall, type ClientCall, Retries } from "./pending.ts";
+import { ABORTED, type ClientFailure, type OnOutcome, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_core.ts";
 import type { CallOptions, GetOptions, PutOptions } from "./client_options.ts";
 import type { Frame } from "../wire/frames/frame.ts";
@@ -42,15 +42,15 @@ export interface WriteOptions extends PutOptions {
   readonly replace?: boolean;
 }
 
-export class Requests {
+export class RequestBuilder {
   readonly #idPrefix: string;
   #ids = 0;
 
-  constructor(readonly calls: Calls, readonly operator: Calls, readonly environment: ClientEnvironment) {
+  constructor(readonly calls: Router, readonly operator: Router, readonly environment: ClientEnvironment) {
     this.#idPrefix = toHex(newRequestPrefix(environment.random));
   }
 
-  get(key: Uint8Array, options: GetOptions, done: Done<GetSuccess>): void {
+  get(key: Uint8Array, options: GetOptions, done: OnOutcome<GetSuccess>): void {
     const failure = validateKey(key) ?? validateCount("r", options.r, LIMITS.replicas);
     if (failure) return done(failure);
     const { r = 0, sloppy } = options;
@@ -91,7 +91,12 @@ export class Requests {
   }
 
   /** Send a write. To send the same `body` again after a failure, pass the same `retries` each time. */
-  put(body: PutBody | ClientFailure, options: CallOptions, done: Done<PutSuccess>, retries?: Retries): void {
+  put(
+    body: PutBody | ClientFailure,
+    options: CallOptions,
+    done: OnOutcome<PutSuccess>,
+    retries?: Retries,
+  ): void {
     if ("code" in body) return done(body);
     return this.#submit(this.calls, options, done, {
       kind: "write",
@@ -150,11 +155,16 @@ export class Requests {
     return this.#ask(this.operator, options, adminCall(kind, body));
   }
 
-  #ask<T extends { readonly ok: true }>(calls: Calls, options: CallOptions, call: Call<T>) {
+  #ask<T extends { readonly ok: true }>(calls: Router, options: CallOptions, call: ClientCall<T>) {
     return new Promise<Outcome<T>>((done) => this.#submit(calls, options, done, call));
   }
 
-  #submit<T extends { readonly ok: true }>(calls: Calls, options: CallOptions, done: Done<T>, call: Call<T>) {
+  #submit<T extends { readonly ok: true }>(
+    calls: Router,
+    options: CallOptions,
+    done: OnOutcome<T>,
+    call: ClientCall<T>,
+  ) {
     const failure = validateTimeout(options.timeoutMs) ?? validateTrace(options.trace);
     if (failure) return done(failure);
     const deadline = this.environment.clock.now() + timeoutOf(options);

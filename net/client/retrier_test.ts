@@ -220,7 +220,7 @@ for (const [verb, caller] of Object.entries(CALLERS)) {
     simulation.killNode("n1");
     const error = await simulation.complete(caller(client).catch((error) => error));
     assert(error instanceof DenamoError);
-    assertMatch(error.stack!, new RegExp(`callerOf${verb}.*verbs_test\\.ts:\\d+`, "i"));
+    assertMatch(error.stack!, new RegExp(`callerOf${verb}.*retrier_test\\.ts:\\d+`, "i"));
   });
 }
 

@@ -2,7 +2,7 @@ import type { Hashes } from "./removal_protocol.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { COLLECTOR_CORE, leaderOf, nextRound, type Report } from "./collection_core.ts";
+import { chooseLeader, COLLECTOR_CORE, type GcReport, nextRound } from "./collector_protocol.ts";
 
 const { waitedFor, agreed, waitMs } = COLLECTOR_CORE;
 
@@ -15,18 +15,18 @@ const members = [0, 1, 2].map((index) => ({
 const [first, second] = members.map(({ id }) => id);
 const seed = { clusterId: "00".repeat(16), cluster: "c", n: 2, partitions: 2, member: members[0]! };
 const RING: Ring = { ...createRing(seed), epoch: 4, members };
-const WELL: Report = { ring: 4, isWell: true, announced: 3, life: "a", listed: 1 };
+const WELL: GcReport = { epoch: 4, isWell: true, announced: 3, runId: "a", listed: 1 };
 
 Deno.test("tombstone collection: it is led by the member with the lowest id, and pauses during a membership change", () => {
-  assertEquals(leaderOf(RING), first);
+  assertEquals(chooseLeader(RING), first);
   const change = { since: 4, joining: null, leaving: null, gone: [], motions: [] };
-  assertEquals(leaderOf({ ...RING, change }), null);
+  assertEquals(chooseLeader({ ...RING, change }), null);
 });
 
 Deno.test("tombstone collection: it waits for members that do not answer, have another ring, or lack data", () => {
   const reports = new Map(members.map(({ id }) => [id, WELL]));
   assertEquals(waitedFor(RING, reports), []);
-  for (const change of [null, { isWell: false }, { ring: 3 }, { ring: 5 }]) {
+  for (const change of [null, { isWell: false }, { epoch: 3 }, { epoch: 5 }]) {
     const some = new Map(reports);
     if (change === null) some.delete(second!);
     else some.set(second!, { ...WELL, ...change });

@@ -4,6 +4,7 @@ import {
   exact,
   flag,
   hexId,
+  type Infer,
   integer,
   list,
   nullable,
@@ -11,17 +12,16 @@ import {
   optional,
   real,
   record,
-  type Shape,
-  shape,
-  type Shaped,
-  ShapeError,
+  type Schema,
+  schema,
+  SchemaError,
   tagged,
   text,
-} from "./shape.ts";
+} from "./schema.ts";
 import { assertEquals, assertThrows } from "./testing/assert.ts";
 
-function refuses(expected: Shape<unknown>, value: unknown, path = ""): void {
-  assertEquals(assertThrows(() => shape(expected, value), ShapeError).path, path);
+function refuses(expected: Schema<unknown>, value: unknown, path = ""): void {
+  assertEquals(assertThrows(() => schema(expected, value), SchemaError).path, path);
 }
 
 Deno.test("schema check: each schema accepts only the values that it describes", () => {
@@ -41,13 +41,13 @@ Deno.test("schema check: each schema accepts only the values that it describes",
     true,
     5n,
   ];
-  const takes = (expected: Shape<unknown>) =>
+  const takes = (expected: Schema<unknown>) =>
     odd.filter((value) => {
       try {
-        shape(expected, value);
+        schema(expected, value);
         return true;
       } catch (error) {
-        if (error instanceof ShapeError) return false;
+        if (error instanceof SchemaError) return false;
         throw error;
       }
     });
@@ -67,7 +67,7 @@ Deno.test("schema check: each schema accepts only the values that it describes",
 Deno.test("schema check: the size limits of a text count its UTF-8 bytes", () => {
   fc.assert(fc.property(fc.string({ unit: "grapheme" }), (s) => {
     const sizeBytes = new TextEncoder().encode(s).length;
-    assertEquals(shape(text(sizeBytes, sizeBytes), s), s);
+    assertEquals(schema(text(sizeBytes, sizeBytes), s), s);
     if (sizeBytes > 0) refuses(text(sizeBytes - 1), s);
   }));
 });
@@ -78,9 +78,9 @@ Deno.test("schema check: an error names the wrong field, and unknown fields are 
     leave: { id: hexId(16) },
   });
   const id = "0a".repeat(16);
-  const known: Shaped<typeof change> = shape(change, { kind: "join", member: { id, x: 1 }, y: 2 });
+  const known: Infer<typeof change> = schema(change, { kind: "join", member: { id, x: 1 }, y: 2 });
   assertEquals(known, { kind: "join", member: { id } });
-  assertEquals(shape(change, { kind: "leave", id }), { kind: "leave", id });
+  assertEquals(schema(change, { kind: "leave", id }), { kind: "leave", id });
   refuses(change, { kind: "join", member: { id: id.toUpperCase() } }, "member.id");
   refuses(change, { kind: "join", member: { id, weight: "1" } }, "member.weight");
   refuses(change, { kind: "join" }, "member");
@@ -93,7 +93,7 @@ Deno.test("schema check: an error names the wrong field, and unknown fields are 
 Deno.test("schema check: a schema made with exact() refuses unknown fields, and the error names the field", () => {
   const fault = exact({ at: integer(), who: exact({ node: integer() }) });
   const known = { at: 1, who: { node: 2 } };
-  assertEquals(shape(fault, known), known);
+  assertEquals(schema(fault, known), known);
   refuses(fault, { ...known, amuont: 1 }, "amuont");
   refuses(fault, { ...known, who: { node: 2, name: "n" } }, "who.name");
   refuses(fault, { at: 1 }, "who");

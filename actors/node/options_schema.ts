@@ -11,28 +11,28 @@ import {
   oneOf,
   optional,
   real,
-  type Shape,
-  ShapeError,
-} from "../../storage/util/shape.ts";
+  type Schema,
+  SchemaError,
+} from "../../storage/util/schema.ts";
 import type { NodeOptions } from "./options.ts";
 
-/** A shape for each option of `T`. So the compiler reports an option that is missing here. */
-type Shapes<T> = Record<keyof NonNullable<T>, Shape<unknown>> & Record<string, Shape<unknown>>;
+/** A schema for each option of `T`. So the compiler reports an option that is missing here. */
+type NodeSchemas<T> = Record<keyof NonNullable<T>, Schema<unknown>> & Record<string, Schema<unknown>>;
 
-/** A record with no other fields than `shapes`. Each of them may be absent. */
-function group<T>(shapes: Shapes<T>): Shape<unknown> {
-  return exact(Object.fromEntries(Object.entries(shapes).map(([name, shape]) => [name, optional(shape)])));
+/** A record with no other fields than `schemas`. Each of them may be absent. */
+function group<T>(schemas: NodeSchemas<T>): Schema<unknown> {
+  return exact(Object.fromEntries(Object.entries(schemas).map(([name, schema]) => [name, optional(schema)])));
 }
 
 /** For an option whose value is checked where it is used, with an error that says more. */
-const checkedLater: Shape<unknown> = (value) => value;
+const checkedLater: Schema<unknown> = (value) => value;
 
-const string: Shape<string> = (value, path) => {
+const string: Schema<string> = (value, path) => {
   if (typeof value === "string") return value;
-  throw new ShapeError(path, "text", value);
+  throw new SchemaError(path, "text", value);
 };
 
-const sync: Shape<unknown> = (value, path) =>
+const sync: Schema<unknown> = (value, path) =>
   (typeof value === "string" ? oneOf("always", "never") : exact({ intervalMs: integer(1) }))(value, path);
 
 const replicas = integer(1, LIMITS.replicas);
@@ -78,6 +78,6 @@ export function validateOptions(options: NodeOptions): void {
   try {
     OPTIONS({ ...options }, "");
   } catch (error) {
-    throw error instanceof ShapeError ? new RangeError(error.message) : error;
+    throw error instanceof SchemaError ? new RangeError(error.message) : error;
   }
 }

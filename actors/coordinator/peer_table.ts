@@ -18,13 +18,13 @@ import type { Ref } from "../runtime/messages.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
 import type { CoordinatorCore } from "./coordinator_core.ts";
 import { Latencies } from "./latencies.ts";
-import { Place } from "../dynamo/ring/preference_list.ts";
+import { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { CoordinatorProtocol, PutRequest } from "../messages/coordinator_protocol.ts";
 import { LOST_MS } from "./resend.ts";
 
 /** An answer is late if it takes this many times as long as usual. */
-const PATIENCE = 4;
+const TIMEOUT_PER_LATENCY = 4;
 /** The weight of a new measurement in the average response time of a node. */
 const WEIGHT = 1 / 8;
 /** The shortest time between two probes of the same node. */
@@ -35,7 +35,7 @@ const STORING_MS = 2_000;
 const ANY_KEY = Uint8Array.of(0);
 
 /** The coordinator's record of one node: references to its actors, and when it last answered. */
-interface Peer {
+interface PeerEntry {
   readonly store: Ref<ReplicaStoreProtocol>;
   readonly hints: Ref<HintStoreProtocol>;
   readonly coordinator: Ref<CoordinatorProtocol>;
@@ -48,19 +48,19 @@ interface Peer {
   probedAt: number;
 }
 
-export class Nodes {
+export class PeerTable {
   readonly self: NodeId;
   readonly core: CoordinatorCore;
   /** The newest ring. Only `setRing` changes it. */
   ring!: Ring;
-  /** The nodes that count as lost, because they were asked and did not answer: see {@link Nodes.isLost}. */
+  /** The nodes that count as lost, because they were asked and did not answer: see {@link PeerTable.isLost}. */
   readonly lost: Set<NodeId> = new Set();
   readonly latencies: Latencies = new Latencies();
   /** Counters for the node's status report (`CoordinatorStatus`). */
   readonly counts = { forwarded: 0, failovers: 0, readRepairs: 0, repairsLeft: 0, hinted: 0, sloppyPuts: 0 };
   /** The owners and stand-ins of each partition. An entry is computed when it is first used. */
-  #places: (Place | undefined)[] = [];
-  readonly #peers = new Map<NodeId, Peer>();
+  #places: (PreferenceList | undefined)[] = [];
+  readonly #peers = new Map<NodeId, PeerEntry>();
   /** The nodes that the gossiper believes to be down. */
   readonly #down = new Set<NodeId>();
   /** Grows with each read, so that successive reads begin with different replicas. */
@@ -96,13 +96,13 @@ export class Nodes {
   }
 
   /** The partition of a key and its owners, in the newest ring. */
-  placeOf(key: Uint8Array): Place {
+  placeOf(key: Uint8Array): PreferenceList {
     const partition = this.core.partitionOf(key, this.ring.partitions);
-    return this.#places[partition] ??= new Place(this.ring, partition, this.core, this.self);
+    return this.#places[partition] ??= new PreferenceList(this.ring, partition, this.core, this.self);
   }
 
   /** The replicas in the order in which the next read asks them. Successive reads begin with different replicas. */
-  inTurn({ orders }: Place): readonly NodeId[] {
+  inTurn({ orders }: PreferenceList): readonly NodeId[] {
     const order = orders[this.#turn % orders.length]!;
     this.#turn = (this.#turn + 1) % 0x1_0000;
     return order;
@@ -156,7 +156,7 @@ export class Nodes {
     this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node });
   }
 
-  #peer(node: NodeId): Peer {
+  #peer(node: NodeId): PeerEntry {
     let peer = this.#peers.get(node);
     if (peer === undefined) {
       peer = {
@@ -244,7 +244,7 @@ export class Nodes {
   patienceMs(nodes: readonly NodeId[]): number {
     let usualMs = Infinity;
     for (const node of nodes) if (node !== this.self) usualMs = Math.min(usualMs, this.#peer(node).usualMs);
-    return usualMs === Infinity ? 0 : Math.min(LOST_MS / 2, PATIENCE * usualMs);
+    return usualMs === Infinity ? 0 : Math.min(LOST_MS / 2, TIMEOUT_PER_LATENCY * usualMs);
   }
 
   /** Sends a node a small read, to see whether it answers. */
