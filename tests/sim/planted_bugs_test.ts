@@ -5,25 +5,22 @@
 
 import { createVersion } from "../../actors/dynamo/object/object.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import { planOf } from "./plans/plan.ts";
 import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
 import { PLANTED, row } from "./planted/planted.ts";
 import { simulate } from "./scenario.ts";
 
-Deno.test(`${PLANTED.length} planted bugs: the checkers find each within ${SEEDS} seeds, and find nothing if none is planted`, async (t) => {
-  const twins = new HonestTwins();
-  const rows: string[] = [];
-  for (const bug of PLANTED) {
-    await t.step(bug.name, async () => {
-      const conviction = await hunt(bug);
-      rows.push(row(bug, conviction));
-      assert(conviction !== null, `${SEEDS} seeds did not catch it: ${bug.breaks}`);
-      const plan = () => JSON.stringify(planFor(bug, conviction.seed));
-      assertEquals(await twins.of(bug, conviction), [], `a real bug, with nothing planted: ${plan()}`);
-    });
-  }
-  Deno.stdout.writeSync(new TextEncoder().encode(`${rows.join("\n")}\n`));
-});
+const twins = new HonestTwins();
+for (const bug of PLANTED) {
+  testWithSubstitutes(`planted bug is caught within ${SEEDS} seeds: ${bug.name}`, async () => {
+    const conviction = await hunt(bug);
+    Deno.stdout.writeSync(new TextEncoder().encode(`${row(bug, conviction)}\n`));
+    assert(conviction !== null, `${SEEDS} seeds did not catch it: ${bug.breaks}`);
+    const plan = () => JSON.stringify(planFor(bug, conviction.seed));
+    assertEquals(await twins.of(bug, conviction), [], `a real bug, with nothing planted: ${plan()}`);
+  });
+}
 
 Deno.test("without a planted bug, the checkers find no violation", async () => {
   const nothing: Bug = { name: "nothing", breaks: "nothing", plan: TORN, plant: () => ({}) };

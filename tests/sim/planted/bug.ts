@@ -9,6 +9,7 @@
  * @module
  */
 
+import { removeSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import type { Violation } from "../checkers/checkers.ts";
 import { type Plan, planOf, type PlanOptions } from "../plans/plan.ts";
 import { simulate, type SimulateOptions } from "../scenario.ts";
@@ -40,8 +41,8 @@ export interface Bug {
   readonly isUnmended?: boolean;
   /** Whether the nodes reserve no disk space, also in the honest twin. Only then does a full disk reach an engine. */
   readonly hasNoReserve?: boolean;
-  /** Returns the substitutes. It is called anew for every history. */
-  plant(): Plant;
+  /** Plants the bug, usually with `substitute`. It is called anew for every history. */
+  plant(): Plant | void;
 }
 
 /** A bug must be caught within this many seeds. Otherwise the checkers are not good enough. */
@@ -111,7 +112,8 @@ function planted({ isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptio
 export async function hunt(bug: Bug, seeds = SEEDS): Promise<Detection | null> {
   const { from = 1 } = bug.plan;
   for (let seed = from; seed < from + seeds; seed++) {
-    const { violations: [violation] } = await simulate(planFor(bug, seed), planted(bug, bug.plant()));
+    const { violations: [violation] } = await simulate(planFor(bug, seed), planted(bug, bug.plant() ?? {}))
+      .finally(removeSubstitutes);
     if (violation !== undefined) return { seed, checker: violation.checker, violation };
   }
   return null;
@@ -130,7 +132,7 @@ export class HonestTwins {
     const name = JSON.stringify([plan, bug.isUnmended, bug.hasNoReserve]);
     let twin = this.#known.get(name);
     if (twin === undefined) {
-      twin = simulate(plan, planted(bug, {})).then(({ violations }) => violations);
+      twin = simulate(plan, planted(bug, {})).finally(removeSubstitutes).then(({ violations }) => violations);
       this.#known.set(name, twin);
     }
     return twin;
