@@ -340,7 +340,10 @@ export function textProblems(path: string, text: string): TidyProblem[] {
   const problems: TidyProblem[] = [];
   text.split("\n").forEach((line, index) => {
     const at = `${path}:${index + 1}`;
-    if (path.endsWith(".ts") && [...line].length > LINE_WIDTH && !/^\s*(Deno\.)?test\(/.test(line)) {
+    if (
+      path.endsWith(".ts") && [...line].length > LINE_WIDTH &&
+      !/^\s*(Deno\.)?test(WithSubstitutes)?\(/.test(line)
+    ) {
       problems.push(`${at}: ${[...line].length} columns, more than ${LINE_WIDTH}`);
     }
     const mark = MARKS.exec(line);

@@ -18,7 +18,12 @@ const KINDS = [
     isTest: false,
     pattern: /new \w*(?:Error|Failed)\((?:[^()]|\([^()]*\))*?["`](?=[\w${}.']+:? ).*?;$/gms,
   },
-  { name: "test titles", count: 10, isTest: true, pattern: /Deno\.test\(\s*["`](.*)["`],/g },
+  {
+    name: "test titles",
+    count: 10,
+    isTest: true,
+    pattern: /(?:Deno\.test|testWithSubstitutes)\(\s*["`](.*)["`],/g,
+  },
 ];
 
 function git(...args: string[]): string {

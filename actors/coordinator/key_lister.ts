@@ -28,16 +28,20 @@ import { AskError, type AskOptions } from "../runtime/messages.ts";
 import {
   first,
   type FoundKey,
+  hasAll,
+  isComplete,
+  isEmpty,
   joined,
+  keepExisting,
   type KeyBatch,
   type KeyToFetch,
-  type ListingCore,
   lookahead,
+  mergePages,
   type Named,
   named,
   type OwnerObjects,
   type OwnerPage,
-} from "./listing_core.ts";
+} from "./key_pages.ts";
 import {
   type FirstItem,
   type FirstItemRequest,
@@ -57,7 +61,6 @@ export interface KeyListerOptions {
   readonly r: number;
   readonly conflicts: ConflictPolicy;
   readonly wallMs: () => number | null;
-  readonly core: ListingCore;
 }
 
 /** The maximum number of requests that are handled at the same time. Further requests wait. */
@@ -217,12 +220,12 @@ class KeyLister {
             store.ask("treeRoots", asked, requestOptions),
           ]));
       // An owner with incomplete data may lack keys. So none of that owner's partitions counts as empty.
-      const isComplete = answers?.[0].incomplete.length === 0;
+      const isUsable = answers?.[0].incomplete.length === 0;
       for (const [i, { partition }] of places.entries()) {
-        digests.get(partition)!.push(isComplete ? answers[1].digests[i] ?? null : null);
+        digests.get(partition)!.push(isUsable ? answers[1].digests[i] ?? null : null);
       }
     }));
-    return new Set(partitions.filter((partition) => this.options.core.isEmpty(digests.get(partition)!)));
+    return new Set(partitions.filter((partition) => isEmpty(digests.get(partition)!)));
   }
 
   async #readAll(
@@ -249,7 +252,7 @@ class KeyLister {
   }
 
   async #tryToRead({ partition, range, most }: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
-    const { core, r, conflicts, wallMs } = this.options;
+    const { r, conflicts, wallMs } = this.options;
     const begunMs = wallMs(); // expiry is judged at the time when the read begins, as for a single key
     const ring = this.options.ring();
     if (partition >= ring.partitions) return NOTHING;
@@ -263,10 +266,10 @@ class KeyLister {
       pages.push(...answers.filter((page) => page !== null));
     }
     if (pages.length < needed) return shortage(partition, pages.length, needed, owners.length);
-    const part = first(core.merged(pages), most);
+    const part = first(mergePages(pages), most);
     const objects = await this.#objectsOf(part, stretch);
     if (objects === null) return shortage(partition, needed - 1, needed, owners.length);
-    return core.existing(part, objects, conflicts, () => begunMs);
+    return keepExisting(part, objects, conflicts, () => begunMs);
   }
 
   /** The order in which the owners are asked: first this node, last those that have failed. */
@@ -299,7 +302,7 @@ class KeyLister {
         partition,
         (store, requestOptions) => store.ask("treeObjects", body, requestOptions),
       );
-      return answer?.ok && this.options.core.hasAll(answer) ? { ...answer, asked } : null;
+      return answer?.ok && hasAll(answer) ? { ...answer, asked } : null;
     }));
     const arrived = answers.filter((answer) => answer !== null);
     return arrived.length === answers.length ? arrived : null;
@@ -321,7 +324,7 @@ class KeyLister {
       const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, requestOptions);
       const [before, answer, after] = await Promise.all([inspect(), ask(store, requestOptions), inspect()]);
       this.#failures.delete(owner);
-      return this.options.core.isComplete(before, after) ? answer : null;
+      return isComplete(before, after) ? answer : null;
     } catch (error) {
       if (!(error instanceof AskError)) throw error;
       this.#failures.set(owner, this.#now());

@@ -2,7 +2,6 @@ import { COORDINATOR_CORE } from "../coordinator/coordinator_core.ts";
 import { GOSSIPER_CORE } from "../membership/gossiper.ts";
 import { HANDOFF_CORE } from "../repair/handoff.ts";
 import { HINT_STORE_CORE } from "../replica_store/hint_store.ts";
-import { LISTING_CORE } from "../coordinator/listing_core.ts";
 import { NODE_MEMORY_CORE } from "./stores.ts";
 import { ANTI_ENTROPY_CORE } from "../repair/anti_entropy.ts";
 import { COLLECTOR_CORE } from "../messages/collector_protocol.ts";
@@ -25,6 +24,5 @@ export const NODE_CORES = {
   handoff: HANDOFF_CORE,
   rebalancer: REBALANCER_CORE,
   collector: COLLECTOR_CORE,
-  keyLister: LISTING_CORE,
   memory: NODE_MEMORY_CORE,
 };

@@ -136,7 +136,7 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
       core: cores.coordinator,
       onReach: (reached, needed) => state.isCutOff = reached < needed,
     },
-    keyLister: { node, ring, r: quorum.r, conflicts, wallMs, core: cores.keyLister },
+    keyLister: { node, ring, r: quorum.r, conflicts, wallMs },
     operator: operatorOptions(materials, outside),
   };
 }

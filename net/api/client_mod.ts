@@ -51,7 +51,7 @@ export type {
   UpdateOptions,
 } from "../client/client_options.ts";
 export { Client } from "../client/client.ts";
-export type { ClientEnvironment } from "../client/client_core.ts";
+export type { ClientEnvironment } from "../client/client_settings.ts";
 export { type ClientErrorCode, type ClientFailure, DenamoError } from "../client/errors.ts";
 export { GetResult, type Written } from "../client/found.ts";
 export { Item, Items } from "../client/items.ts";

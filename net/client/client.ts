@@ -8,7 +8,7 @@ import { RealClock } from "../../storage/env/real/clock.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import { RealRandom } from "../../storage/env/real/random.ts";
 import { Router } from "./router.ts";
-import { CLIENT_CORE, type ClientSettings } from "./client_core.ts";
+import type { ClientSettings } from "./client_settings.ts";
 import { DenamoError, type OnOutcome, unwrap } from "./errors.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import {
@@ -30,6 +30,7 @@ import { Items } from "./items.ts";
 import { RequestBuilder, type WriteOptions } from "./request_builder.ts";
 import { type Merge, Retrier } from "./retrier.ts";
 import { secured } from "../wire/secured.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 
 /**
  * A client of a denamo cluster. Several calls may run at the same time; those on the same key run in order. A failed
@@ -88,7 +89,7 @@ export class Client implements AsyncDisposable {
       zone: options.zone,
       home: new Home(options.clusterId ?? null),
       environment,
-      core: { ...CLIENT_CORE, ...options.core },
+      protocolVersion: options.protocolVersion ?? PROTOCOL_VERSION,
     };
     const calls = new Router(all, settings);
     const failure = await calls.connect();

@@ -1,5 +1,6 @@
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import type { ClientCore, ClientEnvironment } from "./client_core.ts";
+import type { ClientEnvironment } from "./client_settings.ts";
+import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 
 /** Bytes, or text that is sent as UTF-8. */
 export type Bytes = Uint8Array | string;
@@ -38,8 +39,8 @@ export interface ConnectOptions {
   readonly authority?: string;
   /** Time, random numbers and sockets. Default: the real ones. */
   readonly environment?: ClientEnvironment;
-  /** @ignore Only for denamo's own tests: replaces functions that make the client's decisions, to simulate a bug. */
-  readonly core?: Partial<ClientCore>;
+  /** @ignore The newest protocol version that the client speaks. Tests of upgrades set it. Default: the current one. */
+  readonly protocolVersion?: ProtocolVersion;
 }
 
 /** Options of every call. */

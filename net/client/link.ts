@@ -1,11 +1,11 @@
 import { NetworkError } from "../../storage/env/environment.ts";
 import type { Channel } from "../wire/channel.ts";
-import type { ClientCore } from "./client_core.ts";
 import { greet } from "../wire/greet.ts";
 import { ABOUT, PING } from "../wire/messages/handshake_messages.ts";
 import type { About, Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
-import type { Window } from "../wire/window.ts";
+import { Window } from "../wire/window.ts";
+import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 
 /** How often the client checks for slow calls and silent nodes, while calls are under way. */
 export const BEAT_MS = 20;
@@ -52,6 +52,8 @@ export class Link {
   #heardAt = 0;
   /** The client closes the connection after this much silence. */
   #giveUpMs = GIVE_UP_MS;
+  /** Limits how many calls may be under way at the node. */
+  readonly window: Window = new Window();
   #faults = 0;
   #restsUntil = -Infinity;
 
@@ -63,14 +65,12 @@ export class Link {
     readonly node: Facts,
     /** The node's latest report about itself and its cluster. */
     public about: About,
-    /** Limits how many calls may be under way at the node. */
-    readonly window: Window,
   ) {}
 
   /** Do the handshake. If it fails, closes the channel and rejects. */
-  static async over(channel: Channel, address: string, core: ClientCore): Promise<Link> {
+  static async over(channel: Channel, address: string, version: ProtocolVersion): Promise<Link> {
     try {
-      const node = await greet(channel, null, core.version);
+      const node = await greet(channel, null, version);
       const frame = await channel.receive();
       if (!frame) {
         throw new NetworkError(
@@ -79,7 +79,7 @@ export class Link {
         );
       }
       channel.takeTurns();
-      return new Link(address, channel, node, readMessage(ABOUT, frame), core.window());
+      return new Link(address, channel, node, readMessage(ABOUT, frame));
     } catch (error) {
       channel.close("the handshake failed");
       throw error;

@@ -11,7 +11,7 @@ import { NetworkError } from "../../storage/env/environment.ts";
 import { Channel, describeEnd } from "../wire/channel.ts";
 import { connectTo, HandshakeRefused } from "../wire/greet.ts";
 import type { Router } from "./router.ts";
-import type { ClientSettings } from "./client_core.ts";
+import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { isUndecided, lastingFailure, type Rejection } from "./home.ts";
@@ -243,7 +243,7 @@ export class Links {
       const channel = new Channel(await connectTo(network, address), clock);
       this.#trying.set(address, channel);
       if (this.isClosed) channel.close(CLOSED);
-      link = await Link.over(channel, address, this.settings.core);
+      link = await Link.over(channel, address, this.settings.protocolVersion);
       this.#adopt(link, isAdditional);
     } catch (error) {
       const reason = describeEnd(error);

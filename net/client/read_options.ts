@@ -88,7 +88,7 @@ const KNOWN = {
       "a clock, a network and random numbers",
       hasMembers("clock", "network", "random"),
     ),
-    core: satisfying("an object", hasMembers()),
+    protocolVersion: satisfying("a protocol version", hasMembers("major", "minor")),
   } satisfies Schemas<ConnectOptions>,
   get: { ...CALL, r: number, sloppy: flag } satisfies Schemas<GetOptions>,
   set: SET,

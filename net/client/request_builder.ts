@@ -23,7 +23,7 @@ import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import type { Router } from "./router.ts";
 import { adminCall, type ClientCall, Retries } from "./pending.ts";
 import { ABORTED, type ClientFailure, type OnOutcome, type Outcome } from "./errors.ts";
-import type { ClientEnvironment } from "./client_core.ts";
+import type { ClientEnvironment } from "./client_settings.ts";
 import type { CallOptions, GetOptions, PutOptions } from "./client_options.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import {

@@ -16,7 +16,7 @@ import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { ABORTED, type ClientErrorCode, type ClientFailure, type Outcome } from "./errors.ts";
-import type { ClientEnvironment } from "./client_core.ts";
+import type { ClientEnvironment } from "./client_settings.ts";
 import { GetResult } from "./found.ts";
 import {
   type Bytes,

@@ -20,7 +20,7 @@ import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { NumberMap } from "../../storage/util/number_map.ts";
-import type { ClientCore, ClientSettings } from "./client_core.ts";
+import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { Hedges } from "./hedges.ts";
@@ -31,6 +31,7 @@ import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { driftMs } from "../wire/frames/sent_at.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
+import { isAnswer, isDefinite, isOverdue } from "./giving_up.ts";
 
 /** The types of the messages that answer reads and writes. Only these answers count for a connection's flow control. */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
@@ -49,7 +50,6 @@ const HELD_UP_MS = 200;
 
 /** The calls of one client that are under way. */
 export class Router {
-  readonly #core: ClientCore;
   readonly #clock: Clock;
   readonly #links: Links;
   readonly #hedges = new Hedges();
@@ -76,7 +76,6 @@ export class Router {
   #patienceBeats = PATIENCE_MIN_MS / BEAT_MS;
 
   constructor(addresses: readonly string[], settings: ClientSettings) {
-    this.#core = settings.core;
     this.#clock = settings.environment.clock;
     this.#links = new Links(addresses, settings, this);
   }
@@ -299,7 +298,7 @@ export class Router {
     }
     pending.refusals = [...pending.refusals, { link, failure, afterMs }];
     const failures = pending.refusals.map(({ failure }) => failure);
-    if (pending.call.kind === "once" || this.#core.isAnswer(failures)) return this.#fail(pending, failure);
+    if (pending.call.kind === "once" || isAnswer(failures)) return this.#fail(pending, failure);
     if (!this.#isHopeful(pending)) this.#place(pending);
   }
 
@@ -336,7 +335,7 @@ export class Router {
   #end(pending: Pending, failure: ClientFailure): void {
     const { call: { kind }, awaited, inDoubt } = pending;
     const isWrite = kind !== "read";
-    const definite = this.#core.isDefinite({ isWrite, isAwaited: awaited.length > 0, inDoubt });
+    const definite = isDefinite({ isWrite, isAwaited: awaited.length > 0, inDoubt });
     this.#finish(pending, { ...failure, definite });
   }
 
@@ -387,7 +386,7 @@ export class Router {
   #look(pending: Pending, now: number): void {
     const { call, deadline, awaited, failure } = pending;
     const isSent = awaited.length > 0;
-    if (this.#core.isOverdue(deadline, isSent, now)) return this.#giveUp(pending, now);
+    if (isOverdue(deadline, isSent, now)) return this.#giveUp(pending, now);
     if (this.#isLeased(pending)) return;
     if (failure !== null) return this.#end(pending, failure);
     if (!isSent || call.kind === "once") return;

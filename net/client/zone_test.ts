@@ -119,7 +119,7 @@ Deno.test("if no member is in a client's zone, the client spreads its calls over
 Deno.test("a client finds the members of its zone if the nodes or the client speak a newer minor version", async () => {
   for (const [node, version] of [[NEWER, PROTOCOL_VERSION], [PROTOCOL_VERSION, NEWER]] as const) {
     const zones = await Zones.start(9, () => node);
-    const client = await zones.connect(2, { zone: "west", core: { version } });
+    const client = await zones.connect(2, { zone: "west", protocolVersion: version });
     assertEquals(await zones.asked(client), { west: 30 });
   }
 });

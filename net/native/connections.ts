@@ -30,14 +30,10 @@ import { readMessage } from "../wire/messages/message.ts";
 import { ClientSession } from "./client_session.ts";
 import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { ContextSeal } from "../../actors/kv/context_seal.ts";
-import {
-  LISTENER_CORE,
-  type ListenerOptions,
-  type ListenerProtocol,
-  type ListenerStatus,
-} from "./listener_options.ts";
+import type { ListenerOptions, ListenerProtocol, ListenerStatus } from "./listener_options.ts";
 import { PeerSession } from "./peer_session.ts";
 import { PendingRequests } from "../../actors/kv/pending_requests.ts";
+import { ListeningEnd } from "../wire/frames/sent_at.ts";
 
 /**
  * A client that has sent nothing for this long counts as idle. At its connection limit, the node disconnects an idle
@@ -198,7 +194,7 @@ export class Connections {
   async #serve(connection: Connection): Promise<void> {
     if (this.#shaking.size >= LIMITS.connections && !this.#makeRoom()) return connection.close();
     const { clock } = this.context.environment;
-    const channel = new Channel(connection, clock, (this.options.core ?? LISTENER_CORE).sendTimes());
+    const channel = new Channel(connection, clock, new ListeningEnd());
     const timer = channel.closeAfter(LIMITS.handshakeMs, "no handshake in time");
     this.#shaking.add(channel);
     try {

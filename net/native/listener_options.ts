@@ -9,7 +9,6 @@ import type { PortProtocol } from "../../actors/messages/coordinator_protocol.ts
 import type { ControlCodec } from "../wire/control_codec.ts";
 import type { About, Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
 import type { Refused } from "../wire/messages/handshake_messages.ts";
-import { ListeningEnd, type SendTimes } from "../wire/frames/sent_at.ts";
 
 export interface ListenerStatus {
   readonly clients: number;
@@ -24,12 +23,6 @@ export type ListenerProtocol = PortProtocol & {
   tick: [Record<never, never>, void];
   /** Send clients this node's state and the list of members, if they have changed. Sent by the listener's timer. */
   tell: [Record<never, never>, void];
-};
-
-/** Functions that make the listener's decisions. A test can replace one with a faulty version to simulate a bug. */
-export const LISTENER_CORE = {
-  /** Creates an object that estimates when each request on one connection was sent. */
-  sendTimes: (): SendTimes => new ListeningEnd(),
 };
 
 export interface ListenerOptions {
@@ -70,6 +63,4 @@ export interface ListenerOptions {
   readonly about: () => About;
   /** Called when the listener starts, with a function that returns how long a peer has been silent. */
   readonly setHearing?: (silentMs: (node: NodeId) => number) => void;
-  /** Functions of the listener that tests can replace with faulty versions. Default: {@link LISTENER_CORE}. */
-  readonly core?: typeof LISTENER_CORE;
 }

@@ -22,7 +22,6 @@ import { NODE_CORES } from "../../actors/node/cores.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { watchOwnAddress, whyAddressIsTaken } from "./own_address.ts";
 import { createNetworkActors, type Ports } from "./socket_actors.ts";
-import { LISTENER_CORE } from "../native/listener_options.ts";
 import { identify } from "../wire/greet.ts";
 import { drain, DRAIN_MS, LEFT, NodeState, REMOVED } from "../../actors/node/state.ts";
 import { type NodeOptions, resolveSettings, secretProblem } from "../../actors/node/options.ts";
@@ -33,11 +32,9 @@ import { renew, secured, secureNetworkOf } from "../wire/secured.ts";
 export { LEFT, REMOVED, VERSION };
 export type { EngineName, NodeOptions };
 
-const CORES = { ...NODE_CORES, listener: LISTENER_CORE };
-
 /** Functions of a node that a test replaces to simulate bugs. `version` makes the node speak an older protocol. */
 export type NodeCores =
-  & { readonly [Part in keyof typeof CORES]?: Partial<(typeof CORES)[Part]> }
+  & { readonly [Part in keyof typeof NODE_CORES]?: Partial<(typeof NODE_CORES)[Part]> }
   & { readonly version?: ProtocolVersion };
 
 /** A running node. */
@@ -119,7 +116,7 @@ export class Node implements AsyncDisposable {
       if (network !== undefined) {
         network.logIn = ({ name, password }) => materials.access.logIn(name, password);
       }
-      const native = { socket, openNetwork: world.network, core: cores.listener };
+      const native = { socket, openNetwork: world.network };
       return new Node(materials, await serve(materials, options, native), log);
     } catch (error) {
       socket.close();
@@ -171,7 +168,7 @@ export class Node implements AsyncDisposable {
 async function serve(
   materials: NodeServices,
   { http: httpOptions, resp, tracing }: NodeOptions,
-  native: Pick<Ports, "socket" | "openNetwork" | "core">,
+  native: Pick<Ports, "socket" | "openNetwork">,
 ): Promise<Ports> {
   const { env, reserve, budget, state, tracer, system } = materials;
   const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
@@ -209,8 +206,8 @@ function createTraceExport(
 }
 
 /** Returns the default decision functions, overridden by a test's faulty versions. Throws if a name is unknown. */
-function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
-  const cores: Record<string, object> = { ...CORES };
+function coresWith(replaced: Omit<NodeCores, "version">): typeof NODE_CORES {
+  const cores: Record<string, object> = { ...NODE_CORES };
   for (const [part, functions] of Object.entries(replaced)) {
     const unknown = Object.keys(functions).find((name) => !(name in (cores[part] ?? {})));
     if (unknown !== undefined) {
@@ -218,5 +215,5 @@ function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
     }
     cores[part] = { ...cores[part], ...functions };
   }
-  return cores as typeof CORES;
+  return cores as typeof NODE_CORES;
 }

@@ -37,12 +37,10 @@ import {
   onRemoved,
   VERSION,
 } from "../../actors/node/parts.ts";
-import type { LISTENER_CORE } from "../native/listener_options.ts";
 
 /** The ports of a node, and its connection to a collector of traces. */
 export interface Ports {
   readonly socket: Listener;
-  readonly core: typeof LISTENER_CORE;
   /** The plain network, without the encryption layer that members use among themselves. */
   readonly openNetwork: Network;
   readonly resp: NodeOptions["resp"];
@@ -57,7 +55,7 @@ export interface Ports {
 
 export function createNetworkActors(materials: NodeServices, ports: Ports): NetworkActors {
   const { env, access, state, system } = materials;
-  const { socket, http: httpPort, openHttp, traces, core } = ports;
+  const { socket, http: httpPort, openHttp, traces } = ports;
   const metrics = new RequestMetrics();
   const { facts } = state;
   const others = otherPorts(materials, ports, metrics);
@@ -149,7 +147,6 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
         setHearing: (silentMs) => state.silentMs = silentMs,
         about: () => state.about(),
-        core,
       }),
       ...others,
     ],

@@ -10,7 +10,7 @@ import { FAULTS, MEMBERSHIP } from "../../actors/simulated/faults.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { LogLine, Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
-import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
+import { Cluster } from "../../net/cluster/cluster.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import { check, type Ending, type Evidence, lateRetries, type Violation } from "./checkers/checkers.ts";
@@ -30,8 +30,6 @@ import { Caller, work } from "./workload.ts";
 export interface SimulateOptions {
   /** Substitutes that plant bugs in the nodes. */
   readonly cores?: Cores;
-  /** Substitutes that plant bugs in the clients. */
-  readonly client?: ClusterOptions["client"];
   /**
    * Whether to wait for equal hash trees and to check them (default true). Without anti-entropy they do
    * not become equal.
@@ -73,7 +71,7 @@ export interface Report {
 
 /** Play the history of a plan. */
 export async function simulate(plan: Plan, options: SimulateOptions = {}): Promise<Report> {
-  const { cores, client, node, onLog, onMessage, judgesTrees = true } = options;
+  const { cores, node, onLog, onMessage, judgesTrees = true } = options;
   const logged: Violation[] = [];
   /** The store of each node, as it was last opened. */
   const stores = new Map<number, Engine>();
@@ -103,7 +101,6 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
         return plan.isWatched ? durability.watch(engine, { index, directory, disk }) : engine;
       },
     }),
-    ...(client && { client }),
     onLog: (line) => {
       logged.push(...convictedBy(line));
       if (isLastStep(line)) endsMs.push(line.at);

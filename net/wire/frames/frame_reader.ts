@@ -50,8 +50,6 @@ export class FrameReader {
   constructor(
     /** The largest frame allowed, in bytes, with its prefix. The limit is raised after the handshake. */
     public limitBytes: number,
-    /** Calculates the checksum of a frame. Tests replace this function to simulate a bug. */
-    readonly checksum: typeof crc32c = crc32c,
     /** The largest message allowed, in bytes. It may come in several frames. */
     public messageBytes: number = limitBytes,
   ) {}
@@ -118,7 +116,7 @@ export class FrameReader {
     const at = this.#at + PREFIX_BYTES;
     const end = this.#at + this.#frameBytes;
     const expected = u32At(this.#bytes, this.#at + 4);
-    if (this.checksum(this.#bytes, 0, at, end) !== expected) {
+    if (crc32c(this.#bytes, 0, at, end) !== expected) {
       throw new WireError("bad-crc", "a frame does not match its CRC-32C");
     }
     this.#at = end;

@@ -5,6 +5,8 @@ import { assert, assertEquals, assertThrows } from "../../../storage/util/testin
 import { WireError } from "./frame.ts";
 import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter, LARGE_BYTES } from "./frame_writer.ts";
+import * as crcModule from "../../../storage/util/crc32c.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const LIMIT = 1 << 20;
 
@@ -110,14 +112,14 @@ Deno.test("a frame length is refused if it is smaller than a header or one byte 
 });
 
 /** Check that a reader refuses a frame in which a single bit was flipped, for every bit after the length. */
-function noFlippedBitPasses(checksum?: typeof crc32c): void {
+function noFlippedBitPasses(): void {
   const one = { message: 17, number: 1, remainingMs: 1, trace: undefined, body: new Uint8Array(40).fill(3) };
   const stream = encode([one]);
   for (let bit = 32; bit < stream.length * 8; bit++) { // the first 32 bits are the length, which has no checksum
     const damaged = stream.slice();
     damaged[bit >> 3]! ^= 1 << (bit & 7);
     const error = assertThrows(
-      () => decode(damaged, () => 1000, new FrameReader(LIMIT, checksum)),
+      () => decode(damaged, () => 1000, new FrameReader(LIMIT)),
       WireError,
     );
     assertEquals(error.code, "bad-crc");
@@ -126,10 +128,10 @@ function noFlippedBitPasses(checksum?: typeof crc32c): void {
 
 Deno.test("no flipped bit passes the checksum", () => noFlippedBitPasses());
 
-Deno.test("planted bug: a reader that skips the checksum is caught", () => {
+testWithSubstitutes("planted bug: a reader that skips the checksum is caught", () => {
   // A checksum function with a planted bug: it returns the checksum in front of the bytes, which always matches.
-  const blind: typeof crc32c = (bytes, _seed, start = 0) => u32At(bytes, start - 4);
-  assertThrows(() => noFlippedBitPasses(blind), Error, "Expected function to throw");
+  substitute(crcModule, () => ({ crc32c: (bytes, _seed, start = 0) => u32At(bytes, start - 4) }));
+  assertThrows(noFlippedBitPasses, Error, "Expected function to throw");
 });
 
 Deno.test("a frame with an unknown flag is refused", () => {
@@ -252,7 +254,7 @@ function throughSmallFrames(contents: readonly Content[], size: () => number): C
   const sizeBytes = writer.sizeBytes;
   const stream = concatBytes(...writer.take());
   assertEquals(stream.length, sizeBytes);
-  return decode(stream, size, new FrameReader(FRAME, crc32c, MESSAGE));
+  return decode(stream, size, new FrameReader(FRAME, MESSAGE));
 }
 
 const sized = (size: number, number = 7): Content => ({
@@ -294,7 +296,7 @@ Deno.test("a message of several large frames is sent without copying its large p
   const [, large, last] = decode(
     concatBytes(...chunks),
     () => 50_000,
-    new FrameReader(LIMIT, crc32c, 4 * LIMIT),
+    new FrameReader(LIMIT, 4 * LIMIT),
   );
   assert(equalBytes(large!.body, concatBytes(Uint8Array.of(1), ...parts)));
   assertEquals([large!.number, large!.remainingMs, large!.trace], [8, 9, new Uint8Array(25).fill(6)]);
@@ -308,11 +310,11 @@ Deno.test("a message over the size limit is neither written nor read", () => {
   assert(write(writer, sized(MESSAGE - 26)));
   const stream = concatBytes(...writer.take());
   const error = assertThrows(
-    () => decode(stream, () => 64, new FrameReader(FRAME, crc32c, MESSAGE - 1)),
+    () => decode(stream, () => 64, new FrameReader(FRAME, MESSAGE - 1)),
     WireError,
   );
   assertEquals(error.code, "bad-length");
-  assertEquals(decode(stream, () => 64, new FrameReader(FRAME, crc32c, MESSAGE)).length, 1);
+  assertEquals(decode(stream, () => 64, new FrameReader(FRAME, MESSAGE)).length, 1);
   // A reader that allows one frame for each message refuses the second frame by its length alone.
   const strict = new FrameReader(FRAME);
   assertThrows(() => decode(stream.subarray(0, FRAME + 8), () => 64, strict), WireError, "a message of");
@@ -329,7 +331,7 @@ function frameWith(flags: number, each: Content): Uint8Array<ArrayBuffer> {
 Deno.test("a message of several frames is refused if a frame before the last is not full, or if the headers differ", () => {
   const full = frameWith(2, sized(FRAME - 26));
   const refused = (...frames: Uint8Array[]) => {
-    const reader = new FrameReader(FRAME, crc32c, MESSAGE);
+    const reader = new FrameReader(FRAME, MESSAGE);
     return assertThrows(() => decode(concatBytes(...frames), () => 99, reader), WireError).code;
   };
   // Frames of one byte each would cost the receiver a hundred times as much as the sender.

@@ -68,6 +68,22 @@ export function substitute<M extends object>(module: M, make: (honest: M) => Par
   }
 }
 
+/**
+ * Replaces a method until the test ends or calls {@link removeSubstitutes}. This needs no import map.
+ *
+ * @param owner the prototype of a class, or the class itself for a static method
+ * @param make gets the method as it was before
+ */
+export function substituteMethod<O, N extends keyof O>(
+  owner: O,
+  name: N,
+  make: (honest: O[N]) => O[N],
+): void {
+  const honest = owner[name];
+  owner[name] = make(honest);
+  undos.push(() => owner[name] = honest);
+}
+
 /** Puts all original functions back. */
 export function removeSubstitutes(): void {
   while (undos.length > 0) undos.pop()!();

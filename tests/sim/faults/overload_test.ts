@@ -4,13 +4,13 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Simulation } from "../../../actors/simulated/simulation.ts";
-import { CLIENT_CORE, type ClientCore } from "../../../net/client/client_core.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClusterOptions } from "../../../net/cluster/cluster.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
-import { ListeningEnd } from "../../../net/wire/frames/sent_at.ts";
 import { Window } from "../../../net/wire/window.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
+import { Link } from "../../../net/client/link.ts";
+import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { ignoreAgeOfRequests } from "../planted/clients.ts";
 
 type StageNode = NonNullable<ClusterOptions["node"]>;
 
@@ -152,13 +152,10 @@ Deno.test("FAULTS 63: after the load has ended, the next write of an old or a ne
  * Send 12,000 writes through one new connection to nodes with slow disks, then wait a minute. `refused` counts writes
  * that should have changed nothing, `wrongly` those of a sample that did, and `done` the puts that the node did.
  */
-async function flood(
-  core: ClientCore,
-  cores: NodeCores = {},
-): Promise<{ refused: number; wrongly: number; done: number }> {
+async function flood(): Promise<{ refused: number; wrongly: number; done: number }> {
   const { promise, resolve } = Promise.withResolvers<{ refused: number; wrongly: number; done: number }>();
-  await onStage({ nodes: 3, cores }, async ({ cluster, world, sleep }) => {
-    const client = await cluster.connect({ to: [0], core });
+  await onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+    const client = await cluster.connect({ to: [0] });
     await sleep(2_000);
     slowDisks(world, 500);
     const { refused } = await burst(world, [client], 12_000, { timeoutMs: 1_000 });
@@ -172,26 +169,29 @@ async function flood(
 }
 
 Deno.test("FAULTS 63: a client does not send more requests than its node can read at the moment", async () => {
-  const { refused, wrongly, done } = await flood(CLIENT_CORE);
+  const { refused, wrongly, done } = await flood();
   assert(done < 200, `${done} done`);
   assert(refused > 11_000);
   assertEquals(wrongly, 0);
 });
 
-Deno.test("FAULTS 63: planted bugs: clients send without a limit and nodes ignore deadlines, so late writes are executed", async () => {
-  class Wide extends Window {
-    override size = Infinity;
-    override onAnswer(): void {}
-  }
-  class Naive extends ListeningEnd {
-    override sentAt(_stamp: number, nowMs: number): number {
-      return nowMs;
+testWithSubstitutes(
+  "FAULTS 63: planted bugs: clients send without a limit and nodes ignore deadlines, so late writes are executed",
+  async () => {
+    class Wide extends Window {
+      override size = Infinity;
+      override onAnswer(): void {}
     }
-  }
-  const cores = { listener: { sendTimes: () => new Naive() } };
-  const { done } = await flood({ ...CLIENT_CORE, window: () => new Wide() }, cores);
-  assert(done > 5_000, `${done} done`);
-});
+    substituteMethod(
+      Link,
+      "over",
+      (over) => async (...of) => Object.assign(await over(...of), { window: new Wide() }),
+    );
+    ignoreAgeOfRequests();
+    const { done } = await flood();
+    assert(done > 5_000, `${done} done`);
+  },
+);
 
 Deno.test("FAULTS 63: on very slow nodes, acknowledged writes are kept and refused ones change nothing", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {

@@ -10,8 +10,9 @@ import { Simulation } from "../../../actors/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node, type NodeCores, type NodeOptions } from "../../../net/server/node.ts";
 import { Frame } from "../../../net/wire/frames/frame.ts";
-import { ListeningEnd } from "../../../net/wire/frames/sent_at.ts";
 import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
+import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { ignoreAgeOfRequests } from "../planted/clients.ts";
 
 const DECADE_MS = 10 * 365 * 24 * 3_600_000;
 const NODE: NodeOptions = { logLevel: "silent", partitions: 16, storage: { path: "data", reserveBytes: 0 } };
@@ -21,9 +22,8 @@ async function loner(
   { world }: Pick<Stage, "world">,
   options: NodeOptions = {},
   environment: Environment = world.environment("loner"),
-  cores: NodeCores = {},
 ) {
-  const node = await Node.start({ ...NODE, ...options, port: 4001 }, environment, cores);
+  const node = await Node.start({ ...NODE, ...options, port: 4001 }, environment);
   return {
     node,
     client: await Client.connect(node.address, { environment: world.environment("guest"), discover: false }),
@@ -130,25 +130,14 @@ Deno.test("FAULTS 34: planted bug: deadlines use the wall clock, so a clock jump
 // --- 35: stopped for a minute -------------------------------------------------------------------------------
 
 const STOP_MS = 60_000;
-/** A planted bug: the node treats every request as if it had just been sent. */
-const NAIVE: NodeCores = {
-  listener: {
-    sendTimes: () =>
-      new class extends ListeningEnd {
-        override sentAt(_stamp: number, nowMs: number): number {
-          return nowMs;
-        }
-      }(),
-  },
-};
 
 /**
  * A client writes through a suspended node and gives up. The node resumes a minute later. Returns the values that a
  * read finds then.
  */
-async function writtenLate(cores: NodeCores): Promise<string[]> {
+async function writtenLate(): Promise<string[]> {
   let values: string[] = [];
-  await onStage({ nodes: 3, cores }, async ({ cluster, world, sleep }) => {
+  await onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const [awake, stopped] = [await cluster.connect({ to: [0] }), await cluster.connect({ to: [2] })];
     await sleep(2_000);
     world.pauseNode(machine(2));
@@ -166,11 +155,11 @@ async function writtenLate(cores: NodeCores): Promise<string[]> {
  * A suspended node is asked to join a cluster, and the request times out. The node resumes a minute later. Returns
  * how many members its cluster has then: 1 if it has not joined.
  */
-async function joinedLate(cores: NodeCores): Promise<number> {
+async function joinedLate(): Promise<number> {
   let members = 0;
-  await onStage({ nodes: 2, cores }, async (stage) => {
+  await onStage({ nodes: 2 }, async (stage) => {
     const { cluster, world, sleep } = stage;
-    const { client } = await loner(stage, {}, world.environment("loner"), cores);
+    const { client } = await loner(stage);
     await sleep(2_000);
     world.pauseNode("loner");
     await failureOf(client.admin("join", { known: cluster.node(0).address }, { timeoutMs: 1_000 }));
@@ -183,12 +172,16 @@ async function joinedLate(cores: NodeCores): Promise<number> {
 }
 
 Deno.test("FAULTS 35: a suspended node that resumes ignores requests whose deadline has passed", async () => {
-  assertEquals([await writtenLate({}), await joinedLate({})], [[], 1]);
+  assertEquals([await writtenLate(), await joinedLate()], [[], 1]);
 });
 
-Deno.test("FAULTS 35: planted bug: a node ignores the age of requests, and carries them out a minute late", async () => {
-  assertEquals([await writtenLate(NAIVE), await joinedLate(NAIVE)], [["too late"], 3]);
-});
+testWithSubstitutes(
+  "FAULTS 35: planted bug: a node ignores the age of requests, and carries them out a minute late",
+  async () => {
+    ignoreAgeOfRequests();
+    assertEquals([await writtenLate(), await joinedLate()], [["too late"], 3]);
+  },
+);
 
 /**
  * A client sets a key, and the network holds the request until the call has failed and another client has set the
@@ -196,9 +189,9 @@ Deno.test("FAULTS 35: planted bug: a node ignores the age of requests, and carri
  *
  * @param isRefused whether the client also knows a second node, which refuses the call because it is cut off
  */
-async function setLate(cores: NodeCores, isRefused: boolean): Promise<string[]> {
+async function setLate(isRefused: boolean): Promise<string[]> {
   let values: string[] = [];
-  await onStage({ nodes: 4, cores }, async ({ cluster, world, sleep }) => {
+  await onStage({ nodes: 4 }, async ({ cluster, world, sleep }) => {
     await sleep(3_000);
     const late = await cluster.connect({
       to: isRefused ? [0, 3] : [0],
@@ -218,19 +211,18 @@ async function setLate(cores: NodeCores, isRefused: boolean): Promise<string[]> 
 }
 
 Deno.test("a `set` that is delayed in the network until its call has failed does not overwrite a later write", async () => {
-  assertEquals([await setLate({}, false), await setLate({}, true)], [["new"], ["new"]]);
+  assertEquals([await setLate(false), await setLate(true)], [["new"], ["new"]]);
 });
 
-Deno.test("planted bug: a node ignores the age and the lease of requests, and a delayed `set` replaces a later write", async () => {
-  assertEquals(await setLate(NAIVE, false), ["new"], "the lease alone stops the write");
-  const { instantOf } = Frame.prototype;
-  Frame.prototype.instantOf = () => Infinity;
-  try {
-    assertEquals(await setLate(NAIVE, false), ["late"]);
-  } finally {
-    Frame.prototype.instantOf = instantOf;
-  }
-});
+testWithSubstitutes(
+  "planted bug: a node ignores the age and the lease of requests, and a delayed `set` replaces a later write",
+  async () => {
+    ignoreAgeOfRequests();
+    assertEquals(await setLate(false), ["new"], "the lease alone stops the write");
+    substituteMethod(Frame.prototype, "instantOf", () => () => Infinity);
+    assertEquals(await setLate(false), ["late"]);
+  },
+);
 
 Deno.test("FAULTS 35: a suspended node that resumes serves waiting requests that have time left, and new ones", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {

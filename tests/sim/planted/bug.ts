@@ -16,7 +16,7 @@ import { simulate, type SimulateOptions } from "../scenario.ts";
 import { cutOff } from "../plans/simpler.ts";
 
 /** The substitutes that plant a bug, as options of `simulate`. */
-export type Plant = Pick<SimulateOptions, "cores" | "client" | "judgesTrees">;
+export type Plant = Pick<SimulateOptions, "cores" | "judgesTrees">;
 
 /** A known mistake, and the histories in which the checkers must find it. */
 export interface Bug {

@@ -4,8 +4,15 @@
  * @module
  */
 
-import { CLIENT_CORE } from "../../../net/client/client_core.ts";
+import * as givingUp from "../../../net/client/giving_up.ts";
+import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { type Bug, TORN } from "./bug.ts";
+import { ListeningEnd } from "../../../net/wire/frames/sent_at.ts";
+
+/** Plants a bug: a node treats every request as if it had just been sent. */
+export function ignoreAgeOfRequests(): void {
+  substituteMethod(ListeningEnd.prototype, "sentAt", () => (_stamp, nowMs) => nowMs);
+}
 
 /** Bugs of clients that get no answer. */
 export const CLIENT_BUGS: readonly Bug[] = [
@@ -13,16 +20,15 @@ export const CLIENT_BUGS: readonly Bug[] = [
     name: "a client reports an unanswered write as certainly failed",
     breaks: "the write may still happen, though the client was told that it did not",
     plan: { ...TORN, from: 6 },
-    plant: () => ({ client: { core: { isDefinite: () => true } } }),
+    plant: () => substitute(givingUp, () => ({ isDefinite: () => true })),
   },
   {
     name: "a client gives up only ten seconds after the deadline",
     breaks: "the caller waits in vain",
     plan: { ...TORN, from: 7 },
-    plant: () => ({
-      client: {
-        core: { isOverdue: (deadline, sent, now) => CLIENT_CORE.isOverdue(deadline + 10_000, sent, now) },
-      },
-    }),
+    plant: () =>
+      substitute(givingUp, (honest) => ({
+        isOverdue: (deadline, isSent, now) => honest.isOverdue(deadline + 10_000, isSent, now),
+      })),
   },
 ];

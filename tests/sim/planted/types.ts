@@ -5,7 +5,6 @@
  */
 
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
-import { LISTING_CORE, type ListingCore } from "../../../actors/coordinator/listing_core.ts";
 import { encodeContext } from "../../../actors/dynamo/object/context.ts";
 import { withoutHistory } from "../../../actors/dynamo/object/history.ts";
 import {
@@ -24,15 +23,22 @@ import type { PlannedCall } from "../plans/plan.ts";
 import { type Bug, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { brittle, fault, withFaults } from "./timetable.ts";
 import { creating, withOldActorId } from "./versions.ts";
+import * as keyPages from "../../../actors/coordinator/key_pages.ts";
+import { substitute } from "../../../storage/util/testing/substitute.ts";
 
 /** Replaces functions in the replica store of every node. */
 function store(core: Partial<ReplicaStoreCore>): Plant {
   return { cores: { replicaStore: core } };
 }
 
-/** Replaces functions with which every node lists items. */
-function listing(core: Partial<ListingCore>): Plant {
-  return { cores: { keyLister: core } };
+/** Plants a bug: if the owners have different versions of a key, a listing fetches only one of them. */
+export function fetchOneVersion(): void {
+  substitute(keyPages, (honest) => ({
+    mergePages: (pages) => {
+      const { keys, next } = honest.mergePages(pages);
+      return { keys: keys.map(({ key, owners }) => ({ key, owners: owners.slice(0, 1) })), next };
+    },
+  }));
 }
 
 /** Without faults, so that listings succeed. */
@@ -245,31 +251,25 @@ export const TYPE_BUGS: readonly Bug[] = [
     breaks: "an item that was there all the time is missing",
     plan: PAGES,
     plant: () =>
-      listing({
-        existing: (...of) => {
-          const { keys, next } = LISTING_CORE.existing(...of);
+      substitute(keyPages, (honest) => ({
+        keepExisting: (...of) => {
+          const { keys, next } = honest.keepExisting(...of);
           return { keys: next === null ? keys : keys.slice(0, -1), next };
         },
-      }),
+      })),
   },
   {
     name: "a listing uses the answer of one owner, instead of R",
     breaks: "it misses acknowledged items if this owner was away",
     plan: AWAY,
     isUnmended: true,
-    plant: () => listing({ merged: ([first]) => LISTING_CORE.merged([first!]) }),
+    plant: () => substitute(keyPages, (honest) => ({ mergePages: ([first]) => honest.mergePages([first!]) })),
   },
   {
     name: "a listing shows the item of any owner, instead of merging them",
     breaks: "replaced and deleted items are shown",
     plan: AWAY,
     isUnmended: true,
-    plant: () =>
-      listing({
-        merged: (pages) => {
-          const { keys, next } = LISTING_CORE.merged(pages);
-          return { keys: keys.map(({ key, owners }) => ({ key, owners: owners.slice(0, 1) })), next };
-        },
-      }),
+    plant: fetchOneVersion,
   },
 ];

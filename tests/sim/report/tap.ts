@@ -11,7 +11,6 @@
  */
 
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
-import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import {
@@ -187,7 +186,7 @@ class Questions {
 
 /** One direction of one connection. */
 class Stream {
-  readonly #reader = new FrameReader(LIMITS.frameBytes, crc32c, LIMITS.messageBytes);
+  readonly #reader = new FrameReader(LIMITS.frameBytes, LIMITS.messageBytes);
   readonly #name: (frame: Frame) => Named;
   /** The units of a message that is not complete yet. */
   #pending: SeenMessage[] = [];

@@ -9,17 +9,23 @@ import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
 import { Window } from "../../../net/wire/window.ts";
 import { failureOf, onStage } from "../stage.ts";
+import { Link } from "../../../net/client/link.ts";
+import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
-Deno.test("a client's limit of requests in flight grows with each answered read or write, not with admin calls", () => {
-  const window = new Window();
-  return onStage({ nodes: 1, client: { core: { window: () => window } } }, async ({ cluster }) => {
-    const client = await cluster.connect();
-    for (let n = 0; n < 10; n++) await client.admin("status", {});
-    assertEquals(window.size, LIMITS.firstRequests);
-    await client.put("k", "v");
-    assertEquals(window.size, LIMITS.firstRequests + 2);
-  });
-});
+testWithSubstitutes(
+  "a client's limit of requests in flight grows with each answered read or write, not with admin calls",
+  () => {
+    const window = new Window();
+    substituteMethod(Link, "over", (over) => async (...of) => Object.assign(await over(...of), { window }));
+    return onStage({ nodes: 1 }, async ({ cluster }) => {
+      const client = await cluster.connect();
+      for (let n = 0; n < 10; n++) await client.admin("status", {});
+      assertEquals(window.size, LIMITS.firstRequests);
+      await client.put("k", "v");
+      assertEquals(window.size, LIMITS.firstRequests + 2);
+    });
+  },
+);
 
 Deno.test("a client does not fail over to a node of another cluster", () =>
   onStage({ nodes: 1 }, async ({ cluster, world }) => {

@@ -1,13 +1,14 @@
 /** The keys of a whole cluster are listed, whatever happens to its nodes. */
 
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
-import { LISTING_CORE } from "../../../actors/coordinator/listing_core.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import * as keyPages from "../../../actors/coordinator/key_pages.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { fetchOneVersion } from "../planted/types.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {
   const keys = await Array.fromAsync(client.keys({ prefix }), decodeUtf8);
@@ -68,10 +69,10 @@ Deno.test("listing: it works while one of three nodes is dead, and fails while t
  * Lists the keys at a node that was down while keys were written and deleted. The replicas are not repaired. Returns
  * the keys that are missing in the list, and the deleted keys that are in it.
  */
-async function mistakesOf(cores: NodeCores, count = 100): Promise<{ missing: string[]; deleted: string[] }> {
+async function mistakesOf(count = 100): Promise<{ missing: string[]; deleted: string[] }> {
   const mistakes = { missing: [] as string[], deleted: [] as string[] };
   await onStage(
-    { nodes: 3, cores: { antiEntropy: { choosePartners: () => [] }, ...cores } },
+    { nodes: 3, cores: { antiEntropy: { choosePartners: () => [] } } },
     async (stage) => {
       const { cluster, sleep } = stage;
       const writer = await cluster.connect({ to: [1, 2] });
@@ -90,45 +91,49 @@ async function mistakesOf(cores: NodeCores, count = 100): Promise<{ missing: str
 }
 
 Deno.test("listing: a node that has missed writes and deletes still lists the right keys", async () => {
-  assertEquals(await mistakesOf({}), { missing: [], deleted: [] });
-  assertEquals(await mistakesOf({}, 4), { missing: [], deleted: [] }); // most partitions are empty
+  assertEquals(await mistakesOf(), { missing: [], deleted: [] });
+  assertEquals(await mistakesOf(4), { missing: [], deleted: [] }); // most partitions are empty
 });
 
-Deno.test("planted bug is caught: a listing contains only the keys that one owner has", async () => {
-  const { missing } = await mistakesOf({
-    keyLister: { merged: (pages) => LISTING_CORE.merged(pages.slice(0, 1)) },
-  });
-  assertEquals(missing.length, 100);
-});
+testWithSubstitutes(
+  "planted bug is caught: a listing contains only the keys that one owner has",
+  async () => {
+    substitute(keyPages, (honest) => ({ mergePages: (pages) => honest.mergePages(pages.slice(0, 1)) }));
+    const { missing } = await mistakesOf();
+    assertEquals(missing.length, 100);
+  },
+);
 
-Deno.test("planted bug is caught: a listing skips a partition as soon as one owner reports that it is empty", async () => {
-  const isEmpty = (digests: readonly (Uint8Array | null)[]) =>
-    digests.some((digest) => LISTING_CORE.isEmpty([digest]));
-  const { missing } = await mistakesOf({ keyLister: { isEmpty } }, 4);
-  assert(missing.length > 0);
-});
+testWithSubstitutes(
+  "planted bug is caught: a listing skips a partition as soon as one owner reports that it is empty",
+  async () => {
+    substitute(
+      keyPages,
+      (honest) => ({ isEmpty: (digests) => digests.some((one) => honest.isEmpty([one])) }),
+    );
+    const { missing } = await mistakesOf(4);
+    assert(missing.length > 0);
+  },
+);
 
-Deno.test("planted bug is caught: if the owners have different versions of a key, a listing fetches only one of them", async () => {
-  const { deleted } = await mistakesOf({
-    keyLister: {
-      merged(pages) {
-        const { keys, next } = LISTING_CORE.merged(pages);
-        return { keys: keys.map(({ key, owners }) => ({ key, owners: owners.slice(0, 1) })), next };
-      },
-    },
-  });
-  assertEquals(deleted.length, 50);
-});
+testWithSubstitutes(
+  "planted bug is caught: if the owners have different versions of a key, a listing fetches only one of them",
+  async () => {
+    fetchOneVersion();
+    const { deleted } = await mistakesOf();
+    assertEquals(deleted.length, 50);
+  },
+);
 
 /** The id of a node that does not exist. */
 const NOBODY = "0".repeat(32);
 
 /** Lists keys at a node that has lost its data, while another node is dead. Returns the keys, or the failure. */
-async function listedAfterLoss(cores: NodeCores): Promise<string[] | ClientErrorCode> {
+async function listedAfterLoss(): Promise<string[] | ClientErrorCode> {
   let outcome: string[] | ClientErrorCode = [];
   const node = { storage: { engine: "memory" as const, persist: false } };
   const unrepaired = { antiEntropy: { choosePartners: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
-  await onStage({ nodes: 3, node, cores: { ...unrepaired, ...cores } }, async ({ cluster, sleep }) => {
+  await onStage({ nodes: 3, node, cores: unrepaired }, async ({ cluster, sleep }) => {
     await fill(await cluster.connect(), 50);
     cluster.kill(0);
     await cluster.start(0);
@@ -141,7 +146,7 @@ async function listedAfterLoss(cores: NodeCores): Promise<string[] | ClientError
 }
 
 Deno.test("listing: it fails if too many owners of a partition have incomplete copies", async () => {
-  assertEquals(await listedAfterLoss({}), "quorum-unmet");
+  assertEquals(await listedAfterLoss(), "quorum-unmet");
 });
 
 Deno.test("listing: if all owners of a partition have lost their data, the listing fails, and does not omit the partition", () => {
@@ -161,8 +166,9 @@ Deno.test("listing: if all owners of a partition have lost their data, the listi
   });
 });
 
-Deno.test("planted bug is caught: a listing trusts incomplete copies of a partition", async () => {
-  assert(Array.isArray(await listedAfterLoss({ keyLister: { isComplete: () => true } })));
+testWithSubstitutes("planted bug is caught: a listing trusts incomplete copies of a partition", async () => {
+  substitute(keyPages, () => ({ isComplete: () => true }));
+  assert(Array.isArray(await listedAfterLoss()));
 });
 
 /** Lists one item at node 0. `fault` happens after that node names the item, and before it sends the value. */
@@ -180,23 +186,27 @@ async function listDuring({ cluster, world, sleep }: Stage, fault: () => void): 
 }
 
 /** Lists an item while the store of node 0 loses its data. */
-async function itemsDuringLoss(cores: NodeCores): Promise<string[]> {
+async function itemsDuringLoss(): Promise<string[]> {
   let items: string[] = [];
   const node = { storage: { engine: "memory" as const, persist: false } };
   const unrepaired = { antiEntropy: { choosePartners: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
-  await onStage({ nodes: 3, node, cores: { ...unrepaired, ...cores } }, async (stage) => {
+  await onStage({ nodes: 3, node, cores: unrepaired }, async (stage) => {
     items = await listDuring(stage, () => stage.cluster.node(0).crash("replica_store"));
   });
   return items;
 }
 
 Deno.test("listing: no item is missing if an owner loses its data in the middle of the listing (seed 9301905)", async () => {
-  assertEquals(await itemsDuringLoss({}), ["book"]);
+  assertEquals(await itemsDuringLoss(), ["book"]);
 });
 
-Deno.test("planted bug is caught: a listing accepts values from an owner that has lost its data", async () => {
-  assertEquals(await itemsDuringLoss({ keyLister: { isComplete: () => true, hasAll: () => true } }), []);
-});
+testWithSubstitutes(
+  "planted bug is caught: a listing accepts values from an owner that has lost its data",
+  async () => {
+    substitute(keyPages, () => ({ isComplete: () => true, hasAll: () => true }));
+    assertEquals(await itemsDuringLoss(), []);
+  },
+);
 
 Deno.test("listing: no item is missing if a replica's record is damaged after the replica has listed its key", () => {
   let isDamaged = false;

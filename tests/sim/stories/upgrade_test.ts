@@ -49,7 +49,7 @@ Deno.test("if members are upgraded one by one, and one is downgraded, no call fa
     { nodes: 3, cores, onMessage: (message) => seen.push(message) },
     async ({ cluster, sleep }) => {
       const clients = await Promise.all(
-        [OLD, NEW].map((version) => cluster.connect({ core: { version }, zone: "default" })),
+        [OLD, NEW].map((version) => cluster.connect({ protocolVersion: version, zone: "default" })),
       );
       const workers = clients.map((client, index) => new Worker(client, `client ${index}`, sleep));
       for (const [index, version] of [[0, NEW], [1, NEW], [2, NEW], [1, OLD]] as const) {

@@ -50,17 +50,17 @@ export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
 const MOST_AT_ONCE = 16;
 
 /** Whether a replica's copy of a partition was complete both before and after the replica answered a listing. */
-function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
+export function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
   return before.ok && after.ok;
 }
 
 /** Whether an owner has sent an object for each key that its answer covers. An owner omits damaged records. */
-function hasAll({ entries, done }: Pick<Objects, "entries" | "done">): boolean {
+export function hasAll({ entries, done }: Pick<Objects, "entries" | "done">): boolean {
   return done > 0 && entries.length === done;
 }
 
 /** Merges the owners' pages of keys, up to the page that ends first. Later keys are not yet known from all owners. */
-function merged(pages: readonly OwnerPage[]): KeyBatch<KeyToFetch> {
+export function mergePages(pages: readonly OwnerPage[]): KeyBatch<KeyToFetch> {
   const next = earliest(pages.map((page) => page.next));
   const all = pages
     .flatMap(({ owner, keys }) => keys.map((one) => ({ ...one, owner })))
@@ -86,7 +86,7 @@ export function first<K extends { readonly key: Uint8Array }>(
 }
 
 /** Drops deleted and expired keys from `part`. Cuts `part` off at the first key that an owner has left unanswered. */
-function existing(
+export function keepExisting(
   part: KeyBatch<KeyToFetch>,
   answers: readonly OwnerObjects[],
   policy: ConflictPolicy,
@@ -175,7 +175,7 @@ export function lookahead(looked: number, found: number, missing: number): numbe
 }
 
 /** Whether all owners say that the partition has no keys. A digest is null if its owner has not answered. */
-function isEmpty(digests: readonly (Uint8Array | null)[]): boolean {
+export function isEmpty(digests: readonly (Uint8Array | null)[]): boolean {
   return digests.every((digest) => digest !== null && decodeDigest(digest).keys === 0);
 }
 
@@ -183,8 +183,3 @@ function earliest(ends: readonly (Uint8Array | null)[]): Uint8Array | null {
   const [end = null] = ends.filter((end) => end !== null).sort(compareBytes);
   return end;
 }
-
-/** The decision functions of key listing. A test can replace one with a faulty version to simulate a bug. */
-export const LISTING_CORE = { isComplete, hasAll, merged, existing, isEmpty };
-
-export type ListingCore = typeof LISTING_CORE;

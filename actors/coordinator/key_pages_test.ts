@@ -10,16 +10,16 @@ import { clientKeyOf, isItemKey, itemKeyOf, storedKeyOf } from "../dynamo/object
 import {
   first,
   joined,
+  keepExisting,
   type KeyBatch,
-  LISTING_CORE,
   lookahead,
+  mergePages,
   named,
   type OwnerObjects,
   type OwnerPage,
-} from "./listing_core.ts";
+} from "./key_pages.ts";
 import { rangesAfter } from "./range.ts";
 
-const { merged, existing } = LISTING_CORE;
 const keyOf = (n: number) => Uint8Array.of(n);
 
 /** The copy of one owner: maps keys to small numbers, which stand for objects. */
@@ -39,7 +39,7 @@ function pageOf(owner: string, held: Record<string, number>, count: number): Own
 Deno.test("listing: the merged page has the keys from all replicas' pages, and names one replica for each distinct version of a key", () => {
   const copies = fc.array(fc.tuple(copy, fc.integer({ min: 1, max: 40 })), { minLength: 1, maxLength: 4 });
   fc.assert(fc.property(copies, (copies) => {
-    const { keys, next } = merged(copies.map(([held, count], i) => pageOf(`${i}`, held, count)));
+    const { keys, next } = mergePages(copies.map(([held, count], i) => pageOf(`${i}`, held, count)));
     const end = next === null ? Infinity : next[0]!;
     const expected = new Set(copies.flatMap(([held]) => Object.keys(held).map(Number)));
     assertEquals(
@@ -90,7 +90,7 @@ Deno.test("listing: a key is left out if any of its replicas knows that its valu
     answer([1, 2, 3, 4], { 1: live!, 2: live!, 3: gone! }),
     answer([2, 3], { 2: gone!, 3: back! }),
   ];
-  const { keys, next } = existing({ keys: candidates, next: null }, answers, "siblings", () => null);
+  const { keys, next } = keepExisting({ keys: candidates, next: null }, answers, "siblings", () => null);
   assertEquals(keys.map(({ key }) => key[0]), [1, 3]); // no owner has an object of key 4 any more
   assertEquals(next, null);
   assertEquals(merge(old, deleted).siblings[0]!.tombstone, true);
@@ -100,7 +100,7 @@ Deno.test("listing: if a replica has sent only some of the requested objects, th
   const live = encodeObject(objectOf("a", "value"));
   const all = Object.fromEntries([1, 2, 3, 4, 5].map((n) => [n, live]));
   const part = { keys: [1, 2, 3, 4, 5].map((n) => ({ key: keyOf(n), owners: [] })), next: keyOf(5) };
-  const found = existing(part, [answer([1, 4, 5], all, 2), answer([2, 3], all)], "siblings", () => null);
+  const found = keepExisting(part, [answer([1, 4, 5], all, 2), answer([2, 3], all)], "siblings", () => null);
   assertEquals(found.keys.map(({ key }) => key[0]), [1, 2, 3, 4]);
   assertEquals(found.next, keyOf(4));
 });
