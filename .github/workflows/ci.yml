@@ -1,0 +1,29 @@
+# Checks and tests every change. This workflow has only been checked by actionlint: it has never run.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call: # release.yml calls it
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    # .ci/run needs npm, and installs the tools of the tests as Debian packages. This image is Debian with npm.
+    container:
+      image: node:24
+      options: --init
+    steps:
+      - uses: actions/checkout@v4
+      - name: Let git read a checkout that belongs to another user
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Install micromamba, with which .ci/run installs actionlint
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run

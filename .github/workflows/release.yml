@@ -1,0 +1,152 @@
+# Publishes a release when a tag such as v0.1.0 is pushed. If you start it by hand, it builds and tries everything, but
+# publishes nothing. CONTRIBUTING.md, "Release", lists the variables and secrets that it needs.
+#
+# This workflow has only been checked by actionlint: it has never run. The compiled program has never run either, so
+# the jobs `build` and `demo` will be its first test.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  DENO_VERSION: 2.9.6 # the version in .ci/run
+
+jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - name: Compare the tag with the version in deno.json
+        if: github.event_name == 'push'
+        run: test "$GITHUB_REF_NAME" = "v$(jq --raw-output .version deno.json)"
+      - uses: denoland/setup-deno@v2
+        with:
+          deno-version: ${{ env.DENO_VERSION }}
+      - run: deno task compile:all
+      - run: deno task npm
+      - run: deno task publish --dry-run
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: |
+            dist/denamo-*
+            dist/SHA256SUMS
+            dist/npm
+          if-no-files-found: error
+
+  demo:
+    needs: build
+    strategy:
+      fail-fast: false
+      matrix:
+        include: # one line for each of the TARGETS in cli/compile.ts
+          - { file: denamo-linux-x64, runner: ubuntu-24.04 }
+          - { file: denamo-linux-arm64, runner: ubuntu-24.04-arm }
+          - { file: denamo-macos-x64, runner: macos-15-intel }
+          - { file: denamo-macos-arm64, runner: macos-15 }
+          - { file: denamo-windows-x64.exe, runner: windows-2025 }
+          - { file: denamo-windows-arm64.exe, runner: windows-11-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 10
+    steps:
+      # The job has no checkout and no Deno, so the file must contain all that it needs.
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+      - name: Run the demo, which exits 1 if a result is wrong
+        shell: bash
+        env:
+          FILE: ${{ matrix.file }}
+        run: |
+          chmod +x "$FILE"
+          "./$FILE" demo
+
+  image:
+    needs: [test, demo]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+          path: dist
+      - name: Build the image, and run the program in it
+        run: |
+          install -D --mode 755 dist/denamo-linux-x64 dist/image/denamo
+          docker build --tag denamo --file cli/conf/Containerfile dist/image
+          docker run --rm denamo version
+      - name: Publish the image
+        if: github.event_name == 'push'
+        env:
+          IMAGE: ${{ vars.IMAGE }}
+          IMAGE_USER: ${{ vars.IMAGE_USER }}
+          IMAGE_TOKEN: ${{ secrets.IMAGE_TOKEN }}
+        run: |
+          docker login --username "$IMAGE_USER" --password-stdin <<<"$IMAGE_TOKEN"
+          for tag in "${GITHUB_REF_NAME#v}" latest; do
+            docker tag denamo "$IMAGE:$tag"
+            docker push "$IMAGE:$tag"
+          done
+
+  jsr:
+    if: github.event_name == 'push'
+    needs: image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: read
+      id-token: write # JSR recognises the repository by this token
+    steps:
+      - uses: actions/checkout@v4
+      - uses: denoland/setup-deno@v2
+        with:
+          deno-version: ${{ env.DENO_VERSION }}
+      - run: deno task publish
+
+  npm:
+    if: github.event_name == 'push'
+    needs: image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+          path: dist
+      - name: Publish the client at npm's default registry
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: |
+          registry=$(npm config get registry)
+          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          npm publish ./dist/npm --access public
+
+  files:
+    if: github.event_name == 'push'
+    needs: image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+      - name: Publish the executable files and their checksums
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum --check SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "CHANGELOG.md lists the changes." \
+            denamo-* SHA256SUMS

@@ -1,0 +1,46 @@
+/** Checks the workflows in `.github/workflows`. Only GitHub can run them, so these tests only read them. */
+
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import denoJson from "../../deno.json" with { type: "json" };
+import { TARGETS } from "../../cli/compile.ts";
+import { isInstalled, ROOT, Scratch } from "./harness.ts";
+
+const FOLDER = new URL(".github/workflows/", ROOT);
+const RELEASE = Deno.readTextFileSync(new URL("release.yml", FOLDER));
+const ignore = !isInstalled("actionlint");
+
+function actionlint(paths: string[]): { code: number; text: string } {
+  const args = ["-no-color", "-oneline", ...paths];
+  const { code, stdout, stderr } = new Deno.Command("actionlint", { args, cwd: ROOT }).outputSync();
+  return { code, text: new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr) };
+}
+
+Deno.test("actionlint finds nothing wrong with the workflows", { ignore }, () => {
+  const paths = Array.from(Deno.readDirSync(FOLDER), ({ name }) => `.github/workflows/${name}`);
+  assert(paths.length >= 2, "the workflows were found");
+  assertEquals(actionlint(paths), { code: 0, text: "" });
+});
+
+Deno.test("planted bug is caught: a workflow misspells a job and a field", { ignore }, () => {
+  using scratch = new Scratch();
+  const path = `${scratch.path}/release.yml`;
+  const planted = RELEASE.replace("needs: build", "needs: biuld").replace("matrix.file", "matrix.flie");
+  Deno.writeTextFileSync(path, planted);
+  const { code, text } = actionlint([path]);
+  assertEquals(code, 1);
+  assertMatch(text, /"biuld" which does not exist/);
+  assertMatch(text, /"flie" is not defined/);
+});
+
+Deno.test("the release runs the demo with every file that deno task compile:all makes", () => {
+  const files = Array.from(RELEASE.matchAll(/\{ file: ([\w.-]+),/g), ([, file]) => file);
+  assertEquals(files, Object.values(TARGETS));
+});
+
+Deno.test("the release calls only tasks that exist, with the version of Deno that .ci/run tests", () => {
+  const tasks = Array.from(RELEASE.matchAll(/run: deno task (\S+)/g), ([, task]) => task!);
+  assert(tasks.length > 0, "tasks were found");
+  assertEquals(tasks.filter((task) => !Object.hasOwn(denoJson.tasks, task)), []);
+  const [, tested] = /deno@([\d.]+)/.exec(Deno.readTextFileSync(new URL(".ci/run", ROOT)))!;
+  assertEquals(/DENO_VERSION: (\S+)/.exec(RELEASE)?.[1], tested);
+});
