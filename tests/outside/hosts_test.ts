@@ -21,7 +21,7 @@ Deno.test({
     const [settings, start] = blocksOf("The first node") as [string, string];
     const [, members] = blocksOf("The other nodes") as [string, string];
     const [addUser, putAndGet] = blocksOf("Clients") as [string, string];
-    const checks = blocksOf("Is it well?");
+    const checks = blocksOf("Monitoring");
     const [nextSecret, acceptBoth, useNew, newPassword, forgetOld] = blocksOf("Changing the secret") as [
       string,
       string,

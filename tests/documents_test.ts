@@ -1,0 +1,91 @@
+/** Checks that the links, anchors and file paths in the Markdown files lead somewhere. */
+
+import { posix } from "node:path";
+import { assert, assertEquals } from "../storage/util/testing/assert.ts";
+
+const ROOT = new URL("../", import.meta.url);
+
+/** Maps the path of each file to its text. The text of a file that is not Markdown is empty. */
+type Files = ReadonlyMap<string, string>;
+
+function readRepository(): Files {
+  const args = ["ls-files", "--cached", "--others", "--exclude-standard"];
+  const paths = new TextDecoder().decode(new Deno.Command("git", { args, cwd: ROOT }).outputSync().stdout);
+  const read = (path: string) => path.endsWith(".md") ? Deno.readTextFileSync(new URL(path, ROOT)) : "";
+  return new Map(paths.trimEnd().split("\n").map((path) => [path, read(path)]));
+}
+
+const FILES = readRepository();
+
+function withoutCodeBlocks(text: string): string {
+  return text.replaceAll(/^ *```.*?^ *```$/gms, "");
+}
+
+function findHeadings(text: string, marks = "#+"): string[] {
+  return Array.from(withoutCodeBlocks(text).matchAll(new RegExp(`^${marks} (.*)`, "gm")), ([, one]) => one!);
+}
+
+/** Returns the anchor that GitHub gives to a heading. */
+function toAnchor(heading: string): string {
+  return heading.toLowerCase().replaceAll(/[^\p{L}\d _-]/gu, "").replaceAll(" ", "-");
+}
+
+/** Matches text in backticks that is meant as a source file, a document, or a path below a top-level folder. */
+const PATH = /^(?:[\w./-]*\w\.(?:ts|js|md)|(?:actors|storage|net|cli|tests|\.ci|\.github)\/[\w./-]*)$/;
+
+/**
+ * Returns the links and paths that lead nowhere. A path in backticks starts at the root or at the document's folder. A
+ * file name without a folder may be anywhere.
+ */
+function findDeadReferences(files: Files): string[] {
+  const paths = [...files.keys()];
+  const exists = (path: string) =>
+    files.has(path) || paths.some((other) => other.startsWith(path.replace(/\/?$/, "/")));
+  const problems: string[] = [];
+  for (const [document, whole] of files) {
+    const text = withoutCodeBlocks(whole);
+    const beside = (path: string) => posix.join(posix.dirname(document), path);
+    for (const [, link] of text.matchAll(/\]\((?!\w+:)([^)\s]+)\)/g)) {
+      const [path, anchor] = link!.split("#") as [string, string?];
+      const target = path === "" ? document : beside(path);
+      const anchors = findHeadings(files.get(target) ?? "").map(toAnchor);
+      if (!exists(target) || anchor !== undefined && !anchors.includes(anchor)) {
+        problems.push(`${document}: the link ${link} leads nowhere`);
+      }
+    }
+    for (const path of text.split("`").filter((part, index) => index % 2 === 1 && PATH.test(part))) {
+      const isFound = exists(path) || exists(beside(path)) ||
+        paths.some((other) => posix.basename(other) === path);
+      if (!isFound) problems.push(`${document}: there is no ${path}`);
+    }
+  }
+  return problems;
+}
+
+Deno.test("every relative link, anchor and file path in the documents exists", () => {
+  assert(FILES.has("README.md"), "the files were listed");
+  assertEquals(findDeadReferences(FILES), []);
+});
+
+Deno.test("planted bug is caught: a document names a file, a folder or a heading that does not exist", () => {
+  const good = "[a](../README.md#is-it-so) [b](#own) [c](wire) [d](https://example.com/x) `wire/a.ts` `a.ts`";
+  const bad = "[e](gone.md) [f](../README.md#comment) [g](#gone) `b.ts` `old/a.ts` `net/old/`";
+  const files = new Map([
+    ["README.md", "## Is it `so`?\n```sh\n# comment\n```\n"],
+    ["net/README.md", `# Own\n${good}\n${bad}`],
+    ["net/wire/a.ts", ""],
+  ]);
+  assertEquals(
+    findDeadReferences(files),
+    [
+      ...["gone.md", "../README.md#comment", "#gone"].map((link) => `the link ${link} leads nowhere`),
+      ...["b.ts", "old/a.ts", "net/old/"].map((path) => `there is no ${path}`),
+    ].map((problem) => `net/README.md: ${problem}`),
+  );
+});
+
+Deno.test("the table of contents of the operator's manual lists its sections in their order", () => {
+  const manual = FILES.get("cli/README.md")!;
+  const listed = Array.from(manual.split("\n## ")[0]!.matchAll(/\]\(#(.*?)\)/g), ([, anchor]) => anchor);
+  assertEquals(listed, findHeadings(manual, "#{2,3}").map(toAnchor));
+});
