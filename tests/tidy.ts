@@ -170,6 +170,15 @@ export function repeatedTypes(sources: ReadonlyMap<string, string>): TidyProblem
     .map(([name, places]) => `${name} is exported by ${places.map(({ path }) => path).join(" and ")}`);
 }
 
+/** Places where product code states a protocol itself, as in `ref<P>("name")`, so that no directory checks the name. */
+export function uncheckedRefs(path: string, source: string): TidyProblem[] {
+  if (isTest(path) || path.startsWith("actors/runtime/")) return [];
+  return Array.from(
+    source.matchAll(/\bref<|\bnew ActorSystem\(|\bActorSpec<\w+>/g),
+    ({ 0: text, index }) => `${path}:${lineAt(source, index)}: ${text} bypasses actors/messages/directory.ts`,
+  );
+}
+
 const SEAM = "reach it through the Environment (storage/env/environment.ts): ";
 
 /** Names that may not be used, with what to use instead. */

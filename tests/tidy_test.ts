@@ -189,6 +189,15 @@ Deno.test("an exported type name is declared once", () => {
   assertEquals(tidy.repeatedTypes(planted), ["Step is exported by a.ts and b.ts"]);
 });
 
+Deno.test("the directory gives every ref of the product its type", () => {
+  none(SOURCES.flatMap((path) => tidy.uncheckedRefs(path, read(path))));
+  const planted = 'context.ref("lead");\ncontext.ref<LeadProtocol>("laed");';
+  assertEquals(tidy.uncheckedRefs("net/a.ts", planted), [
+    "net/a.ts:2: ref< bypasses actors/messages/directory.ts",
+  ]);
+  assertEquals(tidy.uncheckedRefs("net/a_test.ts", planted), []);
+});
+
 Deno.test("deno task doc documents every export", () => {
   const paths = Object.values(denoJson.exports).map((path) => path.replace("./", ""));
   assertEquals(denoJson.tasks.doc.command.split(" ").filter((word) => word.endsWith(".ts")), paths);

@@ -10,7 +10,6 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { AccessProtocol, AccessStatus, UserChange, UserOutcome } from "../messages/access_protocol.ts";
 import {
@@ -21,6 +20,7 @@ import {
   type User,
   type Users,
 } from "../messages/users.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 export interface Passwords {
   /** Returns the salted hash that is stored instead of a password. */
@@ -94,7 +94,7 @@ const ASK = { timeoutMs: 2_000 };
 const COMPARE_MS = 2_000;
 const FANOUT = 8;
 
-export function access(table: Access): ActorSpec<AccessProtocol> {
+export function access(table: Access): NodeActor<AccessProtocol> {
   return {
     name: "access",
     reentrant: true,
@@ -113,7 +113,7 @@ export function access(table: Access): ActorSpec<AccessProtocol> {
 class UserExchange {
   #next = 0;
 
-  constructor(readonly table: Access, readonly context: ActorContext<AccessProtocol>) {}
+  constructor(readonly table: Access, readonly context: NodeContext<AccessProtocol>) {}
 
   async change({ name, rights, password }: UserChange): Promise<UserOutcome> {
     const read = await this.#ofMembers((member) => member.ask("read", { digest: null }, ASK));
@@ -162,7 +162,7 @@ class UserExchange {
   }
 
   member(node: NodeId) {
-    return this.context.ref<AccessProtocol>({ node, actor: "access" });
+    return this.context.ref({ node, actor: "access" });
   }
 
   /** Compares this node's user accounts with those of a few other members. Does nothing if this node has none. */

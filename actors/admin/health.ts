@@ -1,18 +1,17 @@
 /** Checks this node's health periodically. Tracks how long each problem lasts. Logs problems that break requests. */
 
-import type { CoordinatorProtocol, CoordinatorStatus } from "../messages/coordinator_protocol.ts";
-import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
+import type { CoordinatorStatus } from "../messages/coordinator_protocol.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
-import type { HintStoreProtocol, HintStoreStatus } from "../messages/handoff_protocol.ts";
+import type { HintStoreStatus } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import { askSettings } from "./moving.ts";
-import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
-import { ASK, type LinksProtocol, type Operator, type PeerLink, type RuntimeMetrics } from "./options.ts";
+import { ASK, type Operator, type RuntimeMetrics } from "./options.ts";
 import { findProblems, type HealthFacts, type Reachability } from "./problems.ts";
 import { Memory, type Verdict } from "../messages/verdict.ts";
+import type { PeerStatus } from "../messages/network_protocol.ts";
 
 export const LOOK_MS = 5_000;
 /** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
@@ -26,7 +25,7 @@ export interface HealthCheck {
   readonly hints: HintStoreStatus;
   readonly coordinator: CoordinatorStatus;
   readonly news: readonly MemberView[];
-  readonly links: readonly PeerLink[];
+  readonly links: readonly PeerStatus[];
   readonly runtime: RuntimeMetrics;
   readonly process: ProcessMetrics | null;
   readonly verdict: Verdict;
@@ -58,10 +57,10 @@ export class Health {
     const [current, store, hints, coordinator, news, links] = await Promise.all([
       ringManager.ask("current", {}, ASK),
       replicaStore.ask("describe", {}, ASK),
-      context.ref<HintStoreProtocol>("hint_store").ask("describe", {}, ASK),
-      context.ref<CoordinatorProtocol>("coordinator").ask("describe", {}, ASK),
-      context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK),
-      context.ref<LinksProtocol>("peers").ask("describe", {}, ASK),
+      context.ref("hint_store").ask("describe", {}, ASK),
+      context.ref("coordinator").ask("describe", {}, ASK),
+      context.ref("gossiper").ask("describe", {}, ASK),
+      context.ref("peers").ask("describe", {}, ASK),
     ]);
     const [runtime, process] = [options.runtime(), options.process()];
     const seen = { current, store, hints, coordinator, news, links, runtime, process };
@@ -98,7 +97,7 @@ export class Health {
    * Sends the ring to members that are connected but do not gossip with this node. They may have an outdated ring,
    * which does not list this node yet.
    */
-  #sendRingToSilent(news: readonly MemberView[], links: readonly PeerLink[]): void {
+  #sendRingToSilent(news: readonly MemberView[], links: readonly PeerStatus[]): void {
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
     for (const { node, liveness } of news) {
       if (liveness !== "alive" && connected.has(node)) this.self.ringManager.tell("sendRing", { node });
@@ -117,7 +116,7 @@ export class Health {
   async #reports(asked: readonly NodeId[]): Promise<HealthFacts["reports"]> {
     const answers = await Promise.all(
       asked.map((node) =>
-        this.self.context.ref<OperatorActorProtocol>({ node, actor: "operator" }).ask("summary", {}, REPORT)
+        this.self.context.ref({ node, actor: "operator" }).ask("summary", {}, REPORT)
           .then(({ problems }) => [[node, problems] as const], () => [])
       ),
     );

@@ -4,9 +4,6 @@
  */
 
 import { sleep } from "../../storage/env/sleep.ts";
-import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
-import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
-import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { type Ballot, unchanged } from "../dynamo/ring/paxos.ts";
 import { cancelChange, giveUp, incomingOf } from "../dynamo/ring/moves.ts";
@@ -20,7 +17,6 @@ import type {
   ChangeOutcome,
   MemberSettings,
   MovesView,
-  OperatorActorProtocol,
   Planned,
   Preview,
   PreviewRequest,
@@ -56,7 +52,7 @@ export async function currentRing({ ringManager }: Operator): Promise<Ring> {
 }
 
 export function memberNews({ context }: Operator) {
-  return context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK);
+  return context.ref("gossiper").ask("describe", {}, ASK);
 }
 
 /** The next step of a change: propose a new ring, refuse the change, or try again later. */
@@ -195,7 +191,7 @@ export async function askSettings(
   const all = new Map([[options.node, ownSettings(options)]]);
   await Promise.all(
     others.filter((node) => node !== options.node).map(async (node) => {
-      const operator = context.ref<OperatorActorProtocol>({ node, actor: "operator" });
+      const operator = context.ref({ node, actor: "operator" });
       const settings = await operator.ask("settings", {}, limit).catch(() => null);
       if (settings !== null) all.set(node, settings);
     }),
@@ -367,7 +363,7 @@ export async function movesView(self: Operator, ring: Ring): Promise<MovesView |
 }
 
 async function hintsAt({ context }: Operator, node: NodeId): Promise<number | null> {
-  const store = context.ref<HintStoreProtocol>({ node, actor: "hint_store" });
+  const store = context.ref({ node, actor: "hint_store" });
   return await store.ask("left", {}, WEIGH).then(({ count }) => count, () => null);
 }
 
@@ -375,7 +371,7 @@ async function hintsAt({ context }: Operator, node: NodeId): Promise<number | nu
 async function weigh({ context }: Operator, ring: Ring): Promise<Map<number, number>> {
   const sizes = new Map<number, number>();
   await Promise.all(ring.members.map(async ({ id }) => {
-    const store = context.ref<ReplicaStoreProtocol>({ node: id, actor: "replica_store" });
+    const store = context.ref({ node: id, actor: "replica_store" });
     const weights = await store.ask("weigh", {}, WEIGH).catch(() => null);
     weights?.partitions.forEach((partition, at) => {
       sizes.set(partition, Math.max(sizes.get(partition) ?? 0, weights.bytes[at] ?? 0));

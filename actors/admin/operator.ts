@@ -4,11 +4,8 @@
  * no deadlock, because only client connections wait for the operator.
  */
 
-import type { AccessProtocol } from "../messages/access_protocol.ts";
-import type { KeyListerProtocol } from "../messages/listing_protocol.ts";
 import { storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { ActorSpec } from "../runtime/actor.ts";
 import { cached, periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
 import { admit } from "./admit.ts";
@@ -31,12 +28,13 @@ import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
 import { probe } from "./reach.ts";
 import { restoreVotes } from "./restore_votes.ts";
 import { Seeds } from "./seeds.ts";
+import type { NodeActor } from "../messages/directory.ts";
 import * as views from "./views.ts";
 
 /** A long timeout: changing a user account takes two requests to each member, and password hashing is slow. */
 const CHANGE_USER = { timeoutMs: 10_000 };
 
-export function operator(options: OperatorOptions): ActorSpec<OperatorActorProtocol> {
+export function operator(options: OperatorOptions): NodeActor<OperatorActorProtocol> {
   return {
     name: "operator",
     reentrant: true,
@@ -65,7 +63,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
       const seeds = new Seeds(self);
       const reports = new Reports();
       const { clock } = context.environment;
-      const lister = context.ref<KeyListerProtocol>("key_lister");
+      const lister = context.ref("key_lister");
       // Ignore a failed request to a local actor, which may be restarting or busy. The next health check retries.
       const watch = () =>
         health.watch().catch((error) => {
@@ -100,7 +98,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
         keys: (request) => lister.ask("list", request, { timeoutMs: LIMITS.deadlineMs }),
         users: () => options.access.describe(clock.now()),
         changeUser: (change) =>
-          context.ref<AccessProtocol>("access").ask("change", change, CHANGE_USER).catch((error) => {
+          context.ref("access").ask("change", change, CHANGE_USER).catch((error) => {
             if (!(error instanceof AskError)) throw error;
             return { ok: false, code: error.code, message: "the change may have been made", definite: false };
           }),

@@ -8,7 +8,6 @@ import type { Budget } from "../runtime/budget.ts";
 import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { Member } from "../dynamo/ring/ring.ts";
-import type { ActorContext } from "../runtime/actor.ts";
 import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import type { BackUp } from "./backups.ts";
@@ -16,6 +15,7 @@ import type { HandshakeRefusal, HealthFacts } from "./problems.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "../messages/operator_protocol.ts";
+import type { NodeContext } from "../messages/directory.ts";
 
 export interface OperatorOptions {
   readonly node: NodeId;
@@ -81,20 +81,13 @@ export interface RuntimeMetrics
 
 export interface Operator {
   readonly options: OperatorOptions;
-  readonly context: ActorContext<OperatorActorProtocol>;
+  readonly context: NodeContext<OperatorActorProtocol>;
   readonly candidacy: Candidacy;
   readonly replicaStore: Ref<ReplicaStoreProtocol>;
   readonly ringManager: Ref<RingManagerProtocol>;
 }
 
 export const ASK = { timeoutMs: 5_000 };
-
-export interface PeerLink {
-  readonly node: NodeId;
-  readonly connected: boolean;
-}
-
-export type LinksProtocol = { describe: [Record<never, never>, readonly PeerLink[]] };
 
 /** The state of this node's attempts to join another cluster. During an attempt, no node can join this one. */
 export class Candidacy {

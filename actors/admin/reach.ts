@@ -11,7 +11,6 @@ import type { Announcement } from "../dynamo/gossip/addresses.ts";
 import type { Member, Ring } from "../dynamo/ring/ring.ts";
 import { isLoopback, parseAddress } from "../../storage/env/address.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
-import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
 import type { Operator, OperatorOptions, OtherNodes } from "./options.ts";
 
 /** The code with which a node is refused if it cannot be reached at its advertised address. */
@@ -65,7 +64,7 @@ export async function whyNotReached(
   const failures = await Promise.all(members.map(async (member) => {
     const why = member.id === options.node
       ? await probe(options.others, { id, address })
-      : await context.ref<OperatorActorProtocol>({ node: member.id, actor: "operator" })
+      : await context.ref({ node: member.id, actor: "operator" })
         .ask("probe", { id, address }, REACH).catch(() => null);
     return why === null ? [] : [notReached(member.address, address, why)];
   }));

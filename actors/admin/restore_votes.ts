@@ -12,7 +12,6 @@
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import { majority } from "../dynamo/ring/paxos.ts";
 import { ringDigest } from "../dynamo/ring/ring_codec.ts";
 import { addressesOf, currentRing, refusal } from "./moving.ts";
@@ -24,7 +23,7 @@ const ASK = { timeoutMs: 2_000 };
 export async function restoreVotes(self: Operator): Promise<VotesOutcome> {
   const ring = await currentRing(self);
   const digest = ringDigest(ring);
-  const managerOf = (node: NodeId) => self.context.ref<RingManagerProtocol>({ node, actor: "ring_manager" });
+  const managerOf = (node: NodeId) => self.context.ref({ node, actor: "ring_manager" });
   const voters = await Promise.all(ring.members.map(async ({ id }) => (
     { id, answer: await managerOf(id).ask("voter", {}, ASK).catch(() => null) }
   )));

@@ -22,7 +22,7 @@ import { AskError } from "../runtime/messages.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
 import { join } from "./join.ts";
 import { currentRing } from "./moving.ts";
-import { AFTER_YOU, ASK, type LinksProtocol, type Operator } from "./options.ts";
+import { AFTER_YOU, ASK, type Operator } from "./options.ts";
 import type { HandshakeRefusal } from "./problems.ts";
 import { learnAddress } from "./reach.ts";
 
@@ -81,7 +81,7 @@ export class Seeds {
   async #findMembers({ clusterId }: Ring): Promise<void> {
     const { context, options } = this.self;
     const { seeds, others } = options;
-    const links = await context.ref<LinksProtocol>("peers").ask("describe", {}, ASK);
+    const links = await context.ref("peers").ask("describe", {}, ASK);
     if (links.every(({ connected }) => connected)) return;
     await Promise.all(seeds.map(async (seed) => {
       const found = await others.identify(seed).catch(() => null);

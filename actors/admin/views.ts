@@ -10,11 +10,7 @@ import {
 } from "../dynamo/ring/ring.ts";
 import { ringDigest } from "../dynamo/ring/ring_codec.ts";
 import { movesBetween } from "../dynamo/ring/plan.ts";
-import type { AntiEntropyProtocol } from "../repair/anti_entropy.ts";
-import type { CollectorProtocol } from "../messages/collector_protocol.ts";
 import { decodeDigest } from "../dynamo/merkle/digest.ts";
-import type { RefillerProtocol } from "../messages/repair_protocol.ts";
-import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import { NO_DIGESTS, TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
@@ -23,12 +19,7 @@ import type { Health } from "./health.ts";
 import { currentRing, memberNews, movesView } from "./moving.ts";
 import { ASK, type Operator } from "./options.ts";
 import { groupMoves, type NodeSummary, type Overview, type Reports } from "../messages/overview.ts";
-import type {
-  ClusterState,
-  NodeStatus,
-  OperatorActorProtocol,
-  PartitionState,
-} from "../messages/operator_protocol.ts";
+import type { ClusterState, NodeStatus, PartitionState } from "../messages/operator_protocol.ts";
 import { changeWaitsFor, neededByChange } from "./problems.ts";
 import { startFurtherNode } from "./server_command.ts";
 import type { Problem } from "../messages/verdict.ts";
@@ -41,16 +32,14 @@ const OBSTACLE = { timeoutMs: 1_000 };
 /** A summary or overview is cached for this long, because many members or users may ask for it at once. */
 export const FRESH_MS = 900;
 
-type ListenerProtocol = { describe: [Record<never, never>, { clients: number }] };
-
 export async function status(self: Operator, health: Health): Promise<NodeStatus> {
   const { options, context, candidacy } = self;
   const [look, repair, copies, listener, collection] = await Promise.all([
     health.look({ asksOthers: true }),
-    context.ref<AntiEntropyProtocol>("anti_entropy").ask("describe", {}, ASK),
-    context.ref<RefillerProtocol>("refiller").ask("describe", {}, ASK),
-    context.ref<ListenerProtocol>("listener").ask("describe", {}, ASK),
-    context.ref<CollectorProtocol>("collector").ask("describe", {}, ASK),
+    context.ref("anti_entropy").ask("describe", {}, ASK),
+    context.ref("refiller").ask("describe", {}, ASK),
+    context.ref("listener").ask("describe", {}, ASK),
+    context.ref("collector").ask("describe", {}, ASK),
   ]);
   const { current: { ring, writesBlocked }, store, coordinator, hints, news, links, verdict, process } = look;
   const { condition, status: figures } = look.runtime;
@@ -103,7 +92,7 @@ async function obstaclesToChange(self: Operator, ring: Ring, away: readonly Node
   const members = ring.members.filter(({ id }) => needed.has(id) && !away.includes(id));
   const found = await Promise.all(
     self.options.addresses.located(members).map(async ({ id, address }) => {
-      const operator = self.context.ref<OperatorActorProtocol>({ node: id, actor: "operator" });
+      const operator = self.context.ref({ node: id, actor: "operator" });
       const summary = await operator.ask("summary", {}, OBSTACLE).catch(() => null);
       const problem = summary?.problems.find(({ code }) => needed.get(id)!.includes(code));
       return problem === undefined ? [] : [changeWaitsFor(address, problem)];
@@ -115,7 +104,7 @@ async function obstaclesToChange(self: Operator, ring: Ring, away: readonly Node
 export async function summary({ options, context }: Operator, health: Health): Promise<NodeSummary> {
   const [{ coordinator, store, hints, verdict, runtime, process }, repair] = await Promise.all([
     health.look(),
-    context.ref<AntiEntropyProtocol>("anti_entropy").ask("describe", {}, ASK),
+    context.ref("anti_entropy").ask("describe", {}, ASK),
   ]);
   return {
     uptimeMs: runtime.status.uptimeMs,
@@ -168,7 +157,7 @@ export async function overview(self: Operator, reports: Reports): Promise<Overvi
   const ring = await currentRing(self);
   const state = await clusterState(self, ring);
   const asked = reports.choose(state.members, clock.now()).map(async (id) => {
-    const operator = ref<OperatorActorProtocol>({ node: id, actor: "operator" });
+    const operator = ref({ node: id, actor: "operator" });
     const summary = await operator.ask("summary", {}, REPORT).catch(() => null);
     if (summary !== null) reports.add(id, summary, clock.now());
   });
@@ -197,7 +186,7 @@ export async function ringView(self: Operator) {
 export async function partitionsView(self: Operator) {
   const { context, replicaStore } = self;
   const { epoch } = await currentRing(self);
-  const health = await context.ref<AntiEntropyProtocol>("anti_entropy").ask("partitions", {}, ASK);
+  const health = await context.ref("anti_entropy").ask("partitions", {}, ASK);
   const partitions: PartitionState[] = [];
   for (let first = 0; first < health.length; first += TREE_ITEMS) {
     const some = health.slice(first, first + TREE_ITEMS);
@@ -217,7 +206,7 @@ export async function explain(self: Operator, key: Uint8Array, timeoutMs: number
   const partition = partitionOf(key, ring.partitions);
   const replicas = preferenceList(ring, partition).map(async (member): Promise<ReplicaExplanation> => {
     const liveness = news.find((one) => one.node === member.id)?.liveness ?? "suspect";
-    const store = context.ref<ReplicaStoreProtocol>({ node: member.id, actor: "replica_store" });
+    const store = context.ref({ node: member.id, actor: "replica_store" });
     const answer = await store.ask("inspect", { key, partition }, { timeoutMs }).catch(() => null);
     return { node: member.id, address: addresses.of(member), liveness, ...explainAnswer(answer) };
   });

@@ -9,7 +9,6 @@
  * section 6.4).
  */
 
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { Handlers, Ref } from "../runtime/messages.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -21,25 +20,23 @@ import { effectiveQuorum, type Quorum, type Ring } from "../dynamo/ring/ring.ts"
 import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { Budget } from "../runtime/budget.ts";
-import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { CoordinatorCore } from "./coordinator_core.ts";
 import { DeliveryOperation } from "./delivery.ts";
 import { LargeWrites } from "./large_writes.ts";
 import { PeerTable } from "./peer_table.ts";
 import { GetOperation } from "./get_operation.ts";
 import { PutOperation, type PutOperationOptions } from "./put_operation.ts";
-import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type {
   CoordinatorProtocol,
   GetOutcome,
   GetRequest,
   OriginProtocol,
-  PortProtocol,
   PutOutcome,
   PutRequest,
 } from "../messages/coordinator_protocol.ts";
 import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 export interface CoordinatorOptions {
   readonly node: NodeId;
@@ -67,22 +64,22 @@ const HELD_UP_MS = 200;
 
 const STORED: WriteAnswer = { ok: true };
 
-export function coordinator(options: CoordinatorOptions): ActorSpec<CoordinatorProtocol> {
+export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorProtocol> {
   let isRestart = false;
   return {
     name: "coordinator",
     reentrant: true, // so that it handles other messages while it delivers a hint
     async start(context) {
-      const manager = context.ref<RingManagerProtocol>("ring_manager");
+      const manager = context.ref("ring_manager");
       const { ring } = await manager.ask("current", {}, { timeoutMs: 10_000 });
       const started = new Coordinator(options, context, ring);
       if (isRestart) {
         // The gossiper reports only changes, so after a restart ask it which nodes are down.
-        const gossiper = context.ref<GossiperProtocol>("gossiper");
+        const gossiper = context.ref("gossiper");
         const news = await gossiper.ask("describe", {}, { timeoutMs: 1_000 }).catch(() => []);
         for (const { node, liveness } of news) started.onLiveness(node, liveness);
         // A restart loses all requests under way. Tell the listener, so that it answers their clients at once.
-        context.ref<PortProtocol>("listener").tell("abandoned", {});
+        context.ref("listener").tell("abandoned", {});
       }
       isRestart = true;
       return started.handlers();
@@ -113,7 +110,7 @@ export class Coordinator {
 
   constructor(
     readonly options: CoordinatorOptions,
-    readonly context: ActorContext<CoordinatorProtocol>,
+    readonly context: NodeContext<CoordinatorProtocol>,
     ring: Ring,
   ) {
     this.nodes = new PeerTable(options, context, ring, () => this.#wasHeldUp || this.#isSweepLate());

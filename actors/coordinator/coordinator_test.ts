@@ -132,7 +132,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
   system.setTransport({ send: ({ to, kind, body }) => note(kind, to.actor, to.node)(body) });
   const ref = system.ref<CoordinatorProtocol>("coordinator");
   const describe = () => ref.ask("describe", {}, ASK);
-  const origin = { node: SELF, actor: "listener" };
+  const origin = { node: SELF, actor: "listener" as const };
   const asked = { key: KEY, ticket: 1, origin };
   const last = (what: string) => sent.findLast((one) => one.what.startsWith(what))!.ticket;
   return {
@@ -528,7 +528,7 @@ Deno.test("coordinator: writes are forwarded to the replica that has been answer
 Deno.test("coordinator: the answer to a forwarded write goes to the node that forwarded it", async () => {
   const { put, write, said, system } = await begin();
   for (const [ticket, node] of [B, C].entries()) {
-    await put(node, { forwarded: true, ticket, origin: { node, actor: "coordinator" } });
+    await put(node, { forwarded: true, ticket, origin: { node, actor: "coordinator" as const } });
     await write(SELF, B);
   }
   assertEquals((await said()).filter((what) => what.startsWith("answer")), ["answer b2", "answer c3"]);

@@ -16,13 +16,12 @@ import { encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { causalContextOf } from "../dynamo/object/object.ts";
 import { clientKeyOf, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
-import { storeOf } from "../messages/directory.ts";
+import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { Questions } from "../kv/pending_requests.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import { type Stretch, TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { concatBytes } from "../../storage/util/bytes.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type AskOptions } from "../runtime/messages.ts";
 import {
@@ -78,7 +77,7 @@ const NOTHING: KeyBatch<never> = { keys: [], next: null };
 /** This key is read only to learn whether an owner's copy of a partition is complete. Any key works. */
 const ANY_KEY = Uint8Array.of(0);
 
-export function keyLister(options: KeyListerOptions): ActorSpec<KeyListerProtocol> {
+export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtocol> {
   return {
     name: "key_lister",
     reentrant: true,
@@ -108,7 +107,7 @@ class KeyLister {
   /** Maps owners that did not answer to the time when they were asked. */
   readonly #failures = new Map<NodeId, number>();
 
-  constructor(readonly options: KeyListerOptions, readonly context: ActorContext<KeyListerProtocol>) {}
+  constructor(readonly options: KeyListerOptions, readonly context: NodeContext<KeyListerProtocol>) {}
 
   async limited<T>(handle: () => Promise<T | Failure>): Promise<T | Failure> {
     if (this.#waiting.length >= MOST_WAITING) {

@@ -13,7 +13,6 @@
 
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
-import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { youngest } from "../dynamo/object/conflicts.ts";
 import type { NodeId, RequestId } from "../dynamo/object/ids.ts";
 import { CoordinatorClient } from "../kv/coordinator_client.ts";
@@ -22,11 +21,11 @@ import { Recent } from "../../storage/util/recent.ts";
 import { Coalescer, type Done } from "../kv/coalescer.ts";
 import { Questions } from "../kv/pending_requests.ts";
 import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
 import { decideEffect, ImpossibleChange } from "../messages/change.ts";
 import type { AtomicOutcome, IdentifiedChange, LeadProtocol } from "../messages/lead_protocol.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 export interface LeadOptions {
   readonly node: NodeId;
@@ -39,7 +38,7 @@ export interface LeadOptions {
 const PATIENCE_MS = 3_000;
 const SWEEP_MS = 250;
 
-export function lead(options: LeadOptions): ActorSpec<LeadProtocol> {
+export function lead(options: LeadOptions): NodeActor<LeadProtocol> {
   return {
     name: "lead",
     reentrant: true,
@@ -64,13 +63,13 @@ class Lead {
   /** The request ids of the read-modify-write changes that this node began recently, to detect duplicate messages. */
   readonly #begun = new Recent<RequestId, true>(LIMITS.recentRequests);
 
-  constructor(readonly options: LeadOptions, readonly context: ActorContext<LeadProtocol>) {
+  constructor(readonly options: LeadOptions, readonly context: NodeContext<LeadProtocol>) {
     this.coordinator = new CoordinatorClient(context, { isStrict: true });
   }
 
   /** Forwards a read-modify-write change to the first reachable owner of the key, which may be this node. */
   async route({ patient = false, ...change }: LeadProtocol["change"][0]): Promise<AtomicOutcome> {
-    const gossiper = this.context.ref<GossiperProtocol>("gossiper");
+    const gossiper = this.context.ref("gossiper");
     const members = await gossiper.ask("describe", {}, { timeoutMs: PATIENCE_MS }).catch((): null => null);
     if (members === null) return failure("unavailable", "this node is busy; try again", true);
     const request = { ...change, requestId: this.coordinator.requestId() };
@@ -81,7 +80,7 @@ class Lead {
       if (liveness.get(id) !== "alive") continue;
       try {
         const timeoutMs = Math.min(PATIENCE_MS, change.timeoutMs);
-        return await this.context.ref<LeadProtocol>({ node: id, actor: "lead" })
+        return await this.context.ref({ node: id, actor: "lead" })
           .ask("apply", { ...request, timeoutMs }, { timeoutMs, signal: this.questions.signalOf(id) });
       } catch (error) {
         if (!(error instanceof AskError)) throw error;

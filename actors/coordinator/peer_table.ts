@@ -12,8 +12,6 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReplicaStoreProtocol, VersionRequest } from "../messages/store_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
-import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
-import type { ActorContext } from "../runtime/actor.ts";
 import type { Ref } from "../runtime/messages.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
 import type { CoordinatorCore } from "./coordinator_core.ts";
@@ -22,6 +20,7 @@ import { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { CoordinatorProtocol, PutRequest } from "../messages/coordinator_protocol.ts";
 import { LOST_MS } from "./resend.ts";
+import type { NodeContext } from "../messages/directory.ts";
 
 /** An answer is late if it takes this many times as long as usual. */
 const TIMEOUT_PER_LATENCY = 4;
@@ -69,7 +68,7 @@ export class PeerTable {
   /** @param isHeldUp whether this process was just suspended or busy, so that answers may still be waiting unread */
   constructor(
     { node, core }: CoordinatorOptions,
-    readonly context: ActorContext<CoordinatorProtocol>,
+    readonly context: NodeContext<CoordinatorProtocol>,
     ring: Ring,
     readonly isHeldUp: () => boolean,
   ) {
@@ -153,7 +152,7 @@ export class PeerTable {
   }
 
   sendRing(node: NodeId): void {
-    this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node });
+    this.context.ref("ring_manager").tell("sendRing", { node });
   }
 
   #peer(node: NodeId): PeerEntry {

@@ -1,10 +1,10 @@
 import { createRing } from "../dynamo/ring/ring.ts";
-import type { ActorContext } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
 import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import { PeerTable } from "./peer_table.ts";
 import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
+import type { NodeContext } from "../messages/directory.ts";
 
 /** The first of three members, whose clock stands at 0. */
 function firstOfThree() {
@@ -15,7 +15,7 @@ function firstOfThree() {
   const context = { environment: { clock: { now: () => 0 } }, ref: () => ({}) };
   const nodes = new PeerTable(
     { node: ids[0]!, core: COORDINATOR_CORE } as CoordinatorOptions,
-    context as unknown as ActorContext<CoordinatorProtocol>,
+    context as unknown as NodeContext<CoordinatorProtocol>,
     ring,
     () => false,
   );

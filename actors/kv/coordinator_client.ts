@@ -10,13 +10,13 @@ import type {
 } from "../messages/coordinator_protocol.ts";
 import { newRequestPrefix, REQUEST_PREFIX_BYTES, type RequestId } from "../dynamo/object/ids.ts";
 import { ID_BYTES } from "../dynamo/object/layout.ts";
-import type { ActorContext } from "../runtime/actor.ts";
 import { putU16, putU32, toHex } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Ref } from "../runtime/messages.ts";
 import type { Done } from "./coalescer.ts";
 import { PendingRequests } from "./pending_requests.ts";
+import type { NodeContext } from "../messages/directory.ts";
 
 export interface SubmitPutOptions extends Omit<PutRequestOptions, "context"> {
   readonly context?: Uint8Array | null;
@@ -32,7 +32,7 @@ export interface PortOptions {
 }
 
 /** The parts of an actor's context that {@link CoordinatorClient} uses. */
-export type ClientContext = Pick<ActorContext<OriginProtocol>, "self" | "environment" | "tracer" | "ref">;
+export type ClientContext = Pick<NodeContext<OriginProtocol>, "self" | "environment" | "tracer" | "ref">;
 
 /** Sends requests to the coordinator. Its actor must pass on `answer` messages, and call `sweep` to detect timeouts. */
 export class CoordinatorClient {
@@ -44,7 +44,7 @@ export class CoordinatorClient {
 
   constructor(readonly context: ClientContext, readonly manner: PortOptions = {}) {
     const { random } = context.environment;
-    this.#coordinator = context.ref<CoordinatorProtocol>("coordinator");
+    this.#coordinator = context.ref("coordinator");
     this.#tickets = new PendingRequests(random);
     this.#id.set(newRequestPrefix(random));
   }

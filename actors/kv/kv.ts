@@ -103,8 +103,8 @@ export class Kv {
     readonly manner: PortOptions = {},
   ) {
     this.coordinator = new CoordinatorClient(context, manner);
-    this.#lister = context.ref<KeyListerProtocol>("key_lister");
-    this.#lead = context.ref<LeadProtocol>("lead");
+    this.#lister = context.ref("key_lister");
+    this.#lead = context.ref("lead");
   }
 
   /** Read a key, and pass the outcome to `done`. Concurrent reads without options (`options`) may share one result. */

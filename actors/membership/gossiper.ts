@@ -4,14 +4,10 @@
  * `actors/dynamo/gossip/membership.ts`.
  */
 
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import type { Handlers } from "../runtime/messages.ts";
-import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
-import type { HandoffProtocol } from "../messages/handoff_protocol.ts";
 import type { ProcessStart } from "../dynamo/gossip/facts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
-import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { ringDigest } from "../dynamo/ring/ring_codec.ts";
 import type { Addresses } from "../dynamo/gossip/addresses.ts";
@@ -21,6 +17,7 @@ import { decodeGossip, encodeGossip } from "../dynamo/gossip/gossip_codec.ts";
 import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { type Gossip, isBehind } from "../dynamo/gossip/rumour.ts";
 import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 /** When the ring changes, this node gossips at once to at most this many new members. The others get gossip later. */
 const MOST_GREETED = 64;
@@ -58,13 +55,13 @@ export interface GossiperOptions extends ProcessStart {
   readonly core: GossiperCore;
 }
 
-export function gossiper(options: GossiperOptions): ActorSpec<GossiperProtocol> {
+export function gossiper(options: GossiperOptions): NodeActor<GossiperProtocol> {
   // Keep this state across restarts of the actor: other members would ignore a heartbeat counter that went back to 0.
   let membership: Membership | null = null;
   return {
     name: "gossiper",
     async start(context) {
-      const manager = context.ref<RingManagerProtocol>("ring_manager");
+      const manager = context.ref("ring_manager");
       const { ring } = await manager.ask("current", {}, { timeoutMs: 10_000 });
       const { clock, random } = context.environment;
       const { node: self, startNumber, bootId: boot, heartbeat } = options;
@@ -78,7 +75,7 @@ export function gossiper(options: GossiperOptions): ActorSpec<GossiperProtocol> 
 class Gossiper {
   constructor(
     readonly options: GossiperOptions,
-    readonly context: ActorContext<GossiperProtocol>,
+    readonly context: NodeContext<GossiperProtocol>,
     readonly membership: Membership,
     public ring: Ring,
   ) {
@@ -155,14 +152,14 @@ class Gossiper {
   #compareRings(node: NodeId, { digest }: Gossip): void {
     const own = ringDigest(this.ring);
     if (this.options.core.isBehind(digest, own)) {
-      this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node });
+      this.context.ref("ring_manager").tell("sendRing", { node });
     } else if (digest.epoch === own.epoch && digest.checksum !== own.checksum) {
       this.context.log.error(TWO_RINGS, { peer: node, epoch: own.epoch });
     }
   }
 
   #send(to: NodeId, gossip: Gossip): void {
-    this.context.ref<GossiperProtocol>({ node: to, actor: "gossiper" }).tell("gossip", {
+    this.context.ref({ node: to, actor: "gossiper" }).tell("gossip", {
       message: encodeGossip(gossip),
       wallMs: Math.trunc(this.context.environment.clock.wall()),
       gcRounds: this.options.gcRounds.report(),
@@ -173,10 +170,10 @@ class Gossiper {
   #publish(changes: readonly LivenessChange[]): void {
     for (const { node, liveness } of changes) {
       this.context.log.info(`a member is ${liveness}`, { peer: node });
-      const coordinator = this.context.ref<CoordinatorProtocol>("coordinator");
+      const coordinator = this.context.ref("coordinator");
       coordinator.tell("liveness", { node, liveness });
       if (liveness === "down") coordinator.tell("peerLost", { node });
-      if (liveness === "alive") this.context.ref<HandoffProtocol>("handoff").tell("round", {});
+      if (liveness === "alive") this.context.ref("handoff").tell("round", {});
     }
   }
 }

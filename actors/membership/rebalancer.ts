@@ -7,21 +7,14 @@
  * of them loses the vote. `actors/repair/refiller.ts` copies the data.
  */
 
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
-import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ballot } from "../dynamo/ring/paxos.ts";
 import { isGone, type MoveReport, MOVES_CORE, nextRing } from "../dynamo/ring/moves.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { propose } from "./vote.ts";
-import { storeOf } from "../messages/directory.ts";
-
-export type RebalancerProtocol = {
-  /** Propose the next step of a membership change. Sent by the rebalancer's own timer. */
-  drive: [Record<never, never>, void];
-};
+import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
+import type { RebalancerProtocol } from "../messages/ring_protocol.ts";
 
 /** Logged after each vote on a step of a membership change. The simulator reads this message to follow the change. */
 export const VOTED = "voted on a membership change";
@@ -44,7 +37,7 @@ const DRIVE_MS = 500;
 const IDLE_MS = 1_000;
 const ASK = { timeoutMs: 2_000 };
 
-export function rebalancer(options: RebalancerOptions): ActorSpec<RebalancerProtocol> {
+export function rebalancer(options: RebalancerOptions): NodeActor<RebalancerProtocol> {
   return {
     name: "rebalancer",
     start(context) {
@@ -60,7 +53,7 @@ export function rebalancer(options: RebalancerOptions): ActorSpec<RebalancerProt
   };
 }
 
-type RebalancerContext = ActorContext<RebalancerProtocol>;
+type RebalancerContext = NodeContext<RebalancerProtocol>;
 
 /**
  * Proposes the next step of a membership change, if this node is the first live member in the ring. Returns whether a
@@ -73,7 +66,7 @@ async function drive(
 ): Promise<boolean> {
   const ring = ringOf();
   if (ring.change === null) return false;
-  const news = await context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK).catch(() => []);
+  const news = await context.ref("gossiper").ask("describe", {}, ASK).catch(() => []);
   const alive = news.filter(({ liveness }) => liveness === "alive").map((member) => member.node);
   if (core.chooseDriver(ring, alive) !== node) return true;
   const next = nextRing(ring, await askForReports(context, ring), core);
@@ -94,7 +87,7 @@ export async function holdsNothing(
   node: NodeId | null,
   since: number,
 ): Promise<boolean> {
-  const hintStore = refs.ref<HintStoreProtocol>(node === null ? "hint_store" : { node, actor: "hint_store" });
+  const hintStore = refs.ref(node === null ? "hint_store" : { node, actor: "hint_store" });
   const weights = await storeOf(refs, node).ask("weigh", {}, ASK).catch(() => null);
   const hints = await hintStore.ask("left", {}, ASK).catch(() => null);
   return weights?.partitions.length === 0 && hints?.count === 0 && hints.epoch >= since;

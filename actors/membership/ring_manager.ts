@@ -5,10 +5,8 @@
  */
 
 import { EngineError } from "../../storage/engine/engine.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Handlers } from "../runtime/messages.ts";
-import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import {
   type Acceptor,
@@ -28,6 +26,7 @@ import { isLeaving } from "../dynamo/ring/moves.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { decodeRing, encodeRing, ringDigest } from "../dynamo/ring/ring_codec.ts";
 import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 /** Functions that a test can replace to plant a bug. */
 export const RING_MANAGER_CORE = { learnRing, onAccept, onPrepare };
@@ -54,16 +53,13 @@ const ABSTAINS = noVote("its journal was damaged or is an older copy, and may ha
 const FORGETFUL = noVote("it cannot save a vote on its disk now");
 const UNFENCED = noVote("its store does not say whether it holds data");
 
-export function ringManager(options: RingManagerOptions): ActorSpec<RingManagerProtocol> {
+export function ringManager(options: RingManagerOptions): NodeActor<RingManagerProtocol> {
   return { name: "ring_manager", start: (context) => new RingManager(options, context).handlers() };
 }
 
 const UNABLE: Refusal = { ok: false, code: "unavailable", message: "this node cannot save a new ring now" };
 
-type Subscriber = { ring: [{ ring: Ring }, void] };
 const SUBSCRIBERS = ["peers", "replica_store", "gossiper", "coordinator"] as const;
-
-type Inquirer = { inquire: [Record<never, never>, void] };
 
 class RingManager {
   #vote: Acceptor;
@@ -76,7 +72,7 @@ class RingManager {
    */
   #isInDoubt = false;
 
-  constructor(readonly options: RingManagerOptions, readonly context: ActorContext<RingManagerProtocol>) {
+  constructor(readonly options: RingManagerOptions, readonly context: NodeContext<RingManagerProtocol>) {
     this.#vote = options.load();
     this.#fencedAt = context.environment.clock.now();
     options.onCurrent(this.#current());
@@ -91,7 +87,7 @@ class RingManager {
       current: () => this.#current(),
       sendRing: ({ node }) => {
         const ring = encodeRing(this.#vote.ring);
-        this.context.ref<RingManagerProtocol>({ node, actor: "ring_manager" }).tell("learn", { ring });
+        this.context.ref({ node, actor: "ring_manager" }).tell("learn", { ring });
       },
       learn: (body) => this.#onLearn(body.ring),
       prepare: (request) => this.#onPrepare(request),
@@ -203,12 +199,12 @@ class RingManager {
 
   #tellSubscribers(): void {
     const { ring } = this.#vote;
-    for (const actor of SUBSCRIBERS) this.context.announce<Subscriber, "ring">(actor, "ring", { ring });
+    for (const actor of SUBSCRIBERS) this.context.announce(actor, "ring", { ring });
   }
 
   /** Asks the replica store to block client writes if it is empty. Returns whether it has data; null if no reply. */
   async #raiseFence(): Promise<boolean | null> {
-    const store = this.context.ref<ReplicaStoreProtocol>("replica_store");
+    const store = this.context.ref("replica_store");
     const asked = store.ask("fence", { raised: true, ifEmpty: true }, { timeoutMs: 2_000 });
     const reply = await asked.catch(() => null);
     return reply === null ? null : reply.holdsData;
@@ -218,7 +214,7 @@ class RingManager {
   #setFence(): void {
     const raised = this.#vote.fenced !== null || this.#isInDoubt;
     const fence = { raised, ifEmpty: false };
-    this.context.announce<ReplicaStoreProtocol, "fence">("replica_store", "fence", fence);
+    this.context.announce("replica_store", "fence", fence);
   }
 
   async #onTick(): Promise<void> {
@@ -230,6 +226,6 @@ class RingManager {
     if (this.#vote.fenced === null || now - this.#fencedAt < FENCE_LEASE_MS) return;
     this.#fencedAt = now;
     this.context.log.warn("a vote has blocked writes for too long; asking for its outcome");
-    this.context.ref<Inquirer>("operator").tell("inquire", {});
+    this.context.ref("operator").tell("inquire", {});
   }
 }

@@ -4,8 +4,7 @@
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { ActorContext } from "../runtime/actor.ts";
-import type { AskKind, Body, Protocol, Ref, Reply } from "../runtime/messages.ts";
+import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import { type Ballot, ballotAbove } from "../dynamo/ring/paxos.ts";
 import {
   Proposal,
@@ -16,8 +15,9 @@ import {
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { encodeRing } from "../dynamo/ring/ring_codec.ts";
+import type { NodeContext } from "../messages/directory.ts";
 
-export type VoteContext = Pick<ActorContext<Protocol>, "ref" | "environment">;
+export type VoteContext = Pick<NodeContext, "ref" | "environment">;
 
 /** The timeout for each of the two Paxos phases of a vote on the next ring. */
 export const PHASE_MS = 3_000;
@@ -37,7 +37,7 @@ export function propose(
   const { promise, resolve } = Promise.withResolvers<ProposalOutcome>();
   const managers = input.ring.members.map(({ id }) => ({
     id,
-    manager: context.ref<RingManagerProtocol>({ node: id, actor: "ring_manager" }),
+    manager: context.ref({ node: id, actor: "ring_manager" }),
   }));
   const askAll = <K extends "prepare" | "accept">(
     kind: K,
@@ -94,9 +94,9 @@ function askMember<K extends AskKind<RingManagerProtocol>>(
 /** Sends a chosen ring to this node first, then to the members in the ring, and last to former members. */
 function spread(context: VoteContext, before: Ring, ring: Ring): void {
   const bytes = encodeRing(ring);
-  context.ref<RingManagerProtocol>("ring_manager").tell("learn", { ring: bytes });
+  context.ref("ring_manager").tell("learn", { ring: bytes });
   const ids = new Set([...ring.members, ...before.members].map(({ id }) => id));
   for (const id of ids) {
-    context.ref<RingManagerProtocol>({ node: id, actor: "ring_manager" }).tell("learn", { ring: bytes });
+    context.ref({ node: id, actor: "ring_manager" }).tell("learn", { ring: bytes });
   }
 }

@@ -2,7 +2,6 @@
  * The messages of the coordinator: requests from the listener and from other coordinators, and answers from replicas.
  */
 
-import type { Address } from "../runtime/messages.ts";
 import type { Traced } from "../runtime/tracing.ts";
 import type { VersionAnswer } from "./store_protocol.ts";
 import type { ReplicaWrite } from "./key_requests.ts";
@@ -39,6 +38,7 @@ import {
 } from "../../storage/util/binary.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type Failure, FAILURE_CODES } from "../dynamo/quorum/failure.ts";
+import type { ReplyAddress } from "./directory.ts";
 
 /** A read that met its quorum. If `values` is empty, the key does not exist. */
 export interface GetSuccess extends Shown {
@@ -71,7 +71,7 @@ export type PutOutcome = PutSuccess | GetSuccess | Failure;
 /** The sender of a request, which gets the outcome. */
 export interface Origin {
   /** The actor that sent the request, for example the listener of this node or the coordinator of another node. */
-  readonly origin: Address;
+  readonly origin: ReplyAddress;
   /** A number that the sender chooses. It is sent back with the outcome, so that the sender can find its request. */
   readonly ticket: number;
 }

@@ -1,5 +1,7 @@
 /** The messages of the actors that repair replicas, and their parts of the status report. */
 
+import type { OriginProtocol } from "./coordinator_protocol.ts";
+
 /** The refiller's part of the node's status report. */
 export type CopyStatus = {
   /** The number of bytes that this actor has fetched from other owners of partitions since it started. */
@@ -35,4 +37,18 @@ export type RepairStatus = {
   /** The number of keys that anti-entropy has updated on at least one of the two compared owners. */
   readonly keysRepaired: number;
   readonly bytesExchanged: number;
+};
+
+export type AntiEntropyProtocol = {
+  /** Compare all shared partitions with their other owners. Sent by the actor's own timer. */
+  round: [Record<never, never>, void];
+  describe: [Record<never, never>, RepairStatus];
+  partitions: [Record<never, never>, readonly PartitionHealth[]];
+};
+
+export type ExpirerProtocol = OriginProtocol & {
+  /** Delete the values that have expired. Sent by the expirer's own timer. */
+  look: [Record<never, never>, void];
+  /** Fail the requests whose deadline has passed. Sent by the expirer's own timer. */
+  tick: [Record<never, never>, void];
 };

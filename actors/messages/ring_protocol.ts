@@ -43,3 +43,8 @@ export type RingManagerProtocol = ProtocolOf<typeof RING_MANAGER_MESSAGES> & {
   /** Check whether a vote on the next ring has blocked client writes for too long. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];
 };
+
+export type RebalancerProtocol = {
+  /** Propose the next step of a membership change. Sent by the rebalancer's own timer. */
+  drive: [Record<never, never>, void];
+};

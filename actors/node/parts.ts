@@ -1,7 +1,6 @@
 /** Connects the actors of a node with each other and with its journal. */
 
 import { Access } from "../admin/access.ts";
-import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { backUp, type BackupSource } from "./backup.ts";
 import { joinRequestStore, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
 import type { ProcessStart } from "../dynamo/gossip/facts.ts";
@@ -14,7 +13,6 @@ import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import { Budget } from "../runtime/budget.ts";
 import { GcRounds, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
-import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import { processMetrics } from "../../storage/env/real/process.ts";
@@ -25,6 +23,7 @@ import { ownFlags } from "../admin/server_command.ts";
 import * as passwords from "../../storage/env/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
+import type { NodeDirectory, NodeSystem } from "../messages/directory.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
@@ -48,7 +47,7 @@ export interface NodeServices {
   readonly access: Access;
   readonly state: NodeState;
   readonly tracer: Tracer;
-  readonly system: ActorSystem;
+  readonly system: NodeSystem;
 }
 
 /** The parts of a node that use the network. `net/server/socket_actors.ts` provides them. */
@@ -80,14 +79,14 @@ export function createServices(
     const facts = { startNumber: journal.startNumber, tombstoneRound: gcRounds.announced };
     env.log.error(trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
     gcRounds.forgetReports();
-    const told = system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
+    const told = system.ref("replica_store").tell("loseAll", {});
     // The store must handle `loseAll` before it serves data again. If the store's mailbox is full, crash the store: a
     // restart also marks its partitions as outdated.
     if (told === "overloaded") system.crash("replica_store", new Error(OLDER_COPY));
   };
   const budget = new Budget(env.clock);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
-  const system = new ActorSystem({ node, environment: env, tracer });
+  const system = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
   const save = async (users: Uint8Array) => {
     try {
       await journal.set(USERS, users);
@@ -241,7 +240,7 @@ function createBackupSource({ settings, env, journal, state, system }: NodeServi
     environment: env,
     journal,
     async copyStore(directory, onProgress) {
-      const store = system.ref<ReplicaStoreProtocol>("replica_store");
+      const store = system.ref("replica_store");
       const { copied } = await store.ask("copyStore", { directory, onProgress }, { timeoutMs: 5_000 });
       return await copied;
     },
@@ -289,7 +288,7 @@ export async function onForgotten(
     // mark is harmful: if two owners both have outdated copies, they merge these copies, and deleted values come back.
     if (!journal.hasOutlived(startNumber)) await state.trust.note({ kind: "forgotStart" });
     await journal.outlive(start);
-    system.ref<GossiperProtocol>("gossiper").tell("outlive", { startNumber: journal.startNumber });
+    system.ref("gossiper").tell("outlive", { startNumber: journal.startNumber });
     for (const { id } of state.ring.members) state.dial(id);
   } catch (error) {
     // The other members refuse this node's handshakes until the save succeeds. Each refusal retries the save.

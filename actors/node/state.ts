@@ -7,12 +7,10 @@ import type { CurrentRing } from "../messages/ring_protocol.ts";
 import { HASH_NAME, type Member, type Ring } from "../dynamo/ring/ring.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { ActorSystem } from "../runtime/system.ts";
 import type { Transport } from "../runtime/messages.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { holdsNothing } from "../membership/rebalancer.ts";
-import type { PortProtocol } from "../messages/coordinator_protocol.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import { loadAddress, saveAddress } from "./saved_addresses.ts";
 import type { About, Facts, NodeFacts } from "../dynamo/gossip/facts.ts";
@@ -23,6 +21,7 @@ import { atStart, type PlaceInRing } from "../dynamo/recovery/trust.ts";
 import { JournalTrustKeeper } from "./trust_keeper.ts";
 import { savedTrust } from "./trust_record.ts";
 import type { Settings } from "./options.ts";
+import type { NodeSystem, PortName } from "../messages/directory.ts";
 
 /**
  * If a member reports for this long that another process has this node's id, this node stops. At first the report may
@@ -58,7 +57,7 @@ export class NodeState {
   /** True if the node was leaving the cluster, is no longer a member, and is now stopping. */
   isDeparting = false;
   /** The names of the actors that serve clients. */
-  ports: readonly string[] = ["listener"];
+  ports: readonly PortName[] = ["listener"];
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
   readonly trust: JournalTrustKeeper;
@@ -204,7 +203,7 @@ export class NodeState {
 
   /** Returns the metrics for the node's status report that concern the whole process, and not a single actor. */
   metrics(
-    system: ActorSystem,
+    system: NodeSystem,
     others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "certificates" | "traces">,
   ): RuntimeMetrics {
     const { deadLetters, remoteLost, perActor } = system.stats();
@@ -243,10 +242,10 @@ export const DRAIN_MS = 5_000;
 const DRAIN_POLL_MS = 20;
 
 /** Wait until the requests under way have ended, for at most `drainMs`. */
-export async function drain(state: NodeState, system: ActorSystem, drainMs: number): Promise<void> {
+export async function drain(state: NodeState, system: NodeSystem, drainMs: number): Promise<void> {
   state.condition = "draining";
   const { clock } = state.environment;
-  const ports = state.ports.map((name) => system.ref<PortProtocol>(name));
+  const ports = state.ports.map((name) => system.ref(name));
   const until = clock.now() + drainMs;
   while (clock.now() < until) {
     const drained = await Promise.all(
@@ -258,7 +257,7 @@ export async function drain(state: NodeState, system: ActorSystem, drainMs: numb
 }
 
 /** Stop this node at once, because it would harm the cluster if it went on. */
-export function end(state: NodeState, system: ActorSystem, reason: string): void {
+export function end(state: NodeState, system: NodeSystem, reason: string): void {
   state.stopReason = reason;
   state.environment.log.error("this node stops", { reason });
   void system.stop();
@@ -268,7 +267,7 @@ export function end(state: NodeState, system: ActorSystem, reason: string): void
  * Stop this node, because it was leaving the cluster and is no longer a member. If the node has no data, it has left as
  * planned, and it answers the requests under way first. If it still has data, an operator has removed it by force.
  */
-export async function depart(state: NodeState, system: ActorSystem): Promise<void> {
+export async function depart(state: NodeState, system: NodeSystem): Promise<void> {
   if (state.isDeparting) return;
   state.isDeparting = true;
   const isEmpty = await holdsNothing(system, null, 0);

@@ -25,6 +25,7 @@ import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import { replicaStore } from "../replica_store/replica_store.ts";
 import { ringManager, type RingManagerOptions } from "../membership/ring_manager.ts";
 import type { SupervisorSpec } from "../runtime/supervisor.ts";
+import type { NodeDirectory } from "../messages/directory.ts";
 
 /** The process ends if actors restart more than `restarts` times within `withinMs`. */
 export const INTENSITY = { restarts: 10, withinMs: 30_000 } as const;
@@ -32,7 +33,7 @@ export const INTENSITY = { restarts: 10, withinMs: 30_000 } as const;
 export interface NodeParts {
   readonly ringManager: RingManagerOptions;
   readonly replicaStore: ReplicaStoreOptions;
-  readonly peers: AnyActorSpec;
+  readonly peers: AnyActorSpec<NodeDirectory>;
   readonly gossiper: GossiperOptions;
   readonly refiller: RefillerOptions;
   readonly expirer: ExpirerOptions;
@@ -46,10 +47,10 @@ export interface NodeParts {
   readonly keyLister: KeyListerOptions;
   readonly lead: LeadOptions;
   readonly operator: OperatorOptions;
-  readonly listeners: readonly AnyActorSpec[];
+  readonly listeners: readonly AnyActorSpec<NodeDirectory>[];
 }
 
-export function nodeTree(parts: NodeParts): SupervisorSpec {
+export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
   return {
     name: "node",
     strategy: "one-for-one",

@@ -17,19 +17,12 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Budget } from "../runtime/budget.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
 import { askForRoots, between, exchange, isEqual } from "./exchange.ts";
-import type { PartitionHealth, RepairStatus } from "../messages/repair_protocol.ts";
-
-export type AntiEntropyProtocol = {
-  /** Compare all shared partitions with their other owners. Sent by the actor's own timer. */
-  round: [Record<never, never>, void];
-  describe: [Record<never, never>, RepairStatus];
-  partitions: [Record<never, never>, readonly PartitionHealth[]];
-};
+import type { AntiEntropyProtocol, PartitionHealth, RepairStatus } from "../messages/repair_protocol.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 /** The decision functions of anti-entropy. A test can replace one with a faulty version to simulate a bug. */
 export const ANTI_ENTROPY_CORE = { choosePartners, exchange, isEqual };
@@ -53,7 +46,7 @@ const ROUND_MS = 2_000;
 /** Anti-entropy repairs a partition under continuous writes only at this interval: its replicas always differ a bit. */
 const BUSY_MS = 20_000;
 
-export function antiEntropy(options: AntiEntropyOptions): ActorSpec<AntiEntropyProtocol> {
+export function antiEntropy(options: AntiEntropyOptions): NodeActor<AntiEntropyProtocol> {
   return {
     name: "anti_entropy",
     reentrant: true,
@@ -86,7 +79,7 @@ class AntiEntropy {
   #shared: readonly (readonly Pair[])[] = [];
   readonly #counts = { exchanges: 0, failures: 0, keysRepaired: 0, bytesExchanged: 0 };
 
-  constructor(readonly options: AntiEntropyOptions, readonly context: ActorContext<AntiEntropyProtocol>) {}
+  constructor(readonly options: AntiEntropyOptions, readonly context: NodeContext<AntiEntropyProtocol>) {}
 
   async round(): Promise<void> {
     const { epoch } = this.options.ring();

@@ -5,7 +5,8 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
-import { ANTI_ENTROPY_CORE, antiEntropy, type AntiEntropyProtocol } from "./anti_entropy.ts";
+import { ANTI_ENTROPY_CORE, antiEntropy } from "./anti_entropy.ts";
+import type { AntiEntropyProtocol } from "../messages/repair_protocol.ts";
 
 const members = [0, 1, 2].map((index) => ({
   id: `0${index}`.repeat(16),

@@ -39,12 +39,10 @@
  * handles old copies in a restored directory or a damaged store.
  */
 
-import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import { type Hashes, NO_HASHES, type RemovableKey } from "../messages/removal_protocol.ts";
 import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import {
@@ -56,7 +54,7 @@ import {
   type GcStep,
   nextRound,
 } from "../messages/collector_protocol.ts";
-import { storeOf } from "../messages/directory.ts";
+import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 
 export interface CollectorOptions {
   readonly node: NodeId;
@@ -70,7 +68,7 @@ const ASK = { timeoutMs: 5_000 };
 const LONG = { timeoutMs: 20_000 };
 const MOST_LISTED = 16_384;
 
-export function collector(options: CollectorOptions): ActorSpec<CollectorProtocol> {
+export function collector(options: CollectorOptions): NodeActor<CollectorProtocol> {
   return {
     name: "collector",
     // Make the actor reentrant, so that a request that times out fails only its handler and does not crash the actor.
@@ -101,7 +99,7 @@ class Collector {
   #says = "";
   #waitedFor: readonly NodeId[] = [];
 
-  constructor(readonly options: CollectorOptions, readonly context: ActorContext<CollectorProtocol>) {}
+  constructor(readonly options: CollectorOptions, readonly context: NodeContext<CollectorProtocol>) {}
 
   describe(): CollectionStatus {
     const { gcRounds, ring } = this.options;
@@ -174,7 +172,7 @@ class Collector {
   ): Promise<Map<NodeId, CollectorProtocol[K][1]>> {
     const answers = new Map<NodeId, CollectorProtocol[K][1]>();
     await Promise.all(ring.members.map(async ({ id }) => {
-      const other = this.context.ref<CollectorProtocol>({ node: id, actor: "collector" });
+      const other = this.context.ref({ node: id, actor: "collector" });
       const answer = await other.ask(kind, bodyOf(id) as never, patience).catch(() => null);
       if (answer !== null) answers.set(id, answer as CollectorProtocol[K][1]);
     }));
@@ -220,7 +218,7 @@ class Collector {
   }
 
   async close(round: number): Promise<boolean> {
-    const hints = this.context.ref<HintStoreProtocol>("hint_store");
+    const hints = this.context.ref("hint_store");
     return (await hints.ask("close", { round }, ASK)).isClosed;
   }
 

@@ -28,9 +28,8 @@ import {
   type TreeProtocol,
 } from "../messages/tree_protocol.ts";
 import { equalBytes, toHex } from "../../storage/util/bytes.ts";
-import type { ActorContext } from "../runtime/actor.ts";
 import { sleep } from "../../storage/env/sleep.ts";
-import type { Body, Protocol, Reply } from "../runtime/messages.ts";
+import type { Body, Reply } from "../runtime/messages.ts";
 import type { Budget } from "../runtime/budget.ts";
 import {
   type Difference,
@@ -39,7 +38,7 @@ import {
   keyDifferences,
 } from "../dynamo/merkle/difference.ts";
 import { type Cut, decodeDigest, isSameCut } from "../dynamo/merkle/digest.ts";
-import { storeOf } from "../messages/directory.ts";
+import { type NodeContext, storeOf } from "../messages/directory.ts";
 
 /** A replica store on this node or another one. A request to the store rejects if it is not answered in time. */
 export interface Side {
@@ -64,7 +63,7 @@ export function lacksMost([mine, theirs]: Roots): boolean {
 
 /** Asks two owners for the root digests of up to `TREE_ITEMS` partitions. `ok` is false if one does not answer. */
 export async function askForRoots(
-  context: Pick<ActorContext<Protocol>, "ref">,
+  context: Pick<NodeContext, "ref">,
   owner: NodeId,
   asked: Body<TreeProtocol, "treeRoots">,
 ): Promise<{ readonly ok: boolean; readonly roots: readonly Roots[] }> {
@@ -77,7 +76,7 @@ export async function askForRoots(
 }
 
 export function between(
-  context: Pick<ActorContext<Protocol>, "ref" | "environment">,
+  context: Pick<NodeContext, "ref" | "environment">,
   owner: NodeId,
   budget: Pick<Budget, "spend">,
 ): Pick<ExchangeOptions, "mine" | "theirs" | "pause" | "spend"> {

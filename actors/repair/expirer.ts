@@ -10,22 +10,16 @@
  * These mark it as the remains of an expired value, which hide no later change (`actors/dynamo/object/conflicts.ts`).
  */
 
-import type { GetSuccess, OriginProtocol } from "../messages/coordinator_protocol.ts";
+import type { GetSuccess } from "../messages/coordinator_protocol.ts";
 import { decodeSeen } from "../dynamo/object/context.ts";
 import { descends } from "../dynamo/object/version_vector.ts";
-import type { ExpiredKey, ReplicaStoreProtocol } from "../messages/store_protocol.ts";
+import type { ExpiredKey } from "../messages/store_protocol.ts";
 import { CoordinatorClient } from "../kv/coordinator_client.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Budget } from "../runtime/budget.ts";
-
-export type ExpirerProtocol = OriginProtocol & {
-  /** Delete the values that have expired. Sent by the expirer's own timer. */
-  look: [Record<never, never>, void];
-  /** Fail the requests whose deadline has passed. Sent by the expirer's own timer. */
-  tick: [Record<never, never>, void];
-};
+import type { ExpirerProtocol } from "../messages/repair_protocol.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 /** Decisions that a test can replace to plant a bug. */
 export const EXPIRER_CORE = {
@@ -50,7 +44,7 @@ export interface ExpirerOptions {
 const LOOK_MS = 1_000;
 const ASK = { timeoutMs: 5_000 };
 
-export function expirer(options: ExpirerOptions): ActorSpec<ExpirerProtocol> {
+export function expirer(options: ExpirerOptions): NodeActor<ExpirerProtocol> {
   return {
     name: "expirer",
     reentrant: true, // so that it gets the coordinator's answers while it looks for expired values
@@ -67,10 +61,10 @@ export function expirer(options: ExpirerOptions): ActorSpec<ExpirerProtocol> {
 
 async function lookAll(
   options: ExpirerOptions,
-  context: ActorContext<ExpirerProtocol>,
+  context: NodeContext<ExpirerProtocol>,
   coordinator: CoordinatorClient,
 ): Promise<void> {
-  const store = context.ref<ReplicaStoreProtocol>("replica_store");
+  const store = context.ref("replica_store");
   for (;;) {
     const nowMs = options.wallMs();
     const step = nowMs === null ? null : await store.ask("expired", { nowMs }, ASK).catch(() => null);

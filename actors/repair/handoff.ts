@@ -17,22 +17,14 @@
  * A node that leaves the cluster cannot wait until the targets return, so it gives its hints to members that stay.
  */
 
-import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { standInsOf } from "../dynamo/ring/preference_list.ts";
-import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Budget } from "../runtime/budget.ts";
 import { isGone, isStaying } from "../dynamo/ring/moves.ts";
 import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type {
-  HandoffProtocol,
-  Hint,
-  HintFate,
-  HintPage,
-  HintStoreProtocol,
-} from "../messages/handoff_protocol.ts";
+import type { HandoffProtocol, Hint, HintFate, HintPage } from "../messages/handoff_protocol.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 /** The functions that make the handoff's decisions. A test can replace one of them to simulate a bug. */
 export const HANDOFF_CORE = {
@@ -80,7 +72,7 @@ const ROUND_MS = 1_000;
 const DELIVER_MS = 5_000;
 const ASK = { timeoutMs: 5_000 };
 
-export function handoff(options: HandoffOptions): ActorSpec<HandoffProtocol> {
+export function handoff(options: HandoffOptions): NodeActor<HandoffProtocol> {
   return {
     name: "handoff",
     reentrant: true,
@@ -97,14 +89,14 @@ interface RingAndLiveness {
 }
 
 class Handoff {
-  constructor(readonly options: HandoffOptions, readonly context: ActorContext<HandoffProtocol>) {}
+  constructor(readonly options: HandoffOptions, readonly context: NodeContext<HandoffProtocol>) {}
 
   /** Delivers the hints for targets that are alive or no longer members, and all hints if this node is leaving. */
   async deliverAll(): Promise<void> {
-    const hints = this.context.ref<HintStoreProtocol>("hint_store");
+    const hints = this.context.ref("hint_store");
     const targets = await hints.ask("targets", {}, ASK).catch(() => []);
     if (targets.length === 0) return;
-    const gossiper = this.context.ref<GossiperProtocol>("gossiper");
+    const gossiper = this.context.ref("gossiper");
     const news = await gossiper.ask("describe", {}, ASK).catch(() => []);
     const ring = this.options.ring();
     const alive = new Set(news.filter(({ liveness }) => liveness === "alive").map(({ node }) => node));
@@ -119,7 +111,7 @@ class Handoff {
   /** Delivers the hints for a target in batches. Stops after a batch in which a hint could not be delivered. */
   async #deliverTo(target: NodeId, known: RingAndLiveness): Promise<void> {
     const { budget, core } = this.options;
-    const store = this.context.ref<HintStoreProtocol>("hint_store");
+    const store = this.context.ref("hint_store");
     let after: Uint8Array | null = null;
     let delivered = 0;
     let outdated = 0;
@@ -173,7 +165,7 @@ class Handoff {
   /** Sends a hint. The recipients store the write, or keep it as a hint for the node `keepFor` if that is not null. */
   #send(hint: Hint, recipients: readonly NodeId[], keepFor: NodeId | null, epoch: number): Promise<HintFate> {
     const deadline = this.context.environment.clock.now() + DELIVER_MS;
-    return this.context.ref<CoordinatorProtocol>("coordinator")
+    return this.context.ref("coordinator")
       .ask("deliver", { ...hint, epoch, recipients, keepFor, deadline }, { timeoutMs: DELIVER_MS })
       .catch(() => "failed");
   }

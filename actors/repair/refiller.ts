@@ -28,12 +28,10 @@ import type { Standing } from "../messages/removal_protocol.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList } from "../dynamo/ring/ring.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Protocol } from "../runtime/messages.ts";
 import type { Budget } from "../runtime/budget.ts";
 import { askForRoots, between, exchange, isEqual, lacksMost } from "./exchange.ts";
-import { storeOf } from "../messages/directory.ts";
+import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 
 /** Decisions that a test can replace to plant a bug. */
@@ -48,7 +46,7 @@ export interface RefillerOptions {
 const REFILL_MS = 1_000;
 const ASK = { timeoutMs: 5_000 };
 
-export function refiller(options: RefillerOptions): ActorSpec<RefillerProtocol> {
+export function refiller(options: RefillerOptions): NodeActor<RefillerProtocol> {
   return {
     name: "refiller",
     reentrant: true, // so that it answers `describe` during a refill
@@ -88,7 +86,7 @@ const SILENT: RefillSource = { epoch: -1, same: new Set() };
 class Refill {
   fetchedBytes = 0;
 
-  constructor(readonly options: RefillerOptions, readonly context: ActorContext<RefillerProtocol>) {}
+  constructor(readonly options: RefillerOptions, readonly context: NodeContext<RefillerProtocol>) {}
 
   async run({ ring, losses }: Losses): Promise<void> {
     const { node, core } = this.options;
@@ -196,7 +194,7 @@ export function chooseRecovery(
  * records, and the affected partitions then refuse writes until all owners answer a later call of this function.
  */
 export async function resolveOutdated(
-  context: Pick<ActorContext<Protocol>, "ref">,
+  context: Pick<NodeContext, "ref">,
   node: NodeId,
   core: { readonly chooseRecovery: typeof chooseRecovery },
   { ring, outdated, damaged }: Losses,

@@ -32,10 +32,8 @@ import type { ReplicaStoreOptions } from "./options.ts";
 import type { Keep, ReplicaRead, ReplicaRequest } from "../messages/key_requests.ts";
 import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
 import { VersionCreator } from "./version_creator.ts";
-import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import { encodeHint, type HintRecord } from "./hint_record.ts";
 import { hasRoom } from "./hint_usage.ts";
@@ -47,6 +45,7 @@ import type {
   HintStoreProtocol,
   HintStoreStatus,
 } from "../messages/handoff_protocol.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 /** The functions that make the hint store's decisions. A test can replace one of them to simulate a bug. */
 export const HINT_STORE_CORE = {
@@ -78,7 +77,7 @@ export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
 const COUNT_RETRY_MS = 1_000;
 const INVALID = "its partition, round number or object is not valid";
 
-export function hintStore(options: HintStoreOptions): ActorSpec<HintStoreProtocol> {
+export function hintStore(options: HintStoreOptions): NodeActor<HintStoreProtocol> {
   return {
     name: "hint_store",
     async start(context) {
@@ -110,7 +109,7 @@ class HintStore {
 
   constructor(
     readonly options: HintStoreOptions,
-    readonly context: ActorContext<HintStoreProtocol>,
+    readonly context: NodeContext<HintStoreProtocol>,
     engine: Engine,
     readonly lossy: boolean,
   ) {
@@ -216,7 +215,7 @@ class HintStore {
   #misplaced({ epoch, from }: ReplicaRequest): { code: "wrong-epoch"; epoch: number } | null {
     if (epoch >= this.#ring.epoch) return null;
     if (from !== this.options.node) {
-      this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node: from });
+      this.context.ref("ring_manager").tell("sendRing", { node: from });
     }
     return { code: "wrong-epoch", epoch: this.#ring.epoch };
   }

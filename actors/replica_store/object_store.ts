@@ -9,14 +9,14 @@ import { counterOf, type VersionVector } from "../dynamo/object/version_vector.t
 import { Dots } from "../dynamo/object/dots.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
-import type { ActorContext } from "../runtime/actor.ts";
-import type { Protocol, Ref } from "../runtime/messages.ts";
+import type { Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Space, type Waiter } from "./commit_groups.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
 import { Records } from "./records.ts";
+import type { NodeContext } from "../messages/directory.ts";
 
 /** Why a store refuses a write. `epoch` is the epoch of the store's ring, and only set for the code `wrong-epoch`. */
 export interface StoreRefusal {
@@ -34,7 +34,7 @@ export class ObjectStore extends Records {
   constructor(
     readonly node: NodeId,
     engine: Engine,
-    readonly context: Pick<ActorContext<Protocol>, "environment" | "log" | "ref">,
+    readonly context: Pick<NodeContext, "environment" | "log" | "ref">,
     core: Pick<ReplicaStoreCore, "newWriterId" | "verifyValues">,
     space?: Space,
   ) {

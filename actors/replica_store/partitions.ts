@@ -11,11 +11,9 @@
  */
 
 import { EngineError } from "../../storage/engine/engine.ts";
-import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 import { sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
-import type { ActorContext } from "../runtime/actor.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
 import type { UpkeepKeys } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
@@ -24,6 +22,7 @@ import { OutdatedCopies } from "../dynamo/recovery/outdated.ts";
 import { Ownership, type Placement } from "../dynamo/ring/ownership.ts";
 import type { Losses, MoveProgress, ReplicaStoreProtocol, StoreWeights } from "../messages/store_protocol.ts";
 import type { Standing, StoreRun } from "../messages/removal_protocol.ts";
+import type { NodeContext } from "../messages/directory.ts";
 
 const LOSS_ID_BYTES = 8;
 const DROP_RETRY_MS = 10_000;
@@ -42,7 +41,7 @@ export class Partitions {
 
   constructor(
     readonly options: ReplicaStoreOptions,
-    readonly context: ActorContext<ReplicaStoreProtocol>,
+    readonly context: NodeContext<ReplicaStoreProtocol>,
     readonly objects: ObjectStore,
     readonly index: UpkeepKeys,
   ) {
@@ -166,7 +165,7 @@ export class Partitions {
     // The engine may still hold outdated records from an earlier time when this node owned these partitions.
     const left = this.objects.engine.partitions().filter((partition) => unfetched.has(partition));
     void this.outdated.add(left);
-    const self = this.context.ref<ReplicaStoreProtocol>("replica_store");
+    const self = this.context.ref("replica_store");
     for (const partition of left) self.tell("resolve", { partition, isRebuilt: true });
     this.dropOthers();
   }
@@ -311,7 +310,7 @@ export class Partitions {
   }
 
   #refill(): void {
-    this.context.ref<RefillerProtocol>("refiller").tell("refill", {});
+    this.context.ref("refiller").tell("refill", {});
   }
 
   #newId(): string {

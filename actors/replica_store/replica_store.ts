@@ -8,15 +8,12 @@
  */
 
 import type { Engine } from "../../storage/engine/engine.ts";
-import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { type StoredObject, withoutValues } from "../dynamo/object/object.ts";
 import { readCounter, replaces } from "../dynamo/object/simple.ts";
 import { compareDots } from "../dynamo/object/version_vector.ts";
-import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import { UpkeepKeys } from "./upkeep_index.ts";
 import { ObjectStore } from "./object_store.ts";
@@ -30,8 +27,9 @@ import { type Incoming, Merger } from "./merger.ts";
 import { Remover } from "./remover.ts";
 import { NO_DIGESTS, NO_KEYS, NO_OBJECTS, NO_PIECES, type TreeProtocol } from "../messages/tree_protocol.ts";
 import { type KeyStorage, VersionCreator } from "./version_creator.ts";
+import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
-export function replicaStore(options: ReplicaStoreOptions): ActorSpec<ReplicaStoreProtocol> {
+export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaStoreProtocol> {
   return {
     name: "replica_store",
     async start(context) {
@@ -58,7 +56,7 @@ class ReplicaStore {
 
   constructor(
     readonly options: ReplicaStoreOptions,
-    readonly context: ActorContext<ReplicaStoreProtocol>,
+    readonly context: NodeContext<ReplicaStoreProtocol>,
     engine: Engine,
   ) {
     const { node, core } = options;
@@ -79,7 +77,7 @@ class ReplicaStore {
     });
     // This store may have lost data. Tell the coordinator not to count the store's earlier acknowledgements towards W.
     if (options.trust.now.missing !== "nothing") {
-      context.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node });
+      context.ref("coordinator").tell("peerLost", { node });
     }
     const { damageAtOpen } = engine;
     if (damageAtOpen.length > 0) {
@@ -217,7 +215,7 @@ class ReplicaStore {
     if (!ownership.isMisplaced(request)) return null;
     const { epoch } = ownership.ring;
     if (request.epoch < epoch) {
-      this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node: request.from });
+      this.context.ref("ring_manager").tell("sendRing", { node: request.from });
     }
     return { code: "wrong-epoch", epoch };
   }

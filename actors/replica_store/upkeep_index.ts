@@ -8,12 +8,12 @@ import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { isDeleted } from "../dynamo/object/history.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { fromHex, toHex } from "../../storage/util/bytes.ts";
-import type { ActorContext } from "../runtime/actor.ts";
 import { ExpiryIndex } from "./expiry.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import { Trees } from "./trees.ts";
+import type { NodeContext } from "../messages/directory.ts";
 
 /** {@link KnownKeys} remembers at most `MOST_OF_ONE` keys per partition, and at most `MOST` keys in total. */
 const MOST_OF_ONE = 1_000;
@@ -37,7 +37,7 @@ export class UpkeepKeys {
   constructor(
     core: ReplicaStoreCore,
     objects: ObjectStore,
-    readonly context: Pick<ActorContext<ReplicaStoreProtocol>, "after">,
+    readonly context: Pick<NodeContext<ReplicaStoreProtocol>, "after">,
   ) {
     this.histories = new KnownKeys(core.hasLongHistory);
     this.expiry = new ExpiryIndex(objects);

@@ -1,16 +1,28 @@
 /** The types for writing an actor: {@link ActorSpec} describes it, and {@link ActorContext} connects it to its node. */
 
 import type { Environment, Log, Timer } from "../../storage/env/environment.ts";
-import type { Address, Body, Handlers, Kind, Protocol, Ref } from "./messages.ts";
+import type {
+  Accepting,
+  Address,
+  Body,
+  Directory,
+  Handlers,
+  Kind,
+  Name,
+  Protocol,
+  Ref,
+  RefMaker,
+  Serving,
+} from "./messages.ts";
 import type { Tracer } from "./tracing.ts";
 
 /**
  * Describes how to create an actor. The supervisor calls `start` again for each restart. The state of the actor lives
  * in the closure of `start`, so a restarted actor has only the state that it reads from disk.
  */
-export interface ActorSpec<P extends Protocol> {
-  /** The actor's name. No other actor of the node may have the same name. */
-  readonly name: string;
+export interface ActorSpec<P extends Protocol, D extends Directory = Directory> {
+  /** The actor's name, for which the directory `D` must list the protocol `P`. No other actor may have this name. */
+  readonly name: Serving<D, P>;
   /** How many messages may wait in the mailbox. Default `LIMITS.mailbox`. */
   readonly mailboxCapacity?: number;
   /**
@@ -23,11 +35,14 @@ export interface ActorSpec<P extends Protocol> {
    * Create an instance of the actor and return its handlers. While the returned promise is pending, messages wait in
    * the mailbox, and the supervisor does not start the next actor. If `start` throws or rejects, the start has failed.
    */
-  start(context: ActorContext<P>): Handlers<P> | Promise<Handlers<P>>;
+  start(context: ActorContext<P, D>): Handlers<P> | Promise<Handlers<P>>;
 }
 
-/** An {@link ActorSpec} for any protocol. */
-export interface AnyActorSpec extends Omit<ActorSpec<Protocol>, "start"> {
+/** An {@link ActorSpec} for any actor of the directory `D`. */
+export interface AnyActorSpec<D extends Directory = Directory>
+  extends Omit<ActorSpec<Protocol>, "name" | "start"> {
+  /** See {@link ActorSpec.name}. */
+  readonly name: Name<D>;
   /** See {@link ActorSpec.start}. */
   start(context: never): object;
 }
@@ -37,9 +52,9 @@ export interface AnyActorSpec extends Omit<ActorSpec<Protocol>, "start"> {
  * cancelled, and its pending `ask` calls reject with `aborted`. It can still send messages until its `onStop` tasks are
  * done. Messages that it sends after that are dropped, so a late callback cannot affect the restarted actor.
  */
-export interface ActorContext<P extends Protocol> {
+export interface ActorContext<P extends Protocol, D extends Directory = Directory> {
   /** A ref to this actor. */
-  readonly self: Ref<P>;
+  readonly self: Ref<P> & { readonly address: Address<Accepting<D, P>> };
   /** The clock, random numbers, the disk and the network. */
   readonly environment: Environment;
   /** The node's log. Every line also has the actor's name. */
@@ -47,14 +62,14 @@ export interface ActorContext<P extends Protocol> {
   /** Records the steps of traced requests. */
   readonly tracer: Tracer;
   /** Return a ref with which this actor sends messages to `to`: an address, or the name of an actor of this node. */
-  ref<Q extends Protocol>(to: string | Address): Ref<Q>;
+  readonly ref: RefMaker<D>;
   /** Send this actor a message after `delayMs`, even if its mailbox is full. Cancelling the timer prevents it. */
   after<K extends Kind<P>>(delayMs: number, kind: K, body: Body<P, K>): Timer;
   /**
    * Send a message to an actor of this node, even if its mailbox is full. Use it only for rare messages, such as a
    * new version of the ring. Never use it for messages whose number grows with the load.
    */
-  announce<Q extends Protocol, K extends Kind<Q>>(actor: string, kind: K, body: Body<Q, K>): void;
+  announce<N extends Name<D>, K extends Kind<D[N]>>(actor: N, kind: K, body: Body<D[N], K>): void;
   /**
    * Run `task` when this instance stops or crashes, before the actor is restarted. The task that was registered
    * last runs first, and each task is awaited before the next one runs. Errors are logged. Tasks may still send

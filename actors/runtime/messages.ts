@@ -5,10 +5,27 @@
  * derives the types of the handlers from this table, so a missing or mistyped handler does not compile. `tell` sends a
  * message without waiting for a reply, and `ask` waits. A message whose reply has the type `void` can only be sent with
  * `tell`.
+ *
+ * A directory is a second table, which gives the protocol of each actor. With a directory, a wrong name does not
+ * compile. Without one, every name is allowed, and the sender states the protocol: `ref<SomeProtocol>("name")`.
  */
 
 /** Maps each kind of message to `[body, reply]`. Declare a protocol as a `type`, not as an `interface`. */
 export type Protocol = { readonly [kind: string]: readonly [body: unknown, reply: unknown] };
+
+/** Maps the name of each actor to its protocol. Declare a directory as a `type`, not as an `interface`. */
+export type Directory = { readonly [name: string]: Protocol };
+
+/** The names of the actors in a directory. */
+export type Name<D extends Directory> = keyof D & string;
+
+/** The names of the actors that accept all messages of the protocol `P`. */
+export type Accepting<D extends Directory, P extends Protocol> = string extends keyof D ? string
+  : { [N in Name<D>]: D[N] extends P ? N : never }[Name<D>];
+
+/** The names that an actor may have if it handles exactly the messages of the protocol `P`. */
+export type Serving<D extends Directory, P extends Protocol> = string extends keyof D ? string
+  : { [N in Name<D>]: [D[N], P] extends [P, D[N]] ? N : never }[Name<D>];
 
 /** The message kinds of a protocol. */
 export type Kind<P extends Protocol> = keyof P & string;
@@ -25,11 +42,11 @@ export type Body<P extends Protocol, K extends Kind<P>> = P[K][0];
 export type Reply<P extends Protocol, K extends Kind<P>> = P[K][1];
 
 /** Identifies an actor. A ref to an address works in the same way for local and remote actors. */
-export interface Address {
+export interface Address<N extends string = string> {
   /** The node's id: 32 hex digits. */
   readonly node: string;
   /** The actor's name, unique on its node. */
-  readonly actor: string;
+  readonly actor: N;
 }
 
 /**
@@ -83,6 +100,14 @@ export interface Ref<P extends Protocol> {
   /** Send a message and wait for the reply. Rejects with an {@link AskError}. */
   ask<K extends AskKind<P>>(kind: K, body: Body<P, K>, options: AskOptions): Promise<Reply<P, K>>;
 }
+
+/**
+ * A function that returns a ref to `to`: an address, or the name of an actor of this node. The directory gives the
+ * protocol of the ref. Without a directory, the caller gives it as a type argument.
+ */
+export type RefMaker<D extends Directory> = string extends keyof D
+  ? <P extends Protocol>(to: string | Address) => Ref<P>
+  : <N extends Name<D>>(to: N | Address<N>) => Ref<D[N]>;
 
 /** A message between two nodes. */
 export interface Envelope {

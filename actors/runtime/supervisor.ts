@@ -15,13 +15,14 @@
 import type { AnyActorSpec } from "./actor.ts";
 import type { Environment, Log } from "../../storage/env/environment.ts";
 import { decide, type RestartHistory, type RestartPolicy } from "./restart_policy.ts";
+import type { Directory } from "./messages.ts";
 
 /** Describes a supervisor and its children, which are actors or other supervisors. */
-export interface SupervisorSpec extends RestartPolicy {
+export interface SupervisorSpec<D extends Directory = Directory> extends RestartPolicy {
   /** The supervisor's name, for logs and for the error if it gives up. */
   readonly name: string;
   /** The children. They start in this order and stop in reverse order. */
-  readonly children: readonly (AnyActorSpec | SupervisorSpec)[];
+  readonly children: readonly (AnyActorSpec<D> | SupervisorSpec<D>)[];
 }
 
 /** A child of a supervisor: an actor or another supervisor. */

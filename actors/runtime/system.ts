@@ -12,7 +12,7 @@ import { Asks, RemoteAsker } from "./asks.ts";
 import type { AnyActorSpec } from "./actor.ts";
 import { type ActorStats, Cell, type Host } from "./cell.ts";
 import type { Environment } from "../../storage/env/environment.ts";
-import type { Address, Envelope, Protocol, Ref, TellResult, Transport } from "./messages.ts";
+import type { Address, Directory, Envelope, Name, RefMaker, TellResult, Transport } from "./messages.ts";
 import { DeadLetters } from "./mailbox.ts";
 import { ActorRef } from "./ref.ts";
 import { Scheduler } from "./scheduler.ts";
@@ -43,8 +43,8 @@ export interface SystemStats {
   readonly asksPending: number;
 }
 
-/** The actors of one node. `net/api/actors_mod.ts` has an example. */
-export class ActorSystem {
+/** The actors of one node, whose names and protocols `D` lists. `net/api/actors_mod.ts` has an example. */
+export class ActorSystem<D extends Directory = Directory> {
   /**
    * Resolves when the system has ended. The reason is a text for people: `stopped`, or why the system could not
    * start, or why the root supervisor gave up.
@@ -81,9 +81,9 @@ export class ActorSystem {
    * actors before it are stopped, and this method rejects with the error. It also rejects if two actors have the
    * same name, or if the system was already started.
    */
-  async start(root: SupervisorSpec): Promise<void> {
+  async start(root: SupervisorSpec<D>): Promise<void> {
     if (this.#root !== undefined || this.#ending) throw new Error("this actor system was already started");
-    this.#root = this.#supervisor(root);
+    this.#root = this.#supervisor(root as SupervisorSpec);
     try {
       await this.#root.start((error) => void this.#terminate(errorMessage(error)));
     } catch (error) {
@@ -101,9 +101,7 @@ export class ActorSystem {
   }
 
   /** Return a ref to an actor. A string names an actor of this node. Messages sent through the ref have no sender. */
-  ref<P extends Protocol>(to: string | Address): Ref<P> {
-    return new ActorRef<P>(this.#host, to);
-  }
+  readonly ref: RefMaker<D> = ((to: string | Address) => new ActorRef(this.#host, to)) as RefMaker<D>;
 
   /** Set or replace the transport to other nodes. */
   setTransport(transport: Transport): void {
@@ -140,7 +138,7 @@ export class ActorSystem {
   }
 
   /** Crash an actor as if its handler had thrown `error`. Ignored if it is not running. Throws if it does not exist. */
-  crash(actorName: string, error: Error = new Error("a test made this actor crash")): void {
+  crash(actorName: Name<D>, error: Error = new Error("a test made this actor crash")): void {
     const cell = this.#cells.get(actorName);
     if (cell === undefined) throw new Error(`there is no actor ${actorName}`);
     cell.crash(error);

@@ -8,8 +8,10 @@
  * import { assert, assertEquals } from "@std/assert";
  *
  * type DividerProtocol = { divide: [{ by: number }, number] };
+ * // The directory maps each name to a protocol, so that a wrong name or message does not compile.
+ * type Actors = { divider: DividerProtocol };
  *
- * const divider: ActorSpec<DividerProtocol> = {
+ * const divider: ActorSpec<DividerProtocol, Actors> = {
  *   name: "divider",
  *   start: () => ({
  *     divide({ by }) {
@@ -20,14 +22,15 @@
  * };
  *
  * const node = "00000000000000000000000000000001";
- * const system = new ActorSystem({ node, environment: realEnvironment({ node, logLevel: "silent" }) });
+ * const environment = realEnvironment({ node, logLevel: "silent" });
+ * const system = new ActorSystem<Actors>({ node, environment });
  * await system.start({
  *   name: "root",
  *   strategy: "one-for-one",
  *   intensity: { restarts: 3, withinMs: 5000 },
  *   children: [divider],
  * });
- * const ref = system.ref<DividerProtocol>("divider");
+ * const ref = system.ref("divider");
  * const error = await ref.ask("divide", { by: 0 }, { timeoutMs: 1000 }).catch((error) => error);
  * assert(error instanceof AskError && error.code === "crashed");
  * assertEquals(await ref.ask("divide", { by: 2 }, { timeoutMs: 1000 }), 5);

@@ -28,9 +28,10 @@ import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
+import type { ActorName } from "../../actors/messages/directory.ts";
 
 /** The fault `crash` crashes one of these actors, chosen at random. */
-const ACTORS = [
+const ACTORS: readonly ActorName[] = [
   "ring_manager",
   "replica_store",
   "peers",

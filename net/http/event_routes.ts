@@ -2,11 +2,11 @@
 
 import { RecentHistory } from "../../actors/admin/recent_news.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
-import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { sleep } from "../../storage/env/sleep.ts";
-import { AskError, type Protocol, type Ref } from "../../actors/runtime/messages.ts";
+import { AskError, type Ref } from "../../actors/runtime/messages.ts";
 import type { HttpAnswer, SendText } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /** How often this node collects the cluster's status: `EVERY_MS` while a dashboard is open, otherwise `UNSEEN_MS`. */
 export const EVERY_MS = 3_000, UNSEEN_MS = 10_000;
@@ -83,9 +83,9 @@ export function overviewRoute(watcher: Watcher, look: () => void): Route {
 }
 
 export function stateRoute(
-  { ref, environment: { clock }, crash }: Pick<ActorContext<Protocol>, "ref" | "environment" | "crash">,
+  { ref, environment: { clock }, crash }: Pick<NodeContext, "ref" | "environment" | "crash">,
 ): Route {
-  const operator = ref<OperatorProtocol>("operator");
+  const operator = ref("operator");
   const sendState = async (send: SendText) => {
     const [status, cluster] = await Promise.all([
       operator.ask("status", {}, ASK),

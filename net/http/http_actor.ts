@@ -1,15 +1,12 @@
 /** The actor `http`: answers the requests at the HTTP port. */
 
 import type { Access } from "../../actors/admin/access.ts";
-import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
-import type { ActorSpec } from "../../actors/runtime/actor.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { ContextSeal } from "../../actors/kv/context_seal.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { Kv } from "../../actors/kv/kv.ts";
-import type { PortProtocol } from "../../actors/messages/coordinator_protocol.ts";
 import { type Admission, admit } from "./admission.ts";
 import { batchRoute } from "./batch_route.ts";
 import { overviewRoute, stateRoute, Watcher } from "./event_routes.ts";
@@ -27,13 +24,8 @@ import { readQuery, splitTarget } from "./parameters.ts";
 import { type Route, route, Routes } from "./route.ts";
 import { SlowRequests, slowRequestsRoute } from "./slow_requests.ts";
 import { refuseUnread } from "./unread_input.ts";
-
-export type HttpProtocol = PortProtocol & {
-  /** End requests whose deadline has passed, and adjust how many requests are traced. Sent by a timer. */
-  tick: [Record<never, never>, void];
-  /** Send an overview of the cluster to the dashboards. Sent by a timer, and when a dashboard is opened. */
-  look: [Record<never, never>, void];
-};
+import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
+import type { NodeActor } from "../../actors/messages/directory.ts";
 
 export interface HttpActorOptions {
   readonly port: HttpPort;
@@ -52,7 +44,7 @@ const TICK_MS = 1_000;
 const RECENT_MS = 2_500;
 const ASK = { timeoutMs: 2_000 };
 
-export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
+export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
   const { port, access, address, version, metrics, sealKeys, whyNotReady } = options;
   const { host, authority } = port.options;
   const names = [host, parseAddress(address)?.host, port.publicUrl?.hostname].flatMap((name) =>
@@ -62,7 +54,7 @@ export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
     name: "http",
     reentrant: true,
     start(context) {
-      const operator = context.ref<OperatorProtocol>("operator");
+      const operator = context.ref("operator");
       const { clock, random } = context.environment;
       const requests = new Kv(context, new ContextSeal(sealKeys), metrics);
       const { delays, stop } = measureDelays(clock);

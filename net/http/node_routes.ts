@@ -3,9 +3,8 @@
 import type { User } from "../../actors/messages/users.ts";
 import type { MemberState, OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
-import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { AskKind, Body, Protocol, Reply } from "../../actors/runtime/messages.ts";
+import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { askAt, askOperator } from "../native/operator_requests.ts";
 import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
@@ -14,6 +13,7 @@ import { parseKey } from "./key_routes.ts";
 import { describeAnswer, describeJson, MOST_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";
 import { type Route, route, type RouteCall } from "./route.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /** The time limits for a request that only reads, and for one that changes something. */
 const QUESTION_MS = 5_000, CHANGE_MS = 30_000;
@@ -32,7 +32,7 @@ type SuccessfulReply<K extends AskKind<OperatorProtocol>> = Exclude<
 export class Operators {
   /** @param isCurrent a function that returns false if a user's account was changed or removed since the login */
   constructor(
-    readonly context: Pick<ActorContext<Protocol>, "log" | "ref" | "environment">,
+    readonly context: Pick<NodeContext, "log" | "ref" | "environment">,
     readonly isCurrent: (user: User) => boolean,
   ) {}
 

@@ -1,15 +1,13 @@
 /** Remembers the slowest requests of the last minutes, with the steps that each node took for them. */
 
 import { mayDo } from "../../actors/messages/users.ts";
-import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
-import type { ActorContext } from "../../actors/runtime/actor.ts";
-import type { Protocol } from "../../actors/runtime/messages.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
 import { json, refusal } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
 import { describeAnswer } from "./openapi.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /** How many of the slowest requests are remembered, and for how long. */
 const MOST = 10, MEMORY_MS = 600_000;
@@ -38,7 +36,7 @@ export class SlowRequests {
   #traced = 0;
 
   constructor(
-    readonly context: Pick<ActorContext<Protocol>, "environment" | "ref" | "self" | "tracer" | "onStop">,
+    readonly context: Pick<NodeContext, "environment" | "ref" | "self" | "tracer" | "onStop">,
   ) {
     const { tracer } = context;
     const { onSpan } = tracer;
@@ -89,7 +87,7 @@ export class SlowRequests {
   /** Fetch the trace spans of the given requests from all live members. */
   async #collect(requests: readonly Slow[]): Promise<void> {
     const { environment, ref, self, tracer } = this.context;
-    const { members, clusterId } = await ref<OperatorProtocol>("operator").ask("clusterState", {}, ASK);
+    const { members, clusterId } = await ref("operator").ask("clusterState", {}, ASK);
     const others = members.filter(({ id, liveness }) => liveness === "alive" && id !== self.address.node);
     const ids = requests.map(({ whole }) => whole.traceId);
     const theirs = await Promise.all(others.map(async ({ address }) => {

@@ -9,15 +9,13 @@ import {
   type PutOutcome,
 } from "../../actors/messages/coordinator_protocol.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
-import type { ActorContext } from "../../actors/runtime/actor.ts";
-import type { LeadProtocol } from "../../actors/messages/lead_protocol.ts";
 import type { ListedItems } from "../../actors/messages/listing_protocol.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
-import type { Protocol, Ref } from "../../actors/runtime/messages.ts";
+import type { Ref } from "../../actors/runtime/messages.ts";
 import type { Traced } from "../../actors/runtime/tracing.ts";
 import type { Channel } from "../wire/channel.ts";
 import { writeOutcome } from "../wire/wire_codec.ts";
@@ -32,6 +30,7 @@ import { readMessage } from "../wire/messages/message.ts";
 import { GET, PUT } from "../wire/messages/key_messages.ts";
 import type { Ticket } from "../../actors/kv/pending_requests.ts";
 import { InFlight, Window } from "../wire/window.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /** While backpressure keeps the node from reading a client's requests, it sends a pong this often as a sign of life. */
 const ALIVE_MS = 50;
@@ -48,10 +47,10 @@ export class ClientSession {
 
   constructor(
     readonly channel: Channel,
-    readonly context: Pick<ActorContext<Protocol>, "environment" | "log" | "tracer" | "ref" | "crash">,
+    readonly context: Pick<NodeContext, "environment" | "log" | "tracer" | "ref" | "crash">,
     readonly owner: Connections,
   ) {
-    this.#coordinator = context.ref<CoordinatorProtocol>("coordinator");
+    this.#coordinator = context.ref("coordinator");
     this.user = channel.user as User | undefined ?? null;
   }
 
@@ -162,7 +161,7 @@ export class ClientSession {
     const amount = decodeUtf8(value ?? new Uint8Array(0));
     const change = { kind: "increment", amount, isWhole: false } as const;
     this.#inFlight.begin(0);
-    const lead = this.context.ref<LeadProtocol>("lead");
+    const lead = this.context.ref("lead");
     const { span } = this.context.tracer.follow<Traced>("increment", { trace });
     span?.set({ origin: this.owner.address.actor, client: this.channel.remote });
     void askLead(lead, { key, change, timeoutMs }, span).then((outcome) => {

@@ -8,10 +8,8 @@
 
 import type { User } from "../../actors/messages/users.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
-import type { ActorContext } from "../../actors/runtime/actor.ts";
 import type { Connection, Listener } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { Address } from "../../actors/runtime/messages.ts";
 import { acceptAll } from "../sockets/accept.ts";
 import { Channel, describeEnd } from "../wire/channel.ts";
 import { EnvelopeCodec } from "../wire/wire_codec.ts";
@@ -30,10 +28,12 @@ import { readMessage } from "../wire/messages/message.ts";
 import { ClientSession } from "./client_session.ts";
 import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { ContextSeal } from "../../actors/kv/context_seal.ts";
-import type { ListenerOptions, ListenerProtocol, ListenerStatus } from "./listener_options.ts";
+import type { ListenerOptions } from "./listener_options.ts";
 import { PeerSession } from "./peer_session.ts";
 import { PendingRequests } from "../../actors/kv/pending_requests.ts";
 import { ListeningEnd } from "../wire/frames/sent_at.ts";
+import type { ListenerProtocol, ListenerStatus } from "../../actors/messages/network_protocol.ts";
+import type { NodeContext, ReplyAddress } from "../../actors/messages/directory.ts";
 
 /**
  * A client that has sent nothing for this long counts as idle. At its connection limit, the node disconnects an idle
@@ -54,7 +54,7 @@ const READABLE_STAMP = 0x01_20_20_20;
 /** All connections that were accepted on one listening socket. */
 export class Connections {
   /** The actor address at which the coordinator's answers to the requests of these connections arrive. */
-  readonly address: Address;
+  readonly address: ReplyAddress;
   /** The requests that are not answered yet. */
   readonly tickets: PendingRequests;
   readonly seal: ContextSeal;
@@ -73,7 +73,7 @@ export class Connections {
   #told = "";
 
   constructor(
-    readonly context: ActorContext<ListenerProtocol>,
+    readonly context: NodeContext<ListenerProtocol>,
     readonly options: ListenerOptions,
     readonly socket: Listener,
   ) {

@@ -3,19 +3,20 @@
  * coordinator (`client_session.ts`). The messages of peers go to the actors that they name (`peer_session.ts`).
  */
 
-import type { ActorSpec } from "../../actors/runtime/actor.ts";
 import { type Endpoint, type Listener, type Network, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { Connections } from "./connections.ts";
-import type { ListenerOptions, ListenerProtocol } from "./listener_options.ts";
+import type { ListenerOptions } from "./listener_options.ts";
+import type { ListenerProtocol } from "../../actors/messages/network_protocol.ts";
+import type { NodeActor } from "../../actors/messages/directory.ts";
 
 /** How often the listener checks whether this node's state or the list of members has changed, to tell clients. */
 const TELL_MS = 250;
 
 /** Make the actor that accepts clients and peers. Its start rejects with a clear error if the port is in use. */
-export function listener(options: ListenerOptions): ActorSpec<ListenerProtocol> {
+export function listener(options: ListenerOptions): NodeActor<ListenerProtocol> {
   let { endpoint, socket: bound } = options;
   return {
     name: "listener",

@@ -1,29 +1,13 @@
-/** The messages and the options of the listener. */
+/** The options of the listener. */
 
 import type { User } from "../../actors/messages/users.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Endpoint, Listener } from "../../storage/env/environment.ts";
 import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
-import type { PortProtocol } from "../../actors/messages/coordinator_protocol.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import type { About, Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
 import type { Refused } from "../wire/messages/handshake_messages.ts";
-
-export interface ListenerStatus {
-  readonly clients: number;
-  readonly peers: number;
-  /** How many requests of clients are not answered yet. */
-  readonly inFlight: number;
-}
-
-export type ListenerProtocol = PortProtocol & {
-  describe: [Record<never, never>, ListenerStatus];
-  /** Fail overdue requests, and close connections that are idle or no longer allowed. Sent by a timer. */
-  tick: [Record<never, never>, void];
-  /** Send clients this node's state and the list of members, if they have changed. Sent by the listener's timer. */
-  tell: [Record<never, never>, void];
-};
 
 export interface ListenerOptions {
   /** The address to listen on. Port 0 takes a free port, which stays the same when the actor is restarted. */

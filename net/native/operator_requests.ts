@@ -5,15 +5,8 @@ import type { ItemsRequest, ListRequest } from "../../actors/messages/listing_pr
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { narrowed } from "../../actors/kv/rights.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
-import type { ActorContext } from "../../actors/runtime/actor.ts";
 import type { Environment } from "../../storage/env/environment.ts";
-import {
-  AskError,
-  type AskKind,
-  type Body,
-  type Protocol,
-  type Reply,
-} from "../../actors/runtime/messages.ts";
+import { AskError, type AskKind, type Body, type Reply } from "../../actors/runtime/messages.ts";
 import { schema, SchemaError } from "../../storage/util/schema.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
@@ -21,6 +14,7 @@ import { audit } from "./audit.ts";
 import { ADMIN_REQUESTS, isAdminKind } from "../wire/messages/admin.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
 
 export interface OperatorRequest {
   /** The host that has sent the request, and the user who has logged in. `user` is null if nobody has to log in. */
@@ -37,7 +31,7 @@ type RequestBody = Body<OperatorProtocol, AskKind<OperatorProtocol>>;
 
 /** Check a request, send it, and log it if it changes something. By default, `send` asks this node's `operator`. */
 export async function askOperator(
-  { log, ref }: Pick<ActorContext<Protocol>, "log" | "ref">,
+  { log, ref }: Pick<NodeContext, "log" | "ref">,
   { sender: { remote, user }, isCurrent, kind, body, timeoutMs }: OperatorRequest,
   send = (kind: AskKind<OperatorProtocol>, body: RequestBody) => operate(ref, kind, body, timeoutMs),
 ): Promise<AdminReply> {
@@ -76,13 +70,13 @@ async function sendAs(
 }
 
 async function operate<K extends AskKind<OperatorProtocol>>(
-  ref: ActorContext<Protocol>["ref"],
+  ref: NodeContext["ref"],
   kind: K,
   body: Body<OperatorProtocol, K>,
   timeoutMs: number,
 ): Promise<AdminReply> {
   try {
-    return { ok: true, reply: await ref<OperatorProtocol>("operator").ask(kind, body, { timeoutMs }) };
+    return { ok: true, reply: await ref("operator").ask(kind, body, { timeoutMs }) };
   } catch (error) {
     if (error instanceof AskError) return { ok: false, code: error.code, message: error.message };
     throw error;

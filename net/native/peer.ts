@@ -12,12 +12,7 @@ import { connectTo, greet, HandshakeRefused } from "../wire/greet.ts";
 import { validatePeer } from "../wire/handshake.ts";
 import { PING, PONG, type Refused } from "../wire/messages/handshake_messages.ts";
 import { readMessage } from "../wire/messages/message.ts";
-
-export interface PeerStatus {
-  readonly node: NodeId;
-  /** Whether a connection is open, and the member has been silent for at most `LIMITS.peerMuteMs`. */
-  readonly connected: boolean;
-}
+import type { PeerStatus } from "../../actors/messages/network_protocol.ts";
 
 /** What happened to the connection to a member. `refused`: one side has refused the handshake. */
 export type PeerEvent = "connected" | "lost" | "refused";

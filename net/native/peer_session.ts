@@ -2,7 +2,7 @@
 
 import type { Log } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { Address, Envelope, TellResult } from "../../actors/runtime/messages.ts";
+import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";
 import { SchemaError } from "../../storage/util/schema.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/wire_codec.ts";
@@ -12,15 +12,16 @@ import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { ListenerOptions } from "./listener_options.ts";
 import { checkPeerMessage } from "./peer_checks.ts";
+import type { ActorName, ReplyAddress } from "../../actors/messages/directory.ts";
 
 /** The names of the actors that store data. Coordinators on other nodes send them requests. */
-const STORES: ReadonlySet<string> = new Set(["replica_store", "hint_store"]);
+const STORES: ReadonlySet<string> = new Set<ActorName>(["replica_store", "hint_store"]);
 
 export class PeerSession {
   /** Whether the last periodic check found that the peer is no longer a member. The next check disconnects it. */
   isParting = false;
   /** The address of the peer's coordinator. */
-  readonly #peer: Address;
+  readonly #peer: ReplyAddress;
   #complained = false;
   #isMember = false;
 

@@ -18,24 +18,14 @@
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Member, Ring } from "../../actors/dynamo/ring/ring.ts";
-import type { ActorContext, ActorSpec } from "../../actors/runtime/actor.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
 import type { Envelope, Transport } from "../../actors/runtime/messages.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import { EnvelopeCodec } from "../wire/wire_codec.ts";
-import { Peer, type PeerOptions, type PeerStatus } from "./peer.ts";
-
-export type PeersProtocol = {
-  /** The ring has changed. */
-  ring: [{ ring: Ring }, void];
-  /** A member has connected to this node, or has a new address. Connect to it now. */
-  heard: [{ node: NodeId }, void];
-  /** Describe the connections to all members to which this node has sent something. */
-  describe: [Record<never, never>, readonly PeerStatus[]];
-  /** Ping all members, and close silent connections. Sent by the actor's own timer. */
-  tick: [Record<never, never>, void];
-};
+import { Peer, type PeerOptions } from "./peer.ts";
+import type { PeersProtocol, PeerStatus } from "../../actors/messages/network_protocol.ts";
+import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
 
 export interface PeersOptions extends PeerOptions {
   /** Turns control messages into frames and back. The listener uses the same codec. */
@@ -48,7 +38,7 @@ export interface PeersOptions extends PeerOptions {
   readonly addressOf?: (member: Member) => string;
 }
 
-export function peers(options: PeersOptions): ActorSpec<PeersProtocol> {
+export function peers(options: PeersOptions): NodeActor<PeersProtocol> {
   return {
     name: "peers",
     start(context) {
@@ -73,7 +63,7 @@ class Peers implements Transport {
   /** The member that is gone for good, and that the current membership change removes. Null if there is none. */
   #replaced: NodeId | null = null;
 
-  constructor(readonly context: ActorContext<PeersProtocol>, readonly options: PeersOptions) {
+  constructor(readonly context: NodeContext<PeersProtocol>, readonly options: PeersOptions) {
     const { clock } = context.environment;
     this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
   }

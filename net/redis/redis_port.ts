@@ -4,7 +4,6 @@ import { formatAddress, parseAddress } from "../../storage/env/address.ts";
 import type { Access } from "../../actors/admin/access.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Ring } from "../../actors/dynamo/ring/ring.ts";
-import type { ActorContext, ActorSpec } from "../../actors/runtime/actor.ts";
 import type { Connection, Endpoint, Network } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
@@ -19,6 +18,7 @@ import type { RedisTls } from "./redis_tls.ts";
 import { ReplyError } from "./reply.ts";
 import { Session } from "./session.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
+import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
 
 /** How often the port looks for requests whose deadline has passed. */
 const SWEEP_MS = 250;
@@ -59,7 +59,7 @@ export interface RedisPort extends Endpoint {
 }
 
 /** Make the actor that serves Redis clients. Its start rejects if the port is in use. */
-export function redisPort(options: RedisPortOptions): ActorSpec<RedisPortProtocol> {
+export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtocol> {
   return {
     name: "redis_port",
     async start(context) {
@@ -104,7 +104,7 @@ export class RedisServer {
   commandCount = 0;
 
   constructor(
-    readonly context: ActorContext<RedisPortProtocol>,
+    readonly context: NodeContext<RedisPortProtocol>,
     readonly options: RedisPortOptions,
     { host, port }: Endpoint,
   ) {
@@ -118,7 +118,7 @@ export class RedisServer {
       random: environment.random,
       members: () => options.ring().members.map(({ id }) => id),
       recallAt: (node, query) =>
-        context.ref<RedisPortProtocol>({ node, actor: "redis_port" }).ask("recall", query, {
+        context.ref({ node, actor: "redis_port" }).ask("recall", query, {
           timeoutMs: RECALL_MS,
         })
           .then(({ after }) => after, () => null),
@@ -198,7 +198,7 @@ export class RedisServer {
   async #askPorts(): Promise<readonly RedisPort[]> {
     const others = this.options.ring().members.map(({ id }) => id).filter((id) => id !== this.own.node);
     const found = await Promise.all(others.map(async (node) => {
-      const member = this.context.ref<RedisPortProtocol>({ node, actor: "redis_port" });
+      const member = this.context.ref({ node, actor: "redis_port" });
       const answer = await member.ask("address", {}, { timeoutMs: ANSWER_MS }).catch((): null => null);
       const endpoint = answer && parseAddress(answer.address);
       return endpoint && { node, ...endpoint };

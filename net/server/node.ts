@@ -8,7 +8,6 @@ import { Reserve, reserveDisk } from "../../storage/env/reserve.ts";
 import { nodeTree } from "../../actors/node/tree.ts";
 import { CountedLog } from "../../storage/env/counted_log.ts";
 import type { Endpoint, Environment, Network } from "../../storage/env/environment.ts";
-import type { ActorSystem } from "../../actors/runtime/system.ts";
 import { absolutePath, realEnvironment } from "../sockets/real_environment.ts";
 import type { Tracer } from "../../actors/runtime/tracing.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
@@ -28,6 +27,7 @@ import { type NodeOptions, resolveSettings, secretProblem } from "../../actors/n
 import { createParts, createServices, type NodeServices, VERSION } from "../../actors/node/parts.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { renew, secured, secureNetworkOf } from "../wire/secured.ts";
+import type { ActorName, NodeSystem } from "../../actors/messages/directory.ts";
 
 export { LEFT, REMOVED, VERSION };
 export type { EngineName, NodeOptions };
@@ -47,7 +47,7 @@ export class Node implements AsyncDisposable {
   readonly address: string;
   /** Resolves when the node has ended. `reason` is `stopped`, or a text that says why the node ended by itself. */
   readonly terminated: Promise<{ reason: string }>;
-  readonly #system: ActorSystem;
+  readonly #system: NodeSystem;
   readonly #state: NodeState;
   readonly #http: HttpPort | null;
   readonly #redisTls: RedisTls | null;
@@ -138,9 +138,10 @@ export class Node implements AsyncDisposable {
     this.#redisTls?.renew(ports);
   }
 
-  /** Make an actor crash, as a bug would. For tests. */
+  /** Make an actor crash, as a bug would. For tests. Throws if the node has no actor of this name. */
   crash(actor: string): void {
-    this.#system.crash(actor);
+    // The signature cannot use `ActorName`: that would make all protocols part of the published types.
+    this.#system.crash(actor as ActorName);
   }
 
   /**

@@ -9,10 +9,10 @@
 import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { end, type NodeState } from "../../actors/node/state.ts";
 import type { Environment, Timer } from "../../storage/env/environment.ts";
-import type { ActorSystem } from "../../actors/runtime/system.ts";
 import { errorMessage } from "../../actors/runtime/supervisor.ts";
 import { OTHER_SECRET } from "../../storage/env/real/system_calls.ts";
 import { HandshakeRefused, identify } from "../wire/greet.ts";
+import type { NodeSystem } from "../../actors/messages/directory.ts";
 
 /** The time between two checks of a running node that has not reached itself yet. */
 const CHECK_MS = 5_000;
@@ -32,7 +32,7 @@ export async function whyAddressIsTaken(
 }
 
 /** Connects to this node's advertised address until a node answers. Stops this node if that is another node. */
-export function watchOwnAddress(state: NodeState, system: ActorSystem): void {
+export function watchOwnAddress(state: NodeState, system: NodeSystem): void {
   const { environment, facts: { address, bootId } } = state;
   let timer: Timer | null = environment.clock.after(CHECK_MS, () => void check(true));
   const check = async (isFirst: boolean) => {

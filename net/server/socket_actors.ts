@@ -1,24 +1,18 @@
 /** Creates the actors of a node that use sockets, and connects them with the rest of the node. */
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
-import type { CoordinatorProtocol, PortProtocol } from "../../actors/messages/coordinator_protocol.ts";
-import type { GossiperProtocol } from "../../actors/messages/gossiper_protocol.ts";
-import type { LeadProtocol } from "../../actors/messages/lead_protocol.ts";
-import type { KeyListerProtocol } from "../../actors/messages/listing_protocol.ts";
 import type { NodeOptions } from "../../actors/node/options.ts";
-import type { OperatorActorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { NOT_REACHED, notReached, probe } from "../../actors/admin/reach.ts";
 import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { isLeaving } from "../../actors/dynamo/ring/moves.ts";
 import type { Listener, Network } from "../../storage/env/environment.ts";
-import type { AnyActorSpec } from "../../actors/runtime/actor.ts";
 import { processMetrics } from "../../storage/env/real/process.ts";
 import { http } from "../http/http_actor.ts";
 import { dashboardOf } from "../http/http_options.ts";
 import type { HttpPort } from "../http/http_port.ts";
 import type { TraceExport } from "../http/trace_export.ts";
 import { listener } from "../native/listener.ts";
-import { peers, type PeersProtocol } from "../native/peers.ts";
+import { peers } from "../native/peers.ts";
 import { end } from "../../actors/node/state.ts";
 import { askAt } from "../native/operator_requests.ts";
 import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
@@ -37,6 +31,9 @@ import {
   onRemoved,
   VERSION,
 } from "../../actors/node/parts.ts";
+import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
+import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
+import type { NodeActor } from "../../actors/messages/directory.ts";
 
 /** The ports of a node, and its connection to a collector of traces. */
 export interface Ports {
@@ -60,10 +57,9 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
   const { facts } = state;
   const others = otherPorts(materials, ports, metrics);
   state.ports = ["listener", ...others.map(({ name }) => name)];
-  state.dial = (member) => void system.ref<PeersProtocol>("peers").tell("heard", { node: member });
+  state.dial = (member) => void system.ref("peers").tell("heard", { node: member });
   const control = new ControlCodec(CONTROL, () => env.clock.now());
-  const onBusy = (node: NodeId) =>
-    void system.ref<CoordinatorProtocol>("coordinator").tell("peerBusy", { node });
+  const onBusy = (node: NodeId) => void system.ref("coordinator").tell("peerBusy", { node });
   const otherNodes: NetworkActors["others"] = {
     ask: (...request) => askAt(env, ...request),
     async identify(at) {
@@ -109,11 +105,11 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
         if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
         if (event === "connected") {
           void state.trust.note({ kind: "accepted", member });
-          return void system.ref<GossiperProtocol>("gossiper").tell("accepted", { member });
+          return void system.ref("gossiper").tell("accepted", { member });
         }
-        system.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node: member });
-        system.ref<LeadProtocol>("lead").tell("peerLost", { node: member });
-        system.ref<KeyListerProtocol>("key_lister").tell("peerLost", { node: member });
+        system.ref("coordinator").tell("peerLost", { node: member });
+        system.ref("lead").tell("peerLost", { node: member });
+        system.ref("key_lister").tell("peerLost", { node: member });
       },
     }),
     listeners: [
@@ -136,12 +132,12 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
         sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],
         onOtherCluster: (known) => {
           if (state.ring.members.length === 1) {
-            system.ref<OperatorActorProtocol>("operator").tell("contacted", { known });
+            system.ref("operator").tell("contacted", { known });
           }
         },
         onAbandoned: () => {
-          for (const name of ["lead", ...others.map(({ name }) => name)]) {
-            system.ref<PortProtocol>(name).tell("abandoned", {});
+          for (const name of ["lead" as const, ...others.map(({ name }) => name)]) {
+            system.ref(name).tell("abandoned", {});
           }
         },
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
@@ -153,16 +149,18 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
   };
 }
 
+type OtherPort = NodeActor<HttpProtocol> | NodeActor<RedisPortProtocol>;
+
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
   { settings, env, isSimulated, access, state }: NodeServices,
   { openNetwork, http: httpPort, resp, redisTls }: Ports,
   metrics: RequestMetrics,
-): readonly AnyActorSpec[] {
+): readonly OtherPort[] {
   const { nodeId: node, address } = state.facts;
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
   const common = { version: VERSION, address, access, metrics, sealKeys };
-  const ports: AnyActorSpec[] = [];
+  const ports: OtherPort[] = [];
   if (httpPort !== null) {
     ports.push(http({ ...common, port: httpPort, whyNotReady: () => state.whyNotReady() }));
   }

@@ -25,10 +25,11 @@ import { greet } from "../wire/greet.ts";
 import type { About, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { listener } from "../native/listener.ts";
-import type { ListenerOptions, ListenerProtocol } from "../native/listener_options.ts";
+import type { ListenerOptions } from "../native/listener_options.ts";
 import type { PeerEvent } from "../native/peer.ts";
-import { peers, type PeersProtocol } from "../native/peers.ts";
+import { peers } from "../native/peers.ts";
 import { ActorSystem } from "../../actors/runtime/system.ts";
+import type { ListenerProtocol, PeersProtocol } from "../../actors/messages/network_protocol.ts";
 
 /** The id of node `i`. */
 export function idOf(i: number): string {

@@ -11,6 +11,7 @@ import { REMOVAL_MESSAGES } from "../../actors/messages/removal_protocol.ts";
 import { TREE_MESSAGES } from "../../actors/messages/tree_protocol.ts";
 import { RING_MANAGER_MESSAGES } from "../../actors/messages/ring_protocol.ts";
 import { REDIS_PORT_MESSAGES } from "../../actors/messages/redis_port_protocol.ts";
+import type { ActorName } from "../../actors/messages/directory.ts";
 
 export const CONTROL = {
   access: ACCESS_MESSAGES,
@@ -22,4 +23,4 @@ export const CONTROL = {
   operator: OPERATOR_MESSAGES,
   lead: LEAD_MESSAGES,
   redis_port: REDIS_PORT_MESSAGES,
-};
+} satisfies { readonly [N in ActorName]?: unknown };

@@ -9,6 +9,7 @@ import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
 import { readMessage, traced, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
 import { DONE, FAILED, GOT, PUT } from "./messages/key_messages.ts";
+import type { ActorName, ReplyAddress } from "../../actors/messages/directory.ts";
 
 const COORDINATOR = "coordinator";
 const REPLICA_STORE = "replica_store";
@@ -32,9 +33,9 @@ export function writeOutcome(
  */
 export class EnvelopeCodec {
   /** The addresses of the actors of this node that handle reads and writes. */
-  readonly #coordinator: Address;
-  readonly #store: Address;
-  readonly #hints: Address;
+  readonly #coordinator: Address<ActorName>;
+  readonly #store: Address<ActorName>;
+  readonly #hints: Address<ActorName>;
 
   constructor(readonly control: ControlCodec, self: string, readonly now: () => number) {
     this.#coordinator = { node: self, actor: COORDINATOR };
@@ -98,7 +99,7 @@ export class EnvelopeCodec {
    * reply for which nobody waits any more. Throws a `WireError` if the frame is not valid, and a `SchemaError` if it
    * contains a control message that no actor accepts.
    */
-  decode(frame: Frame, peer: Address): Envelope | null {
+  decode(frame: Frame, peer: ReplyAddress): Envelope | null {
     frame.sender = peer.node;
     const { number: ticket } = frame;
     switch (frame.message) {

@@ -97,7 +97,7 @@ export class QuorumRig {
   }
 
   #origin(ticket: number) {
-    return { origin: { node: IDS[0]!, actor: "listener" }, ticket, deadline: Infinity };
+    return { origin: { node: IDS[0]!, actor: "listener" as const }, ticket, deadline: Infinity };
   }
 }
 

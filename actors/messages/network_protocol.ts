@@ -1,0 +1,44 @@
+/** The messages of the actors `peers`, `listener` and `http`, which are in `net/`. */
+
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { PortProtocol } from "./coordinator_protocol.ts";
+
+export interface PeerStatus {
+  readonly node: NodeId;
+  /** Whether a connection is open, and the member has been silent for at most `LIMITS.peerMuteMs`. */
+  readonly connected: boolean;
+}
+
+export type PeersProtocol = {
+  /** The ring has changed. */
+  ring: [{ ring: Ring }, void];
+  /** A member has connected to this node, or has a new address. Connect to it now. */
+  heard: [{ node: NodeId }, void];
+  /** Describe the connections to all members to which this node has sent something. */
+  describe: [Record<never, never>, readonly PeerStatus[]];
+  /** Ping all members, and close silent connections. Sent by the actor's own timer. */
+  tick: [Record<never, never>, void];
+};
+
+export interface ListenerStatus {
+  readonly clients: number;
+  readonly peers: number;
+  /** How many requests of clients are not answered yet. */
+  readonly inFlight: number;
+}
+
+export type ListenerProtocol = PortProtocol & {
+  describe: [Record<never, never>, ListenerStatus];
+  /** Fail overdue requests, and close connections that are idle or no longer allowed. Sent by a timer. */
+  tick: [Record<never, never>, void];
+  /** Send clients this node's state and the list of members, if they have changed. Sent by the listener's timer. */
+  tell: [Record<never, never>, void];
+};
+
+export type HttpProtocol = PortProtocol & {
+  /** End requests whose deadline has passed, and adjust how many requests are traced. Sent by a timer. */
+  tick: [Record<never, never>, void];
+  /** Send an overview of the cluster to the dashboards. Sent by a timer, and when a dashboard is opened. */
+  look: [Record<never, never>, void];
+};
