@@ -7,7 +7,7 @@ import type { SavedTrust } from "../dynamo/recovery/trust.ts";
 
 /** The names of the record's fields. They are on disk, so they never change. */
 const VOTES = "abstains";
-const MISSING = "incomplete";
+const MISSING = "not-whole";
 const ROUNDS = "unsure";
 const OUTDATED = "suspects";
 /** The possible values of three journal fields. A field stores its value's index, or is empty for index 0. */

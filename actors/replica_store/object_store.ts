@@ -61,9 +61,10 @@ export class ObjectStore extends Records {
    */
   renewIfAhead(seen: VersionVector): boolean {
     if (!this.dots.isAhead(seen)) return false;
-    const { writerId: actor, issued } = this.dots;
-    const message = "a clock has versions that this store never issued; the store takes a new writer id";
-    this.alarm(message, { actor, issued, seen: counterOf(seen, actor) });
+    const { writerId, issued } = this.dots;
+    const message =
+      "a version vector has versions that this store never issued; the store takes a new writer id";
+    this.alarm(message, { writerId, issued, seen: counterOf(seen, writerId) });
     this.dots.renew();
     return true;
   }

@@ -25,9 +25,9 @@ export const LIMITS = {
   /** Maximum number of entries in a key's version vector. A node's first write to the key after a restart adds one. */
   vectorEntries: 4096,
   /** Maximum version vector entries after a write. Lower than `vectorEntries`, because merging may add more entries. */
-  newClockEntries: 1024,
+  newVectorEntries: 1024,
   /** From this many version vector entries on, a re-sent write adds no retry marker, and may become two siblings. */
-  markedClockEntries: 512,
+  markedVectorEntries: 512,
   /** A coordinator remembers at least this many ids of writes that other nodes forwarded, to ignore duplicates. */
   recentRequests: 4096,
   /** Size of one frame on the wire, with its header. The largest object that a node may create must fit in a frame. */
@@ -166,8 +166,8 @@ const RELATIONS = {
     LIMITS.replicas * LIMITS.objectBytes + 64 * KIB <= LIMITS.messageBytes,
   "an item must fit a stored key": 3 * LIMITS.keyBytes + 5 <= LIMITS.storedKeyBytes,
   "a value must fit an object": LIMITS.valueBytes < LIMITS.objectBytes,
-  "merged version vectors must fit vectorEntries": LIMITS.newClockEntries * 4 <= LIMITS.vectorEntries,
-  "retry markers must leave room for stores": LIMITS.markedClockEntries < LIMITS.newClockEntries,
+  "merged version vectors must fit vectorEntries": LIMITS.newVectorEntries * 4 <= LIMITS.vectorEntries,
+  "retry markers must leave room for stores": LIMITS.markedVectorEntries < LIMITS.newVectorEntries,
   "a value must fit the large writes": LIMITS.valueBytes <= LIMITS.largeWriteBytes,
   "an object must fit a batch": LIMITS.objectBytes + 64 * KIB <= LIMITS.batchBytes,
   "an imported object must fit a batch": LIMITS.importedObjectBytes + 64 * KIB <= LIMITS.batchBytes,

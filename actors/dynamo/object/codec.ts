@@ -17,7 +17,6 @@ import { putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
 import {
-  actorAt,
   AGED,
   EXPIRES,
   ID_BYTES,
@@ -30,6 +29,7 @@ import {
   TOMBSTONE,
   TYPED,
   VERSION,
+  writerIdAt,
 } from "./layout.ts";
 import { type Dot, isCounter, type VersionVector } from "./version_vector.ts";
 import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
@@ -57,10 +57,10 @@ export function encodeObject(object: StoredObject): EncodedObject {
     at = putU64(bytes, at, counter);
   }
   at = putU32(bytes, at, siblings.length);
-  let actorIndex = 0;
+  let writerIndex = 0;
   for (const sibling of siblings) {
-    while (vector[actorIndex]!.writerId !== sibling.dot.writerId) actorIndex++;
-    at = putSibling(bytes, at, sibling, actorIndex);
+    while (vector[writerIndex]!.writerId !== sibling.dot.writerId) writerIndex++;
+    at = putSibling(bytes, at, sibling, writerIndex);
   }
   return bytes;
 }
@@ -69,9 +69,9 @@ function putSibling(
   bytes: Uint8Array,
   start: number,
   sibling: Sibling,
-  actorIndex: number,
+  writerIndex: number,
 ): number {
-  let at = putU64(bytes, putU16(bytes, start, actorIndex), sibling.dot.counter);
+  let at = putU64(bytes, putU16(bytes, start, writerIndex), sibling.dot.counter);
   const flags = flagsOf(sibling);
   bytes[at++] = flags;
   at = putU32(bytes, at, sibling.crc32c);
@@ -127,17 +127,18 @@ export function decodeObject(bytes: EncodedObject): StoredObject {
   let previous: Dot | null = null;
   let lastIndex = 0;
   for (let i = 0; i < count; i++) {
-    const actorIndex = reader.u16();
-    const sibling = readSibling(reader, vector, actorIndex);
+    const writerIndex = reader.u16();
+    const sibling = readSibling(reader, vector, writerIndex);
     const { counter } = sibling.dot;
     if (
-      previous !== null && (actorIndex < lastIndex || actorIndex === lastIndex && counter <= previous.counter)
+      previous !== null &&
+      (writerIndex < lastIndex || writerIndex === lastIndex && counter <= previous.counter)
     ) {
       throw new ObjectFormatError("the object has siblings out of order");
     }
     siblings[i] = sibling;
     previous = sibling.dot;
-    lastIndex = actorIndex;
+    lastIndex = writerIndex;
   }
   reader.done();
   return { vector, siblings };
@@ -160,8 +161,8 @@ function readVector(reader: ObjectReader): VersionVector {
   return vector;
 }
 
-function readSibling(reader: ObjectReader, vector: VersionVector, actorIndex: number): Sibling {
-  const dot = readDot(reader, vector, actorIndex);
+function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: number): Sibling {
+  const dot = readDot(reader, vector, writerIndex);
   const flags = reader.u8();
   if (flags > SIBLING_FLAGS) throw new ObjectFormatError(`a sibling has unknown flags ${flags}`);
   const tombstone = (flags & TOMBSTONE) !== 0;
@@ -197,8 +198,8 @@ function readSibling(reader: ObjectReader, vector: VersionVector, actorIndex: nu
   return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
 }
 
-function readDot(reader: ObjectReader, vector: VersionVector, actorIndex: number): Dot {
-  const entry = vector[actorIndex];
+function readDot(reader: ObjectReader, vector: VersionVector, writerIndex: number): Dot {
+  const entry = vector[writerIndex];
   const counter = reader.counter();
   if (entry === undefined || counter > entry.counter) {
     throw new ObjectFormatError("the object has a sibling whose version is missing in the version vector");
@@ -215,7 +216,7 @@ class ObjectReader extends ByteReader {
   }
 
   writerId(): WriterId {
-    return actorAt(this.source, this.advance(ID_BYTES));
+    return writerIdAt(this.source, this.advance(ID_BYTES));
   }
 
   contentType(): string {

@@ -30,7 +30,7 @@ import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
 import { type Dot, EMPTY_VECTOR, isCounter, type VersionVector } from "./version_vector.ts";
-import { actorAt, ID_BYTES, putWriterId } from "./layout.ts";
+import { ID_BYTES, putWriterId, writerIdAt } from "./layout.ts";
 import { isTally } from "./tally_codec.ts";
 
 const COUNT_BYTES = 4;
@@ -113,7 +113,7 @@ function decodeVector(bytes: Uint8Array, count: number, end: number): CausalCont
   const vector: Dot[] = [];
   for (let i = 0; i < dots; i++) {
     const at = COUNT_BYTES + ENTRY_BYTES * i;
-    const writerId = actorAt(bytes, at);
+    const writerId = writerIdAt(bytes, at);
     const counter = u64At(bytes, at + ID_BYTES + 8);
     if (u64At(bytes, at + ID_BYTES) !== 0 || !isCounter(counter)) return null;
     if (i === count) return { vector, own: { writerId, counter } };

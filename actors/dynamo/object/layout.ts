@@ -78,7 +78,7 @@ const seenIds = new Uint8Array(256 * ID_BYTES);
 const seenWriters: WriterId[] = new Array(256).fill("0".repeat(ID_DIGITS));
 
 /** Reads a writer id. The same few writers occur again and again, so most ids come from the cache. */
-export function actorAt(bytes: Uint8Array, at: number): WriterId {
+export function writerIdAt(bytes: Uint8Array, at: number): WriterId {
   const slot = bytes[at + ID_BYTES - 1]!;
   const seenAt = slot * ID_BYTES;
   for (let i = 0; i < ID_BYTES; i++) {
@@ -91,7 +91,7 @@ export function actorAt(bytes: Uint8Array, at: number): WriterId {
   return seenWriters[slot]!;
 }
 
-/** Writes a writer id, and returns the position after it. Most ids come from the cache, as in {@link actorAt}. */
+/** Writes a writer id, and returns the position after it. Most ids come from the cache, as in {@link writerIdAt}. */
 export function putWriterId(bytes: Uint8Array, at: number, writerId: WriterId): number {
   const slot = digitAt(writerId, ID_DIGITS - 2) << 4 | digitAt(writerId, ID_DIGITS - 1);
   const seenAt = slot * ID_BYTES;

@@ -196,7 +196,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   const known = join(held.vector, write.context);
   if (covers(known, write.dot)) {
     const { counter, writerId } = write.dot;
-    const message = `the store has used the version number ${counter} of writerId ${writerId} before`;
+    const message = `the store has used the version number ${counter} of writer ${writerId} before`;
     return { ok: false, code: "future-dot", message };
   }
   if (isSuperseded(write, known, siblings)) {
@@ -265,7 +265,7 @@ function isSuperseded(
 function nameAttempt(write: Write, known: VersionVector): Write {
   const { requestId, attempt = 0, dot } = write;
   if (attempt === 0) return write;
-  if (known.length >= LIMITS.markedClockEntries) return { ...write, requestId: dot.writerId };
+  if (known.length >= LIMITS.markedVectorEntries) return { ...write, requestId: dot.writerId };
   return { ...write, dot: { writerId: requestId, counter: attempt } };
 }
 
@@ -317,8 +317,8 @@ function limitExceeded(before: StoredObject, after: StoredObject, write: Write):
     return { ok: false, code: "too-many-siblings", message };
   }
   const entries = after.vector.length;
-  if (entries > LIMITS.newClockEntries && entries > before.vector.length) {
-    const message = `the version vector would have ${entries} entries, over ${LIMITS.newClockEntries}`;
+  if (entries > LIMITS.newVectorEntries && entries > before.vector.length) {
+    const message = `the version vector would have ${entries} entries, over ${LIMITS.newVectorEntries}`;
     return { ok: false, code: "too-large", message };
   }
   const size = sizeBytes(after);

@@ -103,7 +103,7 @@ Deno.test("limits: a write is refused if it makes an object too large, unless th
 
 Deno.test("limits: a write is refused if it makes the version vector of an object too long", () => {
   const actors = Array.from(
-    { length: LIMITS.newClockEntries },
+    { length: LIMITS.newVectorEntries },
     (_, n) => at(`1${`${n}`.padStart(31, "0")}`, 1),
   );
   const refused = createVersion(null, write(1, at(A, 1), { context: actors }));

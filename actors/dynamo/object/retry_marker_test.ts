@@ -152,9 +152,9 @@ Deno.test("retry marker: from 512 vector entries on, a re-sent write may appear 
   const clockOfLength = (length: number) =>
     Array.from({ length }, (_, n) => ({ writerId: `e${`${n}`.padStart(31, "0")}`, counter: 1 }));
   const first = put(X, null, "A");
-  const roomy = put(Y, null, "A", { attempt: 256, context: clockOfLength(LIMITS.markedClockEntries - 1) });
+  const roomy = put(Y, null, "A", { attempt: 256, context: clockOfLength(LIMITS.markedVectorEntries - 1) });
   assertEquals(textsOf(mergedInAnyOrder(first, roomy)), ["A"]);
-  const full = put(Y, null, "A", { attempt: 256, context: clockOfLength(LIMITS.markedClockEntries) });
+  const full = put(Y, null, "A", { attempt: 256, context: clockOfLength(LIMITS.markedVectorEntries) });
   assertEquals([full.siblings[0]!.dot, counterOf(full.vector, requestOf("A"))], [
     { writerId: Y, counter: 1 },
     0,

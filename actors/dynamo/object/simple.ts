@@ -11,7 +11,6 @@ import { isCounter } from "./version_vector.ts";
 import { LONG } from "./history.ts";
 import type { EncodedObject, WriterId } from "./ids.ts";
 import {
-  actorAt,
   CRC_AT,
   FLAGS_AT,
   ID_BYTES,
@@ -22,6 +21,7 @@ import {
   VECTOR_AT,
   VECTOR_ENTRY_BYTES,
   VERSION,
+  writerIdAt,
 } from "./layout.ts";
 
 /**
@@ -51,7 +51,7 @@ export function isSimple(record: EncodedObject, long: number = LONG): boolean {
 export function readCounter(record: EncodedObject, writerId: WriterId): number {
   const vectorEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
   for (let entry = VECTOR_AT; entry < vectorEnd; entry += VECTOR_ENTRY_BYTES) {
-    if (actorAt(record, entry) === writerId) return u64At(record, entry + ID_BYTES);
+    if (writerIdAt(record, entry) === writerId) return u64At(record, entry + ID_BYTES);
   }
   return 0;
 }

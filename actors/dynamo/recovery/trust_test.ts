@@ -135,7 +135,7 @@ Deno.test("trust in the data directory: the state that is saved in the node's jo
 });
 
 Deno.test("trust in the data directory: the saved state has the bytes given in FORMAT.md, and unknown bytes mean that the node may have forgotten anything", () => {
-  const names = ["abstains", "incomplete", "unsure", "suspects"];
+  const names = ["abstains", "not-whole", "unsure", "suspects"];
   const filled = (...bytes: number[]) => names.map((name): Fact => [name, Uint8Array.from(bytes)]);
   assertEquals([trustRecord(FULL_TRUST), trustRecord(NO_TRUST)], [filled(), filled(1)]);
   assertEquals([read([]), read(filled(9))], [FULL_TRUST, NO_TRUST]);
