@@ -17,10 +17,9 @@ import { Recent } from "../../storage/util/recent.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import { type NodeId, type RequestId, STORE_PREFIX } from "../dynamo/object/ids.ts";
 import { effectiveQuorum, type Quorum, type Ring } from "../dynamo/ring/ring.ts";
-import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
+import { type GcRounds, isStale } from "../dynamo/recovery/gc_rounds.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { Budget } from "../runtime/budget.ts";
-import type { CoordinatorCore } from "./coordinator_core.ts";
 import { DeliveryOperation } from "./delivery.ts";
 import { LargeWrites } from "./large_writes.ts";
 import { PeerTable } from "./peer_table.ts";
@@ -54,7 +53,6 @@ export interface CoordinatorOptions {
   readonly gcRounds: Pick<GcRounds, "sealed">;
   /** The budget for background work, such as read repair. It gets smaller when client requests take too long. */
   readonly budget: Pick<Budget, "observe" | "trySpend">;
-  readonly core: CoordinatorCore;
 }
 
 /** The time between two checks of the deadlines, while requests are under way. */
@@ -328,8 +326,8 @@ export class Coordinator {
   /** Returns a replica's answer to a read, or `unavailable` if the answer may contain an already deleted value. */
   #fresh(answer: ReadAnswer): ReadAnswer {
     if (!("object" in answer) || answer.object === null) return answer;
-    const isStale = this.nodes.core.isStale(answer.gcRound ?? 0, this.options.gcRounds.sealed);
-    return isStale ? { ok: false, code: "unavailable" } : answer;
+    const isOld = isStale(answer.gcRound ?? 0, this.options.gcRounds.sealed);
+    return isOld ? { ok: false, code: "unavailable" } : answer;
   }
 
   // --- the cluster -----------------------------------------------------------------------------------------

@@ -18,7 +18,6 @@ import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import type { Span, Tracer } from "../runtime/tracing.ts";
 import { coordinator, type CoordinatorOptions } from "./coordinator.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
-import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import type {
   CoordinatorProtocol,
   GetOutcome,
@@ -115,7 +114,6 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
     onReach: (reached, needed) => reach.push(`${reached} of ${needed}`),
     gcRounds: { sealed: 0 },
     budget: { observe: () => {}, trySpend: () => true },
-    core: COORDINATOR_CORE,
     ...more,
   });
   const { system, clock, environment } = await stage(
@@ -427,7 +425,7 @@ Deno.test("coordinator: a request's trace shows if the request started again bec
 });
 
 Deno.test("coordinator: a read ignores objects that predate the last garbage collection of tombstones", async () => {
-  const { get, read, outcomes, system } = await begin({ core: { ...COORDINATOR_CORE, isStale: () => true } });
+  const { get, read, outcomes, system } = await begin({ gcRounds: { sealed: 1 } });
   await get();
   await read(SELF, held(objectOf(1, 1)));
   await read(B, held(objectOf(1, 1)));

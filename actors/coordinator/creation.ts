@@ -83,7 +83,7 @@ export class Creation {
     const triedMs = nowMs - this.#askedAt;
     const carriedMs = carryMs(value?.length ?? 0);
     if (this.isAbandoned) return;
-    if (this.write.isOnce || nodes.core.nextCoordinator(this.write) === undefined) {
+    if (this.write.isOnce || nextCoordinator(this.write) === undefined) {
       const isLost = nodes.isLost(this.coordinator, this.#askedAt, LOST_MS + carriedMs);
       this.isAbandoned = isLost && !requestOptions.patient;
     } else {

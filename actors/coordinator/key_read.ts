@@ -17,7 +17,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { PeerTable } from "./peer_table.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
-import type { ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
+import { ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
 
 /** The conditions under which a read succeeds. */
@@ -66,7 +66,7 @@ export class KeyRead {
   ) {
     const { partition, epoch, replicas } = this.place = nodes.placeOf(question.key);
     const needed = Math.min(requestOptions.needed, replicas.length);
-    this.quorum = nodes.core.readQuorum({ needed, replicas });
+    this.quorum = new ReadQuorum({ needed, replicas });
     const { key, ticket, deadline, withoutValues } = question;
     const read = { key, ticket, deadline, partition, epoch, from: nodes.self };
     this.#read = span === undefined && !withoutValues

@@ -7,7 +7,6 @@
 import { objectOf } from "../repair/testing/side.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import type { PeerTable } from "./peer_table.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
@@ -26,7 +25,6 @@ function begin(
   const place = { partition: 0, epoch: 5, replicas: ["a", "b", "c"], hintHolders };
   const nodes = {
     self: "a",
-    core: COORDINATOR_CORE,
     placeOf: () => place,
     inTurn: () => place.replicas,
     areAllThere: true,

@@ -11,10 +11,9 @@ import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReplicaStoreProtocol, VersionRequest } from "../messages/store_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
-import type { Ring } from "../dynamo/ring/ring.ts";
+import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
 import type { Ref } from "../runtime/messages.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
-import type { CoordinatorCore } from "./coordinator_core.ts";
 import { Latencies } from "./latencies.ts";
 import { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
@@ -49,7 +48,6 @@ interface PeerEntry {
 
 export class PeerTable {
   readonly self: NodeId;
-  readonly core: CoordinatorCore;
   /** The newest ring. Only `setRing` changes it. */
   ring!: Ring;
   /** The nodes that count as lost, because they were asked and did not answer: see {@link PeerTable.isLost}. */
@@ -67,13 +65,12 @@ export class PeerTable {
 
   /** @param isHeldUp whether this process was just suspended or busy, so that answers may still be waiting unread */
   constructor(
-    { node, core }: CoordinatorOptions,
+    { node }: CoordinatorOptions,
     readonly context: NodeContext<CoordinatorProtocol>,
     ring: Ring,
     readonly isHeldUp: () => boolean,
   ) {
     this.self = node;
-    this.core = core;
     this.setRing(ring);
   }
 
@@ -96,8 +93,8 @@ export class PeerTable {
 
   /** The partition of a key and its owners, in the newest ring. */
   placeOf(key: Uint8Array): PreferenceList {
-    const partition = this.core.partitionOf(key, this.ring.partitions);
-    return this.#places[partition] ??= new PreferenceList(this.ring, partition, this.core, this.self);
+    const partition = partitionOf(key, this.ring.partitions);
+    return this.#places[partition] ??= new PreferenceList(this.ring, partition, this.self);
   }
 
   /** The replicas in the order in which the next read asks them. Successive reads begin with different replicas. */

@@ -1,7 +1,6 @@
 import { createRing } from "../dynamo/ring/ring.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
-import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import { PeerTable } from "./peer_table.ts";
 import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
@@ -14,7 +13,7 @@ function firstOfThree() {
   const ring = { ...createRing(seed), members };
   const context = { environment: { clock: { now: () => 0 } }, ref: () => ({}) };
   const nodes = new PeerTable(
-    { node: ids[0]!, core: COORDINATOR_CORE } as CoordinatorOptions,
+    { node: ids[0]! } as CoordinatorOptions,
     context as unknown as NodeContext<CoordinatorProtocol>,
     ring,
     () => false,

@@ -33,7 +33,7 @@ import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.t
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import { Attempts, CLIENT_STEP, NODE_STEP } from "../dynamo/quorum/attempts.ts";
 import type { Coordinator } from "./coordinator.ts";
-import { Creation, isCutOff, leaseMs } from "./creation.ts";
+import { Creation, isCutOff, leaseMs, nextCoordinator } from "./creation.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 import type { PeerTable } from "./peer_table.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
@@ -41,6 +41,7 @@ import type { GetSuccess, PutOutcome, PutRequest, PutSuccess } from "../messages
 import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 import { Replication } from "./replication.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
+import { expiry } from "../dynamo/quorum/write_quorum.ts";
 
 export interface PutOperationOptions extends KeyReadOptions {
   /** The read quorum, for a write that first asks the replicas which versions of the key exist. */
@@ -146,7 +147,7 @@ export class PutOperation {
 
   #tryNext(): void {
     const { nodes, nodes: { self }, place: { recipients } } = this;
-    const coordinator = nodes.core.nextCoordinator(this);
+    const coordinator = nextCoordinator(this);
     if (coordinator === undefined) return this.#giveUp();
     const isAlone = recipients.length === 1 && recipients[0] === self;
     const asksForContext = this.request.replace && !isAlone;
@@ -359,7 +360,7 @@ export class PutOperation {
     if (this.settled) return;
     if (phase === WAITING) return this.#failBusy();
     const answered = phase.name === "replicating" ? phase.work.quorum.answered : 0;
-    this.#answer({ ok: false, ...this.nodes.core.expiry(answered, this.requestOptions.needed) });
+    this.#answer({ ok: false, ...expiry(answered, this.requestOptions.needed) });
   }
 
   #ask(): void {

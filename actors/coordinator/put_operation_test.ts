@@ -9,7 +9,6 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { VersionRequest } from "../messages/store_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
-import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import type { PeerTable } from "./peer_table.ts";
 import { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { PutOutcome, PutRequest } from "../messages/coordinator_protocol.ts";
@@ -66,7 +65,6 @@ function begin(
   };
   const nodes = {
     self: SELF,
-    core: COORDINATOR_CORE,
     counts: world.counts,
     placeOf: () => place,
     inTurn: () => replicas,

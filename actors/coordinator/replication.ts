@@ -15,7 +15,7 @@ import type { KeyReadOptions } from "./key_read.ts";
 import type { PeerTable } from "./peer_table.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
-import type { WriteFailure, WriteQuorum } from "../dynamo/quorum/write_quorum.ts";
+import { type WriteFailure, WriteQuorum } from "../dynamo/quorum/write_quorum.ts";
 
 /** The object to replicate. `ticket` is a request id, which the replicas repeat in their answers. */
 export type ReplicatedVersion = Pick<ReplicaWrite, "key" | "object" | "gcRound" | "ticket">;
@@ -58,7 +58,7 @@ export class Replication {
     this.#write = span === undefined ? write : { ...write, trace: span.trace };
     // While a cluster grows, a partition may have fewer than W owners. Then all of them must acknowledge the write.
     const quorum = { needed: Math.min(needed, replicas.length), replicas, sloppy };
-    this.quorum = nodes.core.writeQuorum(
+    this.quorum = new WriteQuorum(
       others.length === 0
         ? quorum
         : { ...quorum, others: { needed: Math.min(needed, others.length), replicas: others } },

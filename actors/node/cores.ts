@@ -1,4 +1,3 @@
-import { COORDINATOR_CORE } from "../coordinator/coordinator_core.ts";
 import { GOSSIPER_CORE } from "../membership/gossiper.ts";
 import { HANDOFF_CORE } from "../repair/handoff.ts";
 import { HINT_STORE_CORE } from "../replica_store/hint_store.ts";
@@ -13,7 +12,6 @@ import { RING_MANAGER_CORE } from "../membership/ring_manager.ts";
 
 /** Pure functions that make a node's decisions. A test can replace one with a faulty version to simulate a bug. */
 export const NODE_CORES = {
-  coordinator: COORDINATOR_CORE,
   ringManager: RING_MANAGER_CORE,
   replicaStore: REPLICA_STORE_CORE,
   gossiper: GOSSIPER_CORE,

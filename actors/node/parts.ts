@@ -132,7 +132,6 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
       },
       gcRounds,
       quorum,
-      core: cores.coordinator,
       onReach: (reached, needed) => state.isCutOff = reached < needed,
     },
     keyLister: { node, ring, r: quorum.r, conflicts, wallMs },

@@ -5,7 +5,6 @@
 
 import { testTrust } from "../../actors/node/testing/trust.ts";
 import { coordinator } from "../../actors/coordinator/coordinator.ts";
-import { COORDINATOR_CORE } from "../../actors/coordinator/coordinator_core.ts";
 import type { CoordinatorProtocol, OriginProtocol } from "../../actors/messages/coordinator_protocol.ts";
 import { GcRounds, NO_ROUNDS } from "../../actors/dynamo/recovery/gc_rounds.ts";
 import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
@@ -163,7 +162,6 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
         budget: FREE,
         conflicts: "siblings",
         quorum: { r: 2, w: 2, sloppy: false },
-        core: COORDINATOR_CORE,
       }),
       door,
     ],

@@ -23,6 +23,7 @@ import type { Engine } from "../../storage/engine/engine.ts";
 import { spokenIn } from "../sim/report/tap.ts";
 import { machine, replicasOf } from "../sim/stage.ts";
 import type { Arrow, Column, NodePicture, Played, Result, Step } from "./experiment.ts";
+import { removeSubstitutes } from "../../storage/util/testing/substitute.ts";
 
 /** A cluster with one solution. */
 export interface Solution {
@@ -36,6 +37,8 @@ export interface Solution {
   readonly node?: ClusterOptions["node"];
   /** Decision functions that the solution replaces: in all nodes, or in the node with this index. */
   readonly cores?: NodeCores | ((index: number) => NodeCores);
+  /** Replaces methods in all nodes, with `substituteMethod`. The substitutes end with the story. */
+  readonly substitute?: () => void;
   /** Whether pictures show the time at which each value was written, instead of its version. Default: false. */
   readonly hasTimes?: boolean;
 }
@@ -70,7 +73,10 @@ export async function compare(
   story: (lab: Lab) => Promise<Result>,
 ): Promise<Played> {
   const columns: Column[] = [];
-  for (const solution of solutions) columns.push(await Lab.play(seed, solution, story));
+  for (const solution of solutions) {
+    solution.substitute?.();
+    columns.push(await Lab.play(seed, solution, story).finally(removeSubstitutes));
+  }
   return { columns };
 }
 

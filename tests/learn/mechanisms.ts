@@ -6,23 +6,25 @@ import { decodeObject } from "../../actors/dynamo/object/codec.ts";
 import { createVersion, type StoredObject } from "../../actors/dynamo/object/object.ts";
 import { choice } from "../../cli/common/kinds.ts";
 import { type Flag, optional } from "../../cli/common/flags.ts";
-import type { NodeCores } from "../../net/server/node.ts";
+import { substituteMethod } from "../../storage/util/testing/substitute.ts";
+import type { Solution } from "./lab.ts";
+
+/** How the nodes of a solution differ from denamo. */
+type Changes = Pick<Solution, "cores" | "substitute">;
 
 /** Reads find old copies, but do not repair them. */
-const NO_READ_REPAIR: NodeCores = {
-  coordinator: {
-    readQuorum: (options) => Object.assign(new ReadQuorum(options), { repairs: () => [] }),
-  },
-};
+function skipReadRepair(): void {
+  substituteMethod(ReadQuorum.prototype, "repairs", () => () => []);
+}
 
 /** Nodes do not compare their copies. */
-const NO_ANTI_ENTROPY: NodeCores = { antiEntropy: { choosePartners: () => [] } };
+const NO_ANTI_ENTROPY = { cores: { antiEntropy: { choosePartners: () => [] } } };
 
 /** Nothing repairs old copies. */
-export const NO_REPAIR: NodeCores = { ...NO_READ_REPAIR, ...NO_ANTI_ENTROPY };
+export const NO_REPAIR: Changes = { ...NO_ANTI_ENTROPY, substitute: skipReadRepair };
 
 const SWITCHES = {
-  "read-repair": NO_READ_REPAIR,
+  "read-repair": { substitute: skipReadRepair },
   "anti-entropy": NO_ANTI_ENTROPY,
   repair: NO_REPAIR,
 } as const;
@@ -36,8 +38,8 @@ export const WITHOUT: Flag<Mechanism | undefined> = optional(
   "Switch off read repair, anti-entropy, or both (repair)",
 );
 
-/** The decision functions of a node without this mechanism. */
-export function without(mechanism: Mechanism | undefined): NodeCores {
+/** The changes that switch this mechanism off. */
+export function without(mechanism: Mechanism | undefined): Changes {
   return mechanism === undefined ? {} : SWITCHES[mechanism];
 }
 
@@ -52,20 +54,20 @@ function latest(a: StoredObject, b: StoredObject): StoredObject {
   return order > 0 ? b : a;
 }
 
-/** Returns the answer with the latest time. */
-class LatestReply extends ReadQuorum {
-  #latest: StoredObject | null = null;
-
-  override add(...[replica, answer]: Parameters<ReadQuorum["add"]>): void {
-    super.add(replica, answer);
-    if (!answer.ok || answer.object === null) return;
-    const object = decodeObject(answer.object);
-    this.#latest = this.#latest === null ? object : latest(this.#latest, object);
-  }
-
-  override response(): StoredObject | null {
-    return this.#latest;
-  }
+/** Reads return the answer with the latest time. */
+function readLatestReply(): void {
+  const replies = new WeakMap<ReadQuorum, StoredObject>();
+  substituteMethod(ReadQuorum.prototype, "add", (add) =>
+    function (this: ReadQuorum, replica, answer) {
+      add.call(this, replica, answer);
+      if (!answer.ok || answer.object === null) return;
+      const object = decodeObject(answer.object);
+      replies.set(this, latest(replies.get(this) ?? object, object));
+    });
+  substituteMethod(ReadQuorum.prototype, "response", () =>
+    function (this: ReadQuorum) {
+      return replies.get(this) ?? null;
+    });
 }
 
 /**
@@ -81,8 +83,10 @@ function overwrite(...[local, write]: Parameters<typeof createVersion>): ReturnT
 }
 
 /** Replicas keep only the value with the latest time. Nothing is repaired. */
-export const LATEST_TIME: NodeCores = {
-  ...NO_REPAIR,
-  replicaStore: { merge: latest, createVersion: overwrite },
-  coordinator: { readQuorum: (options) => Object.assign(new LatestReply(options), { repairs: () => [] }) },
+export const LATEST_TIME: Changes = {
+  cores: { ...NO_ANTI_ENTROPY.cores, replicaStore: { merge: latest, createVersion: overwrite } },
+  substitute() {
+    skipReadRepair();
+    readLatestReply();
+  },
 };

@@ -12,12 +12,6 @@ import type { NodeId } from "../object/ids.ts";
 import { isStaying } from "./moves.ts";
 import { ownersOf, preferenceList, type Ring } from "./ring.ts";
 
-/** The functions that find the owners of a partition. */
-interface Owners {
-  readonly preferenceList: typeof preferenceList;
-  readonly othersOf: (ring: Ring, partition: number) => ReturnType<typeof ownersOf>["others"];
-}
-
 /** A partition, and the nodes that take part in requests for it, as one ring defines them. */
 export class PreferenceList {
   /** The owners of the partition, in order of preference. */
@@ -31,9 +25,9 @@ export class PreferenceList {
   #hintHolders: readonly NodeId[] | undefined;
   #standIns: readonly NodeId[] | undefined;
 
-  constructor(readonly ring: Ring, readonly partition: number, core: Owners, self: NodeId) {
-    this.replicas = core.preferenceList(ring, partition).map(({ id }) => id);
-    this.others = ring.change === null ? [] : core.othersOf(ring, partition).map(({ id }) => id);
+  constructor(readonly ring: Ring, readonly partition: number, self: NodeId) {
+    this.replicas = preferenceList(ring, partition).map(({ id }) => id);
+    this.others = ring.change === null ? [] : ownersOf(ring, partition).others.map(({ id }) => id);
     this.recipients = [...new Set([...this.replicas, ...this.others])];
     const [own, away] = [true, false].map((isOwn) => this.replicas.filter((id) => (id === self) === isOwn));
     const orders = away!.map((_, first) => [...own!, ...away!.slice(first), ...away!.slice(0, first)]);

@@ -1,6 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { createRing, type Ring } from "./ring.ts";
-import { COORDINATOR_CORE } from "../../coordinator/coordinator_core.ts";
 import { hintHoldersOf, PreferenceList, standInsOf } from "./preference_list.ts";
 
 const ZONES = ["a", "b", "c", "a", "b", "c"];
@@ -39,7 +38,7 @@ Deno.test("stand-ins: hints never go to a leaving node, or to the old or new own
 });
 
 Deno.test("stand-ins: a healthy node in a zone that has no copy of the key yet is chosen first", () => {
-  const place = new PreferenceList(RING, 0, COORDINATOR_CORE, IDS[0]!);
+  const place = new PreferenceList(RING, 0, IDS[0]!);
   const next = (used: string[], isDown = (_: string) => false) => place.nextStandIn(isDown, IDS[0]!, used);
   assertEquals(next([]), IDS[3]);
   assertEquals(next([], (id) => id === IDS[3]), IDS[4]);

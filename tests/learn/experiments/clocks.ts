@@ -25,8 +25,8 @@ export const clocks = experiment({
     compare(
       seed,
       [
-        { title: "the latest time wins", cores: LATEST_TIME, hasTimes: true },
-        { title: "version vectors", cores: NO_REPAIR },
+        { title: "the latest time wins", ...LATEST_TIME, hasTimes: true },
+        { title: "version vectors", ...NO_REPAIR },
       ],
       async (lab) => {
         lab.world.clock("node2").skewMs = -1_000 * slow;

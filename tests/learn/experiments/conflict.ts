@@ -21,7 +21,7 @@ export const conflict = experiment({
   play: (_settings, seed) =>
     compare(
       seed,
-      [{ title: "the latest time wins", cores: LATEST_TIME, hasTimes: true }, { title: "siblings" }],
+      [{ title: "the latest time wins", ...LATEST_TIME, hasTimes: true }, { title: "siblings" }],
       async (lab) => {
         const [ann, bob] = [await lab.person("Ann", 0), await lab.person("Bob", 1)];
         await lab.step("Ann writes milk. Bob reads the cart.", async () => {

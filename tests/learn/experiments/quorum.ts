@@ -31,7 +31,7 @@ export const quorum = experiment({
       [{ r: 1, w: 1 }, { r, w }].map((quorum) => ({
         title: `R = ${quorum.r}, W = ${quorum.w}`,
         node: { quorum },
-        cores: NO_REPAIR,
+        ...NO_REPAIR,
       })),
       async (lab) => {
         const [ann, eve] = [await lab.person("Ann", 0), await lab.person("Eve", 1)];

@@ -24,9 +24,9 @@ export const repair = experiment({
   play: (settings, seed) =>
     compare(
       seed,
-      [{ title: "no repair", cores: NO_REPAIR }, {
+      [{ title: "no repair", ...NO_REPAIR }, {
         title: settings.without ? `denamo without ${settings.without}` : "denamo",
-        cores: without(settings.without),
+        ...without(settings.without),
       }],
       async (lab) => {
         lab.namesKeys = true;

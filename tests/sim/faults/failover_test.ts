@@ -1,9 +1,10 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import type { Ring } from "../../../actors/dynamo/ring/ring.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { changeOwners } from "../planted/quorums.ts";
 
 /** The three owners of `k` among five nodes (`primaries`), and the two other nodes (`strangers`). */
 async function cast(
@@ -103,30 +104,33 @@ Deno.test("a put succeeds although all messages to the first two owners are lost
     await assertOneSibling(client);
   }));
 
-Deno.test("a forwarded put is not forwarded again, even if the nodes disagree about its owners", () => {
-  // Every call returns other owners, so no two coordinators agree.
-  let turn = 0;
-  const preferenceList = ({ members }: Ring) => {
-    turn++;
-    return [0, 1, 2].map((i) => members[(turn + i) % 5]!);
-  };
-  return onStage({ nodes: 5, cores: { coordinator: { preferenceList } } }, async ({ cluster }) => {
-    const clients = await Promise.all(others(5).map((index) => cluster.connect({ to: [index] })));
-    const forwarded = async () => {
-      const all = await Promise.all(clients.map((client) => client.admin("status", {})));
-      return all.map(({ coordinator }) => coordinator.forwarded);
-    };
-    for (let round = 0; round < 10; round++) {
-      const before = await forwarded();
-      await clients[round % 5]!.put("k", "v", { timeoutMs: 1_000 }).catch((error) => error);
-      const after = await forwarded();
-      after.forEach((count, index) => {
-        if (index !== round % 5) assertEquals(count, before[index], "a forwarded put was forwarded again");
-        else assert(count - before[index]! <= 3);
-      });
-    }
-  });
-});
+testWithSubstitutes(
+  "a forwarded put is not forwarded again, even if the nodes disagree about its owners",
+  () => {
+    // Every call returns other owners, so no two coordinators agree.
+    let turn = 0;
+    changeOwners(() => {
+      turn++;
+      return [0, 1, 2].map((i) => (turn + i) % 5);
+    });
+    return onStage({ nodes: 5 }, async ({ cluster }) => {
+      const clients = await Promise.all(others(5).map((index) => cluster.connect({ to: [index] })));
+      const forwarded = async () => {
+        const all = await Promise.all(clients.map((client) => client.admin("status", {})));
+        return all.map(({ coordinator }) => coordinator.forwarded);
+      };
+      for (let round = 0; round < 10; round++) {
+        const before = await forwarded();
+        await clients[round % 5]!.put("k", "v", { timeoutMs: 1_000 }).catch((error) => error);
+        const after = await forwarded();
+        after.forEach((count, index) => {
+          if (index !== round % 5) assertEquals(count, before[index], "a forwarded put was forwarded again");
+          else assert(count - before[index]! <= 3);
+        });
+      }
+    });
+  },
+);
 
 Deno.test("FAULTS 70: if the coordinator of a put hangs, another one takes over, and the put takes less than 300 ms", () =>
   onStage({ nodes: 5, seed: 8 }, async (stage) => {

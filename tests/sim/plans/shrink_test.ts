@@ -1,12 +1,13 @@
 /** Shrinking of plans that fail: mostly with invented failures, and once with a real one. */
 
 import fc from "fast-check";
-import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { FAULTS } from "../../../actors/simulated/faults.ts";
 import { callsOf, isFair, type Plan, planOf } from "./plan.ts";
 import { shrink } from "./shrink.ts";
 import { failsAs, judge } from "../checkers/verdict.ts";
+import { removeSubstitutes, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { changeWrites } from "../planted/quorums.ts";
 
 /** An invented failure occurs if a plan has all these faults (given by `draw`) and calls (given by `atMs`). */
 interface Needs {
@@ -131,27 +132,26 @@ Deno.test("a test plan whose failure depends on chance can be minimized by tryin
   assert(callsOf(once.plan) + once.plan.faults.length <= 1);
 });
 
-Deno.test("a test plan that fails because of a planted bug is minimized to at most six steps (calls and faults together)", async () => {
-  const cores = {
-    coordinator: {
-      writeQuorum: (options: ConstructorParameters<typeof WriteQuorum>[0]) =>
-        new WriteQuorum({ ...options, needed: 1 }),
-    },
-  };
-  const LOST = "an acknowledged write is lost";
-  const fails = async (plan: Plan) => failsAs(await judge(plan, { cores }), LOST);
-  let plan: Plan;
-  // Seed 5 fails, too, but needs 16 calls to fail reliably.
-  for (let seed = 6;; seed++) {
-    const faults = ["power", "two-way", "crash", "delay"] as const;
-    plan = planOf(seed, { nodes: 3, ops: 60, engine: "memory", faults });
-    if (await fails(plan)) break;
-  }
-  let smallest = plan;
-  const isSmall = () => callsOf(smallest) + smallest.faults.length <= 6;
-  const onStep = (_: number, plan: Plan) => void (smallest = plan);
-  const shrunk = await shrink(plan, { fails, runs: 800, chances: 5, onStep, isOver: isSmall });
-  assert(await fails(shrunk.plan));
-  assert(isSmall(), JSON.stringify(shrunk));
-  assert(!failsAs(await judge(shrunk.plan), LOST), "without the bug, the plan does not fail");
-});
+testWithSubstitutes(
+  "a test plan that fails because of a planted bug is minimized to at most six steps (calls and faults together)",
+  async () => {
+    changeWrites(() => ({ needed: 1 }));
+    const LOST = "an acknowledged write is lost";
+    const fails = async (plan: Plan) => failsAs(await judge(plan), LOST);
+    let plan: Plan;
+    // Seed 5 fails, too, but needs 16 calls to fail reliably.
+    for (let seed = 6;; seed++) {
+      const faults = ["power", "two-way", "crash", "delay"] as const;
+      plan = planOf(seed, { nodes: 3, ops: 60, engine: "memory", faults });
+      if (await fails(plan)) break;
+    }
+    let smallest = plan;
+    const isSmall = () => callsOf(smallest) + smallest.faults.length <= 6;
+    const onStep = (_: number, plan: Plan) => void (smallest = plan);
+    const shrunk = await shrink(plan, { fails, runs: 800, chances: 5, onStep, isOver: isSmall });
+    assert(await fails(shrunk.plan));
+    assert(isSmall(), JSON.stringify(shrunk));
+    removeSubstitutes();
+    assert(!failsAs(await judge(shrunk.plan), LOST), "without the bug, the plan does not fail");
+  },
+);

@@ -14,6 +14,8 @@ import {
   hintsThroughCollection,
   putBackAfterCollection,
 } from "./timetable.ts";
+import * as gcRounds from "../../../actors/dynamo/recovery/gc_rounds.ts";
+import { substitute } from "../../../storage/util/testing/substitute.ts";
 
 function nodes(cores: NodeCores): () => Plant {
   return () => ({ cores });
@@ -40,11 +42,10 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     name: "writes from before a tombstone collection are accepted",
     breaks: "a late message brings back a value whose tombstone was collected (Riak's doomstone)",
     plan: { nodes: 4, quorum: STRICT, sloppy: true, faults: [], adjust: hintsPutBack },
-    plant: nodes({
-      replicaStore: { isStale: () => false },
-      coordinator: { isStale: () => false },
-      hintStore: { isStale: () => false },
-    }),
+    plant: () => {
+      substitute(gcRounds, () => ({ isStale: () => false }));
+      return { cores: { replicaStore: { isStale: () => false }, hintStore: { isStale: () => false } } };
+    },
   },
   {
     name: "a tombstone is collected before all owners have it",

@@ -4,31 +4,100 @@
  * @module
  */
 
-import { partitionOf, preferenceList } from "../../../actors/dynamo/ring/ring.ts";
+import { partitionOf, type Ring } from "../../../actors/dynamo/ring/ring.ts";
 import { type QuorumOptions, ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
-import { expiry, WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
+import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
 import type { StoredObject } from "../../../actors/dynamo/object/object.ts";
 import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
 import type { ReadAnswer, WriteAnswer } from "../../../actors/dynamo/quorum/answers.ts";
 import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
 import { toHex } from "../../../storage/util/bytes.ts";
-import type { CoordinatorCore } from "../../../actors/coordinator/coordinator_core.ts";
-import {
-  ALL_WRITE,
-  APART,
-  type Bug,
-  CALM,
-  ONE_OF_TWO,
-  OPTIONS,
-  type Plant,
-  SHORT_MS,
-  TWO_OF_THREE,
-} from "./bug.ts";
+import * as creation from "../../../actors/coordinator/creation.ts";
+import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
+import * as readQuorum from "../../../actors/dynamo/quorum/read_quorum.ts";
+import * as writeQuorum from "../../../actors/dynamo/quorum/write_quorum.ts";
+import * as preferenceList from "../../../actors/dynamo/ring/preference_list.ts";
+import { PreferenceList } from "../../../actors/dynamo/ring/preference_list.ts";
+import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { ALL_WRITE, APART, type Bug, CALM, ONE_OF_TWO, OPTIONS, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { brittle, oneVictim, wipedAlone } from "./timetable.ts";
 
-/** Replaces functions in the coordinator of every node. */
-function coordinator(core: Partial<CoordinatorCore>): Plant {
-  return { cores: { coordinator: core } };
+type WriteOptions = ConstructorParameters<typeof WriteQuorum>[0];
+
+/** Plants a bug: all reads count their answers with this class. */
+export function readWith(quorum: typeof ReadQuorum): void {
+  substitute(readQuorum, () => ({ ReadQuorum: quorum }));
+}
+
+/** Plants a bug: all writes count their answers with this class. */
+export function writeWith(quorum: typeof WriteQuorum): void {
+  substitute(writeQuorum, () => ({ WriteQuorum: quorum }));
+}
+
+/** Plants a bug: reads wait for another number of replies than R. */
+function changeReads(needed: (options: QuorumOptions) => number): void {
+  readWith(
+    class extends ReadQuorum {
+      constructor(options: QuorumOptions) {
+        super({ ...options, needed: needed(options) });
+      }
+    },
+  );
+}
+
+/** Plants a bug: `change` overrides some options of each write's quorum. */
+export function changeWrites(change: (options: WriteOptions) => Partial<WriteOptions>): void {
+  writeWith(
+    class extends WriteQuorum {
+      constructor(options: WriteOptions) {
+        super({ ...options, ...change(options) });
+      }
+    },
+  );
+}
+
+/**
+ * Plants a bug: coordinators take other members for the owners of a partition. All other actors know the real owners.
+ * `change` gets and returns indexes of `ring.members`.
+ */
+export function changeOwners(change: (owners: readonly number[]) => number[]): void {
+  substitute(preferenceList, (honest) => ({
+    PreferenceList: class extends honest.PreferenceList {
+      constructor(override readonly ring: Ring, partition: number, self: NodeId) {
+        super(
+          { ...ring, owners: ring.owners.with(partition, change(ring.owners[partition]!)) },
+          partition,
+          self,
+        );
+      }
+    },
+  }));
+}
+
+/** Plants a bug: while a partition moves, a put asks only the owners that serve reads. */
+export function forgetOtherOwners(): void {
+  substitute(preferenceList, (honest) => ({
+    PreferenceList: class extends honest.PreferenceList {
+      override readonly others: readonly NodeId[] = [];
+      override readonly recipients = (this as PreferenceList).replicas;
+    },
+  }));
+}
+
+/** Plants a bug: the first node that starts numbers the partitions backwards when it coordinates a request. */
+function mirrorPartitionsAtOneNode(): void {
+  let culprit: NodeId | undefined;
+  substituteMethod(PeerTable.prototype, "setRing", (setRing) =>
+    function (this: PeerTable, ring) {
+      culprit ??= this.self;
+      setRing.call(this, ring);
+    });
+  substituteMethod(PeerTable.prototype, "placeOf", (placeOf) =>
+    function (this: PeerTable, key) {
+      const { ring, self } = this;
+      if (self !== culprit) return placeOf.call(this, key);
+      return new PreferenceList(ring, ring.partitions - 1 - partitionOf(key, ring.partitions), self);
+    });
 }
 
 /** Returns the first reply instead of merging all replies. */
@@ -122,107 +191,100 @@ export const QUORUM_BUGS: readonly Bug[] = [
     name: "a write is acknowledged when one replica has it, instead of W",
     breaks: "a later read can miss the write, because too few replicas have it",
     plan: APART,
-    plant: () => coordinator({ writeQuorum: (options) => new WriteQuorum({ ...options, needed: 1 }) }),
+    plant: () => changeWrites(() => ({ needed: 1 })),
   },
   {
     name: "in a sloppy cluster, a strict write also counts stand-ins",
     breaks: "a strict read misses the write, because the replicas do not have it yet",
     plan: { ...OPTIONS, quorum: TWO_OF_THREE, sloppy: true },
-    plant: () => coordinator({ writeQuorum: (options) => new WriteQuorum({ ...options, sloppy: true }) }),
+    plant: () => changeWrites(() => ({ sloppy: true })),
   },
   {
     name: "a write counts replicas that may not have stored it",
     breaks: "a broken connection is taken for an acknowledgement",
     plan: { faults: ["delay"], quorum: ALL_WRITE, adjust: brittle, from: 5 },
-    plant: () => coordinator({ writeQuorum: (options) => new MaybeCounts(options) }),
+    plant: () => writeWith(MaybeCounts),
   },
   {
     name: "a read is answered after one reply, instead of R",
     breaks: "the replica that answered may not be among the W that have the latest write",
     plan: APART,
-    plant: () => coordinator({ readQuorum: (options) => new ReadQuorum({ ...options, needed: 1 }) }),
+    plant: () => changeReads(() => 1),
   },
   {
     name: "a read waits for all N replicas, instead of R",
     breaks: "while one node is down, its keys cannot be read",
     plan: { ...CALM, quorum: TWO_OF_THREE },
-    plant: () =>
-      coordinator({
-        readQuorum: (options) => new ReadQuorum({ ...options, needed: options.replicas.length }),
-      }),
+    plant: () => changeReads(({ replicas }) => replicas.length),
   },
   {
     name: "a write waits for all N replicas, instead of W",
     breaks: "while one node is down, its keys cannot be written",
     plan: { ...CALM, quorum: TWO_OF_THREE },
-    plant: () =>
-      coordinator({
-        writeQuorum: (options) => new WriteQuorum({ ...options, needed: options.replicas.length }),
-      }),
+    plant: () => changeWrites(({ replicas }) => ({ needed: replicas.length })),
   },
   {
     name: "a read returns the first reply, instead of merging R replies",
     breaks: "the latest write may be in one of the replies that are ignored",
     plan: APART,
-    plant: () => coordinator({ readQuorum: (options) => new FirstReply(options) }),
+    plant: () => readWith(FirstReply),
   },
   {
     name: "a read counts only identical replies",
     breaks: "if three replicas answer v2, v1 and nothing, the read fails, though v2 is there (RLDB)",
     plan: APART,
     isUnmended: true,
-    plant: () => coordinator({ readQuorum: (options) => new IdenticalReplies(options) }),
+    plant: () => readWith(IdenticalReplies),
   },
   {
     name: "a read returns only the sibling with the latest wall time",
     breaks: "the context covers the siblings that are not shown, so the reader's next write replaces them",
     plan: { faults: ["clock-skew", "delay", "pause"], forMs: SHORT_MS },
-    plant: () => coordinator({ readQuorum: (options) => new LatestOnly(options) }),
+    plant: () => readWith(LatestOnly),
   },
   {
     name: "an incomplete replica counts towards R",
     breaks: "a wiped store answers that the key does not exist",
     plan: { faults: [], quorum: ONE_OF_TWO, adjust: wipedAlone },
-    plant: () => coordinator({ readQuorum: (options) => new IncompleteCounts(options) }),
+    plant: () => readWith(IncompleteCounts),
   },
   {
     name: "a read finds outdated replicas and does not repair them",
     breaks: "the replicas stay different",
     plan: { faults: ["no-space", "sync-error"], quorum: TWO_OF_THREE },
     isUnmended: true,
-    plant: () => coordinator({ readQuorum: (options) => new NoRepair(options) }),
+    plant: () => readWith(NoRepair),
   },
   {
     name: "a write that timed out is reported as certainly failed",
     breaks: "the write may still happen, though the client was told that it did not",
     plan: { faults: ["two-way", "majority", "slow-disk", "pause"], forMs: SHORT_MS, from: 3 },
-    plant: () => coordinator({ expiry: (...of) => ({ ...expiry(...of), definite: true }) }),
+    plant: () =>
+      substitute(
+        writeQuorum,
+        (honest) => ({ expiry: (...of) => ({ ...honest.expiry(...of), definite: true }) }),
+      ),
   },
   {
     name: "a put tries only the first node of the preference list",
     breaks: "while one node is down, a third of the keys cannot be written (RLDB)",
     plan: { faults: ["pause", "kill"], quorum: TWO_OF_THREE, adjust: oneVictim },
     plant: () =>
-      coordinator({
+      substitute(creation, () => ({
         nextCoordinator: ({ nodes: { self }, place: { replicas: [first] }, request: { forwarded }, tried }) =>
           tried.length > 0 ? undefined : forwarded ? self : first,
-      }),
+      })),
   },
   {
     name: "the last replica of every preference list is left out",
     breaks: "each key has only N - 1 replicas",
     plan: { ...CALM, from: 3 },
-    plant: () => coordinator({ preferenceList: (...of) => preferenceList(...of).slice(0, -1) }),
+    plant: () => changeOwners((owners) => owners.slice(0, -1)),
   },
   {
     name: "one node maps keys to other partitions than the other nodes",
     breaks: "the other nodes do not find the keys that it writes (FAULTS 53)",
     plan: CALM,
-    plant: () => ({
-      cores: (index) =>
-        index > 0 ? {} : {
-          coordinator: { partitionOf: (key, partitions) => partitions - 1 - partitionOf(key, partitions) },
-        },
-    }),
+    plant: mirrorPartitionsAtOneNode,
   },
 ];

@@ -18,6 +18,7 @@ import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
 import { mayDrop } from "../../../actors/dynamo/ring/ownership.ts";
 import { type Bug, ONE_OF_TWO, SHORT_MS } from "./bug.ts";
 import { changing, founded } from "./timetable.ts";
+import { forgetOtherOwners } from "./quorums.ts";
 
 /** Ignores rumours about nodes that it does not consider alive. So it never takes back a suspicion. */
 class Grudge extends Membership {
@@ -81,8 +82,8 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "a put asks only the old owners of a partition that moves",
     breaks: "the new owners lack the writes that were made after the copy",
-    plan: CHANGING,
-    plant: () => ({ cores: { coordinator: { othersOf: () => [] } } }),
+    plan: { ...CHANGING, from: 9 },
+    plant: forgetOtherOwners,
   },
   {
     name: "an old owner drops its copy when the move begins",

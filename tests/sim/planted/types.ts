@@ -17,14 +17,15 @@ import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
 import { counted } from "../../../actors/dynamo/object/tally.ts";
 import { decodeTally, encodeTally } from "../../../actors/dynamo/object/tally_codec.ts";
 import type { ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
-import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import type { PlannedCall } from "../plans/plan.ts";
 import { type Bug, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { brittle, fault, withFaults } from "./timetable.ts";
 import { creating, withOldActorId } from "./versions.ts";
 import * as keyPages from "../../../actors/coordinator/key_pages.ts";
-import { substitute } from "../../../storage/util/testing/substitute.ts";
+import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { readWith } from "./quorums.ts";
+import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 
 /** Replaces functions in the replica store of every node. */
 function store(core: Partial<ReplicaStoreCore>): Plant {
@@ -217,9 +218,7 @@ export const TYPE_BUGS: readonly Bug[] = [
     name: "a delete does not compete by age with other values",
     breaks: "a value is back if its time to live was changed during the delete",
     plan: inTurns("string", [["put", 0], ["del", 100], ["get", 200]], [["expire", 100, 60_000]]),
-    plant: () => ({
-      cores: { coordinator: { readQuorum: (options) => new WithoutTombstones(options) } },
-    }),
+    plant: () => readWith(WithoutTombstones),
   },
   {
     // Readers do not notice this bug, because the tombstone of an expired value hides no later change. The checkers
@@ -238,13 +237,11 @@ export const TYPE_BUGS: readonly Bug[] = [
     name: "an item is in the partition of its own name, instead of its parent's",
     breaks: "listings do not find it",
     plan: CALM,
-    plant: () => ({
-      cores: {
-        coordinator: {
-          partitionOf: (key, partitions) => partitionOf(readStoredKey(key)?.item?.name ?? key, partitions),
-        },
-      },
-    }),
+    plant: () =>
+      substituteMethod(PeerTable.prototype, "placeOf", (placeOf) =>
+        function (this: PeerTable, key) {
+          return placeOf.call(this, readStoredKey(key)?.item?.name ?? key);
+        }),
   },
   {
     name: "a listing leaves out the last item of each page",

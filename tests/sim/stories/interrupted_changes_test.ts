@@ -9,6 +9,8 @@ import { dropsEarly } from "../planted/rings.ts";
 import { simulate } from "../scenario.ts";
 import { machine, onStage } from "../stage.ts";
 import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
+import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { forgetOtherOwners } from "../planted/quorums.ts";
 
 for (const nodes of [2, 3]) {
   Deno.test(`a node that dies while joining a ${nodes}-node cluster can be force-removed, and no write is lost`, () =>
@@ -228,12 +230,12 @@ Deno.test("after a partition has moved, reads ignore hints for its old owners if
   }
 });
 
-const PLANTED: Readonly<Record<string, NodeCores>> = {
-  "a new owner reports a copy that it does not have": { refiller: { sourcesOf: () => [] } },
-  "a put asks only the old owners": { coordinator: { othersOf: () => [] } },
-  "an old owner drops its copy before the new owner has one": {
+const PLANTED: Readonly<Record<string, () => NodeCores | void>> = {
+  "a new owner reports a copy that it does not have": () => ({ refiller: { sourcesOf: () => [] } }),
+  "a put asks only the old owners": forgetOtherOwners,
+  "an old owner drops its copy before the new owner has one": () => ({
     replicaStore: { mayDrop: dropsEarly },
-  },
+  }),
 };
 
 /** Reads need only one answer. So if an owner lacks a write, a read soon shows it. */
@@ -248,12 +250,16 @@ async function lostWith(cores: NodeCores, seed: number): Promise<number> {
   return lost;
 }
 
-for (const [what, cores] of Object.entries(PLANTED)) {
-  Deno.test(`a planted bug in moving partitions loses acknowledged writes, and the test detects the loss: ${what}`, async () => {
-    let lost = 0;
-    for (let seed = 1; seed <= 5 && lost === 0; seed++) lost = await lostWith(cores, seed);
-    assert(lost > 0, "no write was lost");
-  });
+for (const [what, plant] of Object.entries(PLANTED)) {
+  testWithSubstitutes(
+    `a planted bug in moving partitions loses acknowledged writes, and the test detects the loss: ${what}`,
+    async () => {
+      const cores = plant() ?? {};
+      let lost = 0;
+      for (let seed = 1; seed <= 5 && lost === 0; seed++) lost = await lostWith(cores, seed);
+      assert(lost > 0, "no write was lost");
+    },
+  );
 }
 
 Deno.test("with R = 1, no write is lost while partitions move, even if new owners take over before they have the data", async () => {

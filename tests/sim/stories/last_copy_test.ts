@@ -7,8 +7,8 @@ import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { REBALANCER_CORE } from "../../../actors/membership/rebalancer.ts";
+import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
 
@@ -158,11 +158,11 @@ Deno.test("no write is lost if one owner has restored its lost data, and another
 });
 
 /** The owner that created a write loses its data before a second owner acknowledges. Does a read miss the write? */
-async function missesAcknowledgedWrite(coordinator: NodeCores["coordinator"] = {}): Promise<boolean> {
+async function missesAcknowledgedWrite(): Promise<boolean> {
   let isMissed = false;
   const node = { partitions: 1, storage: { persist: false } };
   await onStage(
-    { nodes: 3, node, cores: { antiEntropy: { choosePartners: () => [] }, coordinator } },
+    { nodes: 3, node, cores: { antiEntropy: { choosePartners: () => [] } } },
     async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const client = await cluster.connect({ to: [0] });
@@ -204,12 +204,13 @@ Deno.test("an owner's acknowledgement stops counting if the owner loses its data
   assert(!await missesAcknowledgedWrite());
 });
 
-Deno.test("planted bug is caught: a replica acknowledges a write and then loses its data, but the acknowledgement still counts towards W", async () => {
-  class Unforgetting extends WriteQuorum {
-    override forget(): void {}
-  }
-  assert(await missesAcknowledgedWrite({ writeQuorum: (options) => new Unforgetting(options) }));
-});
+testWithSubstitutes(
+  "planted bug is caught: a replica acknowledges a write and then loses its data, but the acknowledgement still counts towards W",
+  async () => {
+    substituteMethod(WriteQuorum.prototype, "forget", () => () => {});
+    assert(await missesAcknowledgedWrite());
+  },
+);
 
 /** Ends a move although an owner lacks data, so that only the refiller protects the writes. */
 const isSettled: typeof REBALANCER_CORE.isSettled = (ring, motion, reports) =>

@@ -10,8 +10,9 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import type { Client } from "../../../net/client/client.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
-import { preferenceList } from "../../../actors/dynamo/ring/ring.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { changeOwners, readWith } from "../planted/quorums.ts";
 
 /** The read quorum of RLDB: it waits until enough replies are identical. */
 class IdenticalReplies extends ReadQuorum {
@@ -83,14 +84,16 @@ Deno.test("if three replicas hold a new value, an old value and no value, a read
     assertEquals((await client.get("k", { r: 2 })).texts(), ["22"]);
   }));
 
-Deno.test("planted bug from RLDB, denamo's predecessor: a read needs R identical replies, so it fails if the replicas differ", () =>
-  onStage({
-    nodes: 3,
-    cores: { ...UNMENDED, coordinator: { readQuorum: (options) => new IdenticalReplies(options) } },
-  }, async (stage) => {
-    const { client } = await disagreement(stage);
-    assertEquals((await failureOf(client.get("k", { r: 2 }))).code, "quorum-unmet");
-  }));
+testWithSubstitutes(
+  "planted bug from RLDB, denamo's predecessor: a read needs R identical replies, so it fails if the replicas differ",
+  () => {
+    readWith(IdenticalReplies);
+    return onStage({ nodes: 3, cores: UNMENDED }, async (stage) => {
+      const { client } = await disagreement(stage);
+      assertEquals((await failureOf(client.get("k", { r: 2 }))).code, "quorum-unmet");
+    });
+  },
+);
 
 Deno.test("a read repairs stale replicas, and `explain` shows the repaired copies", () =>
   onStage({ nodes: 3, seed: 2, cores: UNMENDED }, async (stage) => {
@@ -104,11 +107,10 @@ Deno.test("a read repairs stale replicas, and `explain` shows the repaired copie
 
 /** Write a key through a node that does not own it, while the first owner is dead. */
 function putPastDeadPrimary(
-  cores: NodeCores,
   judge: (put: Promise<unknown>, client: Client) => Promise<void>,
 ) {
   const node = { quorum: { sloppy: false } }; // otherwise a stand-in could take the write
-  return onStage({ nodes: 5, cores, node }, async ({ cluster }) => {
+  return onStage({ nodes: 5, node }, async ({ cluster }) => {
     const primaries = await replicasOf(await cluster.connect(), "k");
     const [stranger] = others(5, ...primaries);
     const client = await cluster.connect({ to: [stranger!] });
@@ -118,17 +120,20 @@ function putPastDeadPrimary(
 }
 
 Deno.test("if the first owner of a key is dead, another owner takes the put (in RLDB, denamo's predecessor, it failed)", () =>
-  putPastDeadPrimary({}, async (put, client) => {
+  putPastDeadPrimary(async (put, client) => {
     await put;
     assertEquals((await client.get("k", { r: 1 })).texts(), ["v"]);
   }));
 
-Deno.test("planted bug from RLDB, denamo's predecessor: a put tries only the key's first owner, so it fails if that owner is dead", () => {
-  const firstOnly: typeof preferenceList = (ring, partition) => preferenceList(ring, partition).slice(0, 1);
-  return putPastDeadPrimary({ coordinator: { preferenceList: firstOnly } }, async (put) => {
-    await failureOf(put);
-  });
-});
+testWithSubstitutes(
+  "planted bug from RLDB, denamo's predecessor: a put tries only the key's first owner, so it fails if that owner is dead",
+  () => {
+    changeOwners((owners) => owners.slice(0, 1));
+    return putPastDeadPrimary(async (put) => {
+      await failureOf(put);
+    });
+  },
+);
 
 Deno.test("two members with N = 3 keep two replicas, `status` says so, and W = 3 is refused", () =>
   onStage({ nodes: 2 }, async ({ cluster }) => {
