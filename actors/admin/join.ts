@@ -11,10 +11,10 @@ import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import type { HandshakeRefusal } from "./problems.ts";
 import { learnAddress } from "./reach.ts";
 import type { ClusterState, JoinOutcome, Planned } from "../messages/operator_protocol.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
 
-/** The delay before a node asks again about a join whose outcome is unknown. It doubles up to `JOIN_RETRY_MAX_MS`. */
-const JOIN_RETRY_MS = 1_000;
-const JOIN_RETRY_MAX_MS = 15_000;
+/** The delay before a node asks again about a join whose outcome is unknown. */
+const JOIN_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
 
 /** How often a command checks whether the attempt before it has ended. */
 const TURN_MS = 20;
@@ -110,7 +110,7 @@ const IN_DOUBT = "in-doubt";
 /** Error codes that prove that a join has failed for good, including all earlier attempts. */
 const DECIDES: ReadonlySet<string> = new Set(["mismatch", "has-data", "removed", "already-joined"]);
 
-export async function askAgain(self: Operator, waitMs: number): Promise<void> {
+export async function askAgain(self: Operator, retries: number): Promise<void> {
   const { context, candidacy } = self;
   const { inDoubtWith: known, isAsking } = candidacy;
   if (known !== null && !isAsking) {
@@ -123,7 +123,7 @@ export async function askAgain(self: Operator, waitMs: number): Promise<void> {
     }
   }
   candidacy.timers.delete("askAgain");
-  if (candidacy.inDoubtWith !== null) planToAsk(self, Math.min(2 * waitMs, JOIN_RETRY_MAX_MS));
+  if (candidacy.inDoubtWith !== null) planToAsk(self, retries + 1);
 }
 
 /** Whether the cluster at `known` lists this node, or the node at `asked`, which has left a join request open. */
@@ -213,8 +213,8 @@ function planToLook({ context, candidacy: { timers } }: Operator): void {
   timers.add("lookAgain");
 }
 
-export function planToAsk({ context, candidacy: { timers } }: Operator, waitMs = JOIN_RETRY_MS): void {
-  if (!timers.has("askAgain")) context.after(waitMs, "askAgain", { waitMs });
+export function planToAsk({ context, candidacy: { timers } }: Operator, retries = 0): void {
+  if (!timers.has("askAgain")) context.after(backoffMs(JOIN_BACKOFF, retries), "askAgain", { retries });
   timers.add("askAgain");
 }
 

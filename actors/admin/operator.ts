@@ -107,8 +107,8 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         inquire: () => inquire(self),
         contacted: ({ known }) => rejoin(self, known),
         lookAgain: () => lookAgain(self),
-        askAgain: ({ waitMs }) => askAgain(self, waitMs),
-        seek: ({ waitMs }) => seeds.seek(waitMs),
+        askAgain: ({ retries }) => askAgain(self, retries),
+        seek: ({ retries }) => seeds.seek(retries),
         look: periodic(context, "look", watch, () => LOOK_MS),
       };
     },

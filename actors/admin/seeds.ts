@@ -25,10 +25,10 @@ import { currentRing } from "./moving.ts";
 import { AFTER_YOU, ASK, type Operator } from "./options.ts";
 import type { HandshakeRefusal } from "./problems.ts";
 import { learnAddress } from "./reach.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
 
-/** The first delay before a node asks its seeds again. It doubles each time, up to `SEEK_MAX_MS`. */
-const SEEK_MIN_MS = 500;
-const SEEK_MAX_MS = 15_000;
+/** The delay before a node asks its seeds again. */
+const SEEK_BACKOFF = { minMs: 500, maxMs: 15_000 };
 /** Nodes that start together should form a cluster within this time. After it, a failed join is logged as a warning. */
 const START_MS = 10_000;
 
@@ -43,11 +43,11 @@ export class Seeds {
   #apartSinceMs: number | null = null;
 
   constructor(readonly self: Operator) {
-    if (self.options.seeds.length > 0) self.context.after(0, "seek", { waitMs: SEEK_MIN_MS });
+    if (self.options.seeds.length > 0) self.context.after(0, "seek", { retries: 0 });
   }
 
-  /** Contacts the seeds to find the cluster or its members. Schedules the next attempt, at most `waitMs` later. */
-  async seek(waitMs: number): Promise<void> {
+  /** Contacts the seeds to find the cluster or its members. Schedules the next attempt. */
+  async seek(retries: number): Promise<void> {
     const { context, candidacy } = this.self;
     try {
       const ring = await currentRing(this.self);
@@ -64,8 +64,8 @@ export class Seeds {
       // An `AskError` means that a local actor is restarting. Ignore it, because the seeds are asked again later.
       if (!(error instanceof AskError)) throw error;
     }
-    const jitter = 0.5 + context.environment.random.next() / 2;
-    context.after(waitMs * jitter, "seek", { waitMs: Math.min(2 * waitMs, SEEK_MAX_MS) });
+    const waitMs = backoffMs(SEEK_BACKOFF, retries, context.environment.random.next());
+    context.after(waitMs, "seek", { retries: retries + 1 });
   }
 
   #stopSeeking(): void {

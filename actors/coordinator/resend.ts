@@ -6,8 +6,10 @@
  * messages: on a slow link, a second copy would only queue behind the first.
  */
 
+import { backoffMs } from "../../storage/util/backoff.ts";
+
 /** The delay before an unanswered request is first sent again. Each further delay is twice as long. */
-const RESEND_MS = 250;
+const RESEND_BACKOFF = { minMs: 250, maxMs: Infinity };
 /** The slowest network speed that timeouts allow for, in bytes per millisecond: 1 MiB per second. */
 const SLOWEST = 2 ** 20 / 1_000;
 
@@ -23,13 +25,13 @@ export const LOST_MS = 1_000;
 
 /** The retry schedule of one request. Callers pass the current time, in monotonic milliseconds. */
 export class Resend {
-  #everyMs = RESEND_MS;
+  #repeats = 0;
   #at: number;
   #sizeBytes = 0;
 
   /** `nowMs` is the time when the request was first sent. `patienceMs` is the minimum delay before the first retry. */
   constructor(nowMs: number, sizeBytes = 0, patienceMs = 0) {
-    this.#at = nowMs + Math.max(RESEND_MS, patienceMs);
+    this.#at = nowMs + Math.max(RESEND_BACKOFF.minMs, patienceMs);
     this.expect(sizeBytes);
   }
 
@@ -43,8 +45,7 @@ export class Resend {
   /** Whether to repeat the request now. If so, sets the time of the next repetition. */
   isDue(nowMs: number): boolean {
     if (nowMs < this.#at) return false;
-    this.#everyMs *= 2;
-    this.#at = nowMs + this.#everyMs + carryMs(this.#sizeBytes);
+    this.#at = nowMs + backoffMs(RESEND_BACKOFF, ++this.#repeats) + carryMs(this.#sizeBytes);
     return true;
   }
 }

@@ -16,14 +16,15 @@ import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { encodeRing } from "../dynamo/ring/ring_codec.ts";
 import type { NodeContext } from "../messages/directory.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
 
 export type VoteContext = Pick<NodeContext, "ref" | "environment">;
 
 /** The timeout for each of the two Paxos phases of a vote on the next ring. */
 export const PHASE_MS = 3_000;
 
-/** The first delay before a member that has not replied is asked again. The delay doubles each time. */
-const RETRY_MS = 50;
+/** The delay before a member that has not replied is asked again. The delay doubles each time. */
+const RETRY_BACKOFF = { minMs: 50, maxMs: Infinity };
 /** In each Paxos phase, the proposer stops retrying an unreachable member after this time. */
 const REACH_MS = 1_000;
 
@@ -79,15 +80,15 @@ function askMember<K extends AskKind<RingManagerProtocol>>(
     isOver = true;
     resolve(reply);
   };
-  const ask = (waitMs: number) => {
+  const ask = (retries: number) => {
     if (isOver) return;
     const elapsedMs = clock.now() - begunMs;
     if (elapsedMs >= PHASE_MS || elapsedMs >= REACH_MS && awaited === 0) return end(null);
     awaited++;
     manager.ask(kind, request, { timeoutMs: PHASE_MS - elapsedMs }).then(end, () => void awaited--);
-    clock.after(waitMs, () => ask(2 * waitMs));
+    clock.after(backoffMs(RETRY_BACKOFF, retries), () => ask(retries + 1));
   };
-  ask(RETRY_MS);
+  ask(0);
   return promise;
 }
 

@@ -294,9 +294,9 @@ export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATO
   /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
   lookAgain: [Record<never, never>, void];
   /** Ask again for the outcome of this node's request to join a cluster. Sent by a timer. */
-  askAgain: [{ waitMs: number }, void];
+  askAgain: [{ retries: number }, void];
   /** Ask the seed nodes which cluster they belong to: see `actors/admin/seeds.ts`. Sent by a timer. */
-  seek: [{ waitMs: number }, void];
+  seek: [{ retries: number }, void];
   /** Run the node's periodic health check (`actors/admin/health.ts`). Sent by a timer. */
   look: [Record<never, never>, void];
 };

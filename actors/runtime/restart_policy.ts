@@ -11,6 +11,8 @@
  * so that nodes that crashed together do not restart together.
  */
 
+import { type Backoff, backoffMs } from "../../storage/util/backoff.ts";
+
 /**
  * Which children are restarted when one crashes. `one-for-one`: only this child, because the others do not depend
  * on it. `one-for-all`: all children, because they depend on each other. `rest-for-one`: this child and all
@@ -24,14 +26,6 @@ export interface Intensity {
   readonly restarts: number;
   /** The length of the sliding window in which restarts are counted, in milliseconds. */
   readonly withinMs: number;
-}
-
-/** How long a supervisor waits before a restart. */
-export interface Backoff {
-  /** The wait before the first restart; it doubles for each further one. Jitter shortens each wait by up to half. */
-  readonly minMs: number;
-  /** The longest wait before any restart. The wait stops doubling when it reaches this limit. */
-  readonly maxMs: number;
 }
 
 /** The rules of a supervisor. */
@@ -72,15 +66,6 @@ export type Decision =
   /** Give up because there were too many restarts, and report a crash to the parent supervisor. */
   | { readonly action: "escalate" };
 
-/**
- * How long to wait before restart number `attempt` (from 1). The longest wait doubles with each attempt, from `minMs`
- * up to `maxMs`. The result is between half of this longest wait and all of it, depending on `chance` ("equal jitter").
- */
-export function backoffMs(backoff: Backoff, attempt: number, chance: number): number {
-  const longest = Math.min(backoff.maxMs, backoff.minMs * 2 ** (attempt - 1));
-  return longest / 2 + (longest / 2) * chance;
-}
-
 /** Decide whether the supervisor restarts children or gives up. */
 export function decide(policy: RestartPolicy, history: RestartHistory, failure: ChildFailure): Decision {
   const { strategy, backoff = { minMs: 10, maxMs: 1000 } } = policy;
@@ -91,7 +76,7 @@ export function decide(policy: RestartPolicy, history: RestartHistory, failure: 
     action: "restart",
     first: strategy === "one-for-all" ? 0 : failure.child,
     end: strategy === "one-for-one" ? failure.child + 1 : failure.children,
-    delayMs: backoffMs(backoff, recent.length + 1, failure.chance),
+    delayMs: backoffMs(backoff, recent.length, failure.chance),
     history: [...recent, failure.nowMs],
   };
 }

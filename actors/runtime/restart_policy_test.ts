@@ -1,6 +1,5 @@
 import fc from "fast-check";
 import {
-  backoffMs,
   type ChildFailure,
   decide,
   type Decision,
@@ -94,8 +93,3 @@ for (const [bug, broken] of Object.entries(planted)) {
   Deno.test(`planted bug in the restart policy: ${bug}; a comparison with a reference implementation detects it`, () =>
     void assertThrows(() => agreesWithTwin(broken)));
 }
-
-Deno.test("the wait before a restart doubles each time, up to the limit", () => {
-  const waits = [1, 2, 3, 4, 5, 2000].map((attempt) => backoffMs({ minMs: 10, maxMs: 100 }, attempt, 1));
-  assertEquals(waits, [10, 20, 40, 80, 100, 100]);
-});

@@ -47,7 +47,8 @@ export * from "../../storage/env/environment.ts";
 export * from "../../actors/runtime/messages.ts";
 export { realEnvironment } from "../sockets/real_environment.ts";
 export type { LogFormat, LogLevel, RealOptions } from "../sockets/real_environment.ts";
-export type { Backoff, Intensity, RestartPolicy, Strategy } from "../../actors/runtime/restart_policy.ts";
+export type { Backoff } from "../../storage/util/backoff.ts";
+export type { Intensity, RestartPolicy, Strategy } from "../../actors/runtime/restart_policy.ts";
 export type { SupervisorSpec } from "../../actors/runtime/supervisor.ts";
 export { ActorSystem, type SystemOptions, type SystemStats } from "../../actors/runtime/system.ts";
 export {

@@ -6,6 +6,7 @@ import type { About, Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { Window } from "../wire/window.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
 
 /** How often the client checks for slow calls and silent nodes, while calls are under way. */
 export const BEAT_MS = 20;
@@ -15,11 +16,10 @@ const GIVE_UP_MS = 3_000;
 /** After this many slow or failed calls in a row, the client avoids a node for a while. */
 const MOST_FAULTS = 3;
 /** How long the client avoids a node after `MOST_FAULTS` slow or failed calls. Each further one doubles the time. */
-const REST_MIN_MS = 1_000;
-const REST_MAX_MS = 30_000;
+const REST_BACKOFF = { minMs: 1_000, maxMs: 30_000 };
 /**
  * If a node takes at least this long to refuse a call, the client avoids the node for a while. The pause is ten times
- * as long as the refusal took, up to `REST_MAX_MS`.
+ * as long as the refusal took, up to `REST_BACKOFF.maxMs`.
  */
 const LATE_MS = 500;
 
@@ -131,9 +131,9 @@ export class Link {
 
   /** Record that the node was too slow or failed to serve a call. `afterMs` is the time that it took to refuse. */
   onFault(nowMs: number, afterMs: number): void {
-    const often = ++this.#faults < MOST_FAULTS ? 0 : REST_MIN_MS * 2 ** (this.#faults - MOST_FAULTS);
+    const often = ++this.#faults < MOST_FAULTS ? 0 : backoffMs(REST_BACKOFF, this.#faults - MOST_FAULTS);
     const late = afterMs < LATE_MS ? 0 : 10 * afterMs;
-    const restMs = Math.min(REST_MAX_MS, Math.max(often, late));
+    const restMs = Math.min(REST_BACKOFF.maxMs, Math.max(often, late));
     if (restMs > 0) this.#restsUntil = Math.max(this.#restsUntil, nowMs + restMs);
   }
 

@@ -20,6 +20,7 @@ import type { Frame } from "../wire/frames/frame.ts";
 import { ABOUT } from "../wire/messages/handshake_messages.ts";
 import type { MemberLocation } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
 
 /** The maximum number of connections of a client, not counting those that it opens to reach a key's owners. */
 const MOST_LINKS = 3;
@@ -29,10 +30,10 @@ const MOST_LINKS_WITH_OWNERS = 32;
 const HEAD_START_MS = 100;
 /** How long a new client waits for the node at a given address that its cluster does not list as a member. */
 const UNLISTED_MS = 1_000;
-/** The longest pause between attempts to connect while a call waits for a node. Each failure doubles the pause. */
-const NEEDED_MAX_MS = 500;
-/** The longest pause between attempts to connect to more nodes, while no call waits for a node. */
-const SPARE_MAX_MS = 5_000;
+/** The pause between attempts to connect while a call waits for a node. Each failure doubles the pause. */
+const NEEDED_BACKOFF = { minMs: BEAT_MS, maxMs: 500 };
+/** The pause between attempts to connect to more nodes, while no call waits for a node. */
+const SPARE_BACKOFF = { minMs: BEAT_MS, maxMs: 5_000 };
 
 export class Links {
   /** Open connections, no two to the same node. */
@@ -54,8 +55,8 @@ export class Links {
   #searchedAt = -Infinity;
   /** How many times in a row the client has looked for more nodes, and connected to none. */
   #fruitless = 0;
-  /** A random factor for the pause between searches, so that not all clients search at the same moment. */
-  #haste = 1;
+  /** A random number that varies the pause between searches, so that not all clients search at the same moment. */
+  #chance = 1;
   /** Why the client's last attempt to connect reached no node; null if it reached one. */
   #whyNone: string | null = null;
   isClosed = false;
@@ -124,8 +125,7 @@ export class Links {
     if (this.isSearching || this.isClosed) return;
     const isOwnerWanted = this.missedOwners.some((address) => this.#isWantedOwner(address));
     if (!isOwnerWanted && !this.#isShort("all") && !this.#isShort("near")) return;
-    const pauseMs = Math.min(isNeeded ? NEEDED_MAX_MS : SPARE_MAX_MS, BEAT_MS * 2 ** this.#fruitless) *
-      this.#haste;
+    const pauseMs = backoffMs(isNeeded ? NEEDED_BACKOFF : SPARE_BACKOFF, this.#fruitless, this.#chance);
     if (this.settings.environment.clock.now() < this.#searchedAt + pauseMs) return;
     this.isSearching = true;
     const before = this.open.length;
@@ -139,7 +139,7 @@ export class Links {
       this.missedOwners = [];
       this.#fruitless = this.open.length > before ? 0 : Math.min(16, this.#fruitless + 1);
       this.#searchedAt = this.settings.environment.clock.now();
-      this.#haste = 0.5 + this.settings.environment.random.next() / 2;
+      this.#chance = this.settings.environment.random.next();
       this.calls.onChange();
     });
   }

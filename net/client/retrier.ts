@@ -29,6 +29,7 @@ import { type RequestBuilder, timeoutOf, type WriteOptions } from "./request_bui
 import { Retries } from "./pending.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { KeyQueue, type TurnKind } from "./key_queue.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
 
 /** A function that merges the current values of a key into one new value; see `Client.update`. */
 export type Merge = (values: readonly Uint8Array[], found: GetResult) => Bytes | null | undefined;
@@ -42,8 +43,7 @@ const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-chang
 const PASSING_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "too-many-siblings"]);
 /** A listing is also retried after `quorum-unmet` and `unavailable`, so that it survives the restart of a node. */
 const PASSING_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "quorum-unmet", "unavailable"]);
-const RETRY_MIN_MS = 10;
-const RETRY_MAX_MS = 500;
+const RETRY_BACKOFF = { minMs: 10, maxMs: 500 };
 
 export class Retrier {
   readonly #turns = new KeyQueue();
@@ -193,8 +193,8 @@ export class Retrier {
       const beganAt = this.environment.clock.now();
       const outcome = await attempt();
       if (outcome.ok || !passing.has(outcome.code)) return outcome;
-      const longestMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(tries, 16));
-      const againAt = this.environment.clock.now() + longestMs * (0.5 + this.environment.random.next() / 2);
+      const waitMs = backoffMs(RETRY_BACKOFF, tries, this.environment.random.next());
+      const againAt = this.environment.clock.now() + waitMs;
       // A retry that has less time than a refusal took would likely end as a timeout, with an unknown outcome.
       if (outcome.code === "overloaded") {
         neededMs = Math.max(neededMs, this.environment.clock.now() - beganAt);

@@ -13,6 +13,9 @@ import { validatePeer } from "../wire/handshake.ts";
 import { PING, PONG, type Refused } from "../wire/messages/handshake_messages.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { PeerStatus } from "../../actors/messages/network_protocol.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
+
+const REDIAL_BACKOFF = { minMs: LIMITS.redialMinMs, maxMs: LIMITS.redialMaxMs };
 
 /** What happened to the connection to a member. `refused`: one side has refused the handshake. */
 export type PeerEvent = "connected" | "lost" | "refused";
@@ -99,7 +102,7 @@ export class Peer {
     }
     this.#redial?.cancel();
     this.#redial = null;
-    if (address === null) return this.#wait(LIMITS.redialMaxMs);
+    if (address === null) return this.#wait(Infinity);
     this.address = address;
     this.#early = [];
     this.#connect().catch((error) => this.context.crash(error));
@@ -214,16 +217,15 @@ export class Peer {
     if (this.#closed || this.#parting) return;
     const isRefused = event === "refused" && !this.#wasHeard;
     this.#wasHeard = false;
-    const backoffMs = Math.min(LIMITS.redialMaxMs, LIMITS.redialMinMs * 2 ** this.#failures);
-    this.#wait(isRefused ? LIMITS.redialMaxMs : backoffMs);
+    this.#wait(isRefused ? Infinity : this.#failures);
     this.options.onPeer(this.node, event, code, forgotten);
   }
 
-  /** Connect again after a random time between `longestMs / 2` and `longestMs`. */
-  #wait(longestMs: number): void {
+  /** Connect again after a pause that grows with `failures`. `Infinity` gives the longest pause. */
+  #wait(failures: number): void {
     const { clock, random } = this.context.environment;
-    this.#failures = Math.min(this.#failures + 1, 32);
-    this.#redial = clock.after(longestMs * (0.5 + random.next() / 2), () => this.dial());
+    this.#failures++;
+    this.#redial = clock.after(backoffMs(REDIAL_BACKOFF, failures, random.next()), () => this.dial());
   }
 }
 

@@ -19,14 +19,14 @@
 
 import { type Disk, DiskError, type DiskFile, type Environment, type Timer } from "./environment.ts";
 import { listDirectory, sizeOf } from "./tree_disk.ts";
+import { backoffMs } from "../util/backoff.ts";
 
 /** The file that reserves space is written in pieces of this size, with a pause between them for other writes. */
 const SLICE = new Uint8Array(1 << 20);
 const SLICE_MS = 20;
 const BLOCK_BYTES = 4096;
-/** The pause before the next attempt to reserve space on a full disk. It doubles each time, up to `AGAIN_MAX_MS`. */
-const AGAIN_MIN_MS = 10_000;
-const AGAIN_MAX_MS = 600_000;
+/** The pause before the next attempt to reserve space on a full disk. */
+const RETRY_BACKOFF = { minMs: 10_000, maxMs: 600_000 };
 const NAME = "reserve";
 /** The fraction of the reserve that deletes may use. */
 const DELETES_SHARE = 1 / 4;
@@ -42,7 +42,7 @@ export class Reserve {
   /** How many bytes of a new reserve file were written so far; 0 if no such file is being made. */
   #madeBytes = 0;
   #timer: Timer | null = null;
-  #againMs = AGAIN_MIN_MS;
+  #failures = 0;
   /** Whether the reserve file exists. It may be empty. */
   #isMade = false;
   /** Whether a write has found the disk full since the process started. */
@@ -198,7 +198,7 @@ export class Reserve {
     }
     const given = Math.max(1, Math.ceil(sizeBytes / BLOCK_BYTES)) * BLOCK_BYTES;
     this.#keptBytes = this.#cut(Math.max(0, before - given));
-    if (this.fullBytes > 0) this.#timer ??= this.#after(this.#againMs);
+    if (this.fullBytes > 0) this.#timer ??= this.#after(backoffMs(RETRY_BACKOFF, this.#failures));
     return this.keptBytes < before;
   }
 
@@ -225,12 +225,9 @@ export class Reserve {
   #tick(): void {
     if (this.#isMade) this.refill();
     else this.#make();
-    if (this.keptBytes >= this.fullBytes) this.#againMs = AGAIN_MIN_MS;
+    if (this.keptBytes >= this.fullBytes) this.#failures = 0;
     else if (this.#madeBytes > 0) this.#timer = this.#after(SLICE_MS);
-    else {
-      this.#timer = this.#after(this.#againMs);
-      this.#againMs = Math.min(2 * this.#againMs, AGAIN_MAX_MS);
-    }
+    else this.#timer = this.#after(backoffMs(RETRY_BACKOFF, this.#failures++));
   }
 
   /** Write the next piece of a new reserve file. When the file is complete, it gets its final name. */
