@@ -190,7 +190,7 @@ const BANNED_NAMES: Readonly<Record<string, string>> = {
   Worker: "a worker escapes the simulator: work in slices by clock.after",
   WeakRef: "collection happens when it likes: hold what is needed, drop it where its life ends",
   FinalizationRegistry: "collection happens when it likes: close what was opened",
-  fetch: SEAM + "network.connect",
+  fetch: SEAM + "environment.fetch",
   WebSocket: SEAM + "network.connect",
 };
 

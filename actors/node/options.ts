@@ -65,9 +65,9 @@ export interface NodeOptions {
   /** A port for HTTP, with a dashboard, an API, and `/healthz`, `/readyz` and `/metrics`. Default none. */
   readonly http?: HttpOptions;
   /**
-   * The collector to which the node sends traces of requests. `endpoint` is its address for OTLP over HTTP; for Jaeger
-   * this is `http://localhost:4318/v1/traces`. `sample` is the share of requests that are traced, from 0 to 1. By
-   * default all are traced, but at most 100 a second.
+   * The collector to which the node sends traces of requests. `endpoint` is its address for OTLP over HTTP or HTTPS;
+   * for Jaeger this is `http://localhost:4318/v1/traces`. `sample` is the share of requests that are traced, from 0 to
+   * 1. By default all are traced, but at most 100 a second.
    */
   readonly tracing?: { readonly endpoint: string; readonly sample?: number } | undefined;
   /** The lowest level that is logged. Default `info`. */

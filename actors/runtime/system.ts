@@ -66,7 +66,7 @@ export class ActorSystem<D extends Directory = Directory> {
     this.#transport = transport;
     this.#host = {
       node,
-      environment: { clock: scheduler.clock, random, disk, network, log },
+      environment: { clock: scheduler.clock, random, disk, network, fetch: environment.fetch, log },
       tracer: tracer ?? new Tracer({ node, process: node, clock }),
       asks: new Asks(clock, random),
       deadLetters: new DeadLetters(log),

@@ -8,6 +8,7 @@
 import {
   type Connection,
   type Endpoint,
+  type Environment,
   type Listener,
   type Network,
   NetworkError,
@@ -20,6 +21,8 @@ import { never, SimulatedStream } from "./stream.ts";
 
 /** How many connections may wait to be accepted. Further attempts to connect get no answer. */
 const BACKLOG = 128;
+/** The time between an HTTP request and its answer. */
+const FETCH_MS = 1;
 const FIRST_EPHEMERAL_PORT = 49152;
 
 /** The faults of one machine's sockets. Rates are probabilities per call. */
@@ -36,6 +39,12 @@ export class SimulatedNetwork {
   readonly faults: LinkFaults;
   /** On connections to these ports, such as the Redis port, nothing is lost, sent twice or reordered. */
   readonly orderedPorts: Set<number> = new Set();
+  /**
+   * The servers that answer `fetch`, by origin, such as `https://jaeger.invalid:4318`. Each returns an HTTP status.
+   * The faults of links do not affect them. Requests to other origins are refused.
+   */
+  readonly webServers: Map<string, (url: string, request: Parameters<Environment["fetch"]>[1]) => number> =
+    new Map();
 
   readonly #events: Events;
   readonly #random: SimulatedRandom;
@@ -56,6 +65,19 @@ export class SimulatedNetwork {
     this.#random = random.fork("sockets");
     this.#links = new SimulatedLinks(events, random, onMessage);
     this.faults = this.#links.faults;
+  }
+
+  /** Returns the `fetch` of a process. It never settles if the process ends first. */
+  fetchFor(process: Process): Environment["fetch"] {
+    return (url, request) =>
+      new Promise((resolve, reject) => {
+        const { origin } = new URL(url);
+        this.#events.schedule(FETCH_MS, process, `fetch ${origin}`, () => {
+          const server = this.webServers.get(origin);
+          if (server) resolve({ status: server(url, request) });
+          else reject(new NetworkError("refused", `${origin} refused the connection`));
+        });
+      });
   }
 
   /** Give the link its own fault settings in place of the network's defaults, and return them for editing. */

@@ -266,6 +266,7 @@ export class Simulation {
       random: random.fork("random"),
       disk: machine.disk.forProcess(process),
       network: this.network.forProcess(process),
+      fetch: this.network.fetchFor(process),
       log: createLog((level, message, fields) => {
         if (process.alive) this.#onLog?.({ at: this.#events.now, node, level, message, fields });
       }),

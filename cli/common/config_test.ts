@@ -142,7 +142,7 @@ Deno.test("config: a setting has the same value whether it is given as a flag, a
     "http.key": ["node.key", "node.key"],
     "http.authority": ["tools.pem", "tools.pem"],
     "log.level": ["debug", "debug"],
-    "tracing.endpoint": ["http://h:4318/v1/traces", "http://h:4318/v1/traces"],
+    "tracing.endpoint": ["https://h:4318/v1/traces", "https://h:4318/v1/traces"],
     "tracing.sample": [0.5, "0.5"],
     "log.format": ["json", "json"],
   };

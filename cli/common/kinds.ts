@@ -72,8 +72,12 @@ export function number(least: number, most: number): ValueKind<number> {
   return numberThat(`a number from ${least} to ${most}`, "NUMBER", isValid);
 }
 
-/** A URL that begins with `http://`. Other protocols, such as HTTPS, are refused. */
-export const http = textThat("http://HOST:PORT/PATH", "URL", (text) => URL.parse(text)?.protocol === "http:");
+/** A URL that begins with `http://` or `https://`. */
+export const http = textThat(
+  "http[s]://HOST:PORT/PATH",
+  "URL",
+  (text) => /^https?:$/.test(URL.parse(text)?.protocol ?? ""),
+);
 
 export const boolean: ValueKind<boolean> = {
   expected: "true or false",

@@ -6,8 +6,7 @@
  * No request waits for the exporter. If the collector is too slow or cannot be reached, spans are dropped and counted.
  */
 
-import type { Clock, Connection, Log, Network, Timer } from "../../storage/env/environment.ts";
-import { concatBytes, decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import type { Environment, Timer } from "../../storage/env/environment.ts";
 import type { Attribute, Span, TraceExportStatus, Tracer } from "../../actors/runtime/tracing.ts";
 
 /** The address where Jaeger and OpenTelemetry's collector take traces by default. */
@@ -21,13 +20,10 @@ const MOST_WAITING = 10_000;
 const TIMEOUT_MS = 5_000, LAST_TIMEOUT_MS = 1_000;
 
 export interface TraceExportOptions {
-  /** The collector's address: `http://HOST[:PORT]/PATH`. */
+  /** The collector's address: `http://HOST[:PORT]/PATH`, or the same with `https`. */
   readonly endpoint: string;
   readonly tracer: Tracer;
-  /** The network to the trace collector. It is unencrypted, because the collector lacks the cluster's secret. */
-  readonly network: Network;
-  readonly clock: Clock;
-  readonly log: Log;
+  readonly environment: Pick<Environment, "clock" | "fetch" | "log">;
 }
 
 export class TraceExport {
@@ -40,8 +36,8 @@ export class TraceExport {
 
   constructor(readonly options: TraceExportOptions) {
     const url = URL.parse(options.endpoint);
-    if (url?.protocol !== "http:") {
-      throw new RangeError(`tracing.endpoint: expected http://HOST:PORT/PATH, got ${options.endpoint}`);
+    if (url?.protocol !== "http:" && url?.protocol !== "https:") {
+      throw new RangeError(`tracing.endpoint: expected http[s]://HOST:PORT/PATH, got ${options.endpoint}`);
     }
     this.#url = url;
     options.tracer.onSpan = (span) => this.#take(span);
@@ -68,7 +64,7 @@ export class TraceExport {
   }
 
   #plan(): void {
-    this.#timer ??= this.options.clock.after(PERIOD_MS, () => void this.#send());
+    this.#timer ??= this.options.environment.clock.after(PERIOD_MS, () => void this.#send());
   }
 
   async #send(timeoutMs = TIMEOUT_MS): Promise<void> {
@@ -80,49 +76,19 @@ export class TraceExport {
     } catch (error) {
       this.#dropped += spans.length;
       const why = error instanceof Error ? error.message : String(error);
-      this.options.log.warn("traces cannot be sent", { to: this.#url.href, why });
+      const to = this.#url.origin + this.#url.pathname; // the rest of the address may contain a password
+      this.options.environment.log.warn("traces cannot be sent", { to, why });
     }
     this.#timer = null;
     if (this.#waiting.length > 0) this.#plan();
   }
 
-  async #post(json: string, timeoutMs: number): Promise<void> {
-    const { network, clock } = this.options;
-    const { hostname, port, host, pathname, search } = this.#url;
-    const endpoint = { host: hostname.replace(/^\[|\]$/g, ""), port: Number(port || 80) };
-    const connection = await network.connect(endpoint, timeoutMs);
-    const timer = clock.after(timeoutMs, () => connection.close());
-    try {
-      const body = encodeUtf8(json);
-      const head = [
-        `POST ${pathname}${search} HTTP/1.1`,
-        `host: ${host}`,
-        "content-type: application/json",
-        `content-length: ${body.length}`,
-        "connection: close",
-      ];
-      const bytes = concatBytes(encodeUtf8(`${head.join("\r\n")}\r\n\r\n`), body);
-      for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));
-      const [, status] = /^HTTP\/1\.\d (\d{3})/.exec(await readLine(connection)) ?? [];
-      if (status === undefined) throw new Error("the trace collector's answer is not HTTP");
-      if (!status.startsWith("2")) {
-        throw new Error(`the trace collector answered with the HTTP status ${status}`);
-      }
-    } finally {
-      timer.cancel();
-      connection.close();
+  async #post(body: string, timeoutMs: number): Promise<void> {
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body };
+    const { status } = await this.options.environment.fetch(this.#url.href, request, timeoutMs);
+    if (status < 200 || status > 299) {
+      throw new Error(`the trace collector answered with the HTTP status ${status}`);
     }
-  }
-}
-
-async function readLine(connection: Connection): Promise<string> {
-  const buffer = new Uint8Array(256);
-  for (let length = 0;;) {
-    const text = decodeUtf8(buffer.subarray(0, length));
-    if (text.includes("\n") || length === buffer.length) return text;
-    const count = await connection.read(buffer.subarray(length));
-    if (count === null) return text;
-    length += count;
   }
 }
 

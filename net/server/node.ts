@@ -7,7 +7,7 @@ import { backupProblem } from "../../actors/node/occupied.ts";
 import { Reserve, reserveDisk } from "../../storage/env/reserve.ts";
 import { nodeTree } from "../../actors/node/tree.ts";
 import { CountedLog } from "../../storage/env/counted_log.ts";
-import type { Endpoint, Environment, Network } from "../../storage/env/environment.ts";
+import type { Endpoint, Environment } from "../../storage/env/environment.ts";
 import { absolutePath, realEnvironment } from "../sockets/real_environment.ts";
 import type { Tracer } from "../../actors/runtime/tracing.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
@@ -173,7 +173,7 @@ async function serve(
 ): Promise<Ports> {
   const { env, reserve, budget, state, tracer, system } = materials;
   const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
-  const traces = tracing === undefined ? null : createTraceExport(tracing, env, native.openNetwork, tracer);
+  const traces = tracing === undefined ? null : createTraceExport(tracing, env, tracer);
   const openHttp = openHttpOf(httpOptions);
   const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
   if (http !== null) http.hasUsers = materials.settings.keys.secrets.length > 0;
@@ -197,13 +197,12 @@ async function serve(
 
 function createTraceExport(
   { endpoint, sample = 1 }: NonNullable<NodeOptions["tracing"]>,
-  { clock, log }: Environment,
-  network: Network,
+  environment: Environment,
   tracer: Tracer,
 ): TraceExport {
   if (!(sample >= 0 && sample <= 1)) throw new RangeError(`tracing.sample: ${sample} is not between 0 and 1`);
   tracer.sample = sample;
-  return new TraceExport({ endpoint, tracer, network, clock, log });
+  return new TraceExport({ endpoint, tracer, environment });
 }
 
 /** Returns the default decision functions, overridden by a test's faulty versions. Throws if a name is unknown. */

@@ -1,6 +1,6 @@
 /** The real environment: implements {@link Environment} with Deno and the built-in modules of Node. */
 
-import type { Environment } from "../../storage/env/environment.ts";
+import { type Environment, NetworkError } from "../../storage/env/environment.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { RealDisk } from "../../storage/env/real/disk.ts";
 import { type LogFormat, type LogLevel, logToStderr, realLog } from "../../storage/env/real/log.ts";
@@ -48,6 +48,22 @@ export function realEnvironment(options: RealOptions): Environment {
     random: new RealRandom(),
     disk: new RealDisk(),
     network: new RealNetwork(),
+    fetch: realFetch,
     log: realLog(options.node, options.logLevel ?? "info"),
   };
 }
+
+const realFetch: Environment["fetch"] = async (url, request, timeoutMs) => {
+  const signal = AbortSignal.timeout(timeoutMs);
+  try {
+    const { status, body } = await fetch(url, { ...request, redirect: "manual", signal });
+    await body?.cancel();
+    return { status };
+  } catch (error) {
+    if (signal.aborted) {
+      throw new NetworkError("timeout", `${new URL(url).host} did not answer in ${timeoutMs} ms`);
+    }
+    const { message, cause } = error as Error;
+    throw new NetworkError("failed", cause instanceof Error ? cause.message : message);
+  }
+};

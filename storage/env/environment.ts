@@ -235,6 +235,15 @@ export interface Environment {
   readonly disk: Disk;
   /** Connections to other processes. */
   readonly network: Network;
+  /**
+   * Send one HTTP or HTTPS request to a server outside the cluster. Resolves with the status of the answer, and drops
+   * its body. Redirections are not followed. Rejects with a {@link NetworkError} if no answer comes in `timeoutMs`.
+   */
+  readonly fetch: (
+    url: string,
+    request: { readonly method: string; readonly headers: Record<string, string>; readonly body: string },
+    timeoutMs: number,
+  ) => Promise<{ readonly status: number }>;
   /** The node's log. */
   readonly log: Log;
 }

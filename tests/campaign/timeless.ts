@@ -24,6 +24,6 @@ export function timeless(disk: Disk, directory: string, onTrouble: () => void = 
   // The network is left out, because no engine uses it.
   return { clock, log, disk, directory, random: new SimulatedRandom("timeless") } as Omit<
     EngineLocation,
-    "network"
+    "network" | "fetch"
   > as EngineLocation;
 }

@@ -106,6 +106,7 @@ export function fake(seed = 1): Fake {
     },
     disk: unavailable("disk"),
     network: unavailable("network"),
+    fetch: () => Promise.reject(new Error("this environment has no network")),
     log: createLog((level, message, { stack: _, ...fields }) => {
       lines.push(`${level} ${message} ${JSON.stringify(fields)}`);
     }),

@@ -1,7 +1,6 @@
 /** Traces of requests in a simulated cluster, as a trace collector such as Jaeger receives them. */
 
-import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
-import type { Connection } from "../../../storage/env/environment.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
 
@@ -27,33 +26,15 @@ async function withTraces(nodes: number, task: (cluster: Cluster, spans: Exporte
     node: { partitions: 4, tracing: { endpoint }, resp: { port: 6379 } },
   });
   const spans: Exported[] = [];
-  const { network } = cluster.simulation!.environment("jaeger");
-  await cluster.run(async () => {
-    const listener = await network.listen({ host: "jaeger.invalid", port: 4318 });
-    void (async () => {
-      while (true) void answer(await listener.accept(), spans);
-    })().catch(() => {});
-    await task(cluster, spans);
+  cluster.simulation!.network.webServers.set("http://jaeger.invalid:4318", (url, { method, body }) => {
+    assertEquals([method, url], ["POST", endpoint]);
+    const { resourceSpans: [{ resource, scopeSpans }] } = JSON.parse(body);
+    const node = resource.attributes[1].value.stringValue;
+    for (const span of scopeSpans[0].spans) spans.push({ ...span, node });
+    return 200;
   });
+  await cluster.run(() => task(cluster, spans));
   await cluster[Symbol.asyncDispose]();
-}
-
-/** Receive one request, as a collector does, and add its spans to `spans`. */
-async function answer(connection: Connection, spans: Exported[]): Promise<void> {
-  let text = "";
-  const isWhole = () => {
-    const [head, body] = text.split("\r\n\r\n") as [string, string?];
-    return body !== undefined && body.length >= Number(/content-length: (\d+)/.exec(head)![1]);
-  };
-  const buffer = new Uint8Array(65_536);
-  while (!isWhole()) text += decodeUtf8(buffer.subarray(0, (await connection.read(buffer))!));
-  const [head, body] = text.split("\r\n\r\n") as [string, string];
-  assertMatch(head, /^POST \/v1\/traces HTTP\/1.1\r\nhost: jaeger.invalid:4318\r\n/);
-  const { resourceSpans: [{ resource, scopeSpans }] } = JSON.parse(body);
-  const node = resource.attributes[1].value.stringValue;
-  for (const span of scopeSpans[0].spans) spans.push({ ...span, node });
-  await connection.write(encodeUtf8("HTTP/1.1 200 OK\r\n\r\n{}"));
-  connection.close();
 }
 
 /** Returns the last trace whose root span has this name. Each line is a span, indented below its parent. */
