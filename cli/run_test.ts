@@ -193,6 +193,12 @@ Deno.test("usage errors: an argument that is not valid UTF-8 is refused in every
   assertEquals([world.code, world.asked], [0, [["put", "é", {}]]]);
 });
 
+Deno.test("help: the texts equal their snapshots", async (test) => {
+  for (const line of ["help", "help storage", ...COMMANDS.map(({ name }) => `help ${name}`)]) {
+    await test.assertSnapshot((await denamo(line)).stdout, { name: line });
+  }
+});
+
 Deno.test("help: every command has a help text that names all its flags", async () => {
   assertMatch((await denamo("storage --help")).stdout, /storage dump/);
   const overview = await denamo("--help");
@@ -522,6 +528,7 @@ Deno.test("server refuses settings that it would ignore", async () => {
       ["--http-authority ca.pem", /http\.authority: has no effect without http\.port/],
       ["--http-host 0.0.0.0", /http\.host: has no effect without http\.port/],
       ["--tracing-sample 0.5", /tracing\.sample: has no effect without tracing\.endpoint/],
+      ["--tracing-endpoint ftp://a/b", /expected http\[s\]:\/\/HOST/],
       ["--tracing-jaeger --tracing-endpoint http://a:1/b", /give only one of/],
       ["--secret-path file", /has no effect while DENAMO_SECRET is set/, {
         DENAMO_SECRET: crypto.randomUUID(),

@@ -47,7 +47,7 @@ Deno.test("health verdict: it shows the problem, its duration and the commands t
   const commands = lines.filter((line) => line.startsWith("    ")).map((line) => line.replace(/.*: /, ""));
   assertEquals(new Set(commands).size, commands.length);
   assert(showVerdict(FAILING, paint(true)).startsWith("\x1b[31m● failing"));
-  assertEquals(showVerdict(HEALTHY, paint(true)), "\x1b[32m● healthy\x1b[0m\n");
+  assertEquals(showVerdict(HEALTHY, paint(true)), "\x1b[32m● healthy\x1b[39m\n");
 });
 
 Deno.test("status, cluster-state and health exit with 5 if the cluster cannot serve clients, and with 0 if it can", async () => {

@@ -83,6 +83,11 @@ function loadedBy(entry: string): string[] {
   return [...loaded].map((specifier) => specifier.replace(ROOT.href, ""));
 }
 
+/** Removes `npm:` and the version from the specifier of a module. */
+function shorten(specifier: string): string {
+  return specifier.replace(/^npm:\/?(.+?)@[\d.]+/, "$1");
+}
+
 /** The imports of all sources, from one run of `deno info` over a file that imports them all. */
 function importGraph(): tidy.ImportGraph {
   const root = Deno.makeTempFileSync({ suffix: ".ts" });
@@ -162,10 +167,11 @@ Deno.test("imports respect the layers, form no cycle between folders and keep pu
 Deno.test("a program that imports the client alone loads no node, no storage engine and no simulator", () => {
   const loaded = loadedBy(denoJson.exports["./client"]);
   assert(loaded.includes("net/client/router.ts"), "the modules of the client are listed");
+  const small = ["deno-std/msgpack/encode.js", "deno-std/text/levenshtein_distance.js"];
   const isForeign = (path: string) =>
     /^(storage\/(?!util|env)|actors\/(simulated|node|replica_store)\/|net\/(server|cluster|native|http))/
       .test(path) ||
-    path.startsWith("npm:");
+    path.startsWith("npm:") && !small.includes(shorten(path));
   assertEquals(loaded.filter(isForeign), []);
   assert(loadedBy("mod.ts").some(isForeign), "the whole package loads them");
 });
@@ -173,11 +179,42 @@ Deno.test("a program that imports the client alone loads no node, no storage eng
 Deno.test("`denamo help` and `denamo version` load no client, no node and no large package", () => {
   const isPackage = (path: string) => /^(node|npm):/.test(path);
   const help = loadedBy("cli/commands.ts"); // has the flags of all commands
-  assertEquals(help.filter(isPackage).map((path) => path.replace(/@[\d.]+/, "")).sort(), [
+  assertEquals(help.filter(isPackage).map(shorten).sort(), [
+    "deno-std/cli/parse_args.js",
+    "deno-std/fmt/bytes.js",
+    "deno-std/msgpack/encode.js",
+    "deno-std/text/levenshtein_distance.js",
     "node:buffer",
+    "node:util",
   ]);
   assert(help.includes("cli/commands/server.ts"), "the modules of the commands are listed");
   assert(!loadedBy("cli/program.ts").includes("cli/commands.ts"), "the version needs no other command");
+});
+
+/** The packages of the standard library that do a job in the product: the file that does it, and the call it makes. */
+const STANDARD_JOBS = [
+  ["cli/parse_args.js", "cli/common/flags.ts", "parseArgs"],
+  ["msgpack/encode.js", "storage/util/msgpack.ts", "encode"],
+  ["crypto/timing_safe_equal.js", "actors/kv/context_seal.ts", "timingSafeEqual"],
+  ["crypto/timing_safe_equal.js", "net/sockets/secure_listener.ts", "timingSafeEqual"],
+  ["crypto/timing_safe_equal.js", "storage/env/real/passwords.ts", "timingSafeEqual"],
+] as const;
+
+Deno.test("the standard library splits command lines, encodes control messages and compares secrets", () => {
+  for (const [module, path, call] of STANDARD_JOBS) {
+    const [name] = Object.entries(denoJson.imports).find(([, to]) => to.endsWith(`/${module}`)) ?? [];
+    assert(name?.startsWith("@std/"), `the import map lacks ${module}`);
+    assertMatch(
+      read(path),
+      new RegExp(`^import \\{ ${call} \\} from "${name}";$`, "m"),
+      `${path} must import ${name}`,
+    );
+    assertMatch(read(path), new RegExp(`^[^*/\\n]*[ (]${call}\\(`, "m"), `${path} must call ${call}`);
+  }
+  const isOwnComparison = (path: string) =>
+    !tidy.isTest(path) && read(path).includes("timingSafeEqual") &&
+    !read(path).includes('from "@std/crypto/');
+  assertEquals(SOURCES.filter(isOwnComparison), []);
 });
 
 Deno.test("an exported type name is declared once", () => {

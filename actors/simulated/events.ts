@@ -11,6 +11,7 @@
  * has finished the earlier ones.
  */
 
+import { BinaryHeap } from "@std/data-structures/binary-heap";
 import type { Timer } from "../../storage/env/environment.ts";
 import type { SimulatedRandom } from "./random.ts";
 
@@ -49,6 +50,14 @@ export interface Scheduled {
 const STANDSTILL = 100_000;
 const TRACE_LINES = 100;
 
+/** The methods of `BinaryHeap` that are used here. Its package has no types. */
+interface EventHeap {
+  push(event: Scheduled): void;
+  peek(): Scheduled | undefined;
+  pop(): Scheduled | undefined;
+  toArray(): Scheduled[];
+}
+
 export class Events {
   /** The true time since the simulation began. Nodes see only their own clocks. */
   now = 0;
@@ -58,7 +67,7 @@ export class Events {
   /** How often each kind of fault was injected. */
   readonly injected: Map<string, number> = new Map();
 
-  readonly #heap: Scheduled[] = [];
+  readonly #heap: EventHeap = new BinaryHeap(compareEvents);
   readonly #trace: string[] = [];
   #sequence = 0;
   #sinceAdvance = 0;
@@ -72,7 +81,7 @@ export class Events {
   schedule(delayMs: number, owner: Process | null, label: string, task: () => void): Timer {
     const delay = delayMs > 0 ? delayMs : 0;
     const event: Scheduled = { at: this.now + delay, sequence: this.#sequence++, owner, label, task };
-    this.#push(event);
+    this.#heap.push(event);
     return { cancel: () => void (event.task = null) };
   }
 
@@ -89,7 +98,7 @@ export class Events {
     for (const event of process.held.splice(0)) {
       event.at = this.now;
       event.sequence = this.#sequence++;
-      this.#push(event);
+      this.#heap.push(event);
     }
   }
 
@@ -107,16 +116,16 @@ export class Events {
   /** When the next event is due; null if there is none. */
   nextAt(): number | null {
     for (;;) {
-      const event = this.#heap[0];
+      const event = this.#heap.peek();
       if (!event) return null;
       if (event.task && event.owner?.alive !== false) return event.at;
-      this.#pop();
+      this.#heap.pop();
     }
   }
 
   /** Whether a live process on a machine that `isMeant` accepts has a scheduled event. */
   isAwaited(isMeant: (machine: string) => boolean): boolean {
-    return this.#heap.some(({ owner, task }) =>
+    return this.#heap.toArray().some(({ owner, task }) =>
       task !== null && owner?.alive === true && isMeant(owner.node)
     );
   }
@@ -124,7 +133,7 @@ export class Events {
   /** Run the next event. Call this only when all microtasks of the last event have run. */
   step(): void {
     if (this.nextAt() === null) return;
-    const event = this.#pop();
+    const event = this.#heap.pop()!;
     if (event.at > this.now) this.#sinceAdvance = 0;
     else if (++this.#sinceAdvance > STANDSTILL) {
       throw new Error(
@@ -139,7 +148,7 @@ export class Events {
     if (owner !== null && owner.busyMs > 0) {
       if (this.now < owner.busyUntil) {
         event.at = owner.busyUntil;
-        return this.#push(event);
+        return this.#heap.push(event);
       }
       owner.busyUntil = this.now + owner.busyMs;
     }
@@ -154,40 +163,11 @@ export class Events {
     if (this.#trace.length > TRACE_LINES) this.#trace.shift();
     this.count++;
   }
-
-  #push(event: Scheduled): void {
-    const heap = this.#heap;
-    let i = heap.length;
-    while (i > 0) {
-      const parent = (i - 1) >> 1;
-      if (!before(event, heap[parent]!)) break;
-      heap[i] = heap[parent]!;
-      i = parent;
-    }
-    heap[i] = event;
-  }
-
-  #pop(): Scheduled {
-    const heap = this.#heap;
-    const first = heap[0]!;
-    const last = heap.pop()!;
-    if (heap.length === 0) return first;
-    let i = 0;
-    for (;;) {
-      let child = 2 * i + 1;
-      if (child >= heap.length) break;
-      if (child + 1 < heap.length && before(heap[child + 1]!, heap[child]!)) child++;
-      if (before(last, heap[child]!)) break;
-      heap[i] = heap[child]!;
-      i = child;
-    }
-    heap[i] = last;
-    return first;
-  }
 }
 
-function before(a: Scheduled, b: Scheduled): boolean {
-  return a.at < b.at || (a.at === b.at && a.sequence < b.sequence);
+/** No two events have the same sequence number, so the order does not depend on how the heap works. */
+function compareEvents(a: Scheduled, b: Scheduled): number {
+  return a.at === b.at ? a.sequence - b.sequence : a.at - b.at;
 }
 
 /** Extend the hash `before` with a text (FNV-1a, by Fowler, Noll and Vo). It must be fast: it runs for each event. */

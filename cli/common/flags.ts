@@ -1,5 +1,11 @@
-/** Parses command lines, and describes their flags. Each command has a table of its flags. Other flags are refused. */
+/**
+ * Parses command lines, and describes their flags. Each command has a table of its flags. Other flags are refused.
+ *
+ * `@std/cli` splits the line, but it has to guess: it would read `-v -5` as an empty value and a flag named 5. So each
+ * flag is first joined with its value, which leaves nothing to guess.
+ */
 
+import { parseArgs } from "@std/cli/parse-args";
 import { didYouMean } from "../../storage/util/suggest.ts";
 import { boolean, type ValueKind } from "./kinds.ts";
 
@@ -43,11 +49,18 @@ export type Parsed<F extends Flags> =
 
 /** Parse a command line. The field `words` of the result has the positional arguments. */
 export function parseFlags<F extends Flags>(line: readonly string[], flags: F): Parsed<F> {
-  const read = readLine(line, flags);
-  if (typeof read === "string") return { ok: false, problem: read };
+  const joined = joinValues(line, flags);
+  if (typeof joined === "string") return { ok: false, problem: joined };
+  const keys = Object.keys(flags).map(keyOf);
+  const given = parseArgs(joined, { string: ["_", ...keys], collect: keys }) as Record<string, string[]>;
+  for (const [name, flag] of Object.entries(flags)) {
+    if (given[keyOf(name)]!.length > 1 && !takesNoValue(flag)) {
+      return { ok: false, problem: `${spelled(name, flag)} is given twice` };
+    }
+  }
   const values: Record<string, unknown> = {};
   for (const [name, flag] of Object.entries(flags)) {
-    const text = read.given.get(name);
+    const [text] = given[keyOf(name)]!;
     const value = text === undefined ? flag.absent?.value : flag.kind.fromText(text);
     if (text === undefined && flag.absent === null) {
       return { ok: false, problem: `${spelled(name, flag)} is missing: ${flag.help}` };
@@ -58,7 +71,7 @@ export function parseFlags<F extends Flags>(line: readonly string[], flags: F): 
     }
     values[name] = value;
   }
-  return { ok: true, values: values as Values<F>, words: read.words };
+  return { ok: true, values: values as Values<F>, words: given["_"]! };
 }
 
 export function isHelp(word: string): boolean {
@@ -75,30 +88,34 @@ export function asksForHelp(line: readonly string[], flags: Flags): boolean {
     .some((word, index, all) => isHelp(word) && !spellings.includes(all[index - 1] ?? ""));
 }
 
-/** Split a command line into flag values and positional arguments. Returns an error message if the line is invalid. */
-function readLine(line: readonly string[], flags: Flags) {
+/** The name of a flag for `parseArgs`, which gives a meaning of its own to a dot and to a leading `no-`. */
+function keyOf(name: string): string {
+  return name.replaceAll(/[.-]/g, "_");
+}
+
+/** Write each flag of a line as `--key=value`. Returns an error message if a flag is unknown or lacks its value. */
+function joinValues(line: readonly string[], flags: Flags): string[] | string {
   const bySpelling = new Map<string, string>();
   for (const [name, { short }] of Object.entries(flags)) {
     bySpelling.set(`--${name}`, name);
     if (short !== undefined) bySpelling.set(`-${short}`, name);
   }
-  const given = new Map<string, string>();
-  const words: string[] = [];
+  const joined: string[] = [];
   for (let index = 0; index < line.length; index++) {
     const token = line[index]!;
-    if (token === "--") return { given, words: [...words, ...line.slice(index + 1)] };
+    if (token === "--") return [...joined, ...line.slice(index)];
     const [spelling, attached] = split(token, bySpelling);
     const name = bySpelling.get(spelling);
     if (name === undefined) {
       const known = Object.keys(flags).map((flag) => `--${flag}`);
-      if (/^-./.test(token)) return `unknown flag ${spelling}${didYouMean(spelling, known)}`;
-      words.push(token);
+      if (/^-./s.test(token)) return `unknown flag ${spelling}${didYouMean(spelling, known)}`;
+      joined.push(token);
       continue;
     }
     const flag = flags[name]!;
     if (takesNoValue(flag)) {
       if (attached !== undefined) return `${spelling} takes no value`;
-      given.set(name, "true");
+      joined.push(`--${keyOf(name)}=true`);
       continue;
     }
     const value = attached ?? line[++index];
@@ -106,10 +123,9 @@ function readLine(line: readonly string[], flags: Flags) {
       const hint = value === undefined ? "" : ` (write ${spelling}=${value} if that is the value)`;
       return `${spelling} needs a value: expected ${flag.kind.expected}${hint}`;
     }
-    if (given.has(name)) return `${spelled(name, flag)} is given twice`;
-    given.set(name, value);
+    joined.push(`--${keyOf(name)}=${value}`);
   }
-  return { given, words };
+  return joined;
 }
 
 /** Split `--name=value`, `-n=value` or `-nvalue` into the flag and its value. */

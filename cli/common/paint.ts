@@ -1,20 +1,24 @@
 /** Colours, tables and bars for a terminal. All functions return text and print nothing. */
 
-const HUES = [36, 33, 35, 32, 34, 31] as const;
+import { styleText } from "node:util";
+import { format as formatBytes } from "@std/fmt/bytes";
+
+const HUES = ["cyan", "yellow", "magenta", "green", "blue", "red"] as const;
 
 /** Functions that give text a colour, or leave it unchanged. */
 export type Paint = ReturnType<typeof paint>;
 
 /** Create a {@link Paint}, with colours or without. */
 export function paint(coloured: boolean) {
-  const style = (code: number) => (text: string) =>
-    coloured && text !== "" ? `\x1b[${code}m${text}\x1b[0m` : text;
+  // The caller has decided whether the terminal shows colours, so `styleText` must not decide it again.
+  const style = (name: typeof HUES[number] | "bold" | "dim") => (text: string): string =>
+    coloured && text !== "" ? styleText(name, text, { validateStream: false }) : text;
   return {
-    green: style(32),
-    yellow: style(33),
-    red: style(31),
-    bold: style(1),
-    dim: style(2),
+    green: style("green"),
+    yellow: style("yellow"),
+    red: style("red"),
+    bold: style("bold"),
+    dim: style("dim"),
     /** Gives `text` the colour number `index` of a small palette. Used to show each node in its own colour. */
     nth: (index: number, text: string) => style(HUES[index % HUES.length]!)(text),
   };
@@ -74,20 +78,18 @@ export function wrap(text: string, columns: number): string[] {
 
 /** A duration for people: `240 ms`, `3.2 s`, `5 min`, `2 h 5 min`, `3 d 4 h`. */
 export function duration(ms: number): string {
-  if (ms < 999.5) return `${Math.round(ms)} ms`;
+  if (ms < 999.5 || !Number.isFinite(ms)) return `${Math.round(ms)} ms`;
   if (ms < 59_950) return `${(ms / 1000).toFixed(1)} s`;
-  const minutes = Math.max(1, Math.floor(ms / 60_000));
-  if (minutes < 60) return `${minutes} min`;
-  const hours = Math.floor(minutes / 60);
-  return hours < 48 ? `${hours} h ${minutes % 60} min` : `${Math.floor(hours / 24)} d ${hours % 24} h`;
+  const { days, hours, minutes } = Temporal.Duration.from({ minutes: Math.max(1, Math.floor(ms / 60_000)) })
+    .round({ largestUnit: ms < 48 * 3_600_000 ? "hours" : "days" });
+  return days > 0 ? `${days} d ${hours} h` : hours > 0 ? `${hours} h ${minutes} min` : `${minutes} min`;
 }
 
 /** A number of bytes for people, such as `1.5 MiB`. */
 export function size(bytes: number): string {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
-  const rank = bytes < 1024 ? 0 : Math.min(units.length - 1, Math.floor(Math.log2(bytes) / 10));
-  const value = bytes / 1024 ** rank;
-  return `${rank === 0 ? value : value.toFixed(1)} ${units[rank]}`;
+  if (bytes < 1024 || !Number.isFinite(bytes)) return `${bytes} B`;
+  const options = { binary: true, locale: "en", minimumFractionDigits: 1, maximumFractionDigits: 1 };
+  return formatBytes(bytes, options).replace(",", "").replace("kiB", "KiB"); // IEC 80000-13 writes a capital K
 }
 
 export function counted(count: number, noun: string): string {

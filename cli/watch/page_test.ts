@@ -51,21 +51,9 @@ function pageOf(count: number, isChanging = false): Page {
 
 const plain = paint(false);
 
-Deno.test("denamo watch: the page about three healthy nodes fits into a terminal of 80 by 24 characters", () => {
+Deno.test("denamo watch: the page about three healthy nodes fits into a terminal of 80 by 24 characters", async (test) => {
   const { lines } = drawPage(pageOf(3), { columns: 80, rows: 24 }, plain);
-  assertEquals(lines.filter((line) => line !== "").map((line) => line.trimEnd()), [
-    "shop  3 of 3 alive  N 3 R 2 W 2  ring epoch 3",
-    "● healthy",
-    "requests  3,000 reads/s, 0.8 writes/s, none fail        █",
-    "latency   p99 2.5 ms at the slowest node                █",
-    "hints     6 writes kept for others, 6.0 KiB",
-    "         node           partitions  reads/s  writes/s  p99 ms  hints   cpu",
-    "● alive  10.0.0.1:3001           8    1,000       0.3     2.5      2  50 %",
-    "● alive  10.0.0.2:3001           8    1,000       0.3     2.5      2  50 %",
-    "● alive  10.0.0.3:3001           8    1,000       0.3     2.5      2  50 %",
-    "no events yet",
-    "asking 10.0.0.1:3001   q quits",
-  ]);
+  await test.assertSnapshot(lines.map((line) => line.trimEnd()).join("\n"));
 });
 
 Deno.test("denamo watch: in a large cluster, the table shows members that are down first, and the arrow keys scroll it", () => {

@@ -1,20 +1,19 @@
 /**
- * A strict MessagePack encoder and decoder for control messages and stored metadata. Client requests do not use it:
- * they have the fixed layouts of `net/PROTOCOL.md`.
+ * Strict MessagePack for control messages and stored metadata. Client requests do not use it: they have the fixed
+ * layouts of `net/PROTOCOL.md`. `@std/msgpack` encodes, after a check that the value can be decoded again.
  *
  * The decoder of `@std/msgpack` trusts its input. It may believe an array header that declares four billion elements,
  * recurse until the stack overflows, set `__proto__`, accept the same key twice, or return NaN or a bigint.
- * Its encoder allocates an array for each value, which took a fifth of the processor's time in a simulated cluster.
+ * It took 1.3 GB of memory for 16 MB of input.
  *
  * The decoder in this file checks the bytes while it reads them. Every declared length must fit the remaining bytes.
  * Nesting and the number of values are limited. Only values that the encoder can write are accepted: plain objects,
  * arrays, strings, finite numbers, booleans, null, and `Uint8Array`s, which share the memory of the input. `schema.ts`
- * then checks the fields. The tests compare the encoder's bytes with those of `@std/msgpack`.
+ * then checks the fields.
  */
 
+import { encode } from "@std/msgpack/encode";
 import { ByteReader, LayoutError } from "./byte_reader.ts";
-import { ByteWriter } from "./byte_writer.ts";
-import { encodeUtf8 } from "./bytes.ts";
 import { LIMITS } from "./limits.ts";
 
 /** The error for a value that cannot be encoded, and for bytes that cannot be decoded. */
@@ -27,7 +26,8 @@ export class MsgpackError extends LayoutError {
  * for every value that {@link decodeMsgpack} would refuse, and for undefined and bigints.
  */
 export function encodeMsgpack(value: unknown): Uint8Array<ArrayBuffer> {
-  return encoder.encode(value);
+  checkValue(value, 0);
+  return encode(value);
 }
 
 /** Decode `bytes`, which must contain one value and nothing else. Throws a {@link MsgpackError} if they do not. */
@@ -59,6 +59,29 @@ function checkDepth(depth: number): void {
 
 function checkKey(key: string): void {
   if (key === "__proto__") refuse("the key __proto__");
+}
+
+/** Refuse a value that would not be decoded as it was. `depth` is the number of arrays and maps that contain it. */
+function checkValue(value: unknown, depth: number): void {
+  if (value === null || typeof value === "boolean" || value instanceof Uint8Array) return;
+  if (typeof value === "number") return void checkNumber(value);
+  if (typeof value === "string") {
+    if (!value.isWellFormed()) refuse("a text with half a surrogate pair");
+    return checkText(value);
+  }
+  if (typeof value !== "object") refuse(`a ${typeof value} cannot be encoded`);
+  checkDepth(depth);
+  if (Array.isArray(value)) {
+    for (const inner of value) checkValue(inner, depth + 1);
+    return;
+  }
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype !== null && prototype !== Object.prototype) refuse("an object that is not plain");
+  for (const key of Object.keys(value)) {
+    checkKey(key);
+    checkValue(key, depth);
+    checkValue((value as Record<string, unknown>)[key], depth + 1);
+  }
 }
 
 /** {@link Decoder} caches texts of up to this size, such as the ids of nodes, which are 32 hex digits. */
@@ -192,113 +215,3 @@ class Decoder extends ByteReader {
     return text;
   }
 }
-
-/** The encoder's buffer starts at `FIRST_BYTES`. It is reused for the next value unless it grew beyond `KEPT_BYTES`. */
-const FIRST_BYTES = 1024, KEPT_BYTES = 64 * 1024;
-
-/** Writes values into a buffer, and uses the same buffer for the next value. */
-class Encoder extends ByteWriter {
-  encode(value: unknown): Uint8Array<ArrayBuffer> {
-    this.next = 0;
-    this.#value(value, 0);
-    const bytes = this.result.slice();
-    if (this.target.length > KEPT_BYTES) this.target = new Uint8Array(FIRST_BYTES);
-    return bytes;
-  }
-
-  #value(value: unknown, depth: number): void {
-    if (typeof value === "string") this.#text(value);
-    else if (typeof value === "number") this.#number(value);
-    else if (value === null) this.u8(0xc0);
-    else if (typeof value === "boolean") this.u8(value ? 0xc3 : 0xc2);
-    else if (typeof value !== "object") refuse(`a ${typeof value} cannot be encoded`);
-    else if (value instanceof Uint8Array) {
-      this.#unsigned(0xc4, value.length);
-      this.bytes(value);
-    } else if (Array.isArray(value)) {
-      checkDepth(depth);
-      if (value.length < 16) this.u8(0x90 | value.length);
-      else this.#unsigned(0xdb, value.length, 1);
-      for (const inner of value) this.#value(inner, depth + 1);
-    } else this.#map(value as Record<string, unknown>, depth);
-  }
-
-  #map(map: Record<string, unknown>, depth: number): void {
-    checkDepth(depth);
-    const prototype = Object.getPrototypeOf(map);
-    if (prototype !== null && prototype !== Object.prototype) refuse("an object that is not plain");
-    const keys = Object.keys(map);
-    if (keys.length < 16) this.u8(0x80 | keys.length);
-    else this.#unsigned(0xdd, keys.length, 1);
-    for (const key of keys) {
-      checkKey(key);
-      this.#text(key);
-      this.#value(map[key], depth + 1);
-    }
-  }
-
-  /** Write an integer of up to 32 bits in the shortest form, and any other number as a double. */
-  #number(number: number): void {
-    checkNumber(number);
-    if (!Number.isInteger(number) || number >= 2 ** 32 || number < -(2 ** 31)) {
-      this.u8(0xcb);
-      this.f64(number);
-    } else if (number >= -32 && number < 128) this.u8(number);
-    else if (number >= 0) this.#unsigned(0xcc, number);
-    else if (number >= -(2 ** 7)) {
-      this.u8(0xd0);
-      this.u8(number);
-    } else if (number >= -(2 ** 15)) {
-      this.u8(0xd1);
-      this.u16(number);
-    } else {
-      this.u8(0xd2);
-      this.u32(number);
-    }
-  }
-
-  /**
-   * Write a type byte, and then an unsigned number. The type byte is `type` for a number of 1 byte, `type + 1` for 2
-   * bytes, and `type + 2` for 4 bytes. Arrays and maps set `least` to 1, because MessagePack writes their lengths in
-   * at least 2 bytes.
-   */
-  #unsigned(type: number, number: number, least = 0): void {
-    const size = Math.max(least, number < 2 ** 8 ? 0 : number < 2 ** 16 ? 1 : 2);
-    this.u8(type + size);
-    if (size === 0) this.u8(number);
-    else if (size === 1) this.u16(number);
-    else this.u32(number);
-  }
-
-  #text(text: string): void {
-    if (text.length <= SHORT_BYTES && this.#ascii(text)) return;
-    if (!text.isWellFormed()) refuse("a text with half a surrogate pair");
-    checkText(text);
-    const bytes = encodeUtf8(text);
-    this.#textLength(bytes.length);
-    this.bytes(bytes);
-  }
-
-  #textLength(sizeBytes: number): void {
-    if (sizeBytes < 32) this.u8(0xa0 | sizeBytes);
-    else this.#unsigned(0xd9, sizeBytes);
-  }
-
-  /** Write a short text if it has only ASCII characters. Otherwise write nothing and return false. */
-  #ascii(text: string): boolean {
-    const before = this.next;
-    this.#textLength(text.length);
-    const start = this.advance(text.length);
-    for (let i = 0; i < text.length; i++) {
-      const unit = text.charCodeAt(i);
-      if (unit >= 0x80) {
-        this.next = before;
-        return false;
-      }
-      this.target[start + i] = unit;
-    }
-    return true;
-  }
-}
-
-const encoder = new Encoder(FIRST_BYTES);

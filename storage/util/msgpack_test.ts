@@ -1,6 +1,5 @@
-import * as std from "@std/msgpack";
 import fc from "fast-check";
-import { equalBytes } from "./bytes.ts";
+import { toHex } from "./bytes.ts";
 import { LIMITS } from "./limits.ts";
 import { decodeMsgpack, encodeMsgpack, MsgpackError } from "./msgpack.ts";
 import { anyText } from "./testing/any_text.ts";
@@ -33,19 +32,33 @@ Deno.test("msgpack: decoding an encoded value returns an equal value", () => {
   fc.assert(fc.property(value, (value) => assertEquals(decodeMsgpack(encodeMsgpack(value)), value)));
 });
 
-Deno.test("msgpack: the encoder produces the same bytes as @std/msgpack", () => {
-  const { encode } = std as unknown as { encode(value: unknown): Uint8Array }; // the package ships no types
-  const edges = [7, 8, 15, 16, 31, 32, 53].flatMap((bits) => [2 ** bits - 1, 2 ** bits, 2 ** bits + 1])
-    .flatMap((number) => [number, -number]).filter(Number.isSafeInteger);
-  for (const number of edges) assertEquals(encodeMsgpack(number), encode(number), String(number));
-  for (const length of [15, 16, 31, 32, 33, 255, 256, 65_535, 65_536]) {
+// Nodes compare digests of encoded values, so a new version of the encoder must not choose other bytes.
+Deno.test("msgpack: the bytes of a value stay the same at each size where its form changes", () => {
+  const numbers = {
+    ...{ "7f": 127, "cc80": 128, "ccff": 255, "cd0100": 256, "cdffff": 65_535, "ce00010000": 65_536 },
+    ...{ "ceffffffff": 2 ** 32 - 1, "cb41f0000000000000": 2 ** 32, "cb3fe0000000000000": 0.5, "00": -0 },
+    ...{ "e0": -32, "d0df": -33, "d080": -128, "d1ff7f": -129, "d18000": -32_768, "d2ffff7fff": -32_769 },
+    ...{ "d280000000": -(2 ** 31), "cbc1e0000000200000": -(2 ** 31) - 1 },
+  };
+  for (const [hex, number] of Object.entries(numbers)) assertEquals(toHex(encodeMsgpack(number)), hex);
+  const heads = [
+    [15, "af c40f 9f 8f"],
+    [16, "b0 c410 dc0010 de0010"],
+    [31, "bf c41f dc001f de001f"],
+    [32, "d920 c420 dc0020 de0020"],
+    [255, "d9ff c4ff dc00ff de00ff"],
+    [256, "da0100 c50100 dc0100 de0100"],
+    [65_535, "daffff c5ffff dcffff deffff"],
+    [65_536, "db00010000 c600010000 dd00010000 df00010000"],
+  ] as const;
+  for (const [length, expected] of heads) {
     const list = new Array(length).fill(1);
-    const map = Object.fromEntries(list.map((_, i) => [`${i}`, i]));
-    for (const value of ["x".repeat(length), "ä".repeat(length), new Uint8Array(length), list, map]) {
-      assert(equalBytes(encodeMsgpack(value), encode(value)), `length ${length}`);
+    const values = ["x".repeat(length), new Uint8Array(length), list, { ...list }];
+    for (const [i, head] of expected.split(" ").entries()) {
+      assertEquals(toHex(encodeMsgpack(values[i]).subarray(0, head.length / 2)), head);
     }
   }
-  fc.assert(fc.property(value, (value) => assertEquals(encodeMsgpack(value), encode(value))));
+  assertEquals(toHex(encodeMsgpack({ b: "ä", a: [null, true, false] })), "82a162a2c3a4a16193c0c3c2");
 });
 
 Deno.test("msgpack: random bytes decode or cause a MsgpackError, and truncated values always cause one", () => {
@@ -138,5 +151,6 @@ Deno.test("msgpack: invalid UTF-8, lone surrogates and texts with a leading byte
   refuses([0xa2, 0xc3, 0x28], "not UTF-8");
   refuses([0xa3, 0xef, 0xbb, 0xbf], "begins with U+FEFF");
   refusesValue("\ud800", "half a surrogate pair");
+  refusesValue({ "\ud800": 1 }, "half a surrogate pair");
   refusesValue("\ufeffx", "begins with U+FEFF");
 });

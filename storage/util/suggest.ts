@@ -1,27 +1,20 @@
 /**
  * Finds the known word that is nearest to an unknown one, to ask "did you mean".
  *
- * The distance is that of Damerau (1964) in its restricted form: insertions, deletions, substitutions and swaps of
- * neighbours count one each.
+ * The distance is that of Levenshtein: insertions, deletions and substitutions count one each. One swap of neighbours
+ * also counts one and not two, because it is a frequent typing error.
  */
 
-/** Returns the smallest number of edits that turn `a` into `b`. */
+import { levenshteinDistance } from "@std/text/levenshtein-distance";
+
+/** Returns the smallest number of edits that turn `a` into `b`. The first edit may swap two neighbours. */
 export function editDistance(a: string, b: string): number {
-  let before: number[] = [];
-  let last = Array.from({ length: b.length + 1 }, (_, column) => column);
-  for (let row = 1; row <= a.length; row++) {
-    const current = [row];
-    for (let column = 1; column <= b.length; column++) {
-      const same = a[row - 1] === b[column - 1] ? 0 : 1;
-      let least = Math.min(last[column]! + 1, current[column - 1]! + 1, last[column - 1]! + same);
-      const swapped = row > 1 && column > 1 && a[row - 1] === b[column - 2] && a[row - 2] === b[column - 1];
-      if (swapped) least = Math.min(least, before[column - 2]! + 1);
-      current.push(least);
-    }
-    before = last;
-    last = current;
+  let least: number = levenshteinDistance(a, b);
+  for (let i = 1; i < a.length; i++) {
+    const swapped = a.slice(0, i - 1) + a[i] + a[i - 1] + a.slice(i + 1);
+    least = Math.min(least, 1 + levenshteinDistance(swapped, b));
   }
-  return last[b.length]!;
+  return least;
 }
 
 /**
