@@ -305,7 +305,7 @@ Deno.test("hint store: if it may have forgotten versions that it created, it use
   keep(objectOf(1, 1));
   assertEquals(Number((await describe()).writerId), 2);
   assert(
-    lines.some((line) => line.startsWith("error a clock has versions that this store never issued")),
+    lines.some((line) => line.startsWith("error a version vector has versions that this store never issued")),
     "another store uses the same writer id",
   );
   createVersion("01".repeat(16));
