@@ -149,15 +149,12 @@ export class Coordinator {
         new Promise((report) =>
           this.#begin(new DeliveryOperation(delivery, this.#nextTicket++, this.nodes, report))
         ),
-      liveness: ({ node, liveness }) => this.onLiveness(node, liveness),
-      peerBusy: ({ node }) => this.nodes.onBusy(node, true),
-      peerLost: ({ node }) => {
-        this.nodes.onBusy(node, false);
-        for (const request of this.#underWay.values()) {
-          request.onPeerLost(node);
-          this.#settle(request);
-        }
+      liveness: ({ node, liveness }) => {
+        this.onLiveness(node, liveness);
+        if (liveness === "down") this.#onPeerLost(node);
       },
+      peerBusy: ({ node }) => this.nodes.onBusy(node, true),
+      peerLost: ({ node }) => this.#onPeerLost(node),
       sweep: () => this.#onSweep(),
       describe: () => ({
         inFlight: this.#underWay.size,
@@ -349,6 +346,14 @@ export class Coordinator {
   onLiveness(node: NodeId, liveness: Liveness): void {
     this.nodes.onLiveness(node, liveness);
     this.#tellReach();
+  }
+
+  #onPeerLost(node: NodeId): void {
+    this.nodes.onBusy(node, false);
+    for (const request of this.#underWay.values()) {
+      request.onPeerLost(node);
+      this.#settle(request);
+    }
   }
 
   #tellReach(): void {

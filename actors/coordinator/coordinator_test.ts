@@ -451,6 +451,17 @@ Deno.test("coordinator: it reports how many members are reachable, also after it
   await system.stop();
 });
 
+Deno.test("coordinator: when the gossiper finds members down, every request that needs them fails at once", async () => {
+  const { ref, get, read, outcomes, describe, system } = await begin();
+  await get();
+  await read(SELF, NOTHING);
+  for (const node of [B, C]) ref.tell("liveness", { node, liveness: "suspect" });
+  assertEquals([(await describe()).inFlight, outcomes], [1, []]);
+  for (const node of [B, C]) ref.tell("liveness", { node, liveness: "down" });
+  assertEquals([(await describe()).inFlight, outcomes], [0, ["quorum-unmet"]]);
+  await system.stop();
+});
+
 Deno.test("coordinator: when connections break, every request that needs them fails at once", async () => {
   const { ref, get, read, outcomes, describe, system } = await begin();
   for (let n = 0; n < 3; n++) {

@@ -18,6 +18,7 @@ import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { type Gossip, isBehind } from "../dynamo/gossip/rumour.ts";
 import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { publish } from "../messages/subscribers.ts";
 
 /** When the ring changes, this node gossips at once to at most this many new members. The others get gossip later. */
 const MOST_GREETED = 64;
@@ -89,7 +90,7 @@ class Gossiper {
         if (from !== undefined) this.#onGossip(from.node, body);
       },
       round: () => this.#onRound(),
-      accepted: ({ member }) => this.#onAccepted(member),
+      peerConnected: ({ node }) => this.#onAccepted(node),
       ring: ({ ring }) => this.#onRing(ring),
       outlive: ({ startNumber }) => this.membership.outlive(startNumber),
       describe: () => this.membership.describe(this.#now()),
@@ -170,10 +171,7 @@ class Gossiper {
   #publish(changes: readonly LivenessChange[]): void {
     for (const { node, liveness } of changes) {
       this.context.log.info(`a member is ${liveness}`, { peer: node });
-      const coordinator = this.context.ref("coordinator");
-      coordinator.tell("liveness", { node, liveness });
-      if (liveness === "down") coordinator.tell("peerLost", { node });
-      if (liveness === "alive") this.context.ref("handoff").tell("round", {});
+      publish(this.context, "liveness", { node, liveness });
     }
   }
 }

@@ -34,11 +34,7 @@ const BOOT = "0b".repeat(8);
 const ROUNDS = { announced: 3, closed: 2, sealed: 1, isSure: true };
 
 type Manager = { current: [unknown, { ring: Ring }]; sendRing: [{ node: NodeId }, void] };
-type Coordinator = {
-  liveness: [{ node: NodeId; liveness: Liveness }, void];
-  peerLost: [{ node: NodeId }, void];
-};
-type Handoff = { round: [unknown, void] };
+type Subscriber = { liveness: [{ node: NodeId; liveness: Liveness }, void] };
 
 const rumour = (node: NodeId, more: Partial<Rumour> = {}): Rumour => ({
   node,
@@ -62,16 +58,17 @@ async function begin(ring = RING) {
       sendRing: ({ node }) => void told.push(`sendRing ${short(node)}`),
     }),
   };
-  const coordinator: ActorSpec<Coordinator> = {
+  const coordinator: ActorSpec<Subscriber> = {
     name: "coordinator",
     start: () => ({
       liveness: ({ node, liveness }) => void told.push(`${short(node)} is ${liveness}`),
-      peerLost: ({ node }) => void told.push(`${short(node)} is lost`),
     }),
   };
-  const handoff: ActorSpec<Handoff> = {
+  const handoff: ActorSpec<Subscriber> = {
     name: "handoff",
-    start: () => ({ round: () => void told.push("deliver hints") }),
+    start: () => ({
+      liveness: ({ liveness }) => void (liveness === "alive" && told.push("handoff is told")),
+    }),
   };
   const note = (what: string) => (node: NodeId) => void told.push(`${what} ${short(node)}`);
   const start = ({ startNumber }: ProcessStart) => `start ${startNumber}`;
@@ -244,7 +241,7 @@ Deno.test("gossiper: it reports if gossip shows a higher restart count for this 
   await stop();
 });
 
-Deno.test("gossiper: a silent member becomes suspect, and later down; when it returns, its hints are delivered", async () => {
+Deno.test("gossiper: a silent member becomes suspect, and later down; when it returns, the subscribers are told", async () => {
   const { clock, hear, message, told, stop } = await begin();
   for (let beat = 1; beat <= 5; beat++) {
     await hear(B, message({ rumours: [rumour(B, { heartbeat: beat }), rumour(C, { heartbeat: beat })] }));
@@ -254,8 +251,14 @@ Deno.test("gossiper: a silent member becomes suspect, and later down; when it re
   await clock.advance(20 * ROUND_MS);
   assertEquals(told(), ["b2 is suspect", "c3 is suspect"]);
   await clock.advance(30 * ROUND_MS);
-  assertEquals(told(), ["b2 is down", "b2 is lost", "c3 is down", "c3 is lost"]);
+  assertEquals(told(), ["b2 is down", "c3 is down"]);
   await hear(B, message({ rumours: [rumour(B, { heartbeat: 6 })] }));
-  assertEquals(told(), ["clock of b2 77", "rounds of b2", "b2 has start 1", "b2 is alive", "deliver hints"]);
+  assertEquals(told(), [
+    "clock of b2 77",
+    "rounds of b2",
+    "b2 has start 1",
+    "b2 is alive",
+    "handoff is told",
+  ]);
   await stop();
 });

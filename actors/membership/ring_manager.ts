@@ -1,6 +1,6 @@
 /**
  * The ring manager keeps this node's ring on disk, and also its Paxos vote on the next ring
- * (`actors/dynamo/ring/paxos.ts`). It tells the other actors of this node when the ring changes.
+ * (`actors/dynamo/ring/paxos.ts`). It publishes each new ring to the other actors of this node.
  * `actors/admin/admit.ts` proposes new rings.
  */
 
@@ -27,6 +27,7 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import { decodeRing, encodeRing, ringDigest } from "../dynamo/ring/ring_codec.ts";
 import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { publish } from "../messages/subscribers.ts";
 
 /** Functions that a test can replace to plant a bug. */
 export const RING_MANAGER_CORE = { learnRing, onAccept, onPrepare };
@@ -59,8 +60,6 @@ export function ringManager(options: RingManagerOptions): NodeActor<RingManagerP
 
 const UNABLE: Refusal = { ok: false, code: "unavailable", message: "this node cannot save a new ring now" };
 
-const SUBSCRIBERS = ["peers", "replica_store", "gossiper", "coordinator"] as const;
-
 class RingManager {
   #vote: Acceptor;
   /** When a proposed ring change began to block client writes, or when this node last asked if it was committed. */
@@ -79,7 +78,7 @@ class RingManager {
     // This actor may be restarting after a crash. So tell the replica store again whether to block client writes, and
     // send the current ring to the other actors again.
     this.#setFence();
-    this.#tellSubscribers();
+    publish(context, "ring", { ring: this.#vote.ring });
   }
 
   handlers(): Handlers<RingManagerProtocol> {
@@ -193,13 +192,8 @@ class RingManager {
   #announce(ring: Ring, wasLeaving: boolean): void {
     const { cluster, epoch, members } = ring;
     this.context.log.info("the ring changed", { cluster, epoch, members: members.length });
-    this.#tellSubscribers();
+    publish(this.context, "ring", { ring });
     if (ring.removed.includes(this.options.node)) this.options.onRemoved(wasLeaving);
-  }
-
-  #tellSubscribers(): void {
-    const { ring } = this.#vote;
-    for (const actor of SUBSCRIBERS) this.context.announce(actor, "ring", { ring });
   }
 
   /** Asks the replica store to block client writes if it is empty. Returns whether it has data; null if no reply. */

@@ -237,13 +237,13 @@ export type CoordinatorProtocol = OriginProtocol & {
   /** The ring has changed. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
   /**
-   * The connection to a member broke, or the member seems to be down. Messages may be lost. If `node` is this node, its
-   * replica store has restarted and has lost data. Never sent to a peer.
+   * The connection to a member broke. Messages may be lost. If `node` is this node, its replica store has restarted and
+   * has lost data. Never sent to a peer.
    */
   peerLost: [{ node: NodeId }, void];
   /** Much data is flowing to or from a member, and its answers have to wait behind it. Never sent to a peer. */
   peerBusy: [{ node: NodeId }, void];
-  /** The gossiper's view of a member has changed. Never sent to a peer. */
+  /** The gossiper's view of a member has changed. A member that is down also counts as lost. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
   /** Send a hint to its recipients, and return the result. Never sent to a peer. */
   deliver: [Delivery, HintFate];

@@ -23,7 +23,7 @@ export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
   /** A member has accepted this node's connection. Never sent to a peer. */
-  accepted: [{ member: NodeId }, void];
+  peerConnected: [{ node: NodeId }, void];
   ring: [{ ring: Ring }, void];
   /** Tells the gossiper that this node has raised its start number. Never sent to a peer. */
   outlive: [{ startNumber: number }, void];

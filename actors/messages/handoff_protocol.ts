@@ -4,6 +4,7 @@ import type { GcTagged, PartitionEntry, VersionRequest } from "./store_protocol.
 import type { Keep, ReplicaRead } from "./key_requests.ts";
 import type { NodeId, WriterId } from "../dynamo/object/ids.ts";
 import { type Infer, integer, nullable, type ProtocolOf, record } from "../../storage/util/schema.ts";
+import type { Liveness } from "../dynamo/gossip/rumour.ts";
 
 /** A client's write for which the hint store must create the version, because no owner can be reached. */
 export interface HintedVersionRequest extends VersionRequest {
@@ -55,8 +56,10 @@ export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
 };
 
 export type HandoffProtocol = {
-  /** Deliver hints. Sent by the handoff's own timer, and by the gossiper when a member is alive again. */
+  /** Deliver hints. Sent by the handoff's own timer. */
   round: [Record<never, never>, void];
+  /** The gossiper's view of a member has changed. If the member is alive again, deliver hints now. */
+  liveness: [{ node: NodeId; liveness: Liveness }, void];
 };
 
 /**

@@ -78,7 +78,8 @@ export function handoff(options: HandoffOptions): NodeActor<HandoffProtocol> {
     reentrant: true,
     start(context) {
       const work = new Handoff(options, context);
-      return { round: periodic(context, "round", () => work.deliverAll(), () => ROUND_MS) };
+      const round = periodic(context, "round", () => work.deliverAll(), () => ROUND_MS);
+      return { round, liveness: ({ liveness }) => liveness === "alive" ? round() : undefined };
     },
   };
 }

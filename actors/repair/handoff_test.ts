@@ -7,6 +7,7 @@ import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { handoff, HANDOFF_CORE } from "./handoff.ts";
 import type { HandoffProtocol, Hint, HintFate, HintStoreProtocol } from "../messages/handoff_protocol.ts";
+import type { Liveness } from "../dynamo/gossip/rumour.ts";
 
 const members = [0, 1, 2, 3].map((index) => ({
   id: `0${index}`.repeat(16),
@@ -166,9 +167,9 @@ async function begin(
     lines,
     /** The keys of the hints that are still stored. */
     left: () => [...kept.keys()],
-    /** Tell the handoff that a member is back, as the gossiper does. */
-    async round() {
-      system.ref<HandoffProtocol>("handoff").tell("round", {});
+    /** Tell the handoff that a member is back, or has another liveness, as the gossiper does. */
+    async round(liveness: Liveness = "alive") {
+      system.ref<HandoffProtocol>("handoff").tell("liveness", { node, liveness });
       await clock.advance(0);
     },
     stop: () => system.stop(),
@@ -191,6 +192,16 @@ const hint = (key: string): Hint => ({
 });
 /** A member that used to own partition 0. The first two members own it now. */
 const FORMER = IDS[2]!;
+
+Deno.test("handoff: a member that is alive again starts a round at once, and other changes of liveness do not", async () => {
+  const { round, left, stop } = await begin({ target: FORMER, keys: ["k"], chooseRecovery: () => "arrived" });
+  await round("suspect");
+  await round("down");
+  assertEquals(left(), ["k"]);
+  await round("alive");
+  assertEquals(left(), []);
+  await stop();
+});
 
 Deno.test("handoff: if a partition has new owners, a hint is kept until all of them have received it", async () => {
   const keys = ["k"];

@@ -2,10 +2,9 @@
 
 import type { Facts, NodeFacts, ProcessStart } from "../../actors/dynamo/gossip/facts.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
-import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { type Connection, NetworkError, type Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { Envelope, Protocol } from "../../actors/runtime/messages.ts";
+import type { Envelope } from "../../actors/runtime/messages.ts";
 import { Channel, describeEnd } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { connectTo, greet, HandshakeRefused } from "../wire/greet.ts";
@@ -13,6 +12,8 @@ import { validatePeer } from "../wire/handshake.ts";
 import { PING, PONG, type Refused } from "../wire/messages/handshake_messages.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { PeerStatus } from "../../actors/messages/network_protocol.ts";
+import { publish } from "../../actors/messages/subscribers.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 
 const REDIAL_BACKOFF = { minMs: LIMITS.redialMinMs, maxMs: LIMITS.redialMaxMs };
@@ -60,7 +61,7 @@ export class Peer {
   constructor(
     readonly node: NodeId,
     readonly locate: () => string | null,
-    readonly context: Pick<ActorContext<Protocol>, "environment" | "log" | "crash">,
+    readonly context: Pick<NodeContext, "environment" | "log" | "crash" | "announce">,
     readonly options: PeerOptions,
     readonly codec: EnvelopeCodec,
   ) {}
@@ -210,6 +211,7 @@ export class Peer {
     const now = this.context.environment.clock.now();
     for (const envelope of early) if (deadlineOf(envelope) > now) this.#sendNow(channel, envelope);
     this.options.onPeer(this.node, "connected");
+    publish(this.context, "peerConnected", { node: this.node });
   }
 
   #onLost(event: PeerEvent, code?: string, forgotten?: ProcessStart | null): void {
@@ -219,6 +221,7 @@ export class Peer {
     this.#wasHeard = false;
     this.#wait(isRefused ? Infinity : this.#failures);
     this.options.onPeer(this.node, event, code, forgotten);
+    publish(this.context, "peerLost", { node: this.node });
   }
 
   /** Connect again after a pause that grows with `failures`. `Infinity` gives the longest pause. */

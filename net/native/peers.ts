@@ -6,7 +6,7 @@
  * after a delay. The delay doubles with each failure and is partly random, so that a node that returns is not contacted
  * by all others at the same moment. While a connection is being opened, messages wait. During the delay, messages are
  * refused, so that a coordinator turns to another replica at once, and not at its deadline. No message is sent twice:
- * messages on a connection that breaks are lost, and the callback `onPeer` reports this.
+ * messages on a connection that breaks are lost, and this actor publishes `peerLost`.
  *
  * This node connects to a member at its last known address (`actors/dynamo/gossip/addresses.ts`). Another member may
  * have taken over that address. If this node dials member A and member B answers, it saves the address as B's. While B

@@ -103,13 +103,7 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
         if (forgotten !== null) void onForgotten(materials, forgotten);
         // A node that was removed from the cluster while it was down finds out when a member refuses its connection.
         if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
-        if (event === "connected") {
-          void state.trust.note({ kind: "accepted", member });
-          return void system.ref("gossiper").tell("accepted", { member });
-        }
-        system.ref("coordinator").tell("peerLost", { node: member });
-        system.ref("lead").tell("peerLost", { node: member });
-        system.ref("key_lister").tell("peerLost", { node: member });
+        if (event === "connected") void state.trust.note({ kind: "accepted", member });
       },
     }),
     listeners: [
