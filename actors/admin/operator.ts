@@ -56,10 +56,7 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         // If this actor crashed during a join, the replica store may still refuse writes. Let it accept them again.
         self.ringManager.tell("refence", {});
       }
-      options.setRefusing(
-        () => candidacy.whyApart() ?? (candidacy.isJoining ? "this node has not joined a cluster" : null),
-        () => candidacy.whyApart(),
-      );
+      options.onCandidacy(candidacy);
       const seeds = new Seeds(self);
       const reports = new Reports();
       const { clock } = context.environment;

@@ -41,8 +41,8 @@ export interface OperatorOptions {
   runtime(): RuntimeMetrics;
   /** The processor time and the memory that this process uses; null for a simulated node. */
   process(): ProcessMetrics | null;
-  /** Sets two callbacks: why the node cannot serve keys, and why it refuses writes. Null means no such reason. */
-  setRefusing(refusing: () => string | null, refusingWrites: () => string | null): void;
+  /** Called at every start of the actor. The node reads from `candidacy` whether it may serve keys. */
+  onCandidacy(candidacy: Readonly<Candidacy>): void;
 }
 
 /** Sends requests to nodes that may not be members of this node's cluster. */

@@ -17,13 +17,16 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import { processMetrics } from "../../storage/env/real/process.ts";
 import type { NODE_CORES } from "./cores.ts";
-import { depart, end, type NodeState, REMOVED } from "./state.ts";
+import { depart, end, NodeState, REMOVED } from "./state.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { ownFlags } from "../admin/server_command.ts";
 import * as passwords from "../../storage/env/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
 import type { NodeDirectory, NodeSystem } from "../messages/directory.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
@@ -61,10 +64,14 @@ export interface NetworkActors
 /** Reads a node's identity, ring and users from its journal, and creates the objects that its actors share. */
 export function createServices(
   prepared: Pick<NodeServices, "settings" | "env" | "isSimulated" | "cores" | "journal" | "reserve">,
-  state: NodeState,
+  start: { readonly address: string; readonly ring: Ring; readonly version: ProtocolVersion },
   authority: () => string | null,
 ): NodeServices {
-  const { env, journal } = prepared;
+  const { settings, env, journal } = prepared;
+  const state = new NodeState(settings, env, journal, start.address, start.ring, start.version, {
+    onMoved: (member) => dial(system, member),
+    onOlderCopy: () => onOlderCopy(services),
+  });
   const { nodeId: node, bootId, address } = state.facts;
   const members = () => state.ring.members.map(({ id }) => id);
   const { trust } = state;
@@ -75,18 +82,9 @@ export function createServices(
     known: loadRounds(journal, state.ring) ?? NO_ROUNDS,
     save: (rounds) => trust.save([roundsFact(state.ring, rounds)]),
   });
-  trust.onOlderCopy = () => {
-    const facts = { startNumber: journal.startNumber, tombstoneRound: gcRounds.announced };
-    env.log.error(trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
-    gcRounds.forgetReports();
-    const told = system.ref("replica_store").tell("loseAll", {});
-    // The store must handle `loseAll` before it serves data again. If the store's mailbox is full, crash the store: a
-    // restart also marks its partitions as outdated.
-    if (told === "overloaded") system.crash("replica_store", new Error(OLDER_COPY));
-  };
   const budget = new Budget(env.clock);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
-  const system = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
+  const system: NodeSystem = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
   const save = async (users: Uint8Array) => {
     try {
       await journal.set(USERS, users);
@@ -98,7 +96,8 @@ export function createServices(
     }
   };
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
-  return { ...prepared, state, gcRounds, budget, tracer, system, access };
+  const services: NodeServices = { ...prepared, state, gcRounds, budget, tracer, system, access };
+  return services;
 }
 
 export function createParts(materials: NodeServices, outside: NetworkActors): NodeParts {
@@ -165,7 +164,7 @@ function storeOptions(
       core: cores.replicaStore,
       open: () => openStore(materials),
       space: materials.reserve,
-      refusing: () => state.refusingWrites(),
+      refusing: () => state.whyRefusingWrites(),
     },
     hintStore: {
       ...common,
@@ -229,7 +228,7 @@ function operatorOptions(
     backUp: (directory, onProgress) => backUp(backupSource, directory, onProgress),
     runtime: () => state.metrics(system, { clockAheadMs: clockAheadMs(), ...status() }),
     process: () => isSimulated ? null : processMetrics(),
-    setRefusing: (refusing, refusingWrites) => Object.assign(state, { refusing, refusingWrites }),
+    onCandidacy: (candidacy) => state.candidacy = candidacy,
   };
 }
 
@@ -258,6 +257,22 @@ function createBackupSource({ settings, env, journal, state, system }: NodeServi
 }
 
 // --- news about this node from other members -------------------------------------------------------------------
+
+/** Connect to a member now, unless this node is connected to it at its present address. */
+export function dial(system: NodeSystem, node: NodeId): void {
+  system.ref("peers").tell("heard", { node });
+}
+
+/** Make the replica store give up its data, because the data directory has turned out to be an older copy. */
+function onOlderCopy({ env, journal, gcRounds, state, system }: NodeServices): void {
+  const facts = { startNumber: journal.startNumber, tombstoneRound: gcRounds.announced };
+  env.log.error(state.trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
+  gcRounds.forgetReports();
+  const told = system.ref("replica_store").tell("loseAll", {});
+  // The store must handle `loseAll` before it serves data again. If the store's mailbox is full, crash the store: a
+  // restart also marks its partitions as outdated.
+  if (told === "overloaded") system.crash("replica_store", new Error(OLDER_COPY));
+}
 
 /** Stop this node, because it is no longer in the ring. */
 export function onRemoved({ state, system }: NodeServices, wasLeaving: boolean): void {
@@ -288,7 +303,7 @@ export async function onForgotten(
     if (!journal.hasOutlived(startNumber)) await state.trust.note({ kind: "forgotStart" });
     await journal.outlive(start);
     system.ref("gossiper").tell("outlive", { startNumber: journal.startNumber });
-    for (const { id } of state.ring.members) state.dial(id);
+    for (const { id } of state.ring.members) dial(system, id);
   } catch (error) {
     // The other members refuse this node's handshakes until the save succeeds. Each refusal retries the save.
     env.log.error("cannot save that the directory is an older copy; trying again", { error: String(error) });

@@ -1,13 +1,12 @@
 import { Addresses, type Announcement } from "../dynamo/gossip/addresses.ts";
 import { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
-import type { RuntimeMetrics } from "../admin/options.ts";
+import type { Candidacy, RuntimeMetrics } from "../admin/options.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import { HASH_NAME, type Member, type Ring } from "../dynamo/ring/ring.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { Transport } from "../runtime/messages.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { holdsNothing } from "../membership/rebalancer.ts";
@@ -36,22 +35,24 @@ const STARTING_MS = 15_000;
  */
 const MOVED = "moved: reads do not count this node until it has connected to every member";
 
+/** The changes of a node's state that its actors must act on. */
+export interface StateCallbacks {
+  /** Called when a member has a new address. */
+  readonly onMoved: (node: NodeId) => void;
+  /** Called when the data directory turns out to be an older copy. */
+  readonly onOlderCopy: () => void;
+}
+
 /** The identity and the state of a node: what it read from its journal at the start, and what has changed since. */
 export class NodeState {
   /** The ring, as the ring manager last reported it. */
   current: CurrentRing;
-  /** Sends messages to other nodes. Null until the actor `peers` has started. */
-  transport: Transport | null = null;
-  /** Connects to a member now, unless this node is connected to it at its present address. */
-  dial: (node: NodeId) => void = () => {};
-  /** Returns how long ago a member last sent something. The listener sets this function. */
-  silentMs: (node: NodeId) => number = () => Infinity;
-  /** Returns why this node cannot serve requests for keys; null if it can. The actor `operator` sets this function. */
-  refusing: () => string | null = () => null;
+  /** The connection that each member has opened to this node. The listener writes this map. */
+  readonly incoming = new Map<NodeId, { readonly lastReadAt: number }>();
+  /** This node's attempts to join a cluster. The actor `operator` writes them. Null until it has started. */
+  candidacy: Readonly<Candidacy> | null = null;
   /** Whether this node reaches too few members to serve reads or writes. */
   isCutOff = false;
-  /** Returns the reason if this node refuses writes because it seems to be in the wrong cluster; otherwise null. */
-  refusingWrites: () => string | null = () => null;
   /** Why the node stopped by itself; null if it did not. */
   stopReason: string | null = null;
   /** True if the node was leaving the cluster, is no longer a member, and is now stopping. */
@@ -84,6 +85,7 @@ export class NodeState {
     address: string,
     ring: Ring,
     version: ProtocolVersion,
+    { onMoved, onOlderCopy }: StateCallbacks,
   ) {
     const { clock } = environment;
     this.clocks = new ClusterClock(journal.identity);
@@ -135,7 +137,7 @@ export class NodeState {
       ring: current,
       load: (node) => loadAddress(journal, node),
       save: (announcement) => saveAddress(journal, announcement),
-      onMoved: (node) => this.dial(node),
+      onMoved,
     });
     saveAddress(journal, own());
     const found = {
@@ -143,7 +145,7 @@ export class NodeState {
       isCopy: journal.isCopy,
       hasRounds: loadRounds(journal, ring) !== null,
     };
-    this.trust = new JournalTrustKeeper(atStart(savedTrust(journal), found), journal);
+    this.trust = new JournalTrustKeeper(atStart(savedTrust(journal), found), journal, onOlderCopy);
   }
 
   /** Returns the other members of the current ring, and whether this node is joining. */
@@ -180,13 +182,25 @@ export class NodeState {
     return this.current.ring;
   }
 
+  /** Returns how long ago a member last sent something; infinite if it has no connection to this node. */
+  silentMs(node: NodeId): number {
+    const connection = this.incoming.get(node);
+    return connection ? this.environment.clock.now() - connection.lastReadAt : Infinity;
+  }
+
+  /** Returns the reason if this node refuses writes because it seems to be in the wrong cluster; otherwise null. */
+  whyRefusingWrites(): string | null {
+    return this.candidacy?.whyApart() ?? null;
+  }
+
   /** Returns this node's state and the list of members, for clients. */
   about(): About {
+    const joining = this.candidacy?.isJoining ? "this node has not joined a cluster" : null;
     const cutOff = this.isCutOff ? "this node can reach too few of the other members" : null;
     return {
       clusterId: this.ring.clusterId,
       ...(this.settings.conflicts === "last-write-wins" && { isLastWriteWins: true }),
-      refusing: this.refusing() ?? cutOff,
+      refusing: this.whyRefusingWrites() ?? joining ?? cutOff,
       members: this.ring.members.map((one) => ({ address: this.addresses.of(one), zone: one.zone })),
     };
   }

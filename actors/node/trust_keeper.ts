@@ -18,11 +18,6 @@ import { trustRecord } from "./trust_record.ts";
 export class JournalTrustKeeper implements TrustKeeper {
   /** Says how far the node may rely on its data directory. An event updates this value before the save ends. */
   now: Trust;
-  /**
-   * Called when the data directory turns out to be an older copy. The replica store must then mark its partitions as
-   * outdated, and report the event `storeChecked`.
-   */
-  onOlderCopy: () => void = () => {};
   #evidence: TrustEvidence;
   /** The latest journal write that `save` has begun; null if there was none, or if it failed. */
   #saving: Promise<void> | null = null;
@@ -30,7 +25,15 @@ export class JournalTrustKeeper implements TrustKeeper {
   readonly #unsaved = new Map<string, Uint8Array>();
   #isSettling = false;
 
-  constructor(evidence: TrustEvidence, readonly journal: Pick<NodeJournal, "setAll" | "settle">) {
+  /**
+   * `onOlderCopy` is called when the data directory turns out to be an older copy. The replica store must then mark its
+   * partitions as outdated, and report the event `storeChecked`.
+   */
+  constructor(
+    evidence: TrustEvidence,
+    readonly journal: Pick<NodeJournal, "setAll" | "settle">,
+    readonly onOlderCopy: () => void,
+  ) {
     this.#evidence = evidence;
     this.now = decideTrust(evidence);
     this.#settle();

@@ -103,6 +103,11 @@ export class ActorSystem<D extends Directory = Directory> {
   /** Return a ref to an actor. A string names an actor of this node. Messages sent through the ref have no sender. */
   readonly ref: RefMaker<D> = ((to: string | Address) => new ActorRef(this.#host, to)) as RefMaker<D>;
 
+  /** The transport to other nodes; undefined if there is none yet. */
+  get transport(): Transport | undefined {
+    return this.#transport;
+  }
+
   /** Set or replace the transport to other nodes. */
   setTransport(transport: Transport): void {
     this.#transport = transport;

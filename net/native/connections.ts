@@ -142,12 +142,6 @@ export class Connections {
     return { clients: this.#clients.size, peers: this.#peers.size, inFlight: this.#inFlight() };
   }
 
-  /** Returns how many milliseconds ago something was last read from a node; infinite if the node is not connected. */
-  silentMs(node: NodeId): number {
-    const peer = this.#peers.get(node);
-    return peer ? this.context.environment.clock.now() - peer.channel.lastReadAt : Infinity;
-  }
-
   drain(): number {
     this.isDraining = true;
     this.tellAbout();
@@ -265,7 +259,8 @@ export class Connections {
    */
   #refuseDuplicate({ nodeId, bootId, address }: Facts): Refused | null {
     const known = this.#peers.get(nodeId);
-    if (!known || known.facts.bootId === bootId || this.silentMs(nodeId) > 2 * LIMITS.pingMs) return null;
+    if (!known || known.facts.bootId === bootId) return null;
+    if (this.context.environment.clock.now() - known.channel.lastReadAt > 2 * LIMITS.pingMs) return null;
     this.options.onDuplicate(nodeId, address);
     const message = `node ${nodeId} is connected from ${known.channel.remote} already`;
     return { code: "duplicate-id", message };
@@ -324,6 +319,8 @@ export class Connections {
     this.#peers.get(nodeId)?.channel.close("the peer has connected again");
     const session = new PeerSession(channel, facts, this.#codec, this.options, this.context.log);
     this.#peers.set(nodeId, session);
+    const { incoming } = this.options;
+    incoming?.set(nodeId, channel);
     channel.onBusy = () => this.options.onBusy?.(nodeId);
     this.options.onPeer(nodeId);
     try {
@@ -331,6 +328,7 @@ export class Connections {
       this.context.log.debug("a peer left", { peer: nodeId, address, reason });
     } finally {
       if (this.#peers.get(nodeId) === session) this.#peers.delete(nodeId);
+      if (incoming?.get(nodeId) === channel) incoming.delete(nodeId);
     }
   }
 }

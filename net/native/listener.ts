@@ -28,7 +28,6 @@ export function listener(options: ListenerOptions): NodeActor<ListenerProtocol> 
       context.onStop(() => connections.close("this node is stopping"));
       connections.acceptAll().catch(context.crash);
       options.onListening?.(endpoint);
-      options.setHearing?.((node) => connections.silentMs(node));
       return {
         answer: ({ ticket, outcome }) => connections.tickets.answer(ticket, outcome),
         abandoned() {

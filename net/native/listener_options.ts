@@ -45,6 +45,6 @@ export interface ListenerOptions {
   readonly onAbandoned?: () => void;
   /** Returns this node's state and the list of members, for clients. */
   readonly about: () => About;
-  /** Called when the listener starts, with a function that returns how long a peer has been silent. */
-  readonly setHearing?: (silentMs: (node: NodeId) => number) => void;
+  /** The listener keeps the connection of each peer in this map, so that the node can tell which peers are silent. */
+  readonly incoming?: Map<NodeId, { readonly lastReadAt: number }>;
 }

@@ -22,7 +22,7 @@ import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/proto
 import { watchOwnAddress, whyAddressIsTaken } from "./own_address.ts";
 import { createNetworkActors, type Ports } from "./socket_actors.ts";
 import { identify } from "../wire/greet.ts";
-import { drain, DRAIN_MS, LEFT, NodeState, REMOVED } from "../../actors/node/state.ts";
+import { drain, DRAIN_MS, LEFT, type NodeState, REMOVED } from "../../actors/node/state.ts";
 import { type NodeOptions, resolveSettings, secretProblem } from "../../actors/node/options.ts";
 import { createParts, createServices, type NodeServices, VERSION } from "../../actors/node/parts.ts";
 import { formatAddress } from "../../storage/env/address.ts";
@@ -109,10 +109,13 @@ export class Node implements AsyncDisposable {
       const address = advertise ?? formatAddress(socket.endpoint);
       const ring = await loadOrCreateRing(settings, env, journal, address);
       await refuseSecondProcess((at) => identify(env, at), journal, { ...settings, ring, address });
-      const state = new NodeState(settings, env, journal, address, ring, version);
       const network = secureNetworkOf(env);
       const prepared = { settings, env, isSimulated: environment !== undefined, cores, journal, reserve };
-      const materials = createServices(prepared, state, () => network?.authority ?? null);
+      const materials = createServices(
+        prepared,
+        { address, ring, version },
+        () => network?.authority ?? null,
+      );
       if (network !== undefined) {
         network.logIn = ({ name, password }) => materials.access.logIn(name, password);
       }

@@ -24,6 +24,7 @@ import type { Refused } from "../wire/messages/handshake_messages.ts";
 import { CONTROL } from "../wire/registry.ts";
 import { secureNetworkOf } from "../wire/secured.ts";
 import {
+  dial,
   duplicate,
   type NetworkActors,
   type NodeServices,
@@ -57,7 +58,6 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
   const { facts } = state;
   const others = otherPorts(materials, ports, metrics);
   state.ports = ["listener", ...others.map(({ name }) => name)];
-  state.dial = (member) => void system.ref("peers").tell("heard", { node: member });
   const control = new ControlCodec(CONTROL, () => env.clock.now());
   const onBusy = (node: NodeId) => void system.ref("coordinator").tell("peerBusy", { node });
   const otherNodes: NetworkActors["others"] = {
@@ -89,10 +89,7 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
       addressOf: (member) => state.addresses.of(member),
       checkAddress,
       onIntroduced: (member) => state.onIntroduced(member),
-      setTransport: (transport) => {
-        state.transport = transport;
-        system.setTransport(transport);
-      },
+      setTransport: (transport) => system.setTransport(transport),
       onBusy,
       onPeer: (member, event, code, forgotten = null) => {
         if (state.isDuplicate(member, code)) {
@@ -113,13 +110,13 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
         endpoint: socket.endpoint,
         socket,
         deliver: (envelope) => system.deliver(envelope),
-        send: (envelope) => state.transport?.send(envelope) ?? false,
+        send: (envelope) => system.transport?.send(envelope) ?? false,
         checkAddress,
         onIntroduced: async (peer) => {
           state.onIntroduced(peer);
           if (facts.isMember(peer.nodeId)) await state.starts.onIntroduced(peer);
         },
-        onPeer: state.dial,
+        onPeer: (member) => dial(system, member),
         onBusy,
         isCurrent: (user) => access.isCurrent(user),
         metrics,
@@ -135,7 +132,7 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
           }
         },
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
-        setHearing: (silentMs) => state.silentMs = silentMs,
+        incoming: state.incoming,
         about: () => state.about(),
       }),
       ...others,

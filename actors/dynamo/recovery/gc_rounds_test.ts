@@ -19,11 +19,12 @@ function collectionOf(
   rounds: SavedTrust["rounds"],
   known: Rounds = NO_ROUNDS,
   saved: Rounds[] = [],
+  onOlderCopy?: () => void,
 ): GcRounds {
   return new GcRounds({
     node: IDS[0]!,
     known,
-    trust: testTrust({ rounds }),
+    trust: testTrust({ rounds }, undefined, onOlderCopy),
     members: () => IDS,
     save: (report) => {
       saved.push(report);
@@ -105,8 +106,7 @@ Deno.test("tombstone collection: a node adopts the number of a collection run th
 Deno.test("tombstone collection: a member that missed a completed collection assumes that its disk was rolled back, and refuses incoming objects", () => {
   const afterReport = (sealed: number) => {
     let alarms = 0;
-    const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 2 });
-    one.options.trust.onOlderCopy = () => alarms++;
+    const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 2 }, [], () => alarms++);
     one.hear(IDS[1]!, { announced: sealed, closed: sealed, sealed, isSure: true });
     return { alarms, mayTake: mayTake(one), gcRound: one.announced };
   };

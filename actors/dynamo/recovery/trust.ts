@@ -259,8 +259,6 @@ export function trustInStore(
 export interface TrustKeeper {
   /** Says how far the node may rely on its data directory. An event updates this value before the save ends. */
   readonly now: Trust;
-  /** Called when the data directory turns out to be an older copy. */
-  onOlderCopy: () => void;
   /** Updates `now` for an event, and saves the result. If saving fails, the promise rejects. */
   note(event: TrustEvent): Promise<void>;
 }

@@ -174,7 +174,7 @@ Deno.test("trust in the data directory: if the node cannot save that all members
   const trust = new JournalTrustKeeper({ ...CONFIRMED, isCopy: true, acceptedBy: [] }, {
     setAll: () => Promise.resolve(),
     settle,
-  });
+  }, () => {});
   const states = [];
   for (const event of [COMPARED, accepted("other"), COMPARED, COMPARED]) {
     await trust.note(event);

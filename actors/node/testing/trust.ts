@@ -20,6 +20,11 @@ export const CONFIRMED: TrustEvidence = {
 export function testTrust(
   doubts: Partial<TrustEvidence> = {},
   setAll: NodeJournal["setAll"] = () => Promise.resolve(),
+  onOlderCopy: () => void = () => {},
 ): JournalTrustKeeper {
-  return new JournalTrustKeeper({ ...CONFIRMED, ...doubts }, { setAll, settle: () => Promise.resolve() });
+  return new JournalTrustKeeper(
+    { ...CONFIRMED, ...doubts },
+    { setAll, settle: () => Promise.resolve() },
+    onOlderCopy,
+  );
 }
