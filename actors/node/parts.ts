@@ -8,7 +8,7 @@ import type { NodeJournal } from "./node_journal.ts";
 import { expiryBudget } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 import type { Settings } from "./options.ts";
-import { openHintStore, openStore } from "./stores.ts";
+import { type EngineOpener, openHintStore, openStore } from "./stores.ts";
 import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import { Budget } from "../runtime/budget.ts";
@@ -27,6 +27,7 @@ import type { NodeDirectory, NodeSystem } from "../messages/directory.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
+import type { Tuning } from "./tuning.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
@@ -44,6 +45,8 @@ export interface NodeServices {
   readonly isSimulated: boolean;
   readonly cores: typeof NODE_CORES;
   readonly journal: NodeJournal;
+  readonly tuning: Tuning;
+  readonly openEngine: EngineOpener | undefined;
   readonly reserve: Reserve;
   readonly budget: Budget;
   readonly gcRounds: GcRounds;
@@ -63,7 +66,10 @@ export interface NetworkActors
 
 /** Reads a node's identity, ring and users from its journal, and creates the objects that its actors share. */
 export function createServices(
-  prepared: Pick<NodeServices, "settings" | "env" | "isSimulated" | "cores" | "journal" | "reserve">,
+  prepared: Pick<
+    NodeServices,
+    "settings" | "env" | "isSimulated" | "cores" | "journal" | "reserve" | "tuning" | "openEngine"
+  >,
   start: { readonly address: string; readonly ring: Ring; readonly version: ProtocolVersion },
   authority: () => string | null,
 ): NodeServices {
@@ -111,7 +117,7 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
     listeners: outside.listeners,
     lead: { node, ring, wallMs },
     gossiper: gossiperOptions(materials),
-    expirer: { ring, wallMs, budget: expiryBudget(budget, reserve, env.clock), core: cores.expirer },
+    expirer: { ring, wallMs, budget: expiryBudget(budget, reserve, env.clock) },
     refiller: { node, budget, core: cores.refiller },
     antiEntropy: { node, ring, budget, core: cores.antiEntropy },
     handoff: { node, ring, budget, core: cores.handoff },
@@ -161,14 +167,15 @@ function storeOptions(
     },
     replicaStore: {
       ...common,
-      core: cores.replicaStore,
+      leafKeys: materials.tuning.leafKeys,
+      longHistory: materials.tuning.longHistory,
       open: () => openStore(materials),
       space: materials.reserve,
       refusing: () => state.whyRefusingWrites(),
     },
     hintStore: {
       ...common,
-      core: cores.hintStore,
+      hintBytes: materials.tuning.hintBytes,
       open: () => openHintStore(materials),
       space: materials.reserve,
     },

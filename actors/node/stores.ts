@@ -14,7 +14,7 @@ import type { Fact, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
 import { reserveDisk } from "../../storage/env/reserve.ts";
 import type { NodeServices } from "./parts.ts";
-import { mayHaveLost, trustInStore } from "../dynamo/recovery/trust.ts";
+import { trustInStore } from "../dynamo/recovery/trust.ts";
 
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
 const STORE = "store";
@@ -56,15 +56,15 @@ export function fileSizes(
   };
 }
 
-/** Functions that open the stores and judge their state. A test can replace them to simulate a bug. */
-export const NODE_MEMORY_CORE = {
-  openEngine,
-  openHints: (...[engine, options]: Parameters<typeof openEngine>): Promise<Engine> =>
-    openEngine(engine, { ...SMALL, ...options } as OpenEngineOptions),
-  mayHaveLost,
-};
+/** The two stores of a node: one for its own data, and one for hints. */
+export type StoreKind = "data" | "hints";
 
-export type NodeMemoryCore = typeof NODE_MEMORY_CORE;
+/** Opens the engine of a store. A node uses {@link openEngine}, unless a test gives it another function. */
+export type EngineOpener = (
+  name: EngineName,
+  options: OpenEngineOptions,
+  store: StoreKind,
+) => Promise<Engine>;
 
 /**
  * Opens the store with the node's own data. Saves in the journal whether the store may lack writes or be outdated.
@@ -72,12 +72,9 @@ export type NodeMemoryCore = typeof NODE_MEMORY_CORE;
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
 export async function openStore(materials: NodeServices): Promise<Engine> {
-  const { settings: { path, engine: name }, cores: { memory: core }, journal, reserve, state: { trust } } =
-    materials;
+  const { settings: { path, engine: name }, journal, reserve, state: { trust } } = materials;
   const sizes = fileSizes(reserve.wantedBytes, memtableBytesOf(journal.identity));
-  const open: typeof openEngine = (engine, options) =>
-    core.openEngine(engine, { ...options, ...sizes } as OpenEngineOptions);
-  const opened = await openAndReport(materials, path, open, async (engine) => {
+  const opened = await openAndReport(materials, "data", sizes, async (engine) => {
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
       const [data, own] = [storeDirectory(path, name), journalDirectory(path)];
@@ -87,7 +84,7 @@ export async function openStore(materials: NodeServices): Promise<Engine> {
       );
     }
     const { facts, ...known } = compareId(journal, STORE, engine);
-    const found = trustInStore(trust.now, { damage: engine.damageAtOpen, partitions, ...known }, core);
+    const found = trustInStore(trust.now, { damage: engine.damageAtOpen, partitions, ...known });
     // Save a new store's id and the mark "writes are missing" atomically. If a crash saved only the id, the node would
     // mistake the new, empty store for a complete one.
     const saved = trust.note({ kind: "storeChecked", ...found }, facts);
@@ -104,8 +101,8 @@ export async function openStore(materials: NodeServices): Promise<Engine> {
  * @throws {Error} when the directory has hints of another engine
  */
 export function openHintStore(materials: NodeServices): Promise<{ engine: Engine; lossy: boolean }> {
-  const { settings: { path }, cores, journal } = materials;
-  return openAndReport(materials, hintsDirectory(path), cores.memory.openHints, async (engine) => {
+  const { journal } = materials;
+  return openAndReport(materials, "hints", SMALL, async (engine) => {
     const { facts, hadStore, isTheSame } = compareId(journal, HINTS, engine);
     await journal.setAll(facts);
     const isDamaged = engine.damageAtOpen.some(({ kind }) => kind === "corrupt");
@@ -115,11 +112,13 @@ export function openHintStore(materials: NodeServices): Promise<{ engine: Engine
 
 /** Opens a storage engine. Before clients can write, calls `note`, which records the store's state in the journal. */
 async function openAndReport<T>(
-  { settings: { engine: name, sync, persist }, env, reserve, budget, system }: NodeServices,
-  path: string,
-  open: typeof openEngine,
+  { settings, env, reserve, budget, system, openEngine: open = openEngine }: NodeServices,
+  store: StoreKind,
+  sizes: Readonly<Record<string, number>>,
   note: (engine: Engine) => Promise<T>,
 ): Promise<T & { readonly engine: Engine }> {
+  const { engine: name, sync, persist } = settings;
+  const path = store === "data" ? settings.path : hintsDirectory(settings.path);
   const directory = storeDirectory(path, name);
   const environment = { ...env, disk: reserveDisk(env.disk, reserve, directory) };
   await refuseOtherStores(path, name, environment);
@@ -130,7 +129,8 @@ async function openAndReport<T>(
     persist,
     pace: storePace(budget, reserve),
     spareBytes: () => reserve.spareBytes,
-  });
+    ...sizes,
+  }, store);
   try {
     const noted = await note(engine);
     const reclaimer = new Reclaimer(env, engine, reserve);

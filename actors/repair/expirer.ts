@@ -21,24 +21,24 @@ import type { Budget } from "../runtime/budget.ts";
 import type { ExpirerProtocol } from "../messages/repair_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
-/** Decisions that a test can replace to plant a bug. */
-export const EXPIRER_CORE = {
-  /**
-   * Returns the causal context with which a delete removes only the expired values. Returns null if `read`, the answer
-   * of a majority, does not confirm this node's copy.
-   */
-  contextOf({ key, vector }: ExpiredKey, read: GetSuccess, clusterId: string): Uint8Array | null {
-    const seen = decodeSeen(read.context, key, clusterId)?.vector ?? [];
-    return read.values.length === 0 && descends(vector, seen) && descends(seen, vector) ? read.context : null;
-  },
-};
+/**
+ * Returns the causal context with which a delete removes only the expired values. Returns null if `read`, the answer of
+ * a majority, does not confirm this node's copy.
+ */
+export function confirmExpiry(
+  { key, vector }: ExpiredKey,
+  read: GetSuccess,
+  clusterId: string,
+): Uint8Array | null {
+  const seen = decodeSeen(read.context, key, clusterId)?.vector ?? [];
+  return read.values.length === 0 && descends(vector, seen) && descends(seen, vector) ? read.context : null;
+}
 
 export interface ExpirerOptions {
   readonly ring: () => Ring;
   /** The cluster's time: the median of the members' wall clocks (`cluster_clock.ts`). Null while it is unknown. */
   readonly wallMs: () => number | null;
   readonly budget: Pick<Budget, "spend">;
-  readonly core: typeof EXPIRER_CORE;
 }
 
 const LOOK_MS = 1_000;
@@ -83,6 +83,6 @@ async function expire(
   const { key, writtenAtMs, expiresMs } = due;
   const { n, members, clusterId } = options.ring();
   const read = await coordinator.get(key, { r: (Math.min(n, members.length) >> 1) + 1 });
-  const context = read.ok ? options.core.contextOf(due, read, clusterId) : null;
+  const context = read.ok ? confirmExpiry(due, read, clusterId) : null;
   if (context !== null) coordinator.submitPut(key, null, { context, writtenAtMs, expiresMs }, () => {});
 }

@@ -14,7 +14,7 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
-import { expirer, EXPIRER_CORE } from "./expirer.ts";
+import { expirer } from "./expirer.ts";
 
 const NODE = "ab".repeat(16);
 const CLUSTER = "ef".repeat(16);
@@ -87,7 +87,6 @@ async function begin(
     ring: () => ({ clusterId: CLUSTER, n: world.n, members: { length: world.members } }) as Ring,
     wallMs: () => world.wallMs,
     budget,
-    core: EXPIRER_CORE,
   });
   const { system, clock, lines } = await stage(oneForOne(store, coordinator, actor), NODE);
   return {

@@ -6,6 +6,7 @@ import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { Records } from "./records.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner. */
 const TURN_MS = 15_000;
@@ -18,7 +19,7 @@ function objectOf(...expires: readonly number[]): StoredObject {
     const outcome = createVersion(null, {
       context: [],
       value: Uint8Array.of(n),
-      crc32c: 0,
+      crc32c: crc32c(Uint8Array.of(n)),
       requestId: n.toString(16).padStart(32, "0"),
       wallMs: 1,
       dot: { writerId: n.toString(16).padStart(32, "a"), counter: 1 },
@@ -48,7 +49,7 @@ class Stage {
       return { entries, done: keys.length <= this.pageKeys };
     };
     this.expiry = new ExpiryIndex(
-      new Records({ scan } as unknown as Engine, fake().environment.log, () => true),
+      new Records({ scan } as unknown as Engine, fake().environment.log),
     );
   }
 

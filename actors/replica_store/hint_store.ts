@@ -20,11 +20,9 @@
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { counterOf } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
-import { decodeSeen } from "../dynamo/object/context.ts";
-import { newWriterId } from "../dynamo/object/dots.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
-import { createVersion, type StoredObject, verifyValues } from "../dynamo/object/object.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
 import { isStale } from "../dynamo/recovery/gc_rounds.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { ObjectStore } from "./object_store.ts";
@@ -47,22 +45,11 @@ import type {
 } from "../messages/handoff_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
-/** The functions that make the hint store's decisions. A test can replace one of them to simulate a bug. */
-export const HINT_STORE_CORE = {
-  createVersion,
-  verifyValues,
-  decodeSeen,
-  newWriterId,
-  hasRoom,
-  mustRenew,
-  isStale,
-};
-
 /**
  * Whether the store needs a new writer id (its id in version vectors) after it drops a hint. `issued` is the number of
  * versions that the store has created with its current id.
  */
-function mustRenew(issued: number): boolean {
+export function mustRenew(issued: number): boolean {
   return issued > 0;
 }
 
@@ -71,7 +58,8 @@ type Shared = "node" | "current" | "conflicts" | "wallMs" | "trust" | "gcRounds"
 export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
   /** Opens the storage engine. `lossy` is true if hints that were acknowledged earlier may be missing. */
   open(): Promise<{ readonly engine: Engine; readonly lossy: boolean }>;
-  readonly core: typeof HINT_STORE_CORE;
+  /** Limits the bytes of all hints together. Default: `LIMITS.hintBytes`. */
+  readonly hintBytes?: number | undefined;
 }
 
 const COUNT_RETRY_MS = 1_000;
@@ -113,7 +101,7 @@ class HintStore {
     engine: Engine,
     readonly lossy: boolean,
   ) {
-    this.#objects = new ObjectStore(options.node, engine, context, options.core, options.space);
+    this.#objects = new ObjectStore(options.node, engine, context, options.space);
     this.#hints = new KeptHints(engine, context.log, () => void this.#onDamaged());
     this.#creator = new VersionCreator({
       ...options,
@@ -149,8 +137,8 @@ class HintStore {
       },
       left: () => ({ epoch: this.#ring.epoch, count: this.#hints.tally?.count ?? null }),
       close: async ({ round }) => {
-        const { core, gcRounds } = this.options;
-        const hasOlder = await this.#hints.hasAny(({ gcRound }) => core.isStale(gcRound, round));
+        const { gcRounds } = this.options;
+        const hasOlder = await this.#hints.hasAny(({ gcRound }) => isStale(gcRound, round));
         return { isClosed: !hasOlder && await gcRounds.close(round) };
       },
       describe: () => this.#describe(),
@@ -208,7 +196,7 @@ class HintStore {
   #onForgotten(hint: Kept | null = null): void {
     const { dots } = this.#objects;
     if (hint !== null && counterOf(hint.object.vector, dots.writerId) === 0) return;
-    if (this.options.core.mustRenew(dots.issued)) dots.renew();
+    if (mustRenew(dots.issued)) dots.renew();
   }
 
   /** Refuses a request from a node that has an older ring than this node, and sends that node the newer ring. */
@@ -238,9 +226,9 @@ class HintStore {
 
   async #onKeep(body: Keep): Promise<void> {
     const { target, partition, key, object } = body;
-    const { gcRounds, core } = this.options;
+    const { gcRounds } = this.options;
     const refusal = this.#misplaced(body) ??
-      (core.isStale(body.gcRound, gcRounds.closed) ? { code: "collected" } : null) ??
+      (isStale(body.gcRound, gcRounds.closed) ? { code: "collected" } : null) ??
       (this.#isBarred || this.#isLeaving ? { code: "unavailable" } : null);
     const incoming = this.#objects.accept(body, refusal);
     if (incoming === null) return;
@@ -273,7 +261,7 @@ class HintStore {
     const record = encodeHint(hint);
     const addedBytes = before === null ? key.length + record.length : object.length - before.bytes.length;
     const room = { targetBytes: tally.bytesOf(target), totalBytes: tally.bytes, addedBytes };
-    if (!this.options.core.hasRoom(room)) {
+    if (!hasRoom(room, this.options.hintBytes)) {
       this.#counts.refused++;
       return "hints-full";
     }
@@ -294,7 +282,7 @@ class HintStore {
     const hint = await this.#hints.read(target, key, slot);
     if (hint === null || hint === UNREADABLE) return hint;
     const { gcRound, object: bytes } = hint;
-    const isOutdated = this.options.core.isStale(gcRound, this.options.gcRounds.sealed);
+    const isOutdated = isStale(gcRound, this.options.gcRounds.sealed);
     const object = this.#validate({ ...hint, key });
     if (object !== null) return { object, bytes, gcRound, isOutdated };
     return slot === undefined ? null : await this.#hints.drop(slot, key, INVALID);

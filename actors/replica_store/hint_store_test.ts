@@ -7,7 +7,7 @@ import type { VersionAnswer } from "../messages/store_protocol.ts";
 import type { Keep, ReplicaRead } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
-import { decodeObject } from "../dynamo/object/codec.ts";
+import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { objectOf } from "../repair/testing/side.ts";
 import { createRing } from "../dynamo/ring/ring.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -18,7 +18,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { encodeHint } from "./hint_record.ts";
-import { HINT_STORE_CORE, hintStore, type HintStoreOptions } from "./hint_store.ts";
+import { hintStore, type HintStoreOptions } from "./hint_store.ts";
 import type { Hint, HintStoreProtocol } from "../messages/handoff_protocol.ts";
 
 const NODE = "ab".repeat(16);
@@ -71,7 +71,6 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     wallMs: () => null,
     trust: testTrust(),
     gcRounds: collection(),
-    core: HINT_STORE_CORE,
     ...more,
   });
   const ears: ActorSpec<Ears> = {
@@ -162,26 +161,35 @@ Deno.test("hint store: a hint that merges several writes keeps the age of the ol
   await stop();
 });
 
-/** The real decisions, with some of them replaced. */
-const deciding = (core: Partial<HintStoreOptions["core"]>) => ({ core: { ...HINT_STORE_CORE, ...core } });
+/** Rounds of tombstone collection in which hints from before the round `oldest()` are outdated. */
+const sealedAt = (oldest: () => number, known = NO_ROUNDS) => ({
+  gcRounds: Object.defineProperty(collection({ known }), "sealed", { get: oldest }),
+});
+
+/** Returns an object with a version that claims to be from the store with this writer id. */
+function forge(writerId: string): EncodedObject {
+  const dot = { writerId, counter: 1 };
+  const { siblings: [sibling] } = decodeObject(objectOf(1, 1));
+  return encodeObject({ vector: [dot], siblings: [{ ...sibling!, dot }] });
+}
 
 Deno.test("hint store: a hint that it refuses is not stored, and the answer gives the reason", async () => {
   const object = objectOf(1, 1);
   const refusals: [code: string, more: Partial<HintStoreOptions>, object?: EncodedObject, epoch?: number][] =
     [
       ["wrong-epoch", {}, object, RING.epoch - 1],
-      ["collected", deciding({ isStale: () => true })],
+      ["collected", { gcRounds: collection({ known: { announced: 1, closed: 1, sealed: 0 } }) }],
       ["unavailable", { trust: testTrust({ acceptedBy: [] }) }],
       ["unavailable", {
         current: () => ({ ring: { ...RING, change: { leaving: NODE } } as never, writesBlocked: false }),
       }],
       ["corrupt", {}, encodeUtf8("rotten") as EncodedObject],
-      ["hints-full", deciding({ hasRoom: () => false })],
-      ["future-dot", deciding({ newWriterId: () => "1".padStart(32, "0") })],
+      ["hints-full", { hintBytes: 0 }],
+      ["future-dot", {}],
     ];
   for (const [code, more, sent = object, epoch = RING.epoch] of refusals) {
     const { heard, keep, texts, describe, stop } = await begin(more);
-    keep(sent, 0, { epoch });
+    keep(code === "future-dot" ? forge((await describe()).writerId) : sent, 0, { epoch });
     assertEquals(await texts(), [], code);
     assertEquals([heard, (await describe()).refused], [[code], code === "hints-full" ? 1 : 0]);
     await stop();
@@ -220,7 +228,7 @@ Deno.test("hint store: a node returns no hints until another member has confirme
 Deno.test("hint store: a hint that predates the last garbage collection of tombstones is hidden from reads, and a new hint replaces it", async () => {
   let oldest = 0;
   const { keep, createVersion, read, texts, describe, stop } = await begin(
-    deciding({ isStale: (gcRound) => gcRound < oldest }),
+    sealedAt(() => oldest),
   );
   keep(objectOf(1, 1, "old"), 0);
   createVersion("01".repeat(16));
@@ -295,15 +303,11 @@ Deno.test("hint store: after a start, it accepts new hints only when it has coun
 });
 
 Deno.test("hint store: if it may have forgotten versions that it created, it uses a new writer id in version vectors", async () => {
-  const names = ["1", "2", "3", "4", "5"].map((name) => name.padStart(32, "0"));
   const engine = await newEngine();
-  const { keep, createVersion, read, describe, lines, stop } = await begin({
-    ...deciding({ newWriterId: () => names.shift()! }),
-    ...on(engine),
-  });
-  assertEquals(Number((await describe()).writerId), 1);
-  keep(objectOf(1, 1));
-  assertEquals(Number((await describe()).writerId), 2);
+  const { keep, createVersion, read, describe, lines, stop } = await begin(on(engine));
+  const first = (await describe()).writerId;
+  keep(forge(first));
+  const second = (await describe()).writerId;
   assert(
     lines.some((line) => line.startsWith("error a version vector has versions that this store never issued")),
     "another store uses the same writer id",
@@ -313,14 +317,14 @@ Deno.test("hint store: if it may have forgotten versions that it created, it use
   await engine.write([{ partition: engine.partitions()[0]!, key: KEY, record: Uint8Array.of(0) }]);
   assertEquals(await read(), { texts: [], gcRound: 0 });
   const { writerId, damage } = await describe();
-  assertEquals([Number(writerId), damage], [3, 1]);
+  assertEquals([new Set([first, second, writerId]).size, damage], [3, 1]);
   await stop();
 });
 
 Deno.test("hint store: a new write is not merged with a stored hint that predates the last garbage collection of tombstones", async () => {
   let oldest = 0;
   const { createVersion, page, describe, stop } = await begin(
-    deciding({ isStale: (gcRound) => gcRound < oldest }),
+    sealedAt(() => oldest),
   );
   createVersion("01".repeat(16));
   const { writerId } = await describe();
@@ -348,10 +352,7 @@ Deno.test("hint store: its version vector id does not change when it deletes hin
 Deno.test("hint store: its id in version vectors does not change when a read finds an outdated hint whose version another node created", async () => {
   let oldest = 0;
   const known = { ...NO_ROUNDS, announced: 1 };
-  const { keep, createVersion, read, describe, stop } = await begin({
-    ...deciding({ isStale: (gcRound) => gcRound < oldest }),
-    gcRounds: collection({ known }),
-  });
+  const { keep, createVersion, read, describe, stop } = await begin(sealedAt(() => oldest, known));
   keep(objectOf(1, 1, "old"), 0, { target: "12".repeat(16) });
   const { writerId, count } = await describe();
   assertEquals(count, 1);

@@ -15,9 +15,12 @@ export interface Room {
 }
 
 /** Whether a new hint fits within the size limits. Stored hints are never deleted to make room. */
-export function hasRoom({ targetBytes, totalBytes, addedBytes }: Room): boolean {
+export function hasRoom(
+  { targetBytes, totalBytes, addedBytes }: Room,
+  limitBytes: number = LIMITS.hintBytes,
+): boolean {
   return addedBytes <= 0 ||
-    (targetBytes + addedBytes <= LIMITS.hintTargetBytes && totalBytes + addedBytes <= LIMITS.hintBytes);
+    (targetBytes + addedBytes <= LIMITS.hintTargetBytes && totalBytes + addedBytes <= limitBytes);
 }
 
 interface TargetUsage {

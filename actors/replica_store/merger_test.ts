@@ -4,7 +4,6 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { CommitGroups } from "./commit_groups.ts";
-import { verifyValues } from "../dynamo/object/object.ts";
 import { type MergeIntoStore, Merger } from "./merger.ts";
 import { Records } from "./records.ts";
 import { KEY, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
@@ -121,7 +120,7 @@ Deno.test("refill: fetched objects are merged one by one, until one of them cann
     const { engine } = await TestSide.open();
     const { environment: { log } } = fake();
     const groups = new CommitGroups(engine, log, () => {});
-    const records = new Records(engine, log, verifyValues);
+    const records = new Records(engine, log);
     const objects = Object.assign(records, { groups, renewIfAhead: () => given.isAhead === true });
     const stored: string[] = [];
     const merger = new Merger(objects, given.one ?? (({ key }) => stored.push(decodeUtf8(key)) > 0));

@@ -6,12 +6,11 @@
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { counterOf, type VersionVector } from "../dynamo/object/version_vector.ts";
-import { Dots } from "../dynamo/object/dots.ts";
+import { Dots, newWriterId } from "../dynamo/object/dots.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import type { Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Space, type Waiter } from "./commit_groups.ts";
-import type { ReplicaStoreCore } from "./options.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
@@ -35,12 +34,11 @@ export class ObjectStore extends Records {
     readonly node: NodeId,
     engine: Engine,
     readonly context: Pick<NodeContext, "environment" | "log" | "ref">,
-    core: Pick<ReplicaStoreCore, "newWriterId" | "verifyValues">,
     space?: Space,
   ) {
     const { log, environment: { random } } = context;
-    super(engine, log, core.verifyValues);
-    this.dots = new Dots(() => core.newWriterId(random, node));
+    super(engine, log);
+    this.dots = new Dots(() => newWriterId(random));
     this.groups = new CommitGroups(engine, log, (...group) => this.#answerGroup(...group), space);
   }
 

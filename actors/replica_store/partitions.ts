@@ -19,7 +19,7 @@ import type { UpkeepKeys } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 import { OutdatedCopies } from "../dynamo/recovery/outdated.ts";
-import { Ownership, type Placement } from "../dynamo/ring/ownership.ts";
+import { mayDrop, Ownership, type Placement } from "../dynamo/ring/ownership.ts";
 import type { Losses, MoveProgress, ReplicaStoreProtocol, StoreWeights } from "../messages/store_protocol.ts";
 import type { Standing, StoreRun } from "../messages/removal_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
@@ -177,9 +177,9 @@ export class Partitions {
   dropOthers(): void {
     const { engine, dots, log } = this.objects;
     if (this.objects.isClosed) return;
-    const { node, core } = this.options;
+    const { node } = this.options;
     const others = engine.partitions().filter((partition) =>
-      !this.#dropping.has(partition) && core.mayDrop(this.ownership.ring, partition, node)
+      !this.#dropping.has(partition) && mayDrop(this.ownership.ring, partition, node)
     );
     if (others.length === 0) return;
     dots.renew();

@@ -9,15 +9,18 @@ const RECORD = objectOf("v");
 const HELD = [1, 2, 3].map((partition) => ({ partition, key: KEY, record: RECORD }));
 const NOT_DROPPED = "a partition could not be dropped yet";
 
+/** Returns the owners of a ring in which the store's node owns all partitions except these. */
+function without(...partitions: readonly number[]): { owners: number[][] } {
+  return { owners: [0, 1, 2, 3].map((partition) => partitions.includes(partition) ? [1, 2] : [0, 1, 2]) };
+}
+
 Deno.test("partitions: after a store drops partitions, it uses a new id in version vectors, and keeps that id while it drops no more", async () => {
-  let isMoved = false;
-  const mayDrop = (_ring: unknown, partition: number) => isMoved && partition !== 3;
-  const { store, stop } = await storeStage({ held: HELD, core: { mayDrop } });
+  const { store, ring, stop } = await storeStage({ held: HELD, others: OTHERS });
   const sizeBytes = KEY.length + RECORD.length;
   const all = { partitions: [1, 2, 3], keys: [1, 1, 1], bytes: [sizeBytes, sizeBytes, sizeBytes] };
   assertEquals(await store.ask("weigh", {}, ASK), all);
   const before = (await store.ask("describe", {}, ASK)).writerId;
-  isMoved = true;
+  await ring(2, without(1, 2));
   store.tell("tidy", {});
   assertEquals(await store.ask("weigh", {}, ASK), { partitions: [3], keys: [1], bytes: [sizeBytes] });
   const { writerId } = await store.ask("describe", {}, ASK);
@@ -34,8 +37,7 @@ Deno.test("partitions: a partition is not dropped twice at the same time, and a 
     drops.push(partition);
     return dropping.promise;
   };
-  const core = { mayDrop: (_ring: unknown, partition: number) => partition === 2 };
-  const stage = await storeStage({ held: HELD, core, engine: { dropPartition } });
+  const stage = await storeStage({ held: HELD, others: OTHERS, ring: without(2), engine: { dropPartition } });
   stage.store.tell("tidy", {});
   await settled();
   assertEquals(drops, [2]);
@@ -51,8 +53,12 @@ Deno.test("partitions: a partition is not dropped twice at the same time, and a 
 
 Deno.test("partitions: no error is logged if dropping a partition fails because the store was closed", async () => {
   const { promise, reject } = Promise.withResolvers<void>();
-  const core = { mayDrop: () => true };
-  const stage = await storeStage({ held: HELD, core, engine: { dropPartition: () => promise } });
+  const stage = await storeStage({
+    held: HELD,
+    others: OTHERS,
+    ring: without(2),
+    engine: { dropPartition: () => promise },
+  });
   await stage.stop();
   reject(new EngineError("closed", "closed"));
   await settled();

@@ -5,7 +5,7 @@
 
 import { type Engine, isDamage } from "../../storage/engine/engine.ts";
 import type { Log, LogFields } from "../../storage/env/environment.ts";
-import type { StoredObject } from "../dynamo/object/object.ts";
+import { type StoredObject, verifyValues } from "../dynamo/object/object.ts";
 import { decodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 
@@ -21,11 +21,7 @@ export class Records {
   /** Whether the store is closed. A closed store reads no records. */
   isClosed = false;
 
-  constructor(
-    readonly engine: Engine,
-    readonly log: Log,
-    readonly verifyValues: (object: StoredObject) => boolean,
-  ) {}
+  constructor(readonly engine: Engine, readonly log: Log) {}
 
   /** Returns the record of a key, null if there is none, or why it cannot be read. */
   read(partition: number, key: Uint8Array): EncodedObject | null | RecordTrouble {
@@ -42,7 +38,7 @@ export class Records {
   decode(record: EncodedObject): StoredObject | null {
     try {
       const object = decodeObject(record);
-      if (this.verifyValues(object)) return object;
+      if (verifyValues(object)) return object;
       this.alarm("a value does not match its CRC-32C");
     } catch (error) {
       this.alarm("a record could not be decoded", { error: String(error) });

@@ -7,9 +7,9 @@ import { objectOf } from "./testing/store_stage.ts";
 const RECORD = objectOf("v");
 
 /** Open the records of an engine with this `get`. `read` reads one record and returns the outcome as text. */
-function open(get: Engine["get"], isSound = true) {
+function open(get: Engine["get"]) {
   const { environment: { log }, lines } = fake();
-  const records = new Records({ get } as Engine, log, () => isSound);
+  const records = new Records({ get } as Engine, log);
   return { records, lines, read: () => records.read(0, Uint8Array.of(1)) };
 }
 
@@ -25,8 +25,9 @@ Deno.test("records: a damaged record raises an alarm, but a disk error does not"
 });
 
 Deno.test("records: an object that is invalid or fails its checksum raises an alarm, and is returned as null", () => {
-  for (const [record, isSound] of [[Uint8Array.of(1), true], [RECORD, false]] as const) {
-    const { records } = open(() => null, isSound);
+  const otherValue = RECORD.with(-1, RECORD.at(-1)! ^ 1);
+  for (const record of [Uint8Array.of(1), otherValue]) {
+    const { records } = open(() => null);
     assertEquals([records.decode(record), records.alarms], [null, 1]);
   }
   const { records } = open(() => null);

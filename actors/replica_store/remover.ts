@@ -6,13 +6,18 @@
  */
 
 import { encodeObject } from "../dynamo/object/codec.ts";
-import { encodeHash } from "../dynamo/object/hash.ts";
-import { findObsoleteMetadata, isDeleted, type ObsoleteMetadata } from "../dynamo/object/history.ts";
+import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
+import {
+  findObsoleteMetadata,
+  isDeleted,
+  type ObsoleteMetadata,
+  withoutHistory,
+  withoutOldHistory,
+} from "../dynamo/object/history.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { UpkeepKeys } from "./upkeep_index.ts";
-import type { ReplicaStoreCore } from "./options.ts";
 import type { Partitions } from "./partitions.ts";
 import { PAGE_ENTRIES } from "../messages/store_protocol.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
@@ -22,10 +27,6 @@ import type { Trees } from "./trees.ts";
 import type { Dots } from "../dynamo/object/dots.ts";
 
 export interface RemoverParts {
-  readonly core: Pick<
-    ReplicaStoreCore,
-    "objectHash" | "hasLongHistory" | "withoutHistory" | "withoutOldHistory"
-  >;
   readonly objects: Records;
   readonly dots: Pick<Dots, "renew">;
   readonly index: Pick<UpkeepKeys, "tombstones" | "histories"> & {
@@ -88,16 +89,16 @@ export class Remover {
 
   /** Removes tombstones and metadata about replaced writes. Returns how many objects were removed or shortened. */
   async remove({ partition, epoch, keys }: Removal): Promise<{ removed: number }> {
-    const { core, objects, index: { trees, tombstones, histories }, partitions } = this.parts;
+    const { objects, index: { trees, tombstones, histories }, partitions } = this.parts;
     if (!partitions.isSound({ partition, epoch })) return { removed: 0 };
     const gone: { key: Uint8Array; found: RemovableRecord; left: StoredObject | null }[] = [];
     for (const { key, hash, history } of keys) {
       const found = this.#find(partition, key);
       if (found === null) continue;
       if (found.object === null || equalBytes(found.hash, hash)) {
-        gone.push({ key, found, left: found.object && core.withoutHistory(found.object) });
+        gone.push({ key, found, left: found.object && withoutHistory(found.object) });
       } else if (history !== undefined) {
-        const left = core.withoutOldHistory(found.object, history);
+        const left = withoutOldHistory(found.object, history);
         if (left !== found.object) gone.push({ key, found, left });
       }
     }
@@ -126,12 +127,12 @@ export class Remover {
   }
 
   #find(partition: number, key: Uint8Array): RemovableRecord | null {
-    const { objects, core } = this.parts;
+    const { objects, index: { histories } } = this.parts;
     const record = objects.read(partition, key);
     if (record === null || typeof record === "string") return null;
     const object = objects.decode(record);
     if (object === null) return { record, object, hash: null };
-    if (!isDeleted(object) && !core.hasLongHistory(object)) return null;
-    return { record, object, hash: encodeHash(core.objectHash(key, record)) };
+    if (!isDeleted(object) && !histories.isOne(object)) return null;
+    return { record, object, hash: encodeHash(objectHash(key, record)) };
   }
 }

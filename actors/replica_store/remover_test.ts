@@ -3,14 +3,13 @@ import { TestSide } from "../repair/testing/side.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
-import { createVersion, type StoredObject, verifyValues } from "../dynamo/object/object.ts";
+import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { isDeleted } from "../dynamo/object/history.ts";
+import { hasLongHistory, isDeleted } from "../dynamo/object/history.ts";
 import { KnownKeys } from "./upkeep_index.ts";
-import { REPLICA_STORE_CORE } from "./options.ts";
 import { Remover, type RemoverParts } from "./remover.ts";
 import { Records } from "./records.ts";
 import { objectOf, settled } from "./testing/store_stage.ts";
@@ -40,9 +39,9 @@ async function open(
 ) {
   const { engine } = await TestSide.open();
   const { environment: { log } } = fake();
-  const records = new Records(engine, log, verifyValues);
+  const records = new Records(engine, log);
   const tombstones = new KnownKeys(isDeleted);
-  const histories = new KnownKeys(REPLICA_STORE_CORE.hasLongHistory);
+  const histories = new KnownKeys(hasLongHistory);
   for (const [name, record] of Object.entries(held)) {
     await engine.write([{ partition: 0, key: encodeUtf8(name), record }]);
     if (record === GARBAGE) continue;
@@ -54,7 +53,6 @@ async function open(
     doubt: (_partition, key) => void told.push(`doubted ${decodeUtf8(key)}`),
   };
   const remover = new Remover({
-    core: REPLICA_STORE_CORE,
     objects: records,
     dots: { renew: () => void told.push("new writer id") },
     index: { tombstones, histories, trees },

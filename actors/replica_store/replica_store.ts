@@ -11,7 +11,7 @@ import type { Engine } from "../../storage/engine/engine.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { type StoredObject, withoutValues } from "../dynamo/object/object.ts";
-import { readCounter, replaces } from "../dynamo/object/simple.ts";
+import { isSimple, readCounter, replaces } from "../dynamo/object/simple.ts";
 import { compareDots } from "../dynamo/object/version_vector.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { Handlers } from "../runtime/messages.ts";
@@ -28,6 +28,8 @@ import { Remover } from "./remover.ts";
 import { NO_DIGESTS, NO_KEYS, NO_OBJECTS, NO_PIECES, type TreeProtocol } from "../messages/tree_protocol.ts";
 import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { merge } from "../dynamo/object/merge.ts";
+import { isStale } from "../dynamo/recovery/gc_rounds.ts";
 
 export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaStoreProtocol> {
   return {
@@ -59,12 +61,12 @@ class ReplicaStore {
     readonly context: NodeContext<ReplicaStoreProtocol>,
     engine: Engine,
   ) {
-    const { node, core } = options;
-    const objects = this.#objects = new ObjectStore(node, engine, context, core, options.space);
-    const index = this.#index = new UpkeepKeys(core, objects, context);
+    const { node } = options;
+    const objects = this.#objects = new ObjectStore(node, engine, context, options.space);
+    const index = this.#index = new UpkeepKeys(options, objects, context);
     const partitions = this.#partitions = new Partitions(options, context, objects, index);
     this.#merger = new Merger(objects, (...merged) => this.#merge(...merged));
-    this.#remover = new Remover({ core, objects, dots: objects.dots, index, partitions });
+    this.#remover = new Remover({ objects, dots: objects.dots, index, partitions });
     this.#creator = new VersionCreator({
       ...options,
       store: objects,
@@ -130,7 +132,7 @@ class ReplicaStore {
   #treeHandlers(): Handlers<TreeProtocol> {
     const { trees } = this.#index;
     const { groups } = this.#objects;
-    const { gcRounds, core } = this.options;
+    const { gcRounds } = this.options;
     const partitions = this.#partitions;
     return {
       treeRoots: ({ epoch, partitions: asked }) => {
@@ -150,7 +152,7 @@ class ReplicaStore {
       treeMerge: (body) => {
         const mayMerge = () =>
           !groups.isPoisoned && partitions.mayCompare(body) && !partitions.isBarred(body.partition) &&
-          !core.isStale(body.gcRound, gcRounds.sealed);
+          !isStale(body.gcRound, gcRounds.sealed);
         return mayMerge() ? this.#merger.merge(body.partition, body.entries, mayMerge) : "refused";
       },
       survey: () => this.#index.survey(),
@@ -275,17 +277,17 @@ class ReplicaStore {
   };
 
   #onWrite(body: ReplicaWrite): void | Promise<void> {
-    const { gcRounds, core } = this.options;
+    const { gcRounds, longHistory } = this.options;
     const objects = this.#objects;
     const refusal = this.#misplaced(body) ??
-      (core.isStale(body.gcRound, gcRounds.sealed) ? { code: "collected" } : null) ??
+      (isStale(body.gcRound, gcRounds.sealed) ? { code: "collected" } : null) ??
       (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
     // Fast path: do not decode an object with a single plain value (`simple.ts`). Exception: the object's version
     // vector has a higher counter for this store than the store has issued. The slow path handles that case.
-    const isSimple = refusal === null && core.isSimple(body.object) &&
+    const isFastPath = refusal === null && isSimple(body.object, longHistory) &&
       readCounter(body.object, objects.dots.writerId) <= objects.dots.issued;
-    const incoming = isSimple ? null : objects.accept(body, refusal);
-    if (incoming === null && !isSimple) return;
+    const incoming = isFastPath ? null : objects.accept(body, refusal);
+    if (incoming === null && !isFastPath) return;
     const local = objects.read(body.partition, body.key);
     if (typeof local === "string") {
       return objects.answerWrite(body, { ok: false, code: local, definite: true });
@@ -309,7 +311,7 @@ class ReplicaStore {
     if (equalBytes(local, body.object)) return this.#commit(body, incoming, body.object, body.object);
     const held = this.#objects.decode(local);
     if (held === null) return this.#replaceDamaged(body, incoming);
-    const object = this.options.core.merge(held, incoming ?? decodeObject(body.object));
+    const object = merge(held, incoming ?? decodeObject(body.object));
     const record = encodeObject(object);
     return this.#commit(body, object, record, equalBytes(record, local) ? record : local);
   }

@@ -5,7 +5,6 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { createVersion } from "../dynamo/object/object.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
-import type { ReplicaStoreCore } from "./options.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import {
   KEY,
@@ -211,18 +210,29 @@ Deno.test("replica store: an engine that fails or is closed does not crash the s
   await stage.stop();
 });
 
+/** A store that has finished the first round of tombstone collection. It refuses objects of round 0. */
+const SEALED: StageOptions = { rounds: { announced: 1, closed: 1, sealed: 1 } };
+
+/** Returns an object with a version that claims to be from the store with this writer id. */
+function forge(writerId: string): EncodedObject {
+  const dot = { writerId, counter: 1 };
+  const { siblings: [sibling] } = decodeObject(objectOf("v"));
+  return encodeObject({ vector: [dot], siblings: [{ ...sibling!, dot }] });
+}
+
 Deno.test("replica store: an object that it refuses is not stored, and the answer gives the reason", async () => {
-  const refusals: [code: string, alarms: number, core?: Partial<ReplicaStoreCore>, object?: EncodedObject][] =
-    [
-      ["collected", 0, { isStale: () => true }],
-      ["corrupt", 1, {}, GARBAGE as EncodedObject],
-      ["future-dot", 1, { newWriterId: () => "cd".repeat(16) }],
-    ];
-  for (const [code, alarms, core = {}, object = objectOf("v")] of refusals) {
-    const stage = await storeStage({ core });
-    await stage.write(object, 1);
+  const refusals: [code: string, alarms: number, StageOptions, (writerId: string) => EncodedObject][] = [
+    ["collected", 0, SEALED, () => objectOf("v")],
+    ["corrupt", 1, {}, () => GARBAGE as EncodedObject],
+    ["future-dot", 1, {}, forge],
+  ];
+  for (const [code, alarms, options, makeObject] of refusals) {
+    const stage = await storeStage(options);
+    const write = async (ticket: number) =>
+      stage.write(makeObject((await stage.store.ask("describe", {}, ASK)).writerId), ticket);
+    await write(1);
     assertEquals((await stage.store.ask("describe", {}, ASK)).alarms, alarms);
-    await stage.write(object, 0); // ticket 0: nobody waits for an answer
+    await write(0); // ticket 0: nobody waits for an answer
     assertEquals([stage.heard, stage.engine().get(0, KEY)], [[`1 wrote ${code}`], null]);
     await stage.stop();
   }
@@ -380,7 +390,7 @@ Deno.test("replica store: it refuses anti-entropy requests and writes for a part
 });
 
 Deno.test("replica store: anti-entropy refuses objects that could revive a deleted value", async () => {
-  const stage = await storeStage({ core: { isStale: () => true } });
+  const stage = await storeStage(SEALED);
   const entries = [{ key: KEY, object: objectOf("v") }];
   assertEquals(await stage.store.ask("treeMerge", { ...HERE, entries, gcRound: 0 }, ASK), "refused");
   await stage.stop();

@@ -22,11 +22,10 @@ import {
   isSameCut,
   isWithin,
 } from "../dynamo/merkle/digest.ts";
-import { type HashTree, LEAF_KEYS } from "../dynamo/merkle/hash_tree.ts";
-import { encodeHash, type ObjectHash } from "../dynamo/object/hash.ts";
+import { HashTree, LEAF_KEYS } from "../dynamo/merkle/hash_tree.ts";
+import { encodeHash, type ObjectHash, objectHash } from "../dynamo/object/hash.ts";
 import { equalBytes, toHex } from "../../storage/util/bytes.ts";
 import type { Records } from "./records.ts";
-import type { ReplicaStoreCore } from "./options.ts";
 import { PAGE_ENTRIES, type PartitionEntry } from "../messages/store_protocol.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
@@ -53,7 +52,8 @@ const PAGE_BYTES = 512 * 1024;
 const DAMAGED_PLACES = 1_024;
 
 export interface TreesParts {
-  readonly core: Pick<ReplicaStoreCore, "objectHash" | "newTree">;
+  /** The average number of keys in a leaf. Default: that of {@link HashTree}. */
+  readonly leafKeys?: number | undefined;
   readonly objects: Records;
   /** Asks the store to call {@link Trees.survey} soon, which reads more keys into the unfinished hash trees. */
   wake(): void;
@@ -84,7 +84,7 @@ export class Trees {
 
   constructor(readonly parts: TreesParts) {
     for (const partition of parts.objects.engine.partitions()) {
-      this.#trees.set(partition, parts.core.newTree(false));
+      this.#trees.set(partition, new HashTree(false, parts.leafKeys));
       this.#unsettled.add(partition);
     }
     if (this.#unsettled.size > 0) parts.wake();
@@ -107,7 +107,7 @@ export class Trees {
   /** Hashes a record. Caches the last hash: the next write to the key must remove that hash from the tree. */
   #hashOf(key: Uint8Array, record: EncodedObject): ObjectHash {
     if (!equalBytes(record, this.#lastRecord) || !equalBytes(key, this.#lastKey)) {
-      this.#lastHash = this.parts.core.objectHash(key, record);
+      this.#lastHash = objectHash(key, record);
       this.#lastRecord = record;
       this.#lastKey = key;
     }
@@ -120,7 +120,7 @@ export class Trees {
       this.#trees.delete(partition);
       return void this.#unsettled.delete(partition);
     }
-    const tree = this.parts.core.newTree(false);
+    const tree = new HashTree(false, this.parts.leafKeys);
     this.#trees.set(partition, tree);
     this.#settle(partition, tree);
   }
@@ -242,7 +242,7 @@ export class Trees {
 
   #of(partition: number): HashTree {
     let tree = this.#trees.get(partition);
-    if (tree === undefined) this.#trees.set(partition, tree = this.parts.core.newTree(true));
+    if (tree === undefined) this.#trees.set(partition, tree = new HashTree(true, this.parts.leafKeys));
     return tree;
   }
 
@@ -264,7 +264,7 @@ export class Trees {
 
   /** Reads and hashes a batch of records; null on failure. `isMet` skips the check of records seen before. */
   async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
-    const { core, objects } = this.parts;
+    const { objects } = this.parts;
     if (objects.isClosed) return null;
     let isDamaged = false;
     const skip = (place: string) => {
@@ -284,7 +284,7 @@ export class Trees {
       for (const { key, record } of page.entries) {
         const object = isMet ? null : objects.decode(record);
         if (object !== null) this.parts.onMet(partition, key, object);
-        if (object !== null || isMet) keys.push({ key, hash: core.objectHash(key, record), object: record });
+        if (object !== null || isMet) keys.push({ key, hash: objectHash(key, record), object: record });
         else skip(toHex(key));
       }
       const last = page.entries.at(-1);

@@ -5,11 +5,9 @@ import { fake } from "../runtime/testing/fake.ts";
 import { type Cut, encodeDigest } from "../dynamo/merkle/digest.ts";
 import { isCut } from "../dynamo/merkle/hash_tree.ts";
 import { objectOf, TestSide } from "../repair/testing/side.ts";
-import { verifyValues } from "../dynamo/object/object.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { PAGE_ENTRIES } from "../messages/store_protocol.ts";
 import { Records } from "./records.ts";
-import { REPLICA_STORE_CORE } from "./options.ts";
 import { Trees } from "./trees.ts";
 
 const EMPTY = encodeDigest({ keys: 0, low: 0, high: 0 });
@@ -34,10 +32,9 @@ async function engineOf(held: Readonly<Record<number, readonly Uint8Array[]>>): 
 /** The hash trees of the records in an engine. `told` counts the calls to the store. */
 function treesOver(engine: Engine) {
   const { environment: { log }, lines } = fake();
-  const records = new Records(engine, log, verifyValues);
+  const records = new Records(engine, log);
   const told = { wakes: 0, met: 0 };
   const trees = new Trees({
-    core: REPLICA_STORE_CORE,
     objects: records,
     wake: () => void told.wakes++,
     onMet: () => void told.met++,

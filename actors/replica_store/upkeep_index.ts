@@ -5,15 +5,15 @@
  */
 
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { isDeleted } from "../dynamo/object/history.ts";
+import { hasLongHistory, isDeleted } from "../dynamo/object/history.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { fromHex, toHex } from "../../storage/util/bytes.ts";
 import { ExpiryIndex } from "./expiry.ts";
 import type { ObjectStore } from "./object_store.ts";
-import type { ReplicaStoreCore } from "./options.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import { Trees } from "./trees.ts";
 import type { NodeContext } from "../messages/directory.ts";
+import type { ReplicaStoreOptions } from "./options.ts";
 
 /** {@link KnownKeys} remembers at most `MOST_OF_ONE` keys per partition, and at most `MOST` keys in total. */
 const MOST_OF_ONE = 1_000;
@@ -35,14 +35,14 @@ export class UpkeepKeys {
   #isSurveying = false;
 
   constructor(
-    core: ReplicaStoreCore,
+    { leafKeys, longHistory }: ReplicaStoreOptions,
     objects: ObjectStore,
     readonly context: Pick<NodeContext<ReplicaStoreProtocol>, "after">,
   ) {
-    this.histories = new KnownKeys(core.hasLongHistory);
+    this.histories = new KnownKeys((object) => hasLongHistory(object, longHistory));
     this.expiry = new ExpiryIndex(objects);
     this.trees = new Trees({
-      core,
+      leafKeys,
       objects,
       wake: () => this.#surveyAfter(0),
       onMet: (partition, key, object) => this.#note(partition, key, object),

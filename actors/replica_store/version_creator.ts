@@ -9,14 +9,14 @@
 import { covers, descends, EMPTY_VECTOR } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { canExpire, replacedBy, unseen } from "../dynamo/object/conflicts.ts";
-import type { CausalContext } from "../dynamo/object/context.ts";
+import { type CausalContext, decodeSeen } from "../dynamo/object/context.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { causalContextOf, seenAfter, type StoredObject } from "../dynamo/object/object.ts";
+import { causalContextOf, createVersion, seenAfter, type StoredObject } from "../dynamo/object/object.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { Clock as Time } from "../../storage/env/environment.ts";
 import type { Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
-import type { ReplicaStoreCore, ReplicaStoreOptions } from "./options.ts";
+import type { ReplicaStoreOptions } from "./options.ts";
 import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
@@ -43,7 +43,6 @@ export interface CreatedVersion {
 
 export interface CreatorOptions
   extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "refusing" | "space"> {
-  readonly core: Pick<ReplicaStoreCore, "createVersion" | "decodeSeen">;
   readonly store: Pick<ObjectStore, "dots" | "decode" | "renewIfAhead" | "answerCreated">;
   readonly clock: Time;
   ring(): Ring;
@@ -69,10 +68,10 @@ export class VersionCreator {
   create(body: VersionRequest, storage: KeyStorage): void | Promise<void> {
     const refused = this.#refusalOf(body);
     if (refused !== null) return this.#refuse(body, ...refused);
-    const { core, store, ring } = this.options;
+    const { store, ring } = this.options;
     const seen = body.context === null
       ? { vector: EMPTY_VECTOR }
-      : core.decodeSeen(body.context, body.key, ring().clusterId);
+      : decodeSeen(body.context, body.key, ring().clusterId);
     if (seen === null) {
       const message = "the context is damaged, or belongs to another key or cluster";
       return this.#refuse(body, "bad-context", message);
@@ -103,7 +102,7 @@ export class VersionCreator {
     local: EncodedObject | null,
     storage: KeyStorage,
   ): void | Promise<void> {
-    const { core, store, clock, node, conflicts, onDamaged } = this.options;
+    const { store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
     const { partition, requestId, attempt, ticket, span, adds, writtenAtMs, readMs } = body;
     const held = local === null ? null : store.decode(local);
@@ -131,7 +130,7 @@ export class VersionCreator {
     }
     // An expiry, or a change of its time, writes no new value. So it never wins against a write that it has not seen.
     const policy = writtenAtMs === undefined ? conflicts : "siblings";
-    const created = core.createVersion(held, {
+    const created = createVersion(held, {
       context: replacedBy(policy, context, held),
       own,
       afterMs: body.replace ? 0 : body.afterMs,

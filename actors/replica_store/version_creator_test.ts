@@ -3,15 +3,17 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { Dot } from "../dynamo/object/version_vector.ts";
-import { decodeSeen, encodeContext } from "../dynamo/object/context.ts";
+import { encodeContext } from "../dynamo/object/context.ts";
 import { Dots } from "../dynamo/object/dots.ts";
 import { type CreatorOptions, type KeyStorage, VersionCreator } from "./version_creator.ts";
-import { createVersion as createObject, type StoredObject } from "../dynamo/object/object.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
 import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { KEY, objectOf, settled, storeStage } from "./testing/store_stage.ts";
+import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import * as objectModule from "../dynamo/object/object.ts";
 
 /** The dot of the version that `objectOf` creates. */
 const DOT: Dot = { writerId: "cd".repeat(16), counter: 1 };
@@ -60,7 +62,6 @@ async function createAt(
   const dots = new Dots(() => "ab".repeat(16));
   dots.issued = issued;
   const creator = new VersionCreator({
-    core: { createVersion: createObject, decodeSeen },
     store: {
       dots,
       decode: (record) => record.length > 9 ? decodeObject(record) : null,
@@ -219,14 +220,19 @@ Deno.test("version creator: an overwrite replaces all values of the key, and als
   }
 });
 
-Deno.test("version creator: an increment judges expiry at the time of its sender's read, and not when it arrives", async () => {
-  const times: (number | undefined)[] = [];
-  const createVersion: typeof createObject = (local, write) => {
-    times.push(write.nowMs);
-    return createObject(local, write);
-  };
-  for (const write of [{ adds: true, readMs: 1_500 }, {}]) {
-    await createAt(null, write, { core: { createVersion, decodeSeen } });
-  }
-  assertEquals(times, [1_500, undefined]);
-});
+testWithSubstitutes(
+  "version creator: an increment judges expiry at the time of its sender's read, and not when it arrives",
+  async () => {
+    const times: (number | undefined)[] = [];
+    substitute(objectModule, (honest) => ({
+      createVersion(local, write) {
+        times.push(write.nowMs);
+        return honest.createVersion(local, write);
+      },
+    }));
+    for (const write of [{ adds: true, readMs: 1_500 }, {}]) {
+      await createAt(null, write);
+    }
+    assertEquals(times, [1_500, undefined]);
+  },
+);

@@ -28,6 +28,8 @@ import { createParts, createServices, type NodeServices, VERSION } from "../../a
 import { formatAddress } from "../../storage/env/address.ts";
 import { renew, secured, secureNetworkOf } from "../wire/secured.ts";
 import type { ActorName, NodeSystem } from "../../actors/messages/directory.ts";
+import type { EngineOpener } from "../../actors/node/stores.ts";
+import type { Tuning } from "../../actors/node/tuning.ts";
 
 export { LEFT, REMOVED, VERSION };
 export type { EngineName, NodeOptions };
@@ -35,7 +37,7 @@ export type { EngineName, NodeOptions };
 /** Functions of a node that a test replaces to simulate bugs. `version` makes the node speak an older protocol. */
 export type NodeCores =
   & { readonly [Part in keyof typeof NODE_CORES]?: Partial<(typeof NODE_CORES)[Part]> }
-  & { readonly version?: ProtocolVersion };
+  & { readonly version?: ProtocolVersion; readonly tuning?: Tuning; readonly openEngine?: EngineOpener };
 
 /** A running node. */
 export class Node implements AsyncDisposable {
@@ -85,7 +87,7 @@ export class Node implements AsyncDisposable {
     environment?: Environment,
     planted: object = {},
   ): Promise<Node> {
-    const { version = PROTOCOL_VERSION, ...replaced } = planted as NodeCores;
+    const { version = PROTOCOL_VERSION, tuning = {}, openEngine, ...replaced } = planted as NodeCores;
     const cores = coresWith(replaced);
     const given = resolveSettings(options);
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
@@ -110,7 +112,16 @@ export class Node implements AsyncDisposable {
       const ring = await loadOrCreateRing(settings, env, journal, address);
       await refuseSecondProcess((at) => identify(env, at), journal, { ...settings, ring, address });
       const network = secureNetworkOf(env);
-      const prepared = { settings, env, isSimulated: environment !== undefined, cores, journal, reserve };
+      const prepared = {
+        settings,
+        env,
+        isSimulated: environment !== undefined,
+        cores,
+        journal,
+        reserve,
+        tuning,
+        openEngine,
+      };
       const materials = createServices(
         prepared,
         { address, ring, version },

@@ -7,7 +7,6 @@ import { testTrust } from "../../actors/node/testing/trust.ts";
 import { coordinator } from "../../actors/coordinator/coordinator.ts";
 import type { CoordinatorProtocol, OriginProtocol } from "../../actors/messages/coordinator_protocol.ts";
 import { GcRounds, NO_ROUNDS } from "../../actors/dynamo/recovery/gc_rounds.ts";
-import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
 import { replicaStore } from "../../actors/replica_store/replica_store.ts";
 import type { Ring } from "../../actors/dynamo/ring/ring.ts";
 import type { RingManagerProtocol } from "../../actors/messages/ring_protocol.ts";
@@ -152,7 +151,6 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
         trust,
         gcRounds,
         current: () => ({ ring: RING, writesBlocked: false }),
-        core: REPLICA_STORE_CORE,
       }),
       coordinator({
         wallMs: () => null,

@@ -7,8 +7,6 @@ import { decodeObject } from "../../actors/dynamo/object/codec.ts";
 import type { Dot } from "../../actors/dynamo/object/version_vector.ts";
 import type { NodeId, WriterId } from "../../actors/dynamo/object/ids.ts";
 import { decodeHint } from "../../actors/replica_store/hint_record.ts";
-import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
-import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
@@ -24,6 +22,8 @@ import { spokenIn } from "../sim/report/tap.ts";
 import { machine, replicasOf } from "../sim/stage.ts";
 import type { Arrow, Column, NodePicture, Played, Result, Step } from "./experiment.ts";
 import { removeSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { openEngine } from "../../storage/open.ts";
+import { watchVersions } from "../sim/engines.ts";
 
 /** A cluster with one solution. */
 export interface Solution {
@@ -125,6 +125,7 @@ export class Lab {
       cores: (index) => lab.#observed(index),
       onMessage: (message) => void lab.#messages.push(message),
     });
+    for (const [index, { id }] of lab.cluster.nodes.entries()) lab.#names.set(id, machine(index));
     const result = await lab.cluster.run(() => story(lab));
     const steps = lab.#withMessages();
     lab.world.heal();
@@ -185,7 +186,7 @@ export class Lab {
 
   /** Start one more node, and let it join the cluster. */
   async join(node: number): Promise<void> {
-    await this.cluster.start(node);
+    this.#names.set((await this.cluster.start(node)).id, machine(node));
     await using client = await this.cluster.connect({ to: [node] });
     await client.admin("join", { known: this.cluster.node(0).address });
   }
@@ -220,22 +221,16 @@ export class Lab {
   #observed(index: number): NodeCores {
     const { cores: given = {} } = this.#solution;
     const cores = typeof given === "function" ? given(index) : given;
-    const { openEngine, openHints } = { ...NODE_MEMORY_CORE, ...cores.memory };
-    const { newWriterId } = { ...REPLICA_STORE_CORE, ...cores.replicaStore };
+    const { openEngine: open = openEngine } = cores;
     return {
       ...cores,
-      memory: {
-        ...cores.memory,
-        openEngine: async (...of) => this.#stores[index] = await openEngine(...of),
-        openHints: async (...of) => this.#hints[index] = await openHints(...of),
-      },
-      replicaStore: {
-        ...cores.replicaStore,
-        newWriterId: (random, node) => {
-          const id = newWriterId(random, node);
-          for (const one of [id, node]) this.#names.set(one, machine(index));
-          return id;
-        },
+      openEngine: async (name, options, store) => {
+        const engine = await open(name, options, store);
+        (store === "data" ? this.#stores : this.#hints)[index] = engine;
+        return watchVersions(engine, store, ({ dot: { writerId } }) => {
+          if (this.#names.has(writerId)) return;
+          this.#names.set(writerId, store === "data" ? machine(index) : "stand-in");
+        });
       },
     };
   }

@@ -2,10 +2,15 @@
 
 import { ReadQuorum } from "../../actors/dynamo/quorum/read_quorum.ts";
 import { compareDots } from "../../actors/dynamo/object/version_vector.ts";
-import { decodeObject } from "../../actors/dynamo/object/codec.ts";
-import { createVersion, type StoredObject } from "../../actors/dynamo/object/object.ts";
+import { decodeObject, encodeObject } from "../../actors/dynamo/object/codec.ts";
+import type { StoredObject } from "../../actors/dynamo/object/object.ts";
 import { choice } from "../../cli/common/kinds.ts";
 import { type Flag, optional } from "../../cli/common/flags.ts";
+import { VersionCreator } from "../../actors/replica_store/version_creator.ts";
+import type { Change } from "../../storage/engine/engine.ts";
+import { openEngine } from "../../storage/open.ts";
+import { withChanges } from "../../storage/testing/with_changes.ts";
+import { opening } from "../sim/engines.ts";
 import { substituteMethod } from "../../storage/util/testing/substitute.ts";
 import type { Solution } from "./lab.ts";
 
@@ -71,22 +76,39 @@ function readLatestReply(): void {
 }
 
 /**
- * Replaces the value of a key if the new one has a later time, whatever its writer has seen. The new version gets the
- * time on the node's clock. (denamo takes care that this time is later than the times of older versions.)
+ * Stores create each version as if its key were new, whatever the writer has seen. So the version gets the time on the
+ * node's clock. (denamo takes care that this time is later than the times of older versions.)
  */
-function overwrite(...[local, write]: Parameters<typeof createVersion>): ReturnType<typeof createVersion> {
-  const created = createVersion(local, { ...write, context: local?.vector ?? [] });
-  if (!created.ok) return created;
-  const siblings = created.object.siblings.map((one) => ({ ...one, wallMs: write.wallMs }));
-  const object = { ...created.object, siblings };
-  return { ...created, object: local === null ? object : latest(local, object) };
+function ignoreOlderVersions(): void {
+  substituteMethod(
+    VersionCreator.prototype,
+    "create",
+    (create) =>
+      function (this: VersionCreator, body, storage) {
+        return create.call(this, { ...body, context: null }, { ...storage, read: () => null });
+      },
+  );
 }
+
+/** Opens an engine that keeps only the value with the latest time, of the values that it holds and that it is given. */
+const openKeepingLatest: typeof openEngine = async (name, options) => {
+  const engine = await openEngine(name, options);
+  const keepLatest = (change: Change): Change => {
+    if (change.record === null) return change;
+    const held = engine.get(change.partition, change.key) ?? change.record;
+    const values = [held, change.record].flatMap((record) => decodeObject(record).siblings);
+    const objects = values.map((one): StoredObject => ({ vector: [one.dot], siblings: [one] }));
+    return { ...change, record: encodeObject(objects.reduce(latest)) };
+  };
+  return withChanges(engine, { write: (changes) => engine.write(changes.map(keepLatest)) });
+};
 
 /** Replicas keep only the value with the latest time. Nothing is repaired. */
 export const LATEST_TIME: Changes = {
-  cores: { ...NO_ANTI_ENTROPY.cores, replicaStore: { merge: latest, createVersion: overwrite } },
+  cores: { ...NO_ANTI_ENTROPY.cores, ...opening("data", openKeepingLatest) },
   substitute() {
     skipReadRepair();
     readLatestReply();
+    ignoreOlderVersions();
   },
 };

@@ -3,7 +3,7 @@
 import { shownValues, youngest } from "../../actors/dynamo/object/conflicts.ts";
 import { merge } from "../../actors/dynamo/object/merge.ts";
 import { createVersion } from "../../actors/dynamo/object/object.ts";
-import { EXPIRER_CORE } from "../../actors/repair/expirer.ts";
+import { confirmExpiry } from "../../actors/repair/expirer.ts";
 
 /** The real functions. The last two are single conditions inside actors, so they are repeated here. */
 export const PRODUCT = {
@@ -11,7 +11,7 @@ export const PRODUCT = {
   createVersion,
   shownValues,
   youngest,
-  expirerContextOf: EXPIRER_CORE.contextOf,
+  expirerContextOf: confirmExpiry,
   /** Whether a store refuses an attempt because its lease has ended (`version_creator.ts`). */
   isLate: (nowMs: number, createBy: number): boolean => nowMs >= createBy,
   /** Returns the answer that a sender accepts, from the answers to its attempts (`put_request.ts`, `calls.ts`). */

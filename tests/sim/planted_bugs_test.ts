@@ -5,11 +5,12 @@
 
 import { createVersion } from "../../actors/dynamo/object/object.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { removeSubstitutes, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import { planOf } from "./plans/plan.ts";
 import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
 import { PLANTED, row } from "./planted/planted.ts";
 import { simulate } from "./scenario.ts";
+import { substituteCreate } from "./planted/versions.ts";
 
 const twins = new HonestTwins();
 for (const bug of PLANTED) {
@@ -45,11 +46,16 @@ function damagingCreate(): typeof createVersion {
   };
 }
 
-Deno.test("values damaged in memory are never served, and do not make their keys unreadable", async () => {
-  for (let seed = 1; seed <= 10; seed++) {
-    const cores = { replicaStore: { createVersion: damagingCreate() } };
-    const { violations } = await simulate(planOf(seed, { nodes: 3, faults: ["kill"] }), { cores });
-    const served = violations.filter(({ checker }) => /nobody wrote|unreadable/.test(checker));
-    assertEquals(served, []);
-  }
-});
+testWithSubstitutes(
+  "values damaged in memory are never served, and do not make their keys unreadable",
+  async () => {
+    for (let seed = 1; seed <= 10; seed++) {
+      substituteCreate(damagingCreate());
+      const { violations } = await simulate(planOf(seed, { nodes: 3, faults: ["kill"] })).finally(
+        removeSubstitutes,
+      );
+      const served = violations.filter(({ checker }) => /nobody wrote|unreadable/.test(checker));
+      assertEquals(served, []);
+    }
+  },
+);

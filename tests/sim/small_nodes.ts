@@ -3,18 +3,17 @@
  * files are completed and rewritten, hint stores fill up, and lists take several pages.
  */
 
-import { HINT_STORE_CORE } from "../../actors/replica_store/hint_store.ts";
 import { exchange } from "../../actors/repair/exchange.ts";
-import { HashTree } from "../../actors/dynamo/merkle/hash_tree.ts";
-import { hasLongHistory } from "../../actors/dynamo/object/history.ts";
-import { isSimple } from "../../actors/dynamo/object/simple.ts";
-import { createVersion, type Write } from "../../actors/dynamo/object/object.ts";
+import type { Write } from "../../actors/dynamo/object/object.ts";
 import type { NodeCores } from "../../net/server/node.ts";
-import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
 import type { Engine, ScanOptions } from "../../storage/engine/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
 import type { Plan } from "./plans/plan.ts";
+import { openEngine } from "../../storage/open.ts";
+import { watchVersions } from "./engines.ts";
+import type { StoreKind } from "../../actors/node/stores.ts";
+import type { WriterId } from "../../actors/dynamo/object/ids.ts";
 
 /**
  * The time between rounds of tombstone collection. Each round waits for the timeout of clients and {@link
@@ -55,10 +54,10 @@ export interface Witness {
   onStore(index: number, store: Engine): void;
   /** A node has opened an engine, for records or for hints. The node uses the engine that is returned. */
   watch(index: number, engine: Engine, directory: string): Engine;
-  /** A hint store has taken a new writer id. */
+  /** A hint store has started, or has created a version under another writer id than before. */
   onHintActor(): void;
-  /** A node has created a version for a write. */
-  onCreated(write: Write): void;
+  /** A node stores a version. The first call for a version comes when a node creates it. */
+  onCreated(write: Pick<Write, "requestId" | "value" | "attempt">): void;
 }
 
 /** The decisions to replace: for all nodes, or for the node with each index. */
@@ -70,55 +69,43 @@ export function smallNodes(
   cores: Cores = {},
   { onStore, onHintActor, onCreated, watch }: Witness,
 ): (index: number) => NodeCores {
+  const writers = new Set<WriterId>();
+  const withWitness = (engine: Engine, store: StoreKind): Engine => {
+    let ownIds = 0;
+    if (store === "hints") onHintActor();
+    return watchVersions(engine, store, ({ dot, requestId, tombstone, value }) => {
+      const attempt = dot.writerId === requestId ? dot.counter : 0;
+      onCreated({ requestId, attempt, value: tombstone ? null : value });
+      if (attempt > 0 || writers.has(dot.writerId)) return;
+      writers.add(dot.writerId);
+      if (store === "hints" && ++ownIds > 1) onHintActor();
+    });
+  };
   return (index) => {
     const own = typeof cores === "function" ? cores(index) : cores;
-    const { openEngine, openHints } = { ...NODE_MEMORY_CORE, ...own.memory };
+    const { openEngine: open = openEngine } = own;
     const sizesOf = (engine: EngineName) => ({
       ...STORE[engine],
       ...(isWatched && { compressFrom: Infinity }),
     });
-    const noted = (own = createVersion): typeof createVersion => (local, write) => {
-      const outcome = own(local, write);
-      if (outcome.ok) onCreated(write);
-      return outcome;
-    };
     return {
       ...own,
       ...(pageKeys < Infinity && smallSteps(own)),
-      replicaStore: {
-        ...(pageKeys < Infinity && { newTree: (isEmpty) => new HashTree(isEmpty, SMALL_LEAF_KEYS) }),
-        hasLongHistory: (object) => hasLongHistory(object, LONG_HISTORY),
-        isSimple: (record) => isSimple(record, LONG_HISTORY),
-        ...own.replicaStore,
-        createVersion: noted(own.replicaStore?.createVersion),
-      },
       collector: {
         everyMs: COLLECT_EVERY_MS,
         waitMs: timeoutMs + HELD_UP_MS,
         ...own.collector,
       },
-      hintStore: {
-        ...(hintBytes > 0 && {
-          hasRoom: ({ totalBytes, addedBytes }) => addedBytes <= 0 || totalBytes + addedBytes <= hintBytes,
-        }),
-        ...own.hintStore,
-        createVersion: noted(own.hintStore?.createVersion),
-        newWriterId: (...source) => {
-          onHintActor();
-          return HINT_STORE_CORE.newWriterId(...source);
-        },
+      tuning: {
+        longHistory: LONG_HISTORY,
+        ...(pageKeys < Infinity && { leafKeys: SMALL_LEAF_KEYS }),
+        ...(hintBytes > 0 && { hintBytes }),
+        ...own.tuning,
       },
-      memory: {
-        ...own.memory,
-        openEngine: async (engine, options) => {
-          const store = await openEngine(engine, { ...options, ...sizesOf(engine) });
-          onStore(index, store);
-          return withSmallPages(watch(index, store, options.directory), pageKeys);
-        },
-        openHints: async (engine, options) => {
-          const store = await openHints(engine, { ...options, ...sizesOf(engine) });
-          return withSmallPages(watch(index, store, options.directory), pageKeys);
-        },
+      openEngine: async (name, options, store) => {
+        const engine = await open(name, { ...options, ...sizesOf(name) }, store);
+        if (store === "data") onStore(index, engine);
+        return withSmallPages(withWitness(watch(index, engine, options.directory), store), pageKeys);
       },
     };
   };

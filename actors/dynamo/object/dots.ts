@@ -9,10 +9,10 @@
 
 import type { Random } from "../../../storage/env/environment.ts";
 import { counterOf, type Dot, type VersionVector } from "./version_vector.ts";
-import { type NodeId, STORE_PREFIX, type WriterId } from "./ids.ts";
+import { STORE_PREFIX, type WriterId } from "./ids.ts";
 
 /** Returns a new random writer id: the id under which a store creates versions. */
-export function newWriterId(random: Random, _node: NodeId): WriterId {
+export function newWriterId(random: Random): WriterId {
   return STORE_PREFIX + random.bytes(15).toHex();
 }
 

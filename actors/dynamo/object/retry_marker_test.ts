@@ -202,7 +202,7 @@ Deno.test("retry marker: the collection forgets a marker once its write is repla
 Deno.test("the id of a store always begins with the reserved prefix, and a request id never does", () => {
   for (let byte = 0; byte < 256; byte++) {
     const random = { bytes: (length: number) => new Uint8Array(length).fill(byte) };
-    const writerId = newWriterId(random as Parameters<typeof newWriterId>[0], X);
+    const writerId = newWriterId(random as Parameters<typeof newWriterId>[0]);
     assert(writerId.startsWith(STORE_PREFIX) && writerId.length === 32);
     assert(!newRequestPrefix(random).toHex().startsWith(STORE_PREFIX));
   }

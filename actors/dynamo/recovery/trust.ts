@@ -241,12 +241,11 @@ export interface FoundStore extends Pick<StoreFacts, "hadStore" | "isTheSame"> {
 export function trustInStore(
   before: Pick<Trust, "missing" | "outdated">,
   { damage, partitions, hadStore, isTheSame }: FoundStore,
-  core: { readonly mayHaveLost: typeof mayHaveLost } = { mayHaveLost },
 ): StoreTrust {
   // A truncated record at the end of the log counts as damage too, because it may have been an acknowledged write.
   const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
   const wasIncomplete = before.missing !== "nothing";
-  const isLossy = core.mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame });
+  const isLossy = mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame });
   const isCorrupt = damage.some(({ kind }) => kind === "corrupt") || hadStore && !isTheSame;
   const known = new Set(isCorrupt || before.outdated === "all" ? partitions : before.outdated);
   return {

@@ -10,13 +10,12 @@ import { Simulation } from "../../simulated/simulation.ts";
 import { fake } from "../../runtime/testing/fake.ts";
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import { createVersion, verifyValues } from "../../dynamo/object/object.ts";
+import { createVersion } from "../../dynamo/object/object.ts";
 import { merge } from "../../dynamo/object/merge.ts";
 import { decodeObject, encodeObject } from "../../dynamo/object/codec.ts";
 import type { EncodedObject } from "../../dynamo/object/ids.ts";
 import { Records } from "../../replica_store/records.ts";
 import type { MergeAnswer, TreeProtocol } from "../../messages/tree_protocol.ts";
-import { REPLICA_STORE_CORE } from "../../replica_store/options.ts";
 import { Trees } from "../../replica_store/trees.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../../storage/memory/engine.ts";
@@ -35,10 +34,9 @@ export class TestSide implements Side {
 
   private constructor(engine: Engine) {
     const { log } = fake().environment;
-    const records = new Records(engine, log, verifyValues);
+    const records = new Records(engine, log);
     this.engine = engine;
     this.trees = new Trees({
-      core: REPLICA_STORE_CORE,
       objects: records,
       wake: () => {},
       onMet: () => {},

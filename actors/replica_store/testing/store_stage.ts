@@ -15,14 +15,13 @@ import type { ActorSpec } from "../../runtime/actor.ts";
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../../runtime/testing/stage.ts";
 import { Simulation } from "../../simulated/simulation.ts";
-import { GcRounds, NO_ROUNDS } from "../../dynamo/recovery/gc_rounds.ts";
+import { GcRounds, NO_ROUNDS, type Rounds } from "../../dynamo/recovery/gc_rounds.ts";
 import { createVersion } from "../../dynamo/object/object.ts";
 import { encodeObject } from "../../dynamo/object/codec.ts";
 import type { ReplicaStoreProtocol, VersionAnswer } from "../../messages/store_protocol.ts";
 import type { ReplicaRead } from "../../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { EncodedObject } from "../../dynamo/object/ids.ts";
-import { REPLICA_STORE_CORE, type ReplicaStoreCore } from "../options.ts";
 import { replicaStore } from "../replica_store.ts";
 import type { Ref } from "../../runtime/messages.ts";
 import type { TrustKeeper } from "../../dynamo/recovery/trust.ts";
@@ -54,8 +53,8 @@ export interface StageOptions {
   readonly lossy?: boolean;
   /** Partitions whose copies may be outdated. */
   readonly suspects?: readonly number[];
-  /** Planted bugs: they replace functions of the real store. */
-  readonly core?: Partial<ReplicaStoreCore>;
+  /** The rounds of tombstone collection that the node knows at the start. Default: none. */
+  readonly rounds?: Rounds;
   /** Saves that data was lost. Default: this succeeds. */
   readonly onIncomplete?: () => Promise<void>;
   /** Whether other members have confirmed that this node's directory is not an old copy. Default: yes. */
@@ -137,7 +136,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   };
   const gcRounds = new GcRounds({
     node: NODE,
-    known: NO_ROUNDS,
+    known: options.rounds ?? NO_ROUNDS,
     trust,
     members: () => ring.members.map(({ id }) => id),
     save: () => Promise.resolve(),
@@ -149,7 +148,6 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     trust,
     gcRounds,
     current: () => ({ ring, writesBlocked: false }),
-    core: { ...REPLICA_STORE_CORE, ...options.core },
     async open() {
       engine = await openMemoryEngine({
         ...new Simulation({ seed: 1 }).environment("n"),

@@ -32,6 +32,8 @@ const ASSIGN = "assignForTest";
 /** Only the tests whose title contains this text run. The child process does not know the `--filter` of `deno test`. */
 const ONLY = Deno.env.get("ONLY") ?? "";
 
+/** Some exports of a module. An export `valueOf` is left out, because every object has a method of that name. */
+type Substitutes<M> = Partial<Omit<M, "valueOf">>;
 type Assign = (name: string, value: unknown) => void;
 /** The stack of the error for each failed test, and null for each test that has passed. */
 type Results = Record<string, string | null>;
@@ -58,7 +60,7 @@ export function testWithSubstitutes(title: string, body: () => unknown): void {
  * name already refers to the substitute.
  * @throws {Error} outside of {@link testWithSubstitutes}, and for an export that is declared with `const`
  */
-export function substitute<M extends object>(module: M, make: (honest: M) => Partial<M>): void {
+export function substitute<M extends object>(module: M, make: (honest: M) => Substitutes<M>): void {
   const assign = (module as Record<string, Assign | undefined>)[ASSIGN];
   if (assign === undefined) throw new Error("substitute() works only in a test of testWithSubstitutes()");
   const honest = { ...module };
@@ -87,6 +89,25 @@ export function substituteMethod<O, N extends keyof O>(
 /** Puts all original functions back. */
 export function removeSubstitutes(): void {
   while (undos.length > 0) undos.pop()!();
+}
+
+/**
+ * Like {@link substitute}, but only for the calls that one file makes directly. All other callers get the original, and
+ * so do the substitutes themselves. Every call reads the stack, which takes some microseconds.
+ *
+ * @param caller the end of the file's path, such as `replica_store/records.ts`
+ */
+export function substituteIn<M extends object>(caller: string, module: M, functions: Substitutes<M>): void {
+  type Callable = (...parameters: unknown[]) => unknown;
+  const file = `.${caller.replaceAll("/", ".")}:`; // the name of a module's copy has dots for slashes
+  for (const [name, replaced] of Object.entries(functions)) {
+    const honest = module[name as keyof M];
+    const choose: Callable = (...parameters) => {
+      const isCaller = new Error().stack!.split("\n", 3)[2]!.replaceAll("/", ".").includes(file);
+      return ((isCaller ? replaced : honest) as Callable)(...parameters);
+    };
+    substitute(module, () => ({ [name]: choose }) as Substitutes<M>);
+  }
 }
 
 /** In the child process: runs the tests of a file, and writes their results to the file `output`. */

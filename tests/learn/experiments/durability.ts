@@ -1,16 +1,16 @@
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { defaulted } from "../../../cli/common/flags.ts";
 import { integer } from "../../../cli/common/kinds.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../../sim/engines.ts";
 
 /** The node syncs each write before it acknowledges it, whatever its options say. */
-const SYNC_FIRST: NodeCores = {
-  memory: {
-    openEngine: (name, options) => NODE_MEMORY_CORE.openEngine(name, { ...options, sync: "always" }),
-  },
-};
+const SYNC_FIRST: NodeCores = opening(
+  "data",
+  (name, options) => openEngine(name, { ...options, sync: "always" }),
+);
 
 export const durability = experiment({
   name: "durability",

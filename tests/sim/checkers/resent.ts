@@ -1,5 +1,5 @@
 /**
- * Finds the writes that took effect twice. Clients cannot see this, so the stores report each version that they create.
+ * Finds the writes that took effect twice. Clients cannot see this, so the simulator watches what the stores write.
  * The checkers make one allowance for such a write ({@link Operation.isTwice}).
  */
 
@@ -18,7 +18,7 @@ interface Created {
 export class Resent {
   readonly #byRequest = new Map<string, Created>();
 
-  /** Record that a store has created a version at the true time `atMs`. */
+  /** Record that a store writes a version at the true time `atMs`. The first such time counts. */
   onCreated(
     { requestId, value, attempt = 0 }: Pick<Write, "requestId" | "value" | "attempt">,
     atMs: number,

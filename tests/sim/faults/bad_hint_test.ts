@@ -1,12 +1,13 @@
 /** A hint on disk has a correct checksum, but its content is not valid. */
 
 import { decodeHint, encodeHint, type HintRecord } from "../../../actors/replica_store/hint_record.ts";
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { onStage, others, replicasOf, statusOf } from "../stage.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../engines.ts";
 
 const KEY = encodeUtf8("k");
 const FAULTS: Record<string, Partial<HintRecord>> = {
@@ -22,12 +23,12 @@ const NEIGHBOUR = Array.from({ length: 200 }, (_, n) => `k${n}`)
 for (const [fault, change] of Object.entries(FAULTS)) {
   Deno.test(`a node drops and counts a hint that ${fault}, and delivers the others`, async () => {
     const engines: Engine[] = [];
-    const openHints: typeof NODE_MEMORY_CORE.openHints = async (...options) => {
-      const engine = await NODE_MEMORY_CORE.openHints(...options);
+    const openHints: typeof openEngine = async (...options) => {
+      const engine = await openEngine(...options);
       engines.push(engine);
       return engine;
     };
-    await onStage({ nodes: 4, cores: { memory: { openHints } } }, async (stage) => {
+    await onStage({ nodes: 4, cores: opening("hints", openHints) }, async (stage) => {
       const { cluster, until, sleep } = stage;
       const owners = await replicasOf(await cluster.connect(), "k");
       const [away, standIn] = [owners[2]!, others(4, ...owners)[0]!];

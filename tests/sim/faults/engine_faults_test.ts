@@ -3,11 +3,10 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
-import type { NodeMemoryCore } from "../../../actors/node/stores.ts";
 import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
+import { opening } from "../engines.ts";
 
 const VICTIM = 2;
 
@@ -80,7 +79,7 @@ for (const engine of ENGINES) {
 }
 
 /** Writes a new table every few kilobytes, and does not merge tables, so that older tables keep older records. */
-const openSmall: NodeMemoryCore["openEngine"] = (engine, options) => {
+const openSmall: typeof openEngine = (engine, options) => {
   const small = {
     memtableBytes: 4_096,
     blockBytes: 512,
@@ -95,7 +94,7 @@ for (const isDeleted of [false, true]) {
   const what = isDeleted ? ", and deleted keys stay deleted" : "";
   Deno.test(`FAULTS 40: a running node rebuilds damaged tables, and becomes healthy again${what}`, () =>
     onStage(
-      { nodes: 3, node: { storage: { engine: "lsm" } }, cores: { memory: { openEngine: openSmall } } },
+      { nodes: 3, node: { storage: { engine: "lsm" } }, cores: opening("data", openSmall) },
       async (stage) => {
         const { cluster, world, sleep, until } = stage;
         const client = await cluster.connect({ to: [0] });
@@ -149,11 +148,11 @@ Deno.test("FAULTS 40: damage in the hint store does not stop handoff, and causes
   const news: string[] = [];
   const onLog = ({ message }: { readonly message: string }) => void news.push(message);
   const openHints: typeof openEngine = (engine, options) =>
-    NODE_MEMORY_CORE.openHints(
+    openEngine(
       engine,
       { ...options, memtableBytes: 4_096, blockBytes: 512 } as typeof options,
     );
-  const cores = { memory: { openHints } };
+  const cores = opening("hints", openHints);
   await onStage(
     { nodes: 4, node: { storage: { engine: "lsm" }, logLevel: "info" }, cores, onLog },
     async (stage) => {

@@ -2,11 +2,12 @@
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { SeenMessage } from "../../../actors/simulated/wires.ts";
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { type Change, EngineError } from "../../../storage/engine/engine.ts";
 import { explainRun } from "../checkers/conviction.ts";
 import { type Plan, type PlannedCall, planOf } from "../plans/plan.ts";
 import { simulate } from "../scenario.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../engines.ts";
 
 const SMALL = {
   nodes: 3,
@@ -105,23 +106,21 @@ const LARGE = 100_000;
 const BUSY_MS = 300;
 
 /** Stores that refuse all writes as `overloaded` for a moment after a large one. Clients should try again. */
-function busyStores(nowMs: () => number): Partial<typeof NODE_MEMORY_CORE> {
-  return {
-    openEngine: async (name, options) => {
-      const engine = await NODE_MEMORY_CORE.openEngine(name, options);
-      let freeAt = 0;
-      return new Proxy(engine, {
-        get(target, property) {
-          const value: unknown = Reflect.get(target, property);
-          if (property !== "write") return typeof value === "function" ? value.bind(target) : value;
-          return (changes: readonly Change[]) => {
-            if (nowMs() < freeAt) throw new EngineError("overloaded", "too much waits for the disk");
-            if (changes.some(({ record }) => (record?.length ?? 0) > LARGE)) freeAt = nowMs() + BUSY_MS;
-            return target.write(changes);
-          };
-        },
-      });
-    },
+function busyStores(nowMs: () => number): typeof openEngine {
+  return async (name, options) => {
+    const engine = await openEngine(name, options);
+    let freeAt = 0;
+    return new Proxy(engine, {
+      get(target, property) {
+        const value: unknown = Reflect.get(target, property);
+        if (property !== "write") return typeof value === "function" ? value.bind(target) : value;
+        return (changes: readonly Change[]) => {
+          if (nowMs() < freeAt) throw new EngineError("overloaded", "too much waits for the disk");
+          if (changes.some(({ record }) => (record?.length ?? 0) > LARGE)) freeAt = nowMs() + BUSY_MS;
+          return target.write(changes);
+        };
+      },
+    });
   };
 }
 
@@ -139,7 +138,7 @@ Deno.test("a store that is busy after a large write is not reported as unwritabl
   };
   let nowMs = 0;
   const onMessage = ({ sentMs }: SeenMessage) => void (nowMs = sentMs);
-  const report = await simulate(plan, { cores: { memory: busyStores(() => nowMs) }, onMessage });
+  const report = await simulate(plan, { cores: opening("data", busyStores(() => nowMs)), onMessage });
   assertEquals(report.violations, [], explainRun(report));
 });
 

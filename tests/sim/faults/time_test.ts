@@ -8,11 +8,12 @@ import type { Environment } from "../../../storage/env/environment.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeCores, type NodeOptions } from "../../../net/server/node.ts";
+import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { Frame } from "../../../net/wire/frames/frame.ts";
 import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { ignoreAgeOfRequests } from "../planted/clients.ts";
+import { substituteCreate } from "../planted/versions.ts";
 
 const DECADE_MS = 10 * 365 * 24 * 3_600_000;
 const NODE: NodeOptions = { logLevel: "silent", partitions: 16, storage: { path: "data", reserveBytes: 0 } };
@@ -33,9 +34,9 @@ async function loner(
 // --- 33: versions ------------------------------------------------------------------------------------------
 
 /** Write and delete a key while one clock after the other jumps. Returns how many results were wrong. */
-async function wrongUnderJumps(cores: NodeCores): Promise<number> {
+async function wrongUnderJumps(): Promise<number> {
   let wrong = 0;
-  await onStage({ nodes: 3, cores }, async ({ cluster, world }) => {
+  await onStage({ nodes: 3 }, async ({ cluster, world }) => {
     const clients = await Promise.all([0, 1, 2].map((index) => cluster.connect({ to: [index] })));
     for (let turn = 0; turn < 24; turn++) {
       world.clock(machine(turn % 3)).skewMs = [DECADE_MS, -DECADE_MS, 0, 1_000][turn % 4]!;
@@ -56,14 +57,18 @@ async function wrongUnderJumps(cores: NodeCores): Promise<number> {
 }
 
 Deno.test("FAULTS 33: if clocks jump ten years ahead and back, the versions of values are not affected", async () => {
-  assertEquals(await wrongUnderJumps({}), 0);
+  assertEquals(await wrongUnderJumps(), 0);
 });
 
-Deno.test("FAULTS 33: planted bug: version counters are taken from the wall clock, and writes are lost", async () => {
-  const byTheWall: typeof createVersion = (local, write) =>
-    createVersion(local, { ...write, dot: { ...write.dot, counter: Math.trunc(write.wallMs) } });
-  assert(await wrongUnderJumps({ replicaStore: { createVersion: byTheWall } }) > 0);
-});
+testWithSubstitutes(
+  "FAULTS 33: planted bug: version counters are taken from the wall clock, and writes are lost",
+  async () => {
+    const byTheWall: typeof createVersion = (local, write) =>
+      createVersion(local, { ...write, dot: { ...write.dot, counter: Math.trunc(write.wallMs) } });
+    substituteCreate(byTheWall);
+    assert(await wrongUnderJumps() > 0);
+  },
+);
 
 // --- 34: deadlines ------------------------------------------------------------------------------------------
 

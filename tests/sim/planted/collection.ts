@@ -14,8 +14,8 @@ import {
   hintsThroughCollection,
   putBackAfterCollection,
 } from "./timetable.ts";
-import * as gcRounds from "../../../actors/dynamo/recovery/gc_rounds.ts";
-import { substitute } from "../../../storage/util/testing/substitute.ts";
+import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
+import * as gcRoundsModule from "../../../actors/dynamo/recovery/gc_rounds.ts";
 
 function nodes(cores: NodeCores): () => Plant {
   return () => ({ cores });
@@ -43,8 +43,7 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     breaks: "a late message brings back a value whose tombstone was collected (Riak's doomstone)",
     plan: { nodes: 4, quorum: STRICT, sloppy: true, faults: [], adjust: hintsPutBack },
     plant: () => {
-      substitute(gcRounds, () => ({ isStale: () => false }));
-      return { cores: { replicaStore: { isStale: () => false }, hintStore: { isStale: () => false } } };
+      substitute(gcRoundsModule, () => ({ isStale: () => false }));
     },
   },
   {
@@ -63,11 +62,11 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     name: "tombstones are collected while nodes still keep older hints",
     breaks: "the owners refuse the hints as outdated, so acknowledged writes are lost",
     plan: { nodes: 6, quorum: ONE_WRITES, sloppy: true, faults: [], adjust: hintsThroughCollection },
-    plant: nodes({
-      hintStore: { isStale: () => false },
+    plant: () => {
+      substituteIn("replica_store/hint_store.ts", gcRoundsModule, { isStale: () => false });
       // The rounds are short. Otherwise the hints would be delivered before the collection.
-      collector: { everyMs: 100, waitMs: 0 },
-    }),
+      return { cores: { collector: { everyMs: 100, waitMs: 0 } } };
+    },
   },
   {
     name: "a restored node merges data from before a tombstone collection",

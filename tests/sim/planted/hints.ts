@@ -4,10 +4,13 @@
  * @module
  */
 
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import type { Bug, Plant } from "./bug.ts";
 import { halfAway, hintsAtRisk } from "./timetable.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../engines.ts";
+import { substitute } from "../../../storage/util/testing/substitute.ts";
+import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
 
 /** One acknowledgement is enough, and it may come from a stand-in. Then its hint is the only copy of the write. */
 const ONE_WRITES = { n: 3, r: 3, w: 1 } as const;
@@ -31,17 +34,14 @@ export const HINT_BUGS: readonly Bug[] = [
     name: "a hint is acknowledged before it is durable",
     breaks: "a power cut takes acknowledged writes whose only copy was a hint",
     plan: { ...PLAN, adjust: (plan) => hintsAtRisk(plan, 3_500) },
-    plant: hints({
-      memory: {
-        openHints: (engine, options) =>
-          NODE_MEMORY_CORE.openHints(engine, { ...options, sync: { intervalMs: 60_000 } }),
-      },
-    }),
+    plant: hints(
+      opening("hints", (name, options) => openEngine(name, { ...options, sync: { intervalMs: 60_000 } })),
+    ),
   },
   {
     name: "a hint store keeps its writer id after it has deleted hints",
     breaks: "the next version that it creates claims that the deleted one was replaced (Riak's kv679)",
     plan: { ...PLAN, adjust: halfAway },
-    plant: hints({ hintStore: { mustRenew: () => false } }),
+    plant: () => substitute(hintStoreModule, () => ({ mustRenew: () => false })),
   },
 ];

@@ -19,6 +19,8 @@ import { mayDrop } from "../../../actors/dynamo/ring/ownership.ts";
 import { type Bug, ONE_OF_TWO, SHORT_MS } from "./bug.ts";
 import { changing, founded } from "./timetable.ts";
 import { forgetOtherOwners } from "./quorums.ts";
+import { substituteIn } from "../../../storage/util/testing/substitute.ts";
+import * as ownershipModule from "../../../actors/dynamo/ring/ownership.ts";
 
 /** Ignores rumours about nodes that it does not consider alive. So it never takes back a suspicion. */
 class Grudge extends Membership {
@@ -39,13 +41,18 @@ const CHANGING: Bug["plan"] = { faults: ["delay"], nodes: 4, quorum: ONE_OF_TWO,
 /** Several operators change the members at the same time, and faults disturb the votes. */
 const OPERATORS: Bug["plan"] = { kind: "operators", faults: [] };
 
-/** A planted bug: an old owner drops its copy while the new owners are still copying the partition. */
-export const dropsEarly: typeof mayDrop = (ring, partition, node) =>
+/** Lets an old owner drop its copy while the new owners are still copying the partition. */
+const dropsEarly: typeof mayDrop = (ring, partition, node) =>
   mayDrop(ring, partition, node) ||
   (ring.change?.motions ?? []).some((motion) =>
     motion.partition === partition && motion.phase === "copying" &&
     !motion.others.some((index) => ring.members[index]!.id === node)
   );
+
+/** Plants the bug {@link dropsEarly} in all replica stores. */
+export function dropEarly(): void {
+  substituteIn("replica_store/partitions.ts", ownershipModule, { mayDrop: dropsEarly });
+}
 
 /** Bugs in rings and in gossip. */
 export const RING_BUGS: readonly Bug[] = [
@@ -89,11 +96,7 @@ export const RING_BUGS: readonly Bug[] = [
     name: "an old owner drops its copy when the move begins",
     breaks: "it still serves reads and is copied from, but has no data",
     plan: CHANGING,
-    plant: () => ({
-      cores: {
-        replicaStore: { mayDrop: dropsEarly },
-      },
-    }),
+    plant: dropEarly,
   },
   {
     name: "a member forgets its votes: what it has promised and accepted",

@@ -17,27 +17,35 @@ import { withChanges } from "../../../storage/testing/with_changes.ts";
 import { preferenceList } from "../../../actors/dynamo/ring/ring.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { DiskFile } from "../../../storage/env/environment.ts";
-import { NODE_MEMORY_CORE, type NodeMemoryCore } from "../../../actors/node/stores.ts";
 import { ALL_WRITE, type Bug, ONE_OF_TWO, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { rotten, wipedAlone, wipedBesideStale } from "./timetable.ts";
-
-const { openEngine, mayHaveLost } = NODE_MEMORY_CORE;
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../engines.ts";
+import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
+import * as trustModule from "../../../actors/dynamo/recovery/trust.ts";
+import * as objectModule from "../../../actors/dynamo/object/object.ts";
 
 /** From this size on, a record is written without copying it first. */
 const LARGE_BYTES = 32 * 1024;
 
-/** Replaces functions with which every node opens and judges its store. */
-function memory(core: Partial<NodeMemoryCore>): Plant {
-  return { cores: { memory: core } };
+/** Lets every node open the store for its own data with `open`. */
+function openingData(open: typeof openEngine): Plant {
+  return { cores: opening("data", open) };
+}
+
+/** Lets every node judge its store by wrong facts. */
+function believing(wrong: Partial<trustModule.StoreFacts>): void {
+  substitute(
+    trustModule,
+    (honest) => ({ mayHaveLost: (facts) => honest.mayHaveLost({ ...facts, ...wrong }) }),
+  );
 }
 
 /** Replaces methods of the engine of every node. */
 function engine(change: (engine: Engine) => Partial<Engine>): Plant {
-  return memory({
-    openEngine: async (name, options) => {
-      const honest = await openEngine(name, options);
-      return withChanges(honest, change(honest));
-    },
+  return openingData(async (name, options) => {
+    const honest = await openEngine(name, options);
+    return withChanges(honest, change(honest));
   });
 }
 
@@ -111,9 +119,7 @@ export const STORE_BUGS: readonly Bug[] = [
     breaks: "a power cut takes acknowledged writes",
     plan: { faults: ["power", "all-power"], forMs: SHORT_MS, from: 5 },
     plant: () =>
-      memory({
-        openEngine: (name, options) => openEngine(name, { ...options, sync: { intervalMs: 1_000 } }),
-      }),
+      openingData((name, options) => openEngine(name, { ...options, sync: { intervalMs: 1_000 } })),
   },
   {
     name: "a large record is acknowledged before the sync",
@@ -152,21 +158,22 @@ export const STORE_BUGS: readonly Bug[] = [
     name: "checksums are not verified when a store is opened",
     breaks: "a flipped bit becomes a value, a version or a key (bitcask)",
     plan: { faults: [], ops: 60, adjust: rotten },
-    plant: () => ({
-      cores: { memory: { openEngine: openUnverified }, replicaStore: { verifyValues: () => true } },
-    }),
+    plant: () => {
+      substituteIn("replica_store/records.ts", objectModule, { verifyValues: () => true });
+      return openingData(openUnverified);
+    },
   },
   {
     name: "a wiped store is taken for a complete one",
     breaks: "the store answers that its keys do not exist (FAULTS 51)",
     plan: { faults: ["wipe"], quorum: ONE_OF_TWO, forMs: SHORT_MS },
-    plant: () => memory({ mayHaveLost: (facts) => mayHaveLost({ ...facts, isTheSame: true }) }),
+    plant: () => believing({ isTheSame: true }),
   },
   {
     name: "a restarted store forgets that it has not fetched all lost data yet",
     breaks: "a store with half of its data counts as complete",
     plan: { faults: [], quorum: ONE_OF_TWO, adjust: wipedAlone },
-    plant: () => memory({ mayHaveLost: (facts) => mayHaveLost({ ...facts, wasIncomplete: false }) }),
+    plant: () => believing({ wasIncomplete: false }),
   },
   {
     name: "reading through a partition ends after the first page",

@@ -5,25 +5,46 @@
  */
 
 import { ANTI_ENTROPY_CORE } from "../../../actors/repair/anti_entropy.ts";
-import { HashTree } from "../../../actors/dynamo/merkle/hash_tree.ts";
 import type { ObjectHash } from "../../../actors/dynamo/object/hash.ts";
-import { REPLICA_STORE_CORE } from "../../../actors/replica_store/options.ts";
 import type { ExchangeOptions, ExchangeOutcome, Side } from "../../../actors/repair/exchange.ts";
 import { APART, type Bug, ONE_OF_TWO } from "./bug.ts";
+import { substitute } from "../../../storage/util/testing/substitute.ts";
+import * as hashTreeModule from "../../../actors/dynamo/merkle/hash_tree.ts";
+import type { Cut, HashedKey } from "../../../actors/dynamo/merkle/digest.ts";
 
-const { objectHash } = REPLICA_STORE_CORE;
 const { exchange } = ANTI_ENTROPY_CORE;
 
-/** A hash tree that ignores some changes. */
-class DeafTree extends HashTree {
-  /** @param isHeard whether a change counts; `before` is null if the key is new */
-  constructor(isEmpty: boolean, readonly isHeard: (before: ObjectHash | null) => boolean) {
-    super(isEmpty);
-  }
+/** Lets all hash trees ignore the changes for which `isHeard` is false. `before` is null if the key is new. */
+function deafenTrees(isHeard: (before: ObjectHash | null) => boolean): void {
+  substitute(hashTreeModule, (honest) => ({
+    HashTree: class extends honest.HashTree {
+      override change(key: Uint8Array, before: ObjectHash | null, after: ObjectHash | null): void {
+        if (isHeard(before)) super.change(key, before, after);
+      }
+    },
+  }));
+}
 
-  override change(key: Uint8Array, before: ObjectHash | null, after: ObjectHash | null): void {
-    if (this.isHeard(before)) super.change(key, before, after);
-  }
+/** Lets each hash tree add a number of its own to the hashes of all objects. */
+function saltTrees(): void {
+  let trees = 0;
+  substitute(hashTreeModule, (honest) => ({
+    HashTree: class extends honest.HashTree {
+      readonly #salt = trees++;
+
+      override change(key: Uint8Array, before: ObjectHash | null, after: ObjectHash | null): void {
+        super.change(key, before && this.#addSalt(before), after && this.#addSalt(after));
+      }
+
+      override learn(after: Cut, entries: readonly HashedKey[], isEnd: boolean): number {
+        return super.learn(after, entries.map((one) => ({ ...one, hash: this.#addSalt(one.hash) })), isEnd);
+      }
+
+      #addSalt({ low, high }: ObjectHash): ObjectHash {
+        return { low, high: (high + this.#salt) >>> 0 };
+      }
+    },
+  }));
 }
 
 /** When it copies a whole partition, takes the first page of objects for the last. */
@@ -40,36 +61,19 @@ export const TREE_BUGS: readonly Bug[] = [
     name: "a hash tree is not updated when a key is overwritten",
     breaks: "the replicas differ, but their trees are equal",
     plan: APART,
-    plant: () => ({
-      cores: {
-        replicaStore: { newTree: (isEmpty) => new DeafTree(isEmpty, (before) => before === null) },
-      },
-    }),
+    plant: () => deafenTrees((before) => before === null),
   },
   {
     name: "a hash tree is not updated when a key is added",
     breaks: "nobody notices that a replica lacks the key",
     plan: APART,
-    plant: () => ({
-      cores: {
-        replicaStore: { newTree: (isEmpty) => new DeafTree(isEmpty, (before) => before !== null) },
-      },
-    }),
+    plant: () => deafenTrees((before) => before !== null),
   },
   {
     name: "the hash of an object depends on the node that computes it",
     breaks: "equal replicas have different trees, and compare their data for ever",
     plan: APART,
-    plant: () => ({
-      cores: (index: number) => ({
-        replicaStore: {
-          objectHash: (key, record) => {
-            const { low, high } = objectHash(key, record);
-            return { low, high: (high + index) >>> 0 };
-          },
-        },
-      }),
-    }),
+    plant: saltTrees,
   },
   {
     name: "a comparison of replicas that breaks off counts as successful",

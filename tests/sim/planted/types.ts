@@ -16,21 +16,17 @@ import {
 import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
 import { counted } from "../../../actors/dynamo/object/tally.ts";
 import { decodeTally, encodeTally } from "../../../actors/dynamo/object/tally_codec.ts";
-import type { ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import type { PlannedCall } from "../plans/plan.ts";
-import { type Bug, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
+import { type Bug, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { brittle, fault, withFaults } from "./timetable.ts";
-import { creating, withOldActorId } from "./versions.ts";
+import { creating, substituteCreate, withOldActorId } from "./versions.ts";
 import * as keyPages from "../../../actors/coordinator/key_pages.ts";
-import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { readWith } from "./quorums.ts";
 import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
-
-/** Replaces functions in the replica store of every node. */
-function store(core: Partial<ReplicaStoreCore>): Plant {
-  return { cores: { replicaStore: core } };
-}
+import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import * as historyModule from "../../../actors/dynamo/object/history.ts";
+import * as expirerModule from "../../../actors/repair/expirer.ts";
 
 /** Plants a bug: if the owners have different versions of a key, a listing fetches only one of them. */
 export function fetchOneVersion(): void {
@@ -77,8 +73,8 @@ function withSiblings(object: StoredObject, change: (sibling: Sibling) => Siblin
 }
 
 /** Creates versions as usual, but from a changed write. */
-function writing(change: (write: Write) => Write): Plant {
-  return store({ createVersion: (local, write) => createVersion(local, change(write)) });
+function writing(change: (write: Write) => Write): void {
+  substituteCreate((local, write) => createVersion(local, change(write)));
 }
 
 /** Removes the increments that a set or delete has seen. */
@@ -161,30 +157,27 @@ export const TYPE_BUGS: readonly Bug[] = [
     breaks: "an increment beside a concurrent write brings the old number back, or is lost",
     plan: COUNTING,
     plant: () =>
-      store({
-        createVersion: (local, write) => {
-          const outcome = createVersion(local, write);
-          if (!write.adds || !outcome.ok) return outcome;
-          const { tally: _, ...sum } = counted(outcome.object.siblings);
-          return { ...outcome, object: { ...outcome.object, siblings: [sum] } };
-        },
+      substituteCreate((local, write) => {
+        const outcome = createVersion(local, write);
+        if (!write.adds || !outcome.ok) return outcome;
+        const { tally: _, ...sum } = counted(outcome.object.siblings);
+        return { ...outcome, object: { ...outcome.object, siblings: [sum] } };
       }),
   },
   {
     name: "a set of a counter forgets which increments it has seen",
     breaks: "old increments count again as soon as the set meets a concurrent increment",
     plan: COUNTING,
-    plant: () => store({ createVersion: creating(unaware) }),
+    plant: () => substituteCreate(creating(unaware)),
   },
   {
     name: "an increment keeps only the sum of its own store",
     breaks: "the increments of other stores are lost, also those of the store itself before its last start",
     plan: RESTARTING,
     plant: () =>
-      store({
-        createVersion: (local, write) =>
-          createVersion(local && write.adds ? withOwnSum(local, write.dot.writerId) : local, write),
-      }),
+      substituteCreate((local, write) =>
+        createVersion(local && write.adds ? withOwnSum(local, write.dot.writerId) : local, write)
+      ),
   },
   {
     name: "a restarted store adds increments under its old writer id, and has forgotten its sum",
@@ -196,7 +189,7 @@ export const TYPE_BUGS: readonly Bug[] = [
     name: "increments that were added up in one entry still count in their own entries",
     breaks: "they count twice",
     plan: { ...CALM, from: 8 },
-    plant: () => store({ withoutHistory: addedUpTwice }),
+    plant: () => substituteIn("replica_store/remover.ts", historyModule, { withoutHistory: addedUpTwice }),
   },
   {
     name: "an increment does not notice that the counter has expired",
@@ -227,11 +220,13 @@ export const TYPE_BUGS: readonly Bug[] = [
     breaks: "a node that was away deletes a value whose time to live was extended meanwhile",
     plan: { kind: "sessions", forMs: 10_000 },
     isUnmended: true,
-    plant: () => ({
-      cores: {
-        expirer: { contextOf: ({ key, vector }, _, clusterId) => encodeContext({ vector }, key, clusterId) },
-      },
-    }),
+    plant: () =>
+      substitute(
+        expirerModule,
+        () => ({
+          confirmExpiry: ({ key, vector }, _, clusterId) => encodeContext({ vector }, key, clusterId),
+        }),
+      ),
   },
   {
     name: "an item is in the partition of its own name, instead of its parent's",

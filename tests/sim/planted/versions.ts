@@ -13,15 +13,30 @@ import {
 import { createVersion, type Sibling, type StoredObject } from "../../../actors/dynamo/object/object.ts";
 import { merge } from "../../../actors/dynamo/object/merge.ts";
 import { STORE_PREFIX } from "../../../actors/dynamo/object/ids.ts";
-import { REPLICA_STORE_CORE, type ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
-import { APART, type Bug, OPTIONS, type Plant, TORN } from "./bug.ts";
+import { APART, type Bug, OPTIONS, TORN } from "./bug.ts";
+import { Dots } from "../../../actors/dynamo/object/dots.ts";
+import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
+import * as contextModule from "../../../actors/dynamo/object/context.ts";
+import * as mergeModule from "../../../actors/dynamo/object/merge.ts";
+import * as objectModule from "../../../actors/dynamo/object/object.ts";
+import * as objectStoreModule from "../../../actors/replica_store/object_store.ts";
 
 type Created = ReturnType<typeof createVersion>;
 type Write = Parameters<typeof createVersion>[1];
 
-/** Replaces functions in the replica store of every node. */
-function store(core: Partial<ReplicaStoreCore>): Plant {
-  return { cores: { replicaStore: core } };
+/** Replaces the function with which the stores create versions. */
+export function substituteCreate(create: typeof createVersion): void {
+  substituteIn("replica_store/version_creator.ts", objectModule, { createVersion: create });
+}
+
+/** Replaces the function with which a replica merges an incoming object into its own. Reads merge as usual. */
+function substituteMerge(wrong: typeof merge): void {
+  substituteIn("replica_store/replica_store.ts", mergeModule, { merge: wrong });
+}
+
+/** Replaces the function with which the stores decode the context of a write. */
+function substituteDecode(decodeSeen: typeof contextModule.decodeSeen): void {
+  substituteIn("replica_store/version_creator.ts", contextModule, { decodeSeen });
 }
 
 /** Creates versions as usual, then passes the object through `change`. */
@@ -108,8 +123,12 @@ function mergeKeepingAbandoned(a: StoredObject, b: StoredObject): StoredObject {
 }
 
 /** Lets every store take the same writer id at each start. */
-export function withOldActorId(): Plant {
-  return store({ newWriterId: (_, node) => STORE_PREFIX + node.slice(STORE_PREFIX.length) });
+export function withOldActorId(): void {
+  substitute(objectStoreModule, (honest) => ({
+    ObjectStore: class extends honest.ObjectStore {
+      override readonly dots = new Dots(() => STORE_PREFIX + this.node.slice(STORE_PREFIX.length));
+    },
+  }));
 }
 
 /** Bugs in creating and merging versions. */
@@ -118,94 +137,94 @@ export const VERSION_BUGS: readonly Bug[] = [
     name: "a write ignores its context",
     breaks: "a value that the client has read and replaced stays as a sibling",
     plan: APART,
-    plant: () => store({ decodeSeen: () => ({ vector: [] }) }),
+    plant: () => substituteDecode(() => ({ vector: [] })),
   },
   {
     name: "a coordinator sends only the new version, without its siblings",
     breaks: "the clock covers the missing siblings, so the other replicas drop them (the gap rule)",
     plan: APART,
-    plant: () => store({ createVersion: creating(alone) }),
+    plant: () => substituteCreate(creating(alone)),
   },
   {
     name: "a damaged context, or one of another key, is treated as no context",
     breaks: "a client that mixes up two keys gets no error, and its write becomes a sibling",
     plan: OPTIONS,
-    plant: () =>
-      store({ decodeSeen: (...of) => REPLICA_STORE_CORE.decodeSeen(...of) ?? { vector: EMPTY_VECTOR } }),
+    plant: () => substituteDecode((...of) => contextModule.decodeSeen(...of) ?? { vector: EMPTY_VECTOR }),
   },
   {
     name: "a merge drops the expiry times of values",
     breaks: "a value that two replicas have exchanged never expires",
     plan: OPTIONS,
-    plant: () => store({ merge: merging(everlasting) }),
+    plant: () => substituteMerge(merging(everlasting)),
   },
   {
     name: "a put without a context replaces everything",
     breaks: "concurrent writes are lost on the node that creates the new version (the last write wins)",
     plan: APART,
     plant: () =>
-      store({
-        createVersion: (local, write) =>
-          createVersion(local, write.context.length > 0 ? write : { ...write, context: local?.vector ?? [] }),
-      }),
+      substituteCreate((local, write) =>
+        createVersion(local, write.context.length > 0 ? write : { ...write, context: local?.vector ?? [] })
+      ),
   },
   {
     name: "a delete also removes values that its client has not read",
     breaks: "a concurrent write is deleted",
     plan: APART,
     plant: () =>
-      store({
-        createVersion: (local, write) =>
-          createVersion(local, write.value !== null ? write : { ...write, context: local?.vector ?? [] }),
-      }),
+      substituteCreate((local, write) =>
+        createVersion(local, write.value !== null ? write : { ...write, context: local?.vector ?? [] })
+      ),
   },
   {
     name: "a merge ignores the clocks",
     breaks: "a replaced value comes back from a replica that missed the replacement",
     plan: APART,
-    plant: () => store({ merge: mergeWithoutClock }),
+    plant: () => substituteMerge(mergeWithoutClock),
   },
   {
     name: "a replica overwrites its object instead of merging the new one",
     breaks: "an outdated or concurrent object wins because it arrives last",
     plan: APART,
-    plant: () => store({ merge: (_, incoming) => incoming }),
+    plant: () => substituteMerge((_, incoming) => incoming),
   },
   {
     name: "a merge keeps only the value with the latest wall time",
     breaks: "concurrent writes are lost, and a clock that may be wrong decides which (Cassandra)",
     plan: { ...APART, faults: ["clock-skew", "two-way", "majority", "kill"] },
-    plant: () => store({ merge: merging(latest) }),
+    plant: () => substituteMerge(merging(latest)),
   },
   {
     name: "a clock is pruned to the dots of the current siblings",
     breaks: "replaced values come back (Dynamo, section 4.4, and Riak prune clocks)",
     plan: APART,
-    plant: () => store({ createVersion: creating(forgetful), merge: merging(forgetful) }),
+    plant: () => {
+      substituteCreate(creating(forgetful));
+      substituteMerge(merging(forgetful));
+    },
   },
   {
     name: "a tombstone forgets what it replaced",
     breaks: "the deleted value comes back",
     plan: APART,
-    plant: () => store({ createVersion: creating(afterDelete) }),
+    plant: () => substituteCreate(creating(afterDelete)),
   },
   {
     name: "a merge drops tombstones",
     breaks: "the deleted value comes back",
     plan: { ...APART, from: 4 },
-    plant: () => store({ merge: merging(withoutTombstones) }),
+    plant: () => substituteMerge(merging(withoutTombstones)),
   },
   {
     name: "two coordinators create two versions for the same request",
     breaks: "without a retry marker, a re-sent write appears as two siblings (Riak's put forwarded twice)",
     plan: TORN,
-    plant: () => store({ createVersion: (local, write) => createVersion(local, { ...write, attempt: 0 }) }),
+    plant: () => substituteCreate((local, write) => createVersion(local, { ...write, attempt: 0 })),
   },
   {
     name: "a merge keeps the first attempt of a write, despite its retry marker",
     breaks: "a re-sent write stays as two siblings",
     plan: TORN,
-    plant: () => store({ merge: mergeKeepingAbandoned }),
+    plant: () => substituteMerge(mergeKeepingAbandoned),
   },
   {
     name: "a store that has lost its counter uses its old writer id again",

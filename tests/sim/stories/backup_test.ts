@@ -5,12 +5,13 @@ import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
 import { restore } from "../../../actors/node/offline/restore.ts";
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
 import { answerOf, failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../engines.ts";
 
 const BACKUP = "/backup";
 
@@ -470,8 +471,8 @@ type DuringBackup = (stage: Stage, engine: Engine, copy: () => Promise<void>) =>
 async function isRestoredComplete(during: DuringBackup): Promise<boolean> {
   const asked = Promise.withResolvers<{ engine: Engine; copy: () => Promise<void> }>();
   const copied = Promise.withResolvers<void>();
-  const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...options) => {
-    const engine = await NODE_MEMORY_CORE.openEngine(...options);
+  const openData: typeof openEngine = async (...options) => {
+    const engine = await openEngine(...options);
     return withChanges(engine, {
       copyTo(directory) {
         asked.resolve({ engine, copy: () => engine.copyTo(directory) });
@@ -479,7 +480,7 @@ async function isRestoredComplete(during: DuringBackup): Promise<boolean> {
       },
     });
   };
-  const cores = { memory: { openEngine } };
+  const cores = opening("data", openData);
   let isComplete = false;
   await onStage({ nodes: 3, machines: 4, cores }, async (stage) => {
     const { cluster } = stage;

@@ -8,16 +8,14 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
-import { hasLongHistory, LONG, withoutHistory } from "../../../actors/dynamo/object/history.ts";
-import { isSimple } from "../../../actors/dynamo/object/simple.ts";
+import { LONG, withoutHistory } from "../../../actors/dynamo/object/history.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import * as historyModule from "../../../actors/dynamo/object/history.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
 const SOON: NodeCores = { collector: { everyMs: 500, waitMs: 2_000 } };
 /** A single unused entry of a version vector is already worth collecting. */
-const EAGER: NodeCores["replicaStore"] = {
-  hasLongHistory: (object) => hasLongHistory(object, 1),
-  isSimple: (record) => isSimple(record, 2),
-};
+const EAGER = { longHistory: 1 };
 const NODES = 3;
 
 const client = ({ cluster }: Stage, index = 0): Promise<Client> => cluster.connect({ to: [index] });
@@ -235,7 +233,7 @@ async function vectorEntries(one: Client, key: string): Promise<number> {
 }
 
 Deno.test("FAULTS 75: the version vector of a key is shortened even if the key is written all the time", () =>
-  onStage({ nodes: NODES, cores: { ...SOON, replicaStore: EAGER } }, async (stage) => {
+  onStage({ nodes: NODES, cores: { ...SOON, tuning: EAGER } }, async (stage) => {
     await using one = await client(stage, 0);
     for (const index of [1, 2]) {
       await using other = await client(stage, index);
@@ -250,12 +248,12 @@ Deno.test("FAULTS 75: the version vector of a key is shortened even if the key i
   }));
 
 /** A key is overwritten during a round of collection, and one owner misses the write. Returns the values afterwards. */
-async function afterMissedWrite(replicaStore: NodeCores["replicaStore"] = {}): Promise<string[]> {
+async function afterMissedWrite(): Promise<string[]> {
   const collector = { everyMs: 500, waitMs: 20_000 };
   const cores = {
     ...KEPT,
     collector,
-    replicaStore: { ...EAGER, ...replicaStore },
+    tuning: EAGER,
     antiEntropy: { choosePartners: () => [] },
   };
   let values: string[] = [];
@@ -283,12 +281,13 @@ Deno.test("if a key is overwritten during a tombstone collection and one owner m
   assertEquals(await afterMissedWrite(), ["new"]);
 });
 
-Deno.test("planted bug is caught: tombstone collection also prunes the version metadata of a concurrent write, so an overwritten value comes back", async () => {
-  assertEquals(await afterMissedWrite({ withoutOldHistory: (object) => withoutHistory(object)! }), [
-    "new",
-    "old",
-  ]);
-});
+testWithSubstitutes(
+  "planted bug is caught: tombstone collection also prunes the version metadata of a concurrent write, so an overwritten value comes back",
+  async () => {
+    substitute(historyModule, () => ({ withoutOldHistory: (object) => withoutHistory(object)! }));
+    assertEquals(await afterMissedWrite(), ["new", "old"]);
+  },
+);
 
 Deno.test("a deleted key stays deleted if a delayed attempt of an old write is stored as a hint during a tombstone collection", () =>
   onStage({ nodes: 5, cores: { collector: { everyMs: 500 } } }, async (stage) => {

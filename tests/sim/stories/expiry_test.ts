@@ -2,14 +2,15 @@
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import * as expirerModule from "../../../actors/repair/expirer.ts";
 
 const YEARS = 10 * 365 * 86_400_000;
 const TTL = { ttlMs: 20_000 };
 
-function onCluster(task: (cluster: Cluster) => Promise<void>, cores: NodeCores = {}): Promise<void> {
+function onCluster(task: (cluster: Cluster) => Promise<void>): Promise<void> {
   return (async () => {
-    await using cluster = await Cluster.inProcess({ seed: 5, nodes: 3, cores });
+    await using cluster = await Cluster.inProcess({ seed: 5, nodes: 3 });
     await cluster.run(async () => {
       await cluster.sleep(3_000); // until the members agree on the time
       await task(cluster);
@@ -100,17 +101,20 @@ Deno.test("expiry: a replica that was away while a value expired does not bring 
     for (const siblings of await held(cluster, "k")) assertMatch(siblings, /^tombstone(,tombstone)*$/);
   }));
 
-Deno.test("planted bug: expired values are deleted without a causal context, so the replicas keep them", async () => {
-  const all = (_: unknown, __: unknown) => new Uint8Array(0);
-  await assertRejects(() =>
-    onCluster(async (cluster) => {
-      const client = await cluster.connect();
-      await client.put("k", "v", TTL);
-      await cluster.sleep(40_000);
-      assertEquals(await held(cluster, "k"), ["tombstone", "tombstone", "tombstone"]);
-    }, { expirer: { contextOf: all } })
-  );
-});
+testWithSubstitutes(
+  "planted bug: expired values are deleted without a causal context, so the replicas keep them",
+  async () => {
+    substitute(expirerModule, () => ({ confirmExpiry: () => new Uint8Array(0) }));
+    await assertRejects(() =>
+      onCluster(async (cluster) => {
+        const client = await cluster.connect();
+        await client.put("k", "v", TTL);
+        await cluster.sleep(40_000);
+        assertEquals(await held(cluster, "k"), ["tombstone", "tombstone", "tombstone"]);
+      })
+    );
+  },
+);
 
 Deno.test("expiry: after a restart, values with a time to live are accepted once the members agree on the time", async () => {
   await using cluster = await Cluster.inProcess({ seed: 6, nodes: 3 });

@@ -13,10 +13,13 @@ import {
   fail,
 } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import type { Change } from "../../../storage/engine/engine.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../engines.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
 
 /** The hints and the store both use the lsm engine. */
 const ON_LSM = { storage: { engine: "lsm" } } as const;
@@ -172,8 +175,8 @@ Deno.test("with one owner down, a sloppy write reaches the other two owners, and
   }));
 
 /** Stand-ins create two versions of a key, and deliver the first one before they create the second. */
-function createAgain(cores: NodeCores = {}): Promise<void> {
-  return onStage({ nodes: NODES, node: ON_LSM, cores }, async (stage) => {
+function createAgain(): Promise<void> {
+  return onStage({ nodes: NODES, node: ON_LSM }, async (stage) => {
     const { cluster, until } = stage;
     const { primaries, strangers } = await cast(stage);
     const client = await cluster.connect({ to: strangers });
@@ -190,8 +193,13 @@ function createAgain(cores: NodeCores = {}): Promise<void> {
 Deno.test("if stand-ins take a write, hand it off, and then take another write without a context to the same key, both values are kept", () =>
   createAgain());
 
-Deno.test("planted bug: a hint store reuses its version-vector id after a handoff, and a write is lost", () =>
-  assertCaught(createAgain({ hintStore: { mustRenew: () => false } })));
+testWithSubstitutes(
+  "planted bug: a hint store reuses its version-vector id after a handoff, and a write is lost",
+  () => {
+    substitute(hintStoreModule, () => ({ mustRenew: () => false }));
+    return assertCaught(createAgain());
+  },
+);
 
 Deno.test("planted bug: hints go to the wrong owner, and the right one lacks the write", () => {
   const chooseRecipients: typeof HANDOFF_CORE.chooseRecipients = (ring, partition, target) => {
@@ -231,19 +239,17 @@ async function powerCuts(cores: NodeCores = {}): Promise<void> {
 Deno.test("an acknowledged hint survives a power cut", () => powerCuts());
 
 Deno.test("planted bug: hints are acknowledged before they are durable, and a power cut loses them", () => {
-  const openHints: typeof NODE_MEMORY_CORE.openHints = (engine, options) =>
-    NODE_MEMORY_CORE.openHints(engine, { ...options, sync: { intervalMs: 60_000 } });
-  return assertCaught(powerCuts({ memory: { openHints } }));
+  const openHints: typeof openEngine = (engine, options) =>
+    openEngine(engine, { ...options, sync: { intervalMs: 60_000 } });
+  return assertCaught(powerCuts(opening("hints", openHints)));
 });
 
 const ROOM = 400;
 
 /** Write more hints than the hint stores have room for. */
 function fill(cores: NodeCores = {}): Promise<void> {
-  const hasRoom: NonNullable<NodeCores["hintStore"]>["hasRoom"] = ({ totalBytes, addedBytes }) =>
-    totalBytes + addedBytes <= ROOM;
   return onStage(
-    { nodes: NODES, node: ON_LSM, cores: { hintStore: { hasRoom }, ...cores } },
+    { nodes: NODES, node: ON_LSM, cores: { tuning: { hintBytes: ROOM }, ...cores } },
     async (stage) => {
       const { cluster, until } = stage;
       const { primaries, strangers } = await cast(stage);
@@ -278,8 +284,8 @@ function fill(cores: NodeCores = {}): Promise<void> {
 Deno.test("FAULTS 58: a full hint store refuses new hints, and never drops old ones", () => fill());
 
 Deno.test("planted bug: a full hint store drops its oldest hints, and acknowledged writes are lost", () => {
-  const openHints: typeof NODE_MEMORY_CORE.openHints = async (name, options) => {
-    const engine = await NODE_MEMORY_CORE.openHints(name, options);
+  const openHints: typeof openEngine = async (name, options) => {
+    const engine = await openEngine(name, options);
     const kept: Change[] = [];
     return new Proxy(engine, {
       get(target, property) {
@@ -295,7 +301,7 @@ Deno.test("planted bug: a full hint store drops its oldest hints, and acknowledg
       },
     });
   };
-  return assertCaught(fill({ memory: { openHints } }));
+  return assertCaught(fill(opening("hints", openHints)));
 });
 
 Deno.test("FAULTS 59: late, duplicated and reordered hints do no harm, even if actors crash on both sides", () =>

@@ -5,7 +5,7 @@ import { flagsFor } from "../../../actors/admin/advice.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import { planOf } from "../plans/plan.ts";
-import { dropsEarly } from "../planted/rings.ts";
+import { dropEarly } from "../planted/rings.ts";
 import { simulate } from "../scenario.ts";
 import { machine, onStage } from "../stage.ts";
 import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
@@ -233,9 +233,7 @@ Deno.test("after a partition has moved, reads ignore hints for its old owners if
 const PLANTED: Readonly<Record<string, () => NodeCores | void>> = {
   "a new owner reports a copy that it does not have": () => ({ refiller: { sourcesOf: () => [] } }),
   "a put asks only the old owners": forgetOtherOwners,
-  "an old owner drops its copy before the new owner has one": () => ({
-    replicaStore: { mayDrop: dropsEarly },
-  }),
+  "an old owner drops its copy before the new owner has one": dropEarly,
 };
 
 /** Reads need only one answer. So if an owner lacks a write, a read soon shows it. */

@@ -1,6 +1,5 @@
 /** Two of three owners acknowledge a write. After several faults, a node must not drop the last copy. */
 
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { REFILLER_CORE } from "../../../actors/repair/refiller.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -9,6 +8,8 @@ import { isAtRest } from "./under_load.ts";
 import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
 import { REBALANCER_CORE } from "../../../actors/membership/rebalancer.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../engines.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
 
@@ -111,8 +112,8 @@ Deno.test("after a partition has moved, its old owner keeps its copy until the n
 Deno.test("no write is lost if one owner has restored its lost data, and another owner's records become corrupt while a new member copies them", () => {
   const { cores, waiting, holdUp, goOn } = slowTransfers();
   const rotten = new Set<string>();
-  const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...how) => {
-    const engine = await NODE_MEMORY_CORE.openEngine(...how);
+  const openData: typeof openEngine = async (...how) => {
+    const engine = await openEngine(...how);
     const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
     const read = (key: Uint8Array, record: Uint8Array) =>
       rotten.has(new TextDecoder().decode(key)) ? record.slice(0, -1) : record;
@@ -133,7 +134,7 @@ Deno.test("no write is lost if one owner has restored its lost data, and another
     nodes: 3,
     machines: 4,
     node: { storage: { persist: false } },
-    cores: (index) => ({ ...cores(index), ...index === 1 && { memory: { openEngine } } }),
+    cores: (index) => ({ ...cores(index), ...index === 1 && opening("data", openData) }),
   }, async (stage) => {
     const { cluster, until } = stage;
     const client = await cluster.connect({ to: [0] });

@@ -8,6 +8,8 @@ import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import { onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import * as hintUsageModule from "../../../actors/replica_store/hint_usage.ts";
 
 const NODES = 4;
 /** Each key has one replica. While that replica is down, the only copy of a new write is a hint at its stand-in. */
@@ -94,17 +96,20 @@ async function stuck(
   });
 }
 
-Deno.test("if no other member has room for a leaving member's hints, it leaves after delivering them", () => {
-  let isFull = false;
-  const cores: NodeCores = { hintStore: { hasRoom: () => !isFull && (isFull = true) } };
-  return stuck(cores, async ({ cluster, until }, { owner, guide }) => {
-    await cluster.start(owner);
-    await until(() => isAtRest(guide, NODES - 1));
-    await until(() =>
-      guide.get("k", { sloppy: false }).then((read) => read.texts().join() === "v", () => false)
-    );
-  });
-});
+testWithSubstitutes(
+  "if no other member has room for a leaving member's hints, it leaves after delivering them",
+  () => {
+    let isFull = false;
+    substitute(hintUsageModule, () => ({ hasRoom: () => !isFull && (isFull = true) }));
+    return stuck({}, async ({ cluster, until }, { owner, guide }) => {
+      await cluster.start(owner);
+      await until(() => isAtRest(guide, NODES - 1));
+      await until(() =>
+        guide.get("k", { sloppy: false }).then((read) => read.texts().join() === "v", () => false)
+      );
+    });
+  },
+);
 
 Deno.test("a leave waits while background work is paused on the leaving member, and `status` names it", () =>
   stuck({}, async ({ cluster, until }, { keeper, guide }) => {

@@ -1,7 +1,6 @@
 /** The keys of a whole cluster are listed, whatever happens to its nodes. */
 
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
@@ -9,6 +8,8 @@ import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 import * as keyPages from "../../../actors/coordinator/key_pages.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { fetchOneVersion } from "../planted/types.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening } from "../engines.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {
   const keys = await Array.fromAsync(client.keys({ prefix }), decodeUtf8);
@@ -210,8 +211,8 @@ testWithSubstitutes(
 
 Deno.test("listing: no item is missing if a replica's record is damaged after the replica has listed its key", () => {
   let isDamaged = false;
-  const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...how) => {
-    const engine = await NODE_MEMORY_CORE.openEngine(...how);
+  const openData: typeof openEngine = async (...how) => {
+    const engine = await openEngine(...how);
     const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
     const damaged = (record: Uint8Array) => isDamaged ? record.slice(0, -1) : record;
     engine.get = (...where) => {
@@ -224,7 +225,7 @@ Deno.test("listing: no item is missing if a replica's record is damaged after th
     };
     return engine;
   };
-  const cores = (index: number) => index === 0 ? { memory: { openEngine } } : {};
+  const cores = (index: number) => index === 0 ? opening("data", openData) : {};
   return onStage({ nodes: 3, cores }, async (stage) => {
     assertEquals(await listDuring(stage, () => isDamaged = true), ["book"]);
   });

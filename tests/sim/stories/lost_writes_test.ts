@@ -1,22 +1,20 @@
 /** Writes that are re-sent, or made while most owners are away, succeed and are not lost. */
 
-import { createVersion } from "../../../actors/dynamo/object/object.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
-import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import type { Cores } from "../small_nodes.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { opening, watchVersions } from "../engines.ts";
 
 Deno.test("FAULTS 77: a re-sent set stays, although it replaces the write that replaced its first attempt", () => {
   let onCreated = () => {};
-  const watched: typeof createVersion = (local, write) => {
-    onCreated();
-    return createVersion(local, write);
-  };
-  const cores: Cores = (index) => index === 0 ? { replicaStore: { createVersion: watched } } : {};
+  const watched: typeof openEngine = async (...which) =>
+    watchVersions(await openEngine(...which), "data", () => onCreated());
+  const cores: Cores = (index) => index === 0 ? opening("data", watched) : {};
   return onStage({ nodes: 3, cores }, async ({ cluster, world, sleep }) => {
     // The setter knows only node 0 at first. It finds the others in the list of members.
     const name = "setter";
@@ -44,8 +42,8 @@ Deno.test("FAULTS 77: a re-sent set stays, although it replaces the write that r
 
 Deno.test("FAULTS 75: a value of 100 bytes takes under 260 bytes after 1,000 overwrites through three nodes", () => {
   let largest = 0;
-  const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...which) => {
-    const engine = await NODE_MEMORY_CORE.openEngine(...which);
+  const openData: typeof openEngine = async (...which) => {
+    const engine = await openEngine(...which);
     return withChanges(engine, {
       write(changes) {
         for (const { key, record } of changes) {
@@ -55,7 +53,7 @@ Deno.test("FAULTS 75: a value of 100 bytes takes under 260 bytes after 1,000 ove
       },
     });
   };
-  return onStage({ nodes: 3, cores: { memory: { openEngine } } }, async ({ cluster }) => {
+  return onStage({ nodes: 3, cores: opening("data", openData) }, async ({ cluster }) => {
     const clients = await Promise.all(others(3).map((index) => cluster.connect({ to: [index] })));
     for (let n = 0; n < 1_000; n++) await clients[n % 3]!.set("key", `${n}`.padEnd(100), { w: 3 });
     assert(largest > 100 && largest < 260, `${largest} bytes`);
