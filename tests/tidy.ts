@@ -347,12 +347,11 @@ const PLACES = new RegExp(
 /** Lines that are too long, mark unfinished work, or name a place that exists only on one machine. */
 export function textProblems(path: string, text: string): TidyProblem[] {
   const problems: TidyProblem[] = [];
-  text.split("\n").forEach((line, index) => {
+  text.split("\n").forEach((line, index, lines) => {
     const at = `${path}:${index + 1}`;
-    if (
-      path.endsWith(".ts") && [...line].length > LINE_WIDTH &&
-      !/^\s*(Deno\.)?test(WithSubstitutes)?\(/.test(line)
-    ) {
+    const isTitle = /^\s*(Deno\.)?test(WithSubstitutes)?\(/.test(line) ||
+      lines[index - 1]?.trim() === "testWithSubstitutes("; // `deno fmt` may put the title on its own line
+    if (path.endsWith(".ts") && [...line].length > LINE_WIDTH && !isTitle) {
       problems.push(`${at}: ${[...line].length} columns, more than ${LINE_WIDTH}`);
     }
     const mark = MARKS.exec(line);
