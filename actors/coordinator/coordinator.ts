@@ -87,8 +87,17 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
 
 type UnderWay = GetOperation | PutOperation | DeliveryOperation;
 
-/** The state of the actor `coordinator`. The requests under way call its public methods. */
-export class Coordinator {
+/** The part of the coordinator that a get or put under way uses. */
+export interface OperationHost {
+  readonly nodes: PeerTable;
+  /** Sends the outcome of a request to its sender. Called once for each request. */
+  answer(request: GetOperation | PutOperation, outcome: GetOutcome | PutOutcome): void;
+  /** Gives a request a new number (`ticket`). Late answers of replicas carry the old number, and are ignored. */
+  renew(request: GetOperation | PutOperation): void;
+}
+
+/** The state of the actor `coordinator`. */
+class Coordinator implements OperationHost {
   readonly nodes: PeerTable;
   readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
   /** A cached reference to the actor that sent the last answered request. Most requests come from the same actor. */
@@ -252,7 +261,6 @@ export class Coordinator {
     }
   }
 
-  /** Sends the outcome of a request to its sender. Called once for each request. */
   answer(request: GetOperation | PutOperation, outcome: GetOutcome | PutOutcome): void {
     this.options.budget.observe(this.nodes.now() - request.begunAt);
     this.#send(request.request, outcome);
@@ -272,7 +280,6 @@ export class Coordinator {
     this.#receiver.tell("answer", { ticket, outcome });
   }
 
-  /** Gives a request a new number (`ticket`). Late answers of replicas carry the old number, and are ignored. */
   renew(request: GetOperation | PutOperation): void {
     this.#underWay.delete(request.ticket);
     request.ticket = this.#nextTicket++;

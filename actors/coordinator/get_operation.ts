@@ -9,7 +9,7 @@ import { shownValues } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
 import { causalContextOf } from "../dynamo/object/object.ts";
 import { isItemKey } from "../dynamo/object/stored_key.ts";
-import type { Coordinator, CoordinatorOptions } from "./coordinator.ts";
+import type { CoordinatorOptions, OperationHost } from "./coordinator.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import type { GetOutcome, GetRequest } from "../messages/coordinator_protocol.ts";
@@ -41,7 +41,7 @@ export class GetOperation {
     readonly request: GetRequest,
     readonly requestOptions: KeyReadOptions,
     public ticket: number,
-    readonly coordinator: Pick<Coordinator, "nodes" | "answer">,
+    readonly coordinator: OperationHost,
     readonly options: Pick<CoordinatorOptions, "budget" | "conflicts" | "wallMs">,
   ) {
     this.begunAt = coordinator.nodes.now();

@@ -32,7 +32,7 @@ import { covers, descends } from "../dynamo/object/version_vector.ts";
 import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import { Attempts, CLIENT_STEP, NODE_STEP } from "../dynamo/quorum/attempts.ts";
-import type { Coordinator } from "./coordinator.ts";
+import type { OperationHost } from "./coordinator.ts";
 import { Creation, isCutOff, leaseMs, nextCoordinator } from "./creation.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 import type { PeerTable } from "./peer_table.ts";
@@ -106,7 +106,7 @@ export class PutOperation {
     public request: PutRequest,
     readonly requestOptions: PutOperationOptions,
     public ticket: number,
-    readonly coordinator: Pick<Coordinator, "nodes" | "renew" | "answer">,
+    readonly coordinator: OperationHost,
   ) {
     this.nodes = coordinator.nodes;
     this.begunAt = this.nodes.now();

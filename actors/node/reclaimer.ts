@@ -7,7 +7,7 @@
  */
 
 import type { Engine, Pace, ReclaimOptions } from "../../storage/engine/engine.ts";
-import type { Budget } from "../runtime/budget.ts";
+import type { Budget, Throttle } from "../runtime/budget.ts";
 import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 
@@ -35,7 +35,7 @@ export function storePace(budget: Budget, reserve: Reserve): Pace {
 }
 
 /** Returns the expirer's share of the budget for background work. It sets no limit while writes wait for disk space. */
-export function expiryBudget(budget: Budget, reserve: Reserve, clock: Clock): Pick<Budget, "spend"> {
+export function expiryBudget(budget: Budget, reserve: Reserve, clock: Clock): Throttle {
   return {
     spend(sizeBytes) {
       if (reserve.needsSpace) return Promise.resolve();

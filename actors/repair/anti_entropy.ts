@@ -18,7 +18,7 @@ import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Budget } from "../runtime/budget.ts";
+import type { Throttle } from "../runtime/budget.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
 import { askForRoots, between, exchange, isEqual } from "./exchange.ts";
 import type { AntiEntropyProtocol, PartitionHealth, RepairStatus } from "../messages/repair_protocol.ts";
@@ -37,7 +37,7 @@ function choosePartners(ring: Ring, partition: number, node: NodeId): readonly N
 export interface AntiEntropyOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
-  readonly budget: Pick<Budget, "spend">;
+  readonly budget: Throttle;
   readonly core: typeof ANTI_ENTROPY_CORE;
 }
 

@@ -30,7 +30,7 @@ import {
 import { equalBytes, toHex } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import type { Body, Reply } from "../runtime/messages.ts";
-import type { Budget } from "../runtime/budget.ts";
+import type { Throttle } from "../runtime/budget.ts";
 import {
   type Difference,
   differences,
@@ -78,7 +78,7 @@ export async function askForRoots(
 export function between(
   context: Pick<NodeContext, "ref" | "environment">,
   owner: NodeId,
-  budget: Pick<Budget, "spend">,
+  budget: Throttle,
 ): Pick<ExchangeOptions, "mine" | "theirs" | "pause" | "spend"> {
   const sideOf = (node: NodeId | null): Side => {
     const store = storeOf(context, node);

@@ -17,7 +17,7 @@ import type { ExpiredKey } from "../messages/store_protocol.ts";
 import { CoordinatorClient } from "../kv/coordinator_client.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Budget } from "../runtime/budget.ts";
+import type { Throttle } from "../runtime/budget.ts";
 import type { ExpirerProtocol } from "../messages/repair_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
@@ -38,7 +38,7 @@ export interface ExpirerOptions {
   readonly ring: () => Ring;
   /** The cluster's time: the median of the members' wall clocks (`cluster_clock.ts`). Null while it is unknown. */
   readonly wallMs: () => number | null;
-  readonly budget: Pick<Budget, "spend">;
+  readonly budget: Throttle;
 }
 
 const LOOK_MS = 1_000;

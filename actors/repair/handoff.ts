@@ -19,7 +19,7 @@
 
 import { standInsOf } from "../dynamo/ring/preference_list.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { Budget } from "../runtime/budget.ts";
+import type { Throttle } from "../runtime/budget.ts";
 import { isGone, isStaying } from "../dynamo/ring/moves.ts";
 import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
@@ -64,7 +64,7 @@ function costOf(hints: readonly Hint[]): number {
 export interface HandoffOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
-  readonly budget: Pick<Budget, "spend">;
+  readonly budget: Throttle;
   readonly core: typeof HANDOFF_CORE;
 }
 

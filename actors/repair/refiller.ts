@@ -29,7 +29,7 @@ import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Budget } from "../runtime/budget.ts";
+import type { Throttle } from "../runtime/budget.ts";
 import { askForRoots, between, exchange, isEqual, lacksMost } from "./exchange.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { RefillerProtocol } from "../messages/repair_protocol.ts";
@@ -39,7 +39,7 @@ export const REFILLER_CORE = { sourcesOf, exchange, chooseRecovery, hasKeptAll }
 
 export interface RefillerOptions {
   readonly node: NodeId;
-  readonly budget: Pick<Budget, "spend">;
+  readonly budget: Throttle;
   readonly core: typeof REFILLER_CORE;
 }
 

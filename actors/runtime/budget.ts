@@ -39,7 +39,13 @@ interface Waiting {
   go(): void;
 }
 
-export class Budget {
+/** The part of a {@link Budget} that background work uses. */
+export interface Throttle {
+  /** Resolves when this many bytes may be transferred. */
+  spend(sizeBytes: number): Promise<void>;
+}
+
+export class Budget implements Throttle {
   readonly #latencies = new LatencyWindow();
   readonly #waiting: Waiting[] = [];
   #settings: BudgetSettings = { mostBytesPerS: null, isPaused: false };
@@ -60,7 +66,6 @@ export class Budget {
     this.#latencies.observe(elapsedMs, this.clock.now());
   }
 
-  /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void> {
     return new Promise((go) => this.#enqueue({ sizeBytes, go }));
   }
