@@ -4,12 +4,13 @@
  * A copy is **incomplete** if it may lack acknowledged writes (`actors/dynamo/recovery/incomplete.ts`). It accepts
  * writes, and is refilled from the other owners. A copy is **outdated** if it may hold values that were deleted since
  * (`actors/dynamo/recovery/outdated.ts`). It accepts no writes, and the store sends nothing from it, until the refiller
- * replaces it or accepts it as it is.
+ * replaces it or accepts it as it is. `actors/dynamo/recovery/copy_states.ts` lists all states and what they allow.
  *
  * Whenever the store may have lost versions that it created, it takes a new id in version vectors (its writer id).
  * Otherwise it might use the same version number twice (`object.ts`, "The gap rule").
  */
 
+import { allows, type CopyOperation, type CopyState, type CopyStates } from "../dynamo/recovery/copy_states.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
 import { sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
@@ -27,7 +28,7 @@ import type { NodeContext } from "../messages/directory.ts";
 const LOSS_ID_BYTES = 8;
 const DROP_RETRY_MS = 10_000;
 
-export class Partitions {
+export class Partitions implements CopyStates {
   readonly ownership: Ownership;
   readonly incomplete: IncompletePartitions;
   readonly outdated: OutdatedCopies;
@@ -73,33 +74,40 @@ export class Partitions {
     else if (missing !== "nothing") this.incomplete.loseAll();
   }
 
-  /** Whether the store refuses writes to a partition for now, because they could bring deleted values back. */
-  isBarred(partition: number): boolean {
-    return this.outdated.has(partition) || !this.options.trust.now.mayTake;
+  isIn(state: CopyState, partition: number): boolean {
+    switch (state) {
+      case "awaited":
+        return this.incomplete.lacks(partition) && !this.incomplete.has(partition);
+      case "incomplete":
+        return this.incomplete.has(partition);
+      case "writesBlocked":
+        return this.writesBlocked;
+      case "poisoned":
+        return this.objects.groups.isPoisoned;
+      case "roundsUnknown":
+        return !this.options.trust.now.mayTake;
+      case "unconfirmed":
+        return !this.options.trust.now.isConfirmed;
+      case "outdated":
+        return this.outdated.has(partition);
+    }
   }
 
-  /** Whether the store may send a partition's objects to other nodes. False if they may include deleted values. */
-  maySend(partition: number): boolean {
-    return !this.outdated.has(partition) && this.options.trust.now.isConfirmed;
-  }
-
-  /** Whether an answer from this node's copy counts towards R, the number of replicas that a read needs. */
-  isSure(partition: number): boolean {
-    return !this.objects.groups.isPoisoned && !this.incomplete.has(partition) && !this.writesBlocked &&
-      this.options.trust.now.isConfirmed;
+  /** Whether the states of this node's copy of a partition allow an operation. */
+  may(operation: CopyOperation, partition: number): boolean {
+    return allows(this, operation, partition);
   }
 
   /** Whether another owner may compare its copy of a partition with this node's copy (anti-entropy). */
   mayCompare(place: Placement): boolean {
-    return !this.ownership.isMisplaced(place) && this.maySend(place.partition);
+    return !this.ownership.isMisplaced(place) && this.may("send", place.partition);
   }
 
-  /** Whether this node's copy of a partition is complete and up to date, so that its tombstones can be collected. */
-  isSound({ partition, epoch }: Placement): boolean {
+  /** Whether the tombstones of a partition may be collected: the ring is at rest, and this node's copy is healthy. */
+  mayCollect({ partition, epoch }: Placement): boolean {
     const { ring } = this.ownership;
     const isAtRest = ring.epoch === epoch && ring.change === null && this.ownership.has(partition);
-    const isComplete = !this.incomplete.lacks(partition) && !this.isBarred(partition);
-    return isAtRest && isComplete && !this.objects.groups.isPoisoned && !this.writesBlocked;
+    return isAtRest && this.may("collect", partition);
   }
 
   /** The position of this node among the owners of a partition; -1 if this node is not an owner. */

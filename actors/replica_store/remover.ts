@@ -32,7 +32,7 @@ export interface RemoverParts {
   readonly index: Pick<UpkeepKeys, "tombstones" | "histories"> & {
     readonly trees: Pick<Trees, "onCommit" | "doubt">;
   };
-  readonly partitions: Pick<Partitions, "positionIn" | "isSound" | "onDamaged">;
+  readonly partitions: Pick<Partitions, "positionIn" | "mayCollect" | "onDamaged">;
 }
 
 /** A record with tombstones or other removable metadata. If the record is damaged, `object` and `hash` are null. */
@@ -65,7 +65,7 @@ export class Remover {
    */
   async hashes(placement: Placement, keys: readonly Uint8Array[], withHistories = false): Promise<Hashes> {
     const { objects, partitions } = this.parts;
-    if (!partitions.isSound(placement) || objects.isClosed) return NO_HASHES;
+    if (!partitions.mayCollect(placement) || objects.isClosed) return NO_HASHES;
     const hashes: (Uint8Array | null)[] = [];
     const histories: (ObsoleteMetadata | null)[] = [];
     let room = withHistories ? HISTORY_ENTRIES : 0;
@@ -82,7 +82,7 @@ export class Remover {
     } catch {
       return NO_HASHES;
     }
-    return partitions.isSound(placement)
+    return partitions.mayCollect(placement)
       ? { ok: true, hashes, ...(withHistories && { histories }) }
       : NO_HASHES;
   }
@@ -90,7 +90,7 @@ export class Remover {
   /** Removes tombstones and metadata about replaced writes. Returns how many objects were removed or shortened. */
   async remove({ partition, epoch, keys }: Removal): Promise<{ removed: number }> {
     const { objects, index: { trees, tombstones, histories }, partitions } = this.parts;
-    if (!partitions.isSound({ partition, epoch })) return { removed: 0 };
+    if (!partitions.mayCollect({ partition, epoch })) return { removed: 0 };
     const gone: { key: Uint8Array; found: RemovableRecord; left: StoredObject | null }[] = [];
     for (const { key, hash, history } of keys) {
       const found = this.#find(partition, key);

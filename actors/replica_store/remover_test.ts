@@ -58,7 +58,7 @@ async function open(
     index: { tombstones, histories, trees },
     partitions: {
       positionIn: () => 0,
-      isSound: () => true,
+      mayCollect: () => true,
       onDamaged: (partition) => Promise.resolve(told.push(`partition ${partition} is damaged`) > 0),
       ...more,
     },
@@ -94,17 +94,17 @@ Deno.test("tombstone remover: if a record is damaged, a request for its hash is 
 });
 
 Deno.test("tombstone remover: it returns the hashes of tombstones only if these are durable and the copy is not damaged", async () => {
-  type Given = { engine: Engine; records: Records; copy: { isSound: boolean } };
+  type Given = { engine: Engine; records: Records; copy: { mayCollect: boolean } };
   const troubles: Readonly<Record<string, (given: Given) => unknown>> = {
     "the disk fails": ({ engine }) =>
       Object.assign(engine, { sync: () => Promise.reject(new EngineError("io", "no")) }),
     "something is lost meanwhile": ({ engine, copy }) =>
-      Object.assign(engine, { sync: () => Promise.resolve(copy.isSound = false) }),
+      Object.assign(engine, { sync: () => Promise.resolve(copy.mayCollect = false) }),
     "the store is closed": ({ records }) => records.isClosed = true,
   };
   for (const [what, happen] of Object.entries(troubles)) {
-    const copy = { isSound: true };
-    const { remover, engine, records } = await open({ a: TOMBSTONE }, { isSound: () => copy.isSound });
+    const copy = { mayCollect: true };
+    const { remover, engine, records } = await open({ a: TOMBSTONE }, { mayCollect: () => copy.mayCollect });
     happen({ engine, records, copy });
     assertEquals(await remover.hashes(HERE, [encodeUtf8("a")]), { ok: false, hashes: [] }, what);
   }
@@ -158,7 +158,7 @@ Deno.test("tombstone remover: it prunes the metadata of an often overwritten key
 });
 
 Deno.test("tombstone remover: it removes nothing from a copy that may be incomplete or outdated", async () => {
-  const { remover, engine } = await open({ a: TOMBSTONE }, { isSound: () => false });
+  const { remover, engine } = await open({ a: TOMBSTONE }, { mayCollect: () => false });
   assertEquals(await remover.remove({ ...HERE, keys: [removableOf("a")] }), { removed: 0 });
   assertEquals(engine.get(0, encodeUtf8("a")), TOMBSTONE);
 });

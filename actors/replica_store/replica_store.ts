@@ -73,7 +73,7 @@ class ReplicaStore {
       clock: context.environment.clock,
       ring: () => partitions.ownership.ring,
       writesBlocked: () => partitions.writesBlocked,
-      isBarred: (partition) => partitions.isBarred(partition),
+      isBarred: (partition) => !partitions.may("write", partition),
       isMisplaced: (placement) => partitions.ownership.isMisplaced(placement),
       onDamaged: (partition) => partitions.onDamaged(partition),
     });
@@ -151,7 +151,7 @@ class ReplicaStore {
           : NO_OBJECTS,
       treeMerge: (body) => {
         const mayMerge = () =>
-          !groups.isPoisoned && partitions.mayCompare(body) && !partitions.isBarred(body.partition) &&
+          !partitions.ownership.isMisplaced(body) && partitions.may("merge", body.partition) &&
           !isStale(body.gcRound, gcRounds.sealed);
         return mayMerge() ? this.#merger.merge(body.partition, body.entries, mayMerge) : "refused";
       },
@@ -202,7 +202,7 @@ class ReplicaStore {
     if (objects.isClosed) return null;
     // Skip partitions that refuse writes now, because deleting an expired key is a write (simulator seed 1801300491).
     const positionIn = (partition: number) =>
-      partitions.isBarred(partition) ? -1 : partitions.positionIn(partition);
+      partitions.may("write", partition) ? partitions.positionIn(partition) : -1;
     try {
       return await this.#index.expiry.step(partitions.ownership.ring.partitions, nowMs, positionIn);
     } catch (error) {
@@ -246,9 +246,9 @@ class ReplicaStore {
   }
 
   #answer(partition: number, object: EncodedObject | null): ReadAnswer {
-    if (!this.#partitions.maySend(partition)) return { ok: false, code: "incomplete", object: null };
+    if (!this.#partitions.may("send", partition)) return { ok: false, code: "incomplete", object: null };
     const gcRound = this.options.gcRounds.announced;
-    if (!this.#partitions.isSure(partition)) return { ok: false, code: "incomplete", object, gcRound };
+    if (!this.#partitions.may("read", partition)) return { ok: false, code: "incomplete", object, gcRound };
     return { ok: true, object, gcRound };
   }
 
@@ -281,7 +281,7 @@ class ReplicaStore {
     const objects = this.#objects;
     const refusal = this.#misplaced(body) ??
       (isStale(body.gcRound, gcRounds.sealed) ? { code: "collected" } : null) ??
-      (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
+      (this.#partitions.may("write", body.partition) ? null : { code: "unavailable" });
     // Fast path: do not decode an object with a single plain value (`simple.ts`). Exception: the object's version
     // vector has a higher counter for this store than the store has issued. The slow path handles that case.
     const isFastPath = refusal === null && isSimple(body.object, longHistory) &&

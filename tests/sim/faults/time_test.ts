@@ -303,12 +303,14 @@ for (const [what, fallAsleep] of Object.entries(ASLEEP)) {
   });
 
   Deno.test(`FAULTS 35: planted bug: a member that ${what} during a vote on the ring answers reads with outdated values`, async () => {
-    const { isSure } = Partitions.prototype;
-    Partitions.prototype.isSure = () => true;
+    const { may } = Partitions.prototype;
+    Partitions.prototype.may = function (operation, partition) {
+      return operation === "read" || may.call(this, operation, partition);
+    };
     try {
       assert((await missedByTheSleeper(fallAsleep)).missed > 0);
     } finally {
-      Partitions.prototype.isSure = isSure;
+      Partitions.prototype.may = may;
     }
   });
 }
