@@ -167,7 +167,11 @@ Deno.test("imports respect the layers, form no cycle between folders and keep pu
 Deno.test("a program that imports the client alone loads no node, no storage engine and no simulator", () => {
   const loaded = loadedBy(denoJson.exports["./client"]);
   assert(loaded.includes("net/client/router.ts"), "the modules of the client are listed");
-  const small = ["deno-std/msgpack/encode.js", "deno-std/text/levenshtein_distance.js"];
+  const small = [
+    "deno-std/assert/assert.js",
+    "deno-std/msgpack/encode.js",
+    "deno-std/text/levenshtein_distance.js",
+  ];
   const isForeign = (path: string) =>
     /^(storage\/(?!util|env)|actors\/(simulated|node|replica_store)\/|net\/(server|cluster|native|http))/
       .test(path) ||
@@ -180,6 +184,7 @@ Deno.test("`denamo help` and `denamo version` load no client, no node and no lar
   const isPackage = (path: string) => /^(node|npm):/.test(path);
   const help = loadedBy("cli/commands.ts"); // has the flags of all commands
   assertEquals(help.filter(isPackage).map(shorten).sort(), [
+    "deno-std/assert/assert.js",
     "deno-std/cli/parse_args.js",
     "deno-std/fmt/bytes.js",
     "deno-std/msgpack/encode.js",
@@ -193,6 +198,7 @@ Deno.test("`denamo help` and `denamo version` load no client, no node and no lar
 
 /** The packages of the standard library that do a job in the product: the file that does it, and the call it makes. */
 const STANDARD_JOBS = [
+  ["assert/assert.js", "storage/util/assert.ts", "stdAssert"],
   ["cli/parse_args.js", "cli/common/flags.ts", "parseArgs"],
   ["msgpack/encode.js", "storage/util/msgpack.ts", "encode"],
   ["crypto/timing_safe_equal.js", "actors/kv/context_seal.ts", "timingSafeEqual"],
@@ -200,13 +206,13 @@ const STANDARD_JOBS = [
   ["crypto/timing_safe_equal.js", "storage/env/real/passwords.ts", "timingSafeEqual"],
 ] as const;
 
-Deno.test("the standard library splits command lines, encodes control messages and compares secrets", () => {
+Deno.test("the standard library asserts, splits command lines, encodes control messages and compares secrets", () => {
   for (const [module, path, call] of STANDARD_JOBS) {
     const [name] = Object.entries(denoJson.imports).find(([, to]) => to.endsWith(`/${module}`)) ?? [];
     assert(name?.startsWith("@std/"), `the import map lacks ${module}`);
     assertMatch(
       read(path),
-      new RegExp(`^import \\{ ${call} \\} from "${name}";$`, "m"),
+      new RegExp(`^import \\{ (\\w+ as )?${call} \\} from "${name}";$`, "m"),
       `${path} must import ${name}`,
     );
     assertMatch(read(path), new RegExp(`^[^*/\\n]*[ (]${call}\\(`, "m"), `${path} must call ${call}`);

@@ -12,6 +12,7 @@ import {
   type Acceptor,
   type AcceptReply,
   type AcceptRequest,
+  assertVoteKept,
   createAcceptor,
   learnRing,
   onAccept,
@@ -167,6 +168,7 @@ class RingManager {
   async #remember(vote: Acceptor): Promise<boolean> {
     if (vote === this.#vote) return true;
     const before = this.#vote;
+    assertVoteKept(before, vote);
     if (!await this.#save(vote)) return false;
     this.#vote = vote;
     this.options.onCurrent(this.#current());

@@ -28,14 +28,17 @@ const RETRY_BACKOFF = { minMs: 50, maxMs: Infinity };
 /** In each Paxos phase, the proposer stops retrying an unreachable member after this time. */
 const REACH_MS = 1_000;
 
-/** Runs one Paxos ballot on a proposed next ring. The new ballot is higher than `above`, the highest one seen. */
+/**
+ * Runs one Paxos ballot on a proposed next ring. The new ballot is higher than `above`, the highest one seen. Rejects
+ * only after a bug, such as a failed assertion, so that the calling actor crashes.
+ */
 export function propose(
   context: VoteContext,
   input: Omit<ProposalInput, "ballot">,
   above: Ballot | null,
 ): Promise<ProposalOutcome> {
   const proposal = new Proposal({ ...input, ballot: ballotAbove(context.environment.random, above) });
-  const { promise, resolve } = Promise.withResolvers<ProposalOutcome>();
+  const { promise, resolve, reject } = Promise.withResolvers<ProposalOutcome>();
   const managers = input.ring.members.map(({ id }) => ({
     id,
     manager: context.ref({ node: id, actor: "ring_manager" }),
@@ -56,12 +59,12 @@ export function propose(
       resolve(step.outcome);
     } else if (step.kind === "accept") {
       askAll("accept", step.request, (...reply) => proposal.onAcceptReply(...reply))
-        .then(() => take(proposal.giveUp()));
+        .then(() => take(proposal.giveUp())).catch(reject);
     }
   };
   // If every member has replied or timed out and phase 2 has still not begun, give up this ballot.
   askAll("prepare", proposal.request, (...reply) => proposal.onPrepareReply(...reply))
-    .then(() => proposal.isAccepting || take(proposal.giveUp()));
+    .then(() => proposal.isAccepting || take(proposal.giveUp())).catch(reject);
   return promise;
 }
 

@@ -6,6 +6,7 @@
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import {
   after,
+  assertDoubtsKept,
   decideTrust,
   isChecked,
   type Trust,
@@ -45,7 +46,9 @@ export class JournalTrustKeeper implements TrustKeeper {
    */
   note(event: TrustEvent, alongside: readonly Fact[] = []): Promise<void> {
     const before = this.#evidence;
-    const next = this.#evidence = after(before, event);
+    const next = after(before, event);
+    assertDoubtsKept(before, next, event);
+    this.#evidence = next;
     if (next !== before) this.now = decideTrust(next);
     const isSame = next.remembersVotes === before.remembersVotes && next.missing === before.missing &&
       next.outdated === before.outdated && next.rounds === before.rounds && alongside.length === 0;

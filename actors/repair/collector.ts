@@ -39,6 +39,7 @@
  * handles old copies in a restored directory or a damaged store.
  */
 
+import { assert } from "../../storage/util/assert.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import { type Hashes, NO_HASHES, type RemovableKey } from "../messages/removal_protocol.ts";
@@ -137,6 +138,7 @@ class Collector {
     const count = [...reports.values()].reduce((sum, { listed }) => sum + listed, 0);
     if (count === 0) return "there is nothing to collect";
     const round = nextRound(reports.values());
+    assert([...reports.values()].every(({ announced }) => announced < round), "a GC round is used twice");
     const stepOf = (id: NodeId): GcStep => ({
       round,
       epoch: ring.epoch,
@@ -148,6 +150,7 @@ class Collector {
       const taking = new Map([...reports].filter(([id]) => answers.get(id)?.ok === true));
       this.#waitedFor = core.waitedFor(ring, taking);
       if (this.#waitedFor.length > 0) throw new RoundAborted(`not all members completed the step "${kind}"`);
+      assert(taking.size === ring.members.length, "tombstone collection goes on without a member");
     };
     const { clock } = this.context.environment;
     this.#says = `waiting ${

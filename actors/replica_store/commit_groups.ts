@@ -8,6 +8,7 @@
  * because then the earlier records are durable, too.
  */
 
+import { isFailedAssertion } from "../../storage/util/assert.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import type { Log } from "../../storage/env/environment.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
@@ -59,6 +60,8 @@ export class CommitGroups {
     readonly engine: Pick<Engine, "write">,
     readonly log: Log,
     readonly acknowledge: (waiters: readonly Waiter[], answer: WriteAnswer) => void,
+    /** Crashes the store's actor, after an assertion has failed in the engine. */
+    readonly crash: (error: unknown) => void,
     readonly space?: Space,
   ) {}
 
@@ -80,6 +83,7 @@ export class CommitGroups {
       durable = this.engine.write([{ partition, key, record }]);
     } catch (error) {
       this.space?.release(sizeBytes);
+      if (isFailedAssertion(error)) throw error;
       const isOverloaded = error instanceof EngineError && error.code === "overloaded";
       if (!isOverloaded) this.log.warn("the engine refused a write", { error: String(error) });
       return isOverloaded ? "overloaded" : "unavailable";
@@ -125,6 +129,7 @@ export class CommitGroups {
       this.isPoisoned ||= error instanceof EngineError && error.code === "poisoned";
       this.log.error("writes could not be made durable", { error: String(error) });
       settle(IN_DOUBT);
+      if (isFailedAssertion(error)) this.crash(error);
     });
     return group;
   }

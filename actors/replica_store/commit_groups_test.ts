@@ -1,6 +1,6 @@
 import { EngineError } from "../../storage/engine/engine.ts";
 import { fake } from "../runtime/testing/fake.ts";
-import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { CommitGroups } from "./commit_groups.ts";
 
 const KEY = Uint8Array.of(1);
@@ -14,7 +14,7 @@ function open() {
   const groups = new CommitGroups(engine, fake().environment.log, (waiters, answer) => {
     const outcome = answer.ok ? "ok" : answer.definite ? "refused" : "in doubt";
     heard.push(...waiters.map(({ ticket }) => `${ticket} ${outcome}`));
-  });
+  }, () => heard.push("crash"));
   return {
     heard,
     groups,
@@ -64,8 +64,25 @@ Deno.test("group commit: if the storage engine refuses a write, that is logged, 
       throw new EngineError(code, "no");
     };
     const { environment: { log }, lines } = fake();
-    const groups = new CommitGroups({ write }, log, () => {});
+    const groups = new CommitGroups({ write }, log, () => {}, () => {});
     return [groups.write(0, KEY, RECORD, { ticket: 1, from: "n" }), lines.length];
   };
   assertEquals([refusing("overloaded"), refusing("full")], [["overloaded", 0], ["unavailable", 1]]);
+});
+
+Deno.test("commit groups: an assertion that has failed in the engine crashes the store; a failed sync does not", async () => {
+  const { heard, write, settle } = open();
+  const refusal = new EngineError("poisoned", "poisoned");
+  write(1);
+  await settle(refusal);
+  assertEquals(heard, ["1 in doubt"]);
+  refusal.cause = assertThrows(() => assert(false));
+  write(2);
+  await settle(refusal);
+  assertEquals(heard, ["1 in doubt", "2 in doubt", "crash"]);
+  const refuse = () => {
+    throw refusal;
+  };
+  const groups = new CommitGroups({ write: refuse }, fake().environment.log, () => {}, () => {});
+  assertThrows(() => groups.write(0, KEY, RECORD, { ticket: 3, from: "n" }), EngineError);
 });

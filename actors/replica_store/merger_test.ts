@@ -119,7 +119,7 @@ Deno.test("refill: fetched objects are merged one by one, until one of them cann
   ) => {
     const { engine } = await TestSide.open();
     const { environment: { log } } = fake();
-    const groups = new CommitGroups(engine, log, () => {});
+    const groups = new CommitGroups(engine, log, () => {}, () => {});
     const records = new Records(engine, log);
     const objects = Object.assign(records, { groups, renewIfAhead: () => given.isAhead === true });
     const stored: string[] = [];

@@ -33,13 +33,19 @@ export class ObjectStore extends Records {
   constructor(
     readonly node: NodeId,
     engine: Engine,
-    readonly context: Pick<NodeContext, "environment" | "log" | "ref">,
+    readonly context: Pick<NodeContext, "environment" | "log" | "ref" | "crash">,
     space?: Space,
   ) {
     const { log, environment: { random } } = context;
     super(engine, log);
     this.dots = new Dots(() => newWriterId(random));
-    this.groups = new CommitGroups(engine, log, (...group) => this.#answerGroup(...group), space);
+    this.groups = new CommitGroups(
+      engine,
+      log,
+      (...group) => this.#answerGroup(...group),
+      context.crash,
+      space,
+    );
   }
 
   /** Why the store refuses new values: the engine's reason, or a full disk. Null while the store accepts them. */

@@ -10,7 +10,13 @@
  * Otherwise it might use the same version number twice (`object.ts`, "The gap rule").
  */
 
-import { allows, type CopyOperation, type CopyState, type CopyStates } from "../dynamo/recovery/copy_states.ts";
+import { assert } from "../../storage/util/assert.ts";
+import {
+  allows,
+  type CopyOperation,
+  type CopyState,
+  type CopyStates,
+} from "../dynamo/recovery/copy_states.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
 import { sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
@@ -190,6 +196,7 @@ export class Partitions implements CopyStates {
       !this.#dropping.has(partition) && mayDrop(this.ownership.ring, partition, node)
     );
     if (others.length === 0) return;
+    assert(!others.some((partition) => this.ownership.has(partition)), "an old or new owner drops its copy");
     dots.renew();
     for (const partition of others) void this.#drop(partition);
     log.info("dropping partitions that this node no longer owns", { partitions: others.length });

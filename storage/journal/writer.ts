@@ -15,9 +15,13 @@
  *   this data (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020). So the writer is poisoned:
  *   it writes and acknowledges nothing more. The next process copies all readable records (`open.ts`).
  *
+ * The write loop runs outside of any actor. So a failed assertion poisons the writer, and becomes the `cause` of its
+ * refusal. A store that gets this refusal crashes, and opens its engine again.
+ *
  * @module
  */
 
+import { assert, isFailedAssertion } from "../util/assert.ts";
 import { DiskError, type DiskFile, type Timer } from "../env/environment.ts";
 import { LIMITS } from "../util/limits.ts";
 import { EngineError, isTransient } from "../engine/engine.ts";
@@ -194,11 +198,13 @@ export class Writer {
   }
 
   /** Refuse all further appends, and reject the promises of all batches that are not written yet. */
-  poison(detail: string): void {
+  poison(detail: string, cause?: unknown): void {
     if (this.refusal?.code === "poisoned") return;
     const { log, directory } = this.#options;
     log.error("the journal refuses all writes until the process restarts", { directory, detail });
-    this.#refuse(new EngineError("poisoned", `poisoned: ${detail}`));
+    const refusal = new EngineError("poisoned", `poisoned: ${detail}`);
+    if (isFailedAssertion(cause)) refusal.cause = cause;
+    this.#refuse(refusal);
     this.#queue = [];
   }
 
@@ -248,6 +254,11 @@ export class Writer {
         if (batch.segment !== this.#written) await this.#nextSegment(batch.segment);
         if (this.refusal?.code === "poisoned") break;
         if (batch.records > 0) {
+          assert(
+            batch.buffer.start === this.#writtenEnd,
+            "a batch is written at another offset than its own",
+          );
+          assert(batch.durable <= this.#durableEnd, "a record claims that unsynced records are durable");
           this.#unsynced = true;
           this.#writtenEnd = this.#writeWhole(batch.buffer);
         }
@@ -260,9 +271,13 @@ export class Writer {
       this.#queuedBytes -= batch.buffer.end - batch.buffer.start;
       this.#slab = batch.buffer.release();
       try {
-        if (batch.mustSync || this.#options.sync === "always") await this.#sync();
-        else this.#syncLater();
-      } catch {
+        if (batch.mustSync || this.#options.sync === "always") {
+          await this.#sync();
+          const isDurable = batch.records === 0 || batch.buffer.end <= this.#durableEnd;
+          assert(isDurable, "a batch is acknowledged before it is durable");
+        } else this.#syncLater();
+      } catch (error) {
+        this.poison(String(error), error);
         batch.settled.reject(this.refusal!);
         break;
       }
@@ -327,6 +342,7 @@ export class Writer {
 
   /** Begin the next segment. First sync the current one, so that a crash can affect only the newest segment. */
   async #nextSegment(segment: NewSegment): Promise<void> {
+    assert(segment.number === this.#written.number + 1, "the journal skips a segment");
     this.#unsynced = true; // the end record of the current segment may not be synced yet
     await this.#sync();
     const { disk, directory } = this.#options;
@@ -349,7 +365,7 @@ export class Writer {
 
   #onWriteFailed(error: unknown): void {
     const refusal = asWriteError(error);
-    if (!isTransient(refusal)) return this.poison(String(error));
+    if (!isTransient(refusal)) return this.poison(String(error), error);
     const { log, clock, directory } = this.#options;
     if (!this.refusal) log.error("the journal refuses writes now", { directory, reason: refusal.message });
     this.#refuse(refusal);

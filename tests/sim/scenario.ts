@@ -3,6 +3,7 @@
  * is read from all replicas, through every node. The checkers judge what clients saw, and the final state.
  */
 
+import { ASSERTION_FAILED } from "../../storage/util/assert.ts";
 import { TWO_RINGS } from "../../actors/membership/gossiper.ts";
 import { VOTED } from "../../actors/membership/rebalancer.ts";
 import { CRASHED } from "../../actors/runtime/cell.ts";
@@ -175,11 +176,15 @@ function evidenceOf(
 }
 
 /**
- * The violations that a log line proves. Either an actor crashed without a fault, which the checkers cannot see
- * because its supervisor restarts it. Or one vote chose two rings.
+ * The violations that a log line proves. An assertion failed, or an actor crashed without a fault: the checkers cannot
+ * see this, because a supervisor restarts the actor. Or one vote chose two rings.
  */
 function convictedBy({ at, node, message, fields }: LogLine): Violation[] {
   const say = (checker: string, what: string) => [{ checker, detail: `${at.toFixed(1)} ${node}: ${what}` }];
+  const failed = Object.values(fields).find((field) =>
+    typeof field === "string" && field.includes(ASSERTION_FAILED)
+  );
+  if (failed !== undefined) return say(ASSERTION_FAILED, `${fields["actor"] ?? message}: ${failed}`);
   if (message === CRASHED && fields["error"] !== "a test made this actor crash") {
     return say("an actor crashed by itself", `${fields["actor"]}: ${fields["error"]}`);
   }

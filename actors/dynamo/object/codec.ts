@@ -12,6 +12,7 @@
  * share a buffer (`storage/util/slab.ts`).
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import { ByteReader } from "../../../storage/util/byte_reader.ts";
 import { putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -58,8 +59,16 @@ export function encodeObject(object: StoredObject): EncodedObject {
   }
   at = putU32(bytes, at, siblings.length);
   let writerIndex = 0;
+  let lastCounter = 0;
   for (const sibling of siblings) {
-    while (vector[writerIndex]!.writerId !== sibling.dot.writerId) writerIndex++;
+    const { writerId, counter } = sibling.dot;
+    for (; writerIndex < vector.length && vector[writerIndex]!.writerId !== writerId; writerIndex++) {
+      lastCounter = 0;
+    }
+    // `decodeObject` would refuse such an object, so the key would be unreadable on every replica that stores it.
+    assert(counter <= (vector[writerIndex]?.counter ?? 0), "the version vector does not cover a sibling");
+    assert(counter > lastCounter, "the siblings are not sorted, or two have the same dot");
+    lastCounter = counter;
     at = putSibling(bytes, at, sibling, writerIndex);
   }
   return bytes;

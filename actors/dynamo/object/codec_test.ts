@@ -180,9 +180,14 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
   refused(encodeObject(object({}, [two[0]!, two[0]!])), "the entries of the version vector are not sorted");
   const [sibling] = object().siblings;
   const of = (...siblings: Sibling[]) => encodeObject({ vector: two, siblings });
-  refused(of(sibling!, sibling!), "siblings out of order");
+  // The encoder asserts the order, so these bytes are put together from the encodings of single siblings.
+  const headBytes = of().length;
+  const pair = (...both: Sibling[]) =>
+    concatBytes(of().with(headBytes - 1, 2), ...both.map((one) => of(one).subarray(headBytes)));
+  refused(pair(sibling!, sibling!), "siblings out of order");
   const earlier = { ...sibling!, dot: { writerId: A, counter: 1 } };
-  refused(of(sibling!, earlier), "siblings out of order");
+  refused(pair(sibling!, earlier), "siblings out of order");
+  assertEquals(pair(earlier, sibling!), of(earlier, sibling!));
   assertEquals(decodeObject(of(earlier, sibling!)).siblings, [earlier, sibling!]);
   refused(concatBytes(encodeObject(object()), Uint8Array.of(0)), "1 bytes too many");
 });

@@ -4,6 +4,7 @@
  * become equal in whatever order they exchange their objects (`tests/models/` checks this).
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import { compareDots, covers, descends, join } from "./version_vector.ts";
 import { isAbandoned, type Sibling, type StoredObject } from "./object.ts";
 import { longerCopy } from "./tally.ts";
@@ -12,6 +13,7 @@ import { longerCopy } from "./tally.ts";
 export function merge(a: StoredObject, b: StoredObject): StoredObject {
   if (a === b) return a;
   const vector = join(a.vector, b.vector);
+  assert(descends(vector, a.vector) && descends(vector, b.vector), "a merge forgets versions");
   // A sibling stays if both sides hold it, or if the other side has never heard of it.
   const siblings: Sibling[] = b.siblings.filter(({ dot }) => !covers(a.vector, dot));
   for (const mine of a.siblings) {

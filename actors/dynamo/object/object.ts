@@ -43,6 +43,7 @@
  * losing writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import {
@@ -223,6 +224,8 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   }
   const { dot } = named;
   const vector = withDot(count === null ? known : held.vector, dot);
+  assert(!covers(held.vector, dot), "a new version has a dot that the object already knows");
+  assert(descends(vector, held.vector), "a write makes the object forget versions");
   const seen: CausalContext = write.own === undefined
     ? { vector: write.context }
     : { vector: write.context, own: write.own };

@@ -14,6 +14,7 @@
  * - A node that may have been started from an old copy of its directory accepts no objects.
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import type { NodeId } from "../object/ids.ts";
 import type { TrustKeeper } from "./trust.ts";
 
@@ -51,6 +52,15 @@ export const NO_ROUNDS: Rounds = { announced: 0, closed: 0, sealed: 0 };
  */
 export function isStale(gcRound: number, sealed: number): boolean {
   return gcRound < sealed;
+}
+
+function isOrdered({ announced, closed, sealed }: Rounds): boolean {
+  return sealed <= closed && closed <= announced;
+}
+
+/** Asserts that a step keeps the order of the numbers. `before` may come from the disk, so it proves no bug. */
+function assertOrderKept(before: Rounds, after: Rounds): void {
+  assert(isOrdered(after) || !isOrdered(before), "the steps of tombstone collection are out of order");
 }
 
 export class GcRounds {
@@ -146,13 +156,19 @@ export class GcRounds {
   #becomeSure(reports: readonly RoundsReport[]): void {
     this.forgetReports();
     const sealed = Math.max(0, ...reports.map((one) => one.sealed));
-    this.#adopt({ announced: Math.max(0, ...reports.map((one) => one.announced)), closed: sealed, sealed });
+    this.#adopt({
+      announced: Math.max(sealed, ...reports.map((one) => one.announced)),
+      closed: sealed,
+      sealed,
+    });
     void this.options.trust.note({ kind: "learnedRounds" });
   }
 
   /** Raises this node's tombstone collection round numbers at once, and saves them in the background. */
   #adopt(rounds: Rounds): void {
+    const before = this.#rounds;
     this.#raise(rounds);
+    assertOrderKept(before, this.#rounds);
     this.options.save(this.#rounds).catch(() => {}); // if this fails, members report them again after a restart
   }
 
@@ -166,8 +182,10 @@ export class GcRounds {
 
   async #advance(isNext: boolean, rounds: Partial<Rounds>): Promise<boolean> {
     if (!isNext) return false;
+    const next = { ...this.#rounds, ...rounds };
+    assertOrderKept(this.#rounds, next);
     try {
-      await this.options.save({ ...this.#rounds, ...rounds });
+      await this.options.save(next);
     } catch {
       return false;
     }

@@ -21,6 +21,7 @@
  * Trust}.
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import type { Damage } from "../../../storage/engine/engine.ts";
 import type { NodeId } from "../object/ids.ts";
 
@@ -175,6 +176,21 @@ export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
     case "outdated":
       return isStoreBehind ? known : { ...known, outdated: event.partitions };
   }
+}
+
+/** Asserts that a doubt about the data directory ends only by the event that removes its reason. */
+export function assertDoubtsKept(known: SavedTrust, next: SavedTrust, { kind }: TrustEvent): void {
+  const regainsVote = !known.remembersVotes && next.remembersVotes;
+  assert(!regainsVote || kind === "voteRestored", "a node votes again without an operator");
+  const regainsRounds = known.rounds !== "sure" && next.rounds === "sure";
+  assert(!regainsRounds || kind === "learnedRounds", "a node is sure of GC rounds that it has not learned");
+  if (kind === "storeChecked") return;
+  const regainsWrites = known.missing !== "nothing" && next.missing === "nothing";
+  assert(!regainsWrites || kind === "refilled", "a store counts as complete without a refill");
+  assert(
+    known.outdated !== "all" || next.outdated === "all",
+    "an older copy is used before the store has checked it",
+  );
 }
 
 /** Decides from the evidence whether the node may vote on rings, serve data and accept objects. */

@@ -38,6 +38,7 @@
  * lowered: until the moves are over, a write needs W acknowledgements although a `gone` owner gives none.
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import type { NodeId } from "../object/ids.ts";
 import type { Refusal } from "./refusal.ts";
 import { applyUpdates, type Member, type Motion, ownersOf, type Ring, type RingChange } from "./ring.ts";
@@ -67,6 +68,7 @@ export function beginChange(
   next: Ring,
   transition: Pick<RingChange, "joining" | "leaving" | "gone" | "updates">,
 ): Ring {
+  assert(ring.change === null, "a membership change begins while another one is under way");
   const members = [...ring.members, ...next.members.filter(({ id }) => !has(ring.members, id))]
     .sort((a, b) => a.id < b.id ? -1 : 1);
   const before = translated(ring, members);
@@ -235,7 +237,9 @@ export function giveUp(ring: Ring, id: NodeId): Ring | null {
 function without(ring: Ring, gone: NodeId | null): Ring {
   if (gone === null) return ring;
   const members = ring.members.filter(({ id }) => id !== gone);
-  return { ...ring, members, owners: translated(ring, members), removed: [...ring.removed, gone].sort() };
+  const owners = translated(ring, members);
+  assert(owners.every((list) => !list.includes(-1)), "a member is removed while it owns a partition");
+  return { ...ring, members, owners, removed: [...ring.removed, gone].sort() };
 }
 
 /** Returns the owners of each partition of a ring, as indexes into another member list, `into`. */

@@ -38,6 +38,7 @@
  * If the cluster holds data, partitions must move, by a sequence of rings without fences: see `moves.ts`.
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import type { NodeId } from "../object/ids.ts";
 import { toHex } from "../../../storage/util/bytes.ts";
 import type { Random } from "../../../storage/env/environment.ts";
@@ -201,6 +202,17 @@ export function onAccept(
     acceptor: { ...acceptor, promised: ballot, accepted: { ballot, ring } },
     reply: { kind: "accepted", ballot },
   };
+}
+
+/** Asserts that a member keeps its word when its state changes from `before` to `after`. */
+export function assertVoteKept(before: Acceptor, after: Acceptor): void {
+  if (before.ring.clusterId !== after.ring.clusterId) return; // the node joins a cluster
+  assert(after.ring.epoch >= before.ring.epoch, "a member goes back to an older ring");
+  if (after.ring.epoch > before.ring.epoch) return; // the vote is over
+  assert(sameRing(before.ring, after.ring), "a member changes its ring within an epoch");
+  assert(compareBallots(after.promised, before.promised) >= 0, "a member takes back a promise");
+  assert(before.accepted === null || after.accepted !== null, "a member forgets the ring that it accepted");
+  assert(before.fenced === null || after.fenced !== null, "a member unblocks writes before the vote is over");
 }
 
 /** Returns why this member refuses the ballot, or null if it may vote. `base` is the epoch of the proposer's ring. */

@@ -2,6 +2,7 @@
  * The proposer's side of a vote: one ballot, from its first request to its outcome. `paxos.ts` explains the algorithm.
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import type { NodeId } from "../object/ids.ts";
 import {
   type AcceptReply,
@@ -68,6 +69,7 @@ export class Proposal {
   #isOver = false;
 
   constructor(readonly input: ProposalInput) {
+    assert(input.next.epoch === input.ring.epoch + 1, "a proposed ring does not have the next epoch");
     this.#members = new Set(input.ring.members.map(({ id }) => id));
     this.request = { ballot: input.ballot, ring: encodeRing(input.ring), fence: input.fence };
   }
@@ -151,6 +153,15 @@ export class Proposal {
   }
 
   #propose(ring: Ring): ProposalStep {
+    assert(this.#value === null, "one ballot proposes two rings");
+    assert(
+      this.#promises.size >= majority(this.input.ring),
+      "a ring is proposed without a majority of promises",
+    );
+    assert(
+      this.#pending === null || this.#pending.ring === ring,
+      "a ballot ignores a ring that may be chosen",
+    );
     this.#value = ring;
     return { kind: "accept", request: { ballot: this.input.ballot, ring: encodeRing(ring) } };
   }

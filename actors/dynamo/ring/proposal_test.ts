@@ -135,7 +135,10 @@ Deno.test("ring proposal: for a member to leave, a majority of the remaining mem
   // In the vote that removes the leaving member, a remaining member counts if it answers, even if it has lost its vote
   // (seed 987002519).
   const leaving = begun(RING, leave);
-  const proposal = proposalOf({ ring: leaving, next: following(RING, leave) });
+  const proposal = proposalOf({
+    ring: leaving,
+    next: { ...following(RING, leave), epoch: leaving.epoch + 1 },
+  });
   assertEquals(promises(proposal, 1, 3).kind, "wait");
   assertEquals(proposal.onPrepareReply(id(2), { kind: "refused", message: "no vote" }).kind, "accept");
 });

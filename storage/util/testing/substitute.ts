@@ -22,6 +22,7 @@
  */
 
 import { createHash } from "node:crypto";
+import * as assertModule from "../assert.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
 
 const ROOT = new URL("../../../", import.meta.url);
@@ -58,9 +59,16 @@ export function testWithSubstitutes(title: string, body: () => unknown): void {
  * @param module the result of `import * as module`
  * @param make gets the exports as they were before. A substitute calls the original through this argument: an imported
  * name already refers to the substitute.
+ * @param options.keepsAssertions by default the assertions of the product are off while a substitute is in place. A
+ * planted bug must be found by the checks of the test, and an assertion would stop it before they see it.
  * @throws {Error} outside of {@link testWithSubstitutes}, and for an export that is declared with `const`
  */
-export function substitute<M extends object>(module: M, make: (honest: M) => Substitutes<M>): void {
+export function substitute<M extends object>(
+  module: M,
+  make: (honest: M) => Substitutes<M>,
+  options: { readonly keepsAssertions?: boolean } = {},
+): void {
+  if (!options.keepsAssertions) turnAssertionsOff();
   const assign = (module as Record<string, Assign | undefined>)[ASSIGN];
   if (assign === undefined) throw new Error("substitute() works only in a test of testWithSubstitutes()");
   const honest = { ...module };
@@ -84,6 +92,11 @@ export function substituteMethod<O, N extends keyof O>(
   const honest = owner[name];
   owner[name] = make(honest);
   undos.push(() => owner[name] = honest);
+}
+
+/** Turns the product's assertions off, like a substitute. Does nothing outside of {@link testWithSubstitutes}. */
+export function turnAssertionsOff(): void {
+  if (ASSIGN in assertModule) substitute(assertModule, () => ({ assert() {} }), { keepsAssertions: true });
 }
 
 /** Puts all original functions back. */

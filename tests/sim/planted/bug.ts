@@ -9,7 +9,7 @@
  * @module
  */
 
-import { removeSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { removeSubstitutes, turnAssertionsOff } from "../../../storage/util/testing/substitute.ts";
 import type { Violation } from "../checkers/checkers.ts";
 import { type Plan, planOf, type PlanOptions } from "../plans/plan.ts";
 import { simulate, type SimulateOptions } from "../scenario.ts";
@@ -112,6 +112,7 @@ function planted({ isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptio
 export async function hunt(bug: Bug, seeds = SEEDS): Promise<Detection | null> {
   const { from = 1 } = bug.plan;
   for (let seed = from; seed < from + seeds; seed++) {
+    turnAssertionsOff(); // the checkers must find the bug, not an assertion
     const { violations: [violation] } = await simulate(planFor(bug, seed), planted(bug, bug.plant() ?? {}))
       .finally(removeSubstitutes);
     if (violation !== undefined) return { seed, checker: violation.checker, violation };
