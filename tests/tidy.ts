@@ -179,6 +179,23 @@ export function uncheckedRefs(path: string, source: string): TidyProblem[] {
   );
 }
 
+/** The folders of the ports at which clients arrive. */
+const PORTS = ["net/native/", "net/redis/", "net/http/"];
+/** These files of the native port serve other nodes, whose coordinators they name. */
+const PEER_FILES = /^net\/native\/peer/;
+/** The names of the actors behind `Kv`, and the modules with which a port could do the work of `Kv` itself. */
+const BEHIND_KV =
+  /"(coordinator|lead|key_lister)"|\/(coordinator\/\w+|kv\/(coordinator_client|context_seal|rights|validate))\.ts"/g;
+
+/** Places where a port passes by the one entry point, `actors/kv/kv.ts`. */
+export function entryPointProblems(path: string, source: string): TidyProblem[] {
+  if (isTest(path) || PEER_FILES.test(path) || !PORTS.some((port) => path.startsWith(port))) return [];
+  return Array.from(
+    source.matchAll(BEHIND_KV),
+    ({ index }) => `${path}:${lineAt(source, index)}: a port must call Kv (actors/kv/kv.ts) for this`,
+  );
+}
+
 const SEAM = "reach it through the Environment (storage/env/environment.ts): ";
 
 /** Names that may not be used, with what to use instead. */

@@ -241,6 +241,21 @@ Deno.test("the directory gives every ref of the product its type", () => {
   assertEquals(tidy.uncheckedRefs("net/a_test.ts", planted), []);
 });
 
+Deno.test("the ports reach the coordinator, the lead and the key lister only through Kv; a planted bypass is caught", () => {
+  none(SOURCES.flatMap((path) => tidy.entryPointProblems(path, read(path))));
+  const planted = [
+    'context.ref("coordinator").tell("put", request);',
+    'context.ref({ node, actor: "lead" });',
+    'context.ref("key_lister");',
+    'import { CoordinatorClient } from "../../actors/kv/coordinator_client.ts";',
+    'import { ContextSeal } from "../../actors/kv/context_seal.ts";',
+    'import { rangeOf } from "../../actors/coordinator/range.ts";',
+  ].join("\n");
+  for (const port of ["native", "redis", "http"]) {
+    assertEquals(tidy.entryPointProblems(`net/${port}/a.ts`, planted).length, 6);
+  }
+});
+
 Deno.test("deno task doc documents every export", () => {
   const paths = Object.values(denoJson.exports).map((path) => path.replace("./", ""));
   assertEquals(denoJson.tasks.doc.command.split(" ").filter((word) => word.endsWith(".ts")), paths);

@@ -5,7 +5,6 @@
  */
 
 import { storedKeyOf } from "../dynamo/object/stored_key.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
 import { cached, periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
 import { admit } from "./admit.ts";
@@ -60,7 +59,6 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
       const seeds = new Seeds(self);
       const reports = new Reports();
       const { clock } = context.environment;
-      const lister = context.ref("key_lister");
       // Ignore a failed request to a local actor, which may be restarting or busy. The next health check retries.
       const watch = () =>
         health.watch().catch((error) => {
@@ -91,8 +89,6 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
           return options.budget.status();
         },
         trace: ({ id }) => context.tracer.spansOf(id),
-        items: (request) => lister.ask("items", request, { timeoutMs: LIMITS.deadlineMs }),
-        keys: (request) => lister.ask("list", request, { timeoutMs: LIMITS.deadlineMs }),
         users: () => options.access.describe(clock.now()),
         changeUser: (change) =>
           context.ref("access").ask("change", change, CHANGE_USER).catch((error) => {

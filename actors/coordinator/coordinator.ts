@@ -189,7 +189,7 @@ class Coordinator implements OperationHost {
     if (forwarded) {
       if (this.#forwarded.get(ticket) === requestId) return;
       this.#forwarded.set(ticket, requestId);
-      // Check the value that another node has sent. The listener has checked the values that come from clients.
+      // Check the value that another node has sent. `Kv` has checked the values that come from clients.
       if (value !== null && crc32c(value) !== received.crc32c) {
         return this.#send(received, refused("bad-request", "the value does not match its CRC-32C"));
       }

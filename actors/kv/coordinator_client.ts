@@ -5,6 +5,7 @@ import type {
   GetOutcome,
   GetRequestOptions,
   OriginProtocol,
+  PutBody,
   PutOutcome,
   PutRequestOptions,
 } from "../messages/coordinator_protocol.ts";
@@ -14,14 +15,14 @@ import { putU16, putU32, toHex } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Ref } from "../runtime/messages.ts";
-import type { Done } from "./coalescer.ts";
-import { PendingRequests } from "./pending_requests.ts";
+import { PendingRequests, type Ticket } from "./pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
 
-export interface SubmitPutOptions extends Omit<PutRequestOptions, "context"> {
-  readonly context?: Uint8Array | null;
-  readonly requestId?: RequestId;
-}
+/** The options of a write. Only the native client chooses the fields of `PutBody`, because it retries its writes. */
+export interface SubmitPutOptions
+  extends
+    Omit<PutRequestOptions, "context">,
+    Partial<Pick<PutBody, "context" | "requestId" | "crc32c" | "attempt" | "createBy" | "isImport">> {}
 
 /** How all requests of one {@link CoordinatorClient} are made. */
 export interface PortOptions {
@@ -29,6 +30,11 @@ export interface PortOptions {
   readonly isPatient?: boolean;
   /** Whether only owners count for a quorum, and a write fails instead of being re-sent when it is in doubt. */
   readonly isStrict?: boolean;
+  /**
+   * Whether the clients manage their writes, as the native client does: every write brings its request id, and the
+   * client orders its writes of a key. The node then makes no request ids, and queues no writes.
+   */
+  readonly clientsManageWrites?: boolean;
 }
 
 /** The parts of an actor's context that {@link CoordinatorClient} uses. */
@@ -46,57 +52,59 @@ export class CoordinatorClient {
     const { random } = context.environment;
     this.#coordinator = context.ref("coordinator");
     this.#tickets = new PendingRequests(random);
-    this.#id.set(newRequestPrefix(random));
+    if (!manner.clientsManageWrites) this.#id.set(newRequestPrefix(random));
   }
 
   /** Read a key. Never rejects. */
   get(key: Uint8Array, options: GetRequestOptions = {}): Promise<GetOutcome> {
-    return new Promise((done) => this.submitGet(key, options, done));
+    const deadline = this.deadlineOf(options);
+    return new Promise((answer) => this.submitGet(key, options, { deadline, isWrite: false, answer }));
   }
 
   /** Write a key, or delete it if `value` is null. Never rejects. */
   put(key: Uint8Array, value: Uint8Array | null, options: SubmitPutOptions): Promise<PutOutcome> {
-    return new Promise((done) => this.submitPut(key, value, options, done));
-  }
-
-  /** Like `get`, but faster, because it needs no promise. */
-  submitGet(key: Uint8Array, options: GetRequestOptions, done: Done<GetOutcome>): void {
-    const { isPatient = false, isStrict } = this.manner;
-    const { r = 0, patient = isPatient } = options;
-    const sloppy = isStrict ? false : options.sloppy;
-    const { self: { address: origin }, tracer } = this.context;
     const deadline = this.deadlineOf(options);
-    const ticket = this.#open(deadline, false, done);
-    const read = {
-      key,
-      r,
-      sloppy,
-      patient,
-      origin,
-      ticket,
-      deadline,
-      trace: options.trace ?? tracer.begin(),
-    };
-    const result = this.#coordinator.tell("get", read);
-    if (result !== "sent") this.#tickets.refuse(ticket, result);
+    return new Promise((answer) =>
+      this.submitPut(key, value, options.context ?? null, options, { deadline, isWrite: true, answer })
+    );
   }
 
-  /** Like `put`, but faster, because it needs no promise. */
+  /** Like `get`, but needs no promise. The ticket has the deadline, and gets the outcome. */
+  submitGet(key: Uint8Array, options: GetRequestOptions, ticket: Ticket<GetOutcome>): void {
+    const { isPatient = false, isStrict } = this.manner;
+    const trace = ticket.trace ?? options.trace ?? this.context.tracer.begin();
+    const number = this.#tickets.open(ticket);
+    const result = this.#coordinator.tell("get", {
+      key,
+      r: options.r ?? 0,
+      sloppy: isStrict ? false : options.sloppy,
+      patient: options.patient ?? isPatient,
+      origin: this.context.self.address,
+      ticket: number,
+      deadline: ticket.deadline,
+      trace,
+      client: trace && ticket.client,
+    });
+    if (result !== "sent") this.#tickets.refuse(number, result);
+  }
+
+  /** Like `put`, but needs no promise. It sends `context`, which has no seal, in place of `options.context`. */
   submitPut(
     key: Uint8Array,
     value: Uint8Array | null,
+    context: Uint8Array | null,
     options: SubmitPutOptions,
-    done: Done<PutOutcome>,
-    deadline: number = this.deadlineOf(options),
+    ticket: Ticket,
   ): void {
     const { isPatient = false, isStrict = false } = this.manner;
-    const ticket = this.#open(deadline, true, done);
+    const trace = ticket.trace ?? options.trace ?? this.context.tracer.begin();
+    const number = this.#tickets.open(ticket);
     // The fields are listed one by one, because `...options` takes several times as long.
     const result = this.#coordinator.tell("put", {
       key,
       value,
-      crc32c: value === null ? 0 : crc32c(value),
-      context: options.context ?? null,
+      crc32c: options.crc32c ?? (value === null ? 0 : crc32c(value)),
+      context,
       w: options.w ?? 0,
       sloppy: isStrict ? false : options.sloppy,
       isOnce: isStrict,
@@ -110,13 +118,17 @@ export class CoordinatorClient {
       afterMs: options.afterMs,
       readMs: options.readMs,
       requestId: options.requestId ?? this.requestId(),
-      forwarded: false,
+      attempt: options.attempt,
+      createBy: options.createBy,
+      isImport: options.isImport,
+      forwarded: false, // only coordinators forward writes, whatever a client has sent
       origin: this.context.self.address,
-      ticket,
-      deadline,
-      trace: options.trace ?? this.context.tracer.begin(),
+      ticket: number,
+      deadline: ticket.deadline,
+      trace,
+      client: trace && ticket.client,
     });
-    if (result !== "sent") this.#tickets.refuse(ticket, result);
+    if (result !== "sent") this.#tickets.refuse(number, result);
   }
 
   /** The deadline of a request that begins now, on the local monotonic clock. */
@@ -140,11 +152,5 @@ export class CoordinatorClient {
 
   sweep(): void {
     this.#tickets.sweep(this.context.environment.clock.now());
-  }
-
-  /** Registers a new request, and returns the number (ticket) by which the coordinator's answer will refer to it. */
-  #open(deadline: number, isWrite: boolean, done: Done<never>): number {
-    const waiter = { answer: (_: unknown, outcome: GetOutcome | PutOutcome) => done(outcome as never) };
-    return this.#tickets.open({ waiter, number: 0, deadline, sizeBytes: 0, isWrite });
   }
 }

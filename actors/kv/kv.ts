@@ -1,6 +1,8 @@
 /**
- * Checks the requests of clients at the Redis port and the HTTP port, sends them to the coordinator, and returns their
- * outcomes. The native port has faster code of its own (`net/native/client_session.ts`).
+ * The entry point of all three ports: native, Redis and HTTP. A port parses its protocol, calls {@link Kv}, and formats
+ * the outcome. Everything else happens here, once: Kv refuses requests while the node stops, validates them, checks the
+ * user's rights, opens and seals contexts, begins traces, and counts the outcomes. Only Kv sends the requests of
+ * clients to the coordinator, the lead and the key lister; `tests/tidy_test.ts` checks that no port does.
  *
  * A client's key can have items, such as the fields of a hash. Each item is stored under a key of its own. So
  * {@link Kv.get} and the methods for writes take a stored key: `storedKeyOf(key)` stands for the client's key
@@ -13,6 +15,7 @@ import {
   definitely,
   type GetOutcome,
   type GetRequestOptions,
+  type OriginProtocol,
   type PutOutcome,
   type PutRequestOptions,
 } from "../messages/coordinator_protocol.ts";
@@ -23,7 +26,7 @@ import {
   type PortOptions,
   type SubmitPutOptions,
 } from "./coordinator_client.ts";
-import type { AtomicChange, Expiry } from "../messages/change.ts";
+import type { AtomicChange } from "../messages/change.ts";
 import type { AtomicOutcome, LeadProtocol } from "../messages/lead_protocol.ts";
 import { Coalescer, type Done } from "./coalescer.ts";
 import type {
@@ -39,10 +42,14 @@ import { narrowed } from "./rights.ts";
 import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { AskError, type AskKind, type Body, type Ref } from "../runtime/messages.ts";
-import type { OpenSpan, Traced } from "../runtime/tracing.ts";
+import type { Traced } from "../runtime/tracing.ts";
 import type { RequestMetrics } from "./request_metrics.ts";
-import { validateKey, validateValue } from "./validate.ts";
-import type { ContextSeal } from "./context_seal.ts";
+import { validateChecksum, validateKey, validateValue } from "./validate.ts";
+import { ContextSeal } from "./context_seal.ts";
+import type { Ticket } from "./pending_requests.ts";
+import type { NodeContext } from "../messages/directory.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
 
 export type { PutRequestOptions };
 
@@ -53,149 +60,134 @@ export function checkAccess(user: User | null, role: Role, key: Uint8Array): Fai
   return definitely("forbidden", `user ${user.name} may not ${role} this key`);
 }
 
-export function sealedItems(listed: ListedItems | Failure, seal: ContextSeal): ListedItems | Failure {
-  return listed.ok ? { ...listed, items: listed.items.map((item) => seal.sealed(item)) } : listed;
+/** The parts of its actor's context that {@link Kv} uses. */
+export type KvContext = ClientContext & Pick<NodeContext, "crash">;
+
+export interface KvOptions extends PortOptions {
+  /** Returns the keys that seal contexts (`context_seal.ts`). Empty if the cluster has no secret. */
+  readonly sealKeys: () => readonly Uint8Array[];
+  readonly metrics: RequestMetrics;
 }
 
-/** Send a read-modify-write to the actor `lead`, which runs one such change per key at a time. Never rejects. */
-export async function askLead(
-  lead: Ref<LeadProtocol>,
-  change: LeadProtocol["change"][0],
-  span: OpenSpan | undefined,
-): Promise<AtomicOutcome> {
-  try {
-    // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
-    return await lead.ask("change", span ? { ...change, trace: span.trace } : change, {
-      timeoutMs: 2 * change.timeoutMs,
-    });
-  } catch (error) {
-    if (!(error instanceof AskError)) throw error;
-    const { definite } = error;
-    const code = definite ? "unavailable" : "timeout";
-    return { ok: false, code, message: "this node could not make the change", definite };
+/** Gets the outcome of one request. Its `deadline`, if it has one, takes the place of the option `timeoutMs`. */
+export interface Requester<T> extends Partial<Pick<Ticket, "deadline" | "trace" | "client">> {
+  /**
+   * Set this if the client never sees the context of the outcome. The context then gets no seal, which saves a hash.
+   * And a queued write with `replace` may be left out in favour of a later one, whose outcome it gets.
+   */
+  readonly ignoresContext?: boolean;
+  /** Called exactly once. A refusal arrives before the method that took the request has returned. */
+  answer(outcome: T): void;
+}
+
+const NO_OPTIONS = {};
+const NO_BYTES = new Uint8Array(0);
+const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
+const STOPPING = definitely("stopping", "this node is stopping");
+const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or does not come from this cluster");
+
+/** A read or write under way. It counts its outcome, seals the context, and answers the requester. */
+class KvRequest implements Ticket {
+  constructor(
+    readonly seal: ContextSeal,
+    readonly metrics: RequestMetrics,
+    readonly isWrite: boolean,
+    readonly deadline: number,
+    readonly requester: Requester<PutOutcome>,
+  ) {}
+
+  get trace(): Uint8Array | undefined {
+    return this.requester.trace;
+  }
+
+  get client(): string | undefined {
+    return this.requester.client;
+  }
+
+  answer(outcome: PutOutcome): void {
+    const { requester } = this;
+    this.metrics.count(this.isWrite, outcome);
+    requester.answer(outcome.ok && !requester.ignoresContext ? this.seal.sealed(outcome) : outcome);
   }
 }
 
-const NO_OPTIONS: GetRequestOptions = {};
-const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
-export const STOPPING: Failure = definitely("stopping", "this node is stopping");
-export const BAD_CONTEXT: Failure = definitely(
-  "bad-context",
-  "the context is damaged, or does not come from this cluster",
-);
-
-/** Makes requests for clients. The promises never reject: they resolve to a result or a `Failure`. */
+/**
+ * Makes requests for the clients of one port. `user` is null if logins are off. No method throws or rejects: an outcome
+ * is a result or a `Failure`. The port's actor must call `onAnswer`, `abandon` and `sweep`.
+ */
 export class Kv {
   /** The node is stopping, and new requests are refused. */
   isDraining = false;
-  /** Sends requests to the coordinator. The port's actor must pass it all `answer` messages, and call `sweep` on it. */
-  readonly coordinator: CoordinatorClient;
+  readonly #coordinator: CoordinatorClient;
   readonly #lister: Ref<KeyListerProtocol>;
   readonly #lead: Ref<LeadProtocol>;
+  readonly #seal: ContextSeal;
   readonly #reads = new Coalescer<GetOutcome>();
   readonly #writes = new Coalescer<PutOutcome>();
 
-  constructor(
-    readonly context: ClientContext,
-    /** Protects the contexts in answers against forgery, and checks the contexts that clients send back. */
-    readonly seal: ContextSeal,
-    readonly metrics: RequestMetrics,
-    readonly manner: PortOptions = {},
-  ) {
-    this.coordinator = new CoordinatorClient(context, manner);
+  constructor(readonly context: KvContext, readonly options: KvOptions) {
+    this.#coordinator = new CoordinatorClient(context, options);
     this.#lister = context.ref("key_lister");
     this.#lead = context.ref("lead");
+    this.#seal = new ContextSeal(options.sealKeys);
   }
 
-  /** Read a key, and pass the outcome to `done`. Concurrent reads without options (`options`) may share one result. */
-  submitGet(
+  /** Read a key. Concurrent reads of a key without `options` may share one outcome (`coalescer.ts`). */
+  get(
     user: User | null,
     key: Uint8Array,
     options: GetRequestOptions | undefined,
-    done: Done<GetOutcome>,
+    reply: Requester<GetOutcome>,
   ): void {
-    const answer = this.#counting(false, done);
+    const request = this.#begin(false, options ?? NO_OPTIONS, reply);
     const refusal = this.#refusalOf(user, "read", key);
-    if (refusal !== null) answer(refusal);
-    else if (options !== undefined) this.coordinator.submitGet(key, options, answer);
-    else this.#reads.run(key, (done) => this.coordinator.submitGet(key, NO_OPTIONS, done), true, answer);
+    if (refusal !== null) request.answer(refusal);
+    else if (options === undefined) this.#queueGet(key, request);
+    else this.#coordinator.submitGet(key, options, request);
   }
 
-  /** Read a key. The causal context in the answer is signed, so that the client cannot forge it. */
-  async get(user: User | null, key: Uint8Array, options?: GetRequestOptions): Promise<GetOutcome> {
-    const outcome = await new Promise<GetOutcome>((done) => this.submitGet(user, key, options, done));
-    return outcome.ok ? this.seal.sealed(outcome) : outcome;
-  }
-
-  /** Write a key. If `value` is null, the key is deleted. */
-  async put(
+  /** Write a key, or delete it if `value` is null. With `adds`, the outcome has the sum as its value. */
+  put(
     user: User | null,
-    key: Uint8Array,
-    value: Uint8Array | null,
-    options: PutRequestOptions = {},
-  ): Promise<PutOutcome> {
-    const context = options.context && this.seal.open(options.context);
-    const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
-      (context === null ? BAD_CONTEXT : null);
-    const outcome = await new Promise<PutOutcome>((done) => {
-      const answer = this.#counting(true, done);
-      if (refusal !== null) answer(refusal);
-      else if (options.replace) this.#replace(key, value, { ...options, context: null }, false, answer);
-      else this.coordinator.submitPut(key, value, { ...options, context: context ?? null }, answer);
-    });
-    return outcome.ok ? this.seal.sealed(outcome) : outcome;
-  }
-
-  /** Replace all values of a key with `value`. If several such writes to the key are queued, only the last is sent. */
-  replace(
-    user: User | null,
-    key: Uint8Array,
-    value: Uint8Array,
-    expiry: Expiry,
-    done: Done<PutOutcome>,
-  ): void {
-    const answer = this.#counting(true, done);
-    const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value);
-    if (refusal !== null) answer(refusal);
-    else this.#replace(key, value, { replace: true, expiresMs: expiry.expiresMs }, true, answer);
-  }
-
-  #replace(
     key: Uint8Array,
     value: Uint8Array | null,
     options: SubmitPutOptions,
-    mayBeJoined: boolean,
-    answer: Done<PutOutcome>,
+    reply: Requester<PutOutcome>,
   ): void {
-    const deadline = this.coordinator.deadlineOf(options);
-    const send = (done: Done<PutOutcome>) => {
-      if (this.context.environment.clock.now() >= deadline) done(TOO_MANY_WRITES);
-      else this.coordinator.submitPut(key, value, options, done, deadline);
-    };
-    this.#writes.run(key, send, mayBeJoined, answer);
+    const request = this.#begin(true, options, reply);
+    const context = options.context ? this.#seal.open(options.context) : null;
+    const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
+      validateChecksum(value, options.crc32c) ?? (options.context && context === null ? BAD_CONTEXT : null);
+    if (refusal !== null) request.answer(refusal);
+    else if (options.adds) this.#increment(key, value ?? NO_BYTES, request).catch(this.context.crash);
+    else if (options.replace && !this.options.clientsManageWrites) {
+      this.#queuePut(key, value, options, request);
+    } else this.#coordinator.submitPut(key, value, context, options, request);
   }
 
-  /** Returns a function that counts an outcome for the metrics, and passes it to `done`. */
-  #counting<T extends GetOutcome | PutOutcome>(isWrite: boolean, done: Done<T>): Done<T> {
-    return (outcome) => {
-      this.metrics.count(isWrite, outcome);
-      done(outcome);
-    };
+  /** {@link Kv.get} with a promise. */
+  getAsync(user: User | null, key: Uint8Array, options?: GetRequestOptions): Promise<GetOutcome> {
+    return new Promise((answer) => this.get(user, key, options, { answer }));
+  }
+
+  /** {@link Kv.put} with a promise. */
+  putAsync(
+    user: User | null,
+    key: Uint8Array,
+    value: Uint8Array | null,
+    options: PutRequestOptions = NO_OPTIONS,
+  ): Promise<PutOutcome> {
+    return new Promise((answer) => this.put(user, key, value, options, { answer }));
   }
 
   /**
    * Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/coordinator/lead.ts`.
    */
   async change(user: User | null, key: Uint8Array, change: AtomicChange): Promise<AtomicOutcome> {
-    const timeoutMs = LIMITS.defaultDeadlineMs;
-    const { tracer, self } = this.context;
-    const { span } = tracer.follow<Traced>(change.kind, { trace: tracer.begin() });
-    span?.set({ origin: self.address.actor });
     const outcome = this.#refusalOf(user, "write", key) ??
       ("value" in change ? validateValue(change.value) : null) ??
-      await askLead(this.#lead, { key, change, patient: this.manner.isPatient ?? false, timeoutMs }, span);
-    span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
-    this.metrics.count(true, outcome);
+      await this.#askLead(key, change, LIMITS.defaultDeadlineMs);
+    this.options.metrics.count(true, outcome);
     return outcome;
   }
 
@@ -207,13 +199,90 @@ export class Kv {
   }
 
   async items(user: User | null, request: ItemsRequest): Promise<ListedItems | Failure> {
-    const refusal = this.#refusalOf(user, "read", storedKeyOf(request.key));
-    return refusal ?? sealedItems(await this.#askLister("items", request), this.seal);
+    const listed = this.#refusalOf(user, "read", storedKeyOf(request.key)) ??
+      await this.#askLister("items", request);
+    return listed.ok ? { ...listed, items: listed.items.map((item) => this.#seal.sealed(item)) } : listed;
   }
 
   async firstItem(user: User | null, request: FirstItemRequest): Promise<FirstItem | Failure> {
     const refusal = this.#refusalOf(user, "read", storedKeyOf(request.key));
     return refusal ?? await this.#askLister("firstItem", request);
+  }
+
+  /** Handles the coordinator's message `answer`. */
+  onAnswer(answer: OriginProtocol["answer"][0]): void {
+    this.#coordinator.answer(answer);
+  }
+
+  /** Fail all reads and writes under way, because the coordinator has crashed or the port stops. */
+  abandon(): void {
+    this.#coordinator.abandon();
+  }
+
+  /** Fail the reads and writes whose deadline has passed. */
+  sweep(): void {
+    this.#coordinator.sweep();
+  }
+
+  #begin(isWrite: boolean, options: Pick<GetRequestOptions, "timeoutMs">, reply: Requester<PutOutcome>) {
+    const deadline = reply.deadline ?? this.#coordinator.deadlineOf(options);
+    return new KvRequest(this.#seal, this.options.metrics, isWrite, deadline, reply);
+  }
+
+  /** Send a read after the read of the key that is under way. Its time begins when it is sent. */
+  #queueGet(key: Uint8Array, request: KvRequest): void {
+    const send = (answer: Done<GetOutcome>) => {
+      const deadline = this.#coordinator.deadlineOf(NO_OPTIONS);
+      this.#coordinator.submitGet(key, NO_OPTIONS, { deadline, isWrite: false, answer });
+    };
+    this.#reads.run(key, send, true, (outcome) => request.answer(outcome));
+  }
+
+  /** Send a write that replaces all values of a key, after the earlier such writes. */
+  #queuePut(key: Uint8Array, value: Uint8Array | null, options: SubmitPutOptions, request: KvRequest): void {
+    const { deadline, requester: { ignoresContext = false } } = request;
+    const send = (answer: Done<PutOutcome>) => {
+      if (this.context.environment.clock.now() >= deadline) answer(TOO_MANY_WRITES);
+      else this.#coordinator.submitPut(key, value, null, options, { deadline, isWrite: true, answer });
+    };
+    this.#writes.run(key, send, ignoresContext, (outcome) => request.answer(outcome));
+  }
+
+  /** Add the decimal number `amount` to a key. The request is answered like a read of the sum. */
+  async #increment(key: Uint8Array, amount: Uint8Array, request: KvRequest): Promise<void> {
+    const { clock } = this.context.environment;
+    const change = { kind: "increment", amount: decodeUtf8(amount), isWhole: false } as const;
+    const outcome = await this.#askLead(key, change, request.deadline - clock.now(), request);
+    if (!outcome.ok) return request.answer(outcome);
+    const value = outcome.answer!;
+    const sum = { value, crc32c: crc32c(value), writtenMs: Math.trunc(clock.wall()) };
+    request.answer({ ok: true, values: [sum], context: outcome.context });
+  }
+
+  /** Send a read-modify-write to the actor `lead`, which runs one such change per key at a time. */
+  async #askLead(
+    key: Uint8Array,
+    change: AtomicChange,
+    timeoutMs: number,
+    from: Pick<Ticket, "trace" | "client"> = NO_OPTIONS,
+  ): Promise<AtomicOutcome> {
+    const { tracer, self } = this.context;
+    const { span } = tracer.follow<Traced>(change.kind, { trace: from.trace ?? tracer.begin() });
+    span?.set({ origin: self.address.actor, ...(from.client && { client: from.client }) });
+    const body = { key, change, patient: this.options.isPatient ?? false, timeoutMs };
+    let outcome: AtomicOutcome;
+    try {
+      // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
+      const traced = span ? { ...body, trace: span.trace } : body;
+      outcome = await this.#lead.ask("change", traced, { timeoutMs: 2 * timeoutMs });
+    } catch (error) {
+      if (!(error instanceof AskError)) throw error;
+      const { definite } = error;
+      const code = definite ? "unavailable" : "timeout";
+      outcome = { ok: false, code, message: "this node could not make the change", definite };
+    }
+    span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
+    return outcome;
   }
 
   /** Send a request to the actor `key_lister` of this node, and return its answer. Never rejects. */

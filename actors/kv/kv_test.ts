@@ -1,14 +1,12 @@
 import type { PutRequest } from "../messages/coordinator_protocol.ts";
-import type { ClientContext } from "./coordinator_client.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
-import { ContextSeal } from "./context_seal.ts";
 import { RequestMetrics } from "./request_metrics.ts";
-import { Kv } from "./kv.ts";
+import { Kv, type KvContext, type KvOptions } from "./kv.ts";
 
-/** Create the requests of an actor. `sent` are the requests that the coordinator got. */
-function created() {
+/** Create the `Kv` of a port. `sent` are the requests that the coordinator got. */
+function created(options: Partial<KvOptions> = {}) {
   const { environment, clock } = fake();
   const sent: PutRequest[] = [];
   const tell = (_: string, body: PutRequest) => (sent.push(body), "sent");
@@ -17,21 +15,22 @@ function created() {
     self: { address: { node: "n1", actor: "redis_port" } },
     tracer: { begin: () => undefined },
     ref: () => ({ tell }),
-  } as unknown as ClientContext;
-  return { requests: new Kv(context, new ContextSeal(() => []), new RequestMetrics()), clock, sent };
+  } as unknown as KvContext;
+  const metrics = new RequestMetrics();
+  return { kv: new Kv(context, { sealKeys: () => [], metrics, ...options }), clock, sent, metrics };
 }
 
 Deno.test("writes that replace all values of a key run one after the other; a write that is still waiting at its deadline fails", async () => {
-  const { requests, clock, sent } = created();
+  const { kv, clock, sent } = created();
   const put = (value: string) =>
-    requests.put(null, encodeUtf8("k"), encodeUtf8(value), { replace: true, timeoutMs: 100 });
+    kv.putAsync(null, encodeUtf8("k"), encodeUtf8(value), { replace: true, timeoutMs: 100 });
   const outcomes = [put("1"), put("2"), put("3")];
   await clock.advance(60);
   assertEquals(sent.length, 1);
-  requests.coordinator.answer({ ticket: sent[0]!.ticket, outcome: { ok: true, context: Uint8Array.of(1) } });
+  kv.onAnswer({ ticket: sent[0]!.ticket, outcome: { ok: true, context: Uint8Array.of(1) } });
   await clock.advance(60);
   assertEquals(sent.map(({ value }) => value), [encodeUtf8("1"), encodeUtf8("2")]);
-  requests.coordinator.answer({ ticket: sent[1]!.ticket, outcome: { ok: true, context: Uint8Array.of(2) } });
+  kv.onAnswer({ ticket: sent[1]!.ticket, outcome: { ok: true, context: Uint8Array.of(2) } });
   assertEquals(await Promise.all(outcomes), [
     { ok: true, context: Uint8Array.of(1) },
     { ok: true, context: Uint8Array.of(2) },
@@ -45,8 +44,8 @@ Deno.test("writes that replace all values of a key run one after the other; a wr
 });
 
 Deno.test("reads that arrive while their key is being read wait, and are then combined into one new read", async () => {
-  const { requests, clock, sent } = created();
-  const get = () => requests.get(null, encodeUtf8("k"));
+  const { kv, clock, sent } = created();
+  const get = () => kv.getAsync(null, encodeUtf8("k"));
   const first = get();
   await clock.advance(1);
   const later = [get(), get(), get()];
@@ -54,7 +53,7 @@ Deno.test("reads that arrive while their key is being read wait, and are then co
   assertEquals(sent.length, 1);
   const answerWith = async (text: string) => {
     const values = [{ value: encodeUtf8(text), writtenMs: 1, crc32c: 0 }];
-    requests.coordinator.answer({
+    kv.onAnswer({
       ticket: sent.at(-1)!.ticket,
       outcome: { ok: true, values, context: new Uint8Array(0) },
     });
@@ -67,4 +66,50 @@ Deno.test("reads that arrive while their key is being read wait, and are then co
     outcome.ok && decodeUtf8(outcome.values[0]!.value)
   );
   assertEquals(texts, ["old", "new", "new", "new"]);
+});
+
+const KEY = encodeUtf8("k");
+const WRITTEN = { ok: true, context: Uint8Array.of(1) } as const;
+
+Deno.test("of several queued writes whose clients see no context, only the last is sent; each is counted, and none gets a seal", async () => {
+  const { kv, clock, sent, metrics } = created({ sealKeys: () => [KEY] });
+  const outcomes: unknown[] = [];
+  const reply = { ignoresContext: true, answer: (outcome: unknown) => outcomes.push(outcome) };
+  for (const value of ["1", "2", "3"]) kv.put(null, KEY, encodeUtf8(value), { replace: true }, reply);
+  for (const at of [0, 1]) {
+    kv.onAnswer({ ticket: sent[at]!.ticket, outcome: WRITTEN });
+    await clock.advance(1);
+  }
+  assertEquals(sent.map(({ value }) => decodeUtf8(value!)), ["1", "3"]);
+  assertEquals([outcomes, metrics.writes], [[WRITTEN, WRITTEN, WRITTEN], { ok: 3 }]);
+});
+
+Deno.test("the write of a client that manages its writes is sent at once, with the client's id, attempt and deadline", () => {
+  const { kv, sent } = created({ clientsManageWrites: true });
+  const chosen = { replace: true, requestId: "ab".repeat(16), attempt: 7, createBy: 50, isImport: true };
+  const body = { ...chosen, forwarded: true, asStandIn: true };
+  for (const _ of [1, 2]) kv.put(null, KEY, KEY, body, { deadline: 99, answer() {} });
+  assertEquals(sent.length, 2);
+  const { replace, requestId, attempt, createBy, isImport, deadline, forwarded, asStandIn } = sent[1]!;
+  assertEquals({ replace, requestId, attempt, createBy, isImport }, chosen);
+  assertEquals([deadline, forwarded, asStandIn], [99, false, undefined]);
+});
+
+Deno.test("a context is sealed for the client and opened for the coordinator; refused writes are counted and not sent", async () => {
+  const { kv, sent, metrics } = created({ sealKeys: () => [KEY] });
+  const first = kv.putAsync(null, KEY, KEY);
+  kv.onAnswer({ ticket: sent[0]!.ticket, outcome: WRITTEN });
+  const { context } = await first as typeof WRITTEN;
+  void kv.putAsync(null, KEY, KEY, { context });
+  assertEquals(sent[1]!.context, WRITTEN.context);
+  await kv.putAsync(null, KEY, KEY, { context: WRITTEN.context });
+  kv.put(null, KEY, KEY, { crc32c: 1 }, { answer() {} });
+  kv.isDraining = true;
+  await kv.putAsync(null, KEY, KEY);
+  assertEquals([sent.length, metrics.writes], [2, {
+    ok: 1,
+    "bad-context": 1,
+    "bad-request": 1,
+    stopping: 1,
+  }]);
 });

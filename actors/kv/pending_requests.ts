@@ -11,16 +11,17 @@ import { NumberMap } from "../../storage/util/number_map.ts";
 import type { TellResult } from "../runtime/messages.ts";
 
 /** A request that was passed to the coordinator. */
-export interface Ticket {
-  /** The object that gets the answer, for example the session of a client. */
-  readonly waiter: { answer(ticket: Ticket, outcome: GetOutcome | PutOutcome): void };
-  /** The number that the client has given the request. */
-  readonly number: number;
+export interface Ticket<T = GetOutcome | PutOutcome> {
+  /** The time at which the request fails, on the local monotonic clock. */
   readonly deadline: number;
-  /** The size of the request. It counts towards the limit on the bytes that one client may have in flight. */
-  readonly sizeBytes: number;
   /** Whether the request is a write. A write that is reported as failed may still have taken effect. */
   readonly isWrite: boolean;
+  /** The trace context that came with the request, if any. */
+  readonly trace?: Uint8Array | undefined;
+  /** `host:port` of the client. It is read only if the request is traced. */
+  readonly client?: string | undefined;
+  /** Gets the outcome, exactly once. */
+  answer(outcome: T): void;
 }
 
 /** How long after its deadline a request still waits for the coordinator's answer. After that, it fails. */
@@ -41,10 +42,9 @@ export class PendingRequests {
     return this.#last;
   }
 
-  /** Pass the outcome of a request to its `waiter`. */
+  /** Pass the outcome of a request to its ticket. */
   answer(number: number, outcome: GetOutcome | PutOutcome): void {
-    const ticket = this.#open.delete(number);
-    ticket?.waiter.answer(ticket, outcome);
+    this.#open.delete(number)?.answer(outcome);
   }
 
   /** Fail a request that the coordinator did not accept. The request has certainly changed nothing. */

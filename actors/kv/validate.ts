@@ -1,6 +1,7 @@
 /** Validates arguments of requests, in the client and again in the node. Each function returns null, or the failure. */
 
 import type { Failure } from "../dynamo/quorum/failure.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { isContentType } from "../dynamo/object/object.ts";
 import { readStoredKey } from "../dynamo/object/stored_key.ts";
@@ -21,6 +22,12 @@ export function validateKey(stored: Uint8Array): Failure | null {
 /** Check the size of a value. Null is valid: it stands for a delete. */
 export function validateValue(value: Uint8Array | null): Failure | null {
   return value && validateSize("value", value, LIMITS.valueBytes);
+}
+
+/** Check a value against the CRC-32C that its client has sent, if any. The checksum of a delete is 0. */
+export function validateChecksum(value: Uint8Array | null, checksum: number | undefined): Failure | null {
+  if (checksum === undefined || checksum === (value === null ? 0 : crc32c(value))) return null;
+  return definitely("bad-request", "the value does not match its CRC-32C");
 }
 
 function validateSize(name: string, { length }: Uint8Array, limitBytes: number): Failure | null {

@@ -83,7 +83,7 @@ interface Received extends Origin, Traced {
   /** The time at which the sender stops waiting, on the local monotonic clock. */
   readonly deadline: number;
   /** `host:port` of the client. Only set for a traced request of the native protocol. */
-  readonly client?: string;
+  readonly client?: string | undefined;
 }
 
 export type GetRequest = Received & LaidOut<typeof getBody>;

@@ -24,7 +24,7 @@ export type ListRequest = {
 };
 
 /**
- * A listing request within a node. The port adds `within` for a user who may read only some keys
+ * A listing request within a node. `Kv` adds `within` for a user who may read only some keys
  * (`actors/kv/rights.ts`).
  */
 export type NarrowedRequest = ListRequest & {

@@ -282,8 +282,12 @@ export const OPERATOR_MESSAGES = {
   probe: { body: record({ id: hexId(16), address: hostAndPort }), reply: nullable(text(4_096)) },
 };
 
+/** Clients send listings like administrative requests, but `Kv` answers them, not the operator. */
+export type ListingKind = "keys" | "items";
+type OwnRequests = Omit<OperatorProtocol, ListingKind>;
+
 /** All messages to the operator: from people and tools, from other members, and from this node. */
-export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
+export type OperatorActorProtocol = OwnRequests & ProtocolOf<typeof OPERATOR_MESSAGES> & {
   /** Find out how a vote on a join has ended, because client writes wait for it. Never sent to a peer. */
   inquire: [Record<never, never>, void];
   /**

@@ -84,5 +84,5 @@ async function expire(
   const { n, members, clusterId } = options.ring();
   const read = await coordinator.get(key, { r: (Math.min(n, members.length) >> 1) + 1 });
   const context = read.ok ? confirmExpiry(due, read, clusterId) : null;
-  if (context !== null) coordinator.submitPut(key, null, { context, writtenAtMs, expiresMs }, () => {});
+  if (context !== null) void coordinator.put(key, null, { context, writtenAtMs, expiresMs });
 }

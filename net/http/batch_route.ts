@@ -58,7 +58,7 @@ const FIELDS_READ: Readonly<Record<"get" | "put" | "delete", readonly string[]>>
 
 type BatchOperation = ReturnType<typeof parseOperations>[number];
 
-export function batchRoute(requests: Pick<Kv, "get" | "put">): Route {
+export function batchRoute(kv: Pick<Kv, "getAsync" | "putAsync">): Route {
   return route("POST /v1/batch", {
     summary: "Read, write and delete many keys",
     description: "This is not a transaction: some operations may fail while others succeed. Operations on " +
@@ -74,13 +74,13 @@ export function batchRoute(requests: Pick<Kv, "get" | "put">): Route {
       const make = async ({ op, key, value, options }: BatchOperation): Promise<object> => {
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...options };
-          const outcome = await requests.put(user, storedKeyOf(key), value, all);
+          const outcome = await kv.putAsync(user, storedKeyOf(key), value, all);
           if (!outcome.ok) return shownFailure(outcome);
           return { context: contextText(outcome.context), ...("sloppy" in outcome && { sloppy: true }) };
         }
         if (answerBytes <= ANSWER_BYTES) {
           const all = { ...common, ...(r !== undefined && { r }) };
-          const found = await requests.get(user, storedKeyOf(key), all);
+          const found = await kv.getAsync(user, storedKeyOf(key), all);
           if (!found.ok) return shownFailure(found);
           for (const { value } of found.values) answerBytes += value.length;
           if (answerBytes <= ANSWER_BYTES) return shownValues(found);

@@ -52,7 +52,7 @@ Deno.test("a JSON body with too many values is refused before it is parsed, beca
 Deno.test("a batch answers with at most 32 MiB of values, and refuses further reads", async () => {
   const store = new FakeStore();
   const value = new Uint8Array(8 * 1024 * 1024);
-  for (const key of "abcde") await store.put(null, new TextEncoder().encode(key), value);
+  for (const key of "abcde") await store.putAsync(null, new TextEncoder().encode(key), value);
   const send = sender([batchRoute(store)]);
   const body = JSON.stringify([..."abcde"].map((key) => ({ op: "get", key })));
   const results = JSON.parse((await send("POST", "/v1/batch", { body })).text);
@@ -62,7 +62,7 @@ Deno.test("a batch answers with at most 32 MiB of values, and refuses further re
 
 Deno.test("if a batch runs out of memory for read results, its remaining reads are refused, but its writes still run", async () => {
   const store = new FakeStore();
-  await store.put(null, new TextEncoder().encode("a"), new Uint8Array(1_000));
+  await store.putAsync(null, new TextEncoder().encode("a"), new Uint8Array(1_000));
   let heldBytes = 0;
   const hold = (sizeBytes: number) => (heldBytes += sizeBytes) <= 20_000;
   const body = JSON.stringify([...Array(10).fill({ op: "get", key: "a" }), {

@@ -3,7 +3,6 @@
 import type { Access } from "../../actors/admin/access.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
-import { ContextSeal } from "../../actors/kv/context_seal.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { Kv } from "../../actors/kv/kv.ts";
@@ -56,7 +55,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
     start(context) {
       const operator = context.ref("operator");
       const { clock, random } = context.environment;
-      const requests = new Kv(context, new ContextSeal(sealKeys), metrics);
+      const kv = new Kv(context, { sealKeys, metrics });
       const { delays, stop } = measureDelays(clock);
       context.onStop(stop);
       const operators = new Operators(context, (user) => access.isCurrent(user));
@@ -70,11 +69,11 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
           onlyCertified: authority !== undefined,
           metrics: async () => await recentMetrics() + metricsText(portMetrics(metrics, delays)),
         }),
-        ...keyRoutes(requests, random),
+        ...keyRoutes(kv, random),
         ...nodeRoutes(operators),
         ...memberRoutes(operators, address),
-        listRoute(requests),
-        batchRoute(requests),
+        listRoute(kv),
+        batchRoute(kv),
         stateRoute(context),
         slowRequestsRoute(slow),
         overviewRoute(watcher, () => context.self.tell("look", {})),
@@ -100,17 +99,17 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
       port.answer = (request) => answerTo(request, routes, admission);
       context.onStop(() => {
         port.detach();
-        requests.coordinator.abandon();
+        kv.abandon();
       });
       return {
-        answer: (answer) => requests.coordinator.answer(answer),
-        abandoned: () => requests.coordinator.abandon(),
+        answer: (answer) => kv.onAnswer(answer),
+        abandoned: () => kv.abandon(),
         drain() {
-          requests.isDraining = true;
+          kv.isDraining = true;
           return { waiting: port.waiting };
         },
         tick: periodic(context, "tick", () => {
-          requests.coordinator.sweep();
+          kv.sweep();
           slow.adjust();
         }, () => TICK_MS),
         look: periodic(context, "look", () => watcher.look(), () => watcher.pauseMs, TICK_MS),

@@ -121,7 +121,7 @@ function readTraceHeader(
 
 /** The routes that read, write and delete a key. `random` generates the separators in `multipart` answers. */
 export function keyRoutes(
-  requests: Pick<Kv, "get" | "put">,
+  kv: Pick<Kv, "getAsync" | "putAsync">,
   random: Pick<Random, "bytes">,
 ): readonly Route[] {
   return [
@@ -162,7 +162,7 @@ export function keyRoutes(
         // Pass no options if the query is empty: only reads without options are combined with concurrent reads.
         const trace = readTraceHeader(request.headers);
         const options = Object.keys(query).length === 0 ? trace : { ...parseRequestOptions(query), ...trace };
-        const found = await requests.get(user, storedKeyOf(parseKey(item)), options);
+        const found = await kv.getAsync(user, storedKeyOf(parseKey(item)), options);
         return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);
       },
     }),
@@ -183,7 +183,7 @@ export function keyRoutes(
           ...contentTypeOf(call.request.headers["content-type"]),
           ...(ttl !== undefined && { ttlMs: ttl * 1000 }),
         };
-        return await write(requests, call, await call.request.body("value", LIMITS.valueBytes), options);
+        return await write(kv, call, await call.request.body("value", LIMITS.valueBytes), options);
       },
     }),
     route("DELETE /v1/keys/{key}", {
@@ -192,14 +192,14 @@ export function keyRoutes(
       query: WRITE_OPTIONS,
       headers: WRITE_HEADERS,
       answers: WRITTEN,
-      answer: (call) => write(requests, call, null, parseRequestOptions(call.query)),
+      answer: (call) => write(kv, call, null, parseRequestOptions(call.query)),
     }),
   ];
 }
 
 /** Write or delete a key, if the conditions in the headers are met. */
 async function write(
-  requests: Pick<Kv, "get" | "put">,
+  kv: Pick<Kv, "getAsync" | "putAsync">,
   { request: { headers }, user, item }: Pick<RouteCall<Record<never, never>>, "request" | "user" | "item">,
   value: Uint8Array | null,
   options: PutRequestOptions,
@@ -213,7 +213,7 @@ async function write(
   let context = given === undefined ? null : parseContext(given);
   if (wanted !== undefined || unwanted !== undefined) {
     const { timeoutMs, sloppy } = options;
-    const found = await requests.get(user, key, {
+    const found = await kv.getAsync(user, key, {
       ...(timeoutMs !== undefined && { timeoutMs }),
       ...(sloppy !== undefined && { sloppy }),
       ...readTraceHeader(headers),
@@ -227,7 +227,7 @@ async function write(
     context ??= found.context;
   }
   const replaced = context === null ? { replace: true } : { context };
-  const outcome = await requests.put(user, key, value, {
+  const outcome = await kv.putAsync(user, key, value, {
     ...options,
     ...replaced,
     ...readTraceHeader(headers),

@@ -35,7 +35,7 @@ Deno.test("a key in a path can have any bytes if they are percent-encoded, and a
   const anyKey = fc.uint8Array({ minLength: 1, maxLength: 20 });
   await fc.assert(fc.asyncProperty(anyKey, fc.uint8Array({ maxLength: 20 }), async (key, value) => {
     assertEquals((await send("PUT", `/v1/keys/${percentEncode(key)}`, { body: value })).status, 204);
-    const found = await store.get(null, storedKeyOf(key));
+    const found = await store.getAsync(null, storedKeyOf(key));
     assert(found.ok);
     assertEquals(found.values.map((one) => toHex(one.value)), [toHex(value)]);
   }));
@@ -130,7 +130,7 @@ Deno.test("If-Match and If-None-Match: a write happens only if the value is the 
 
 Deno.test("if another client writes after If-None-Match was checked and before the write, both values are kept as siblings", async () => {
   const { send, store } = begin();
-  store.onPut = () => void store.put(null, encodeUtf8("a"), encodeUtf8("theirs"));
+  store.onPut = () => void store.putAsync(null, encodeUtf8("a"), encodeUtf8("theirs"));
   assertEquals(
     (await send("PUT", "/v1/keys/a", { body: "mine", headers: { "if-none-match": "*" } })).status,
     204,
@@ -152,8 +152,8 @@ Deno.test("FAULTS 22: a compressed body is refused before it is read", async () 
 Deno.test("a request joins the trace in its traceparent header, if that is valid and sampled", async () => {
   const { send, store } = begin();
   const traces: unknown[] = [];
-  const get = store.get.bind(store);
-  store.get = (
+  const get = store.getAsync.bind(store);
+  store.getAsync = (
     user,
     key,
     options?: { trace?: Uint8Array },

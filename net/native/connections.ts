@@ -27,13 +27,12 @@ import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { ClientSession } from "./client_session.ts";
 import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
-import { ContextSeal } from "../../actors/kv/context_seal.ts";
+import { Kv } from "../../actors/kv/kv.ts";
 import type { ListenerOptions } from "./listener_options.ts";
 import { PeerSession } from "./peer_session.ts";
-import { PendingRequests } from "../../actors/kv/pending_requests.ts";
 import { ListeningEnd } from "../wire/frames/sent_at.ts";
 import type { ListenerProtocol, ListenerStatus } from "../../actors/messages/network_protocol.ts";
-import type { NodeContext, ReplyAddress } from "../../actors/messages/directory.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /**
  * A client that has sent nothing for this long counts as idle. At its connection limit, the node disconnects an idle
@@ -53,13 +52,8 @@ const READABLE_STAMP = 0x01_20_20_20;
 
 /** All connections that were accepted on one listening socket. */
 export class Connections {
-  /** The actor address at which the coordinator's answers to the requests of these connections arrive. */
-  readonly address: ReplyAddress;
-  /** The requests that are not answered yet. */
-  readonly tickets: PendingRequests;
-  readonly seal: ContextSeal;
-  readonly metrics: RequestMetrics;
-  isDraining = false;
+  /** Serves the reads, writes and listings of all clients. */
+  readonly kv: Kv;
   readonly #codec: EnvelopeCodec;
   /** The connections whose handshake is under way, oldest first. */
   readonly #shaking = new Set<Channel>();
@@ -77,12 +71,10 @@ export class Connections {
     readonly options: ListenerOptions,
     readonly socket: Listener,
   ) {
-    const { clock, random } = context.environment;
-    this.tickets = new PendingRequests(random);
+    const { clock } = context.environment;
     this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
-    this.address = context.self.address;
-    this.metrics = options.metrics ?? new RequestMetrics();
-    this.seal = new ContextSeal(options.sealKeys ?? (() => []));
+    const { sealKeys = () => [], metrics = new RequestMetrics() } = options;
+    this.kv = new Kv(context, { sealKeys, metrics, clientsManageWrites: true });
   }
 
   acceptAll(): Promise<void> {
@@ -101,7 +93,7 @@ export class Connections {
 
   #about(): About {
     const about = this.options.about();
-    return this.isDraining ? { ...about, refusing: "this node is stopping" } : about;
+    return this.kv.isDraining ? { ...about, refusing: "this node is stopping" } : about;
   }
 
   /**
@@ -143,7 +135,7 @@ export class Connections {
   }
 
   drain(): number {
-    this.isDraining = true;
+    this.kv.isDraining = true;
     this.tellAbout();
     this.socket.close();
     let waiting = this.#inFlight();
@@ -157,7 +149,7 @@ export class Connections {
 
   tick(): void {
     const now = this.context.environment.clock.now();
-    this.tickets.sweep(now);
+    this.kv.sweep();
     for (const [channel, { user }] of this.#clients) {
       if (user !== null && !this.isCurrent(user)) channel.close("this user was changed or removed");
       if (now - channel.lastReadAt > LIMITS.idleMs) channel.close("idle");
@@ -240,7 +232,7 @@ export class Connections {
       // copy of its data directory. If a process with the same node id is connected, report a duplicate node instead.
       return verdict.code === "forgotten-start" ? this.#refuseDuplicate(facts) ?? verdict : verdict;
     }
-    if (this.isDraining) return { code: "draining", message: "this node is stopping" };
+    if (this.kv.isDraining) return { code: "draining", message: "this node is stopping" };
     if (facts) return this.#refuseDuplicate(facts) ?? this.#refuseStranger(facts) ?? verdict;
     if (user !== undefined && this.#connectionsOf(user) >= LIMITS.connectionsPerUser) {
       const limit = LIMITS.connectionsPerUser;

@@ -1,6 +1,6 @@
 /**
- * The listener accepts the connections of clients and peers (`connections.ts`). The requests of clients go to the
- * coordinator (`client_session.ts`). The messages of peers go to the actors that they name (`peer_session.ts`).
+ * The listener accepts the connections of clients and peers (`connections.ts`). The requests of clients go to
+ * `Kv` (`client_session.ts`). The messages of peers go to the actors that they name (`peer_session.ts`).
  */
 
 import { type Endpoint, type Listener, type Network, NetworkError } from "../../storage/env/environment.ts";
@@ -29,9 +29,9 @@ export function listener(options: ListenerOptions): NodeActor<ListenerProtocol> 
       connections.acceptAll().catch(context.crash);
       options.onListening?.(endpoint);
       return {
-        answer: ({ ticket, outcome }) => connections.tickets.answer(ticket, outcome),
+        answer: (answer) => connections.kv.onAnswer(answer),
         abandoned() {
-          connections.tickets.abandon();
+          connections.kv.abandon();
           options.onAbandoned?.();
         },
         drain: () => ({ waiting: connections.drain() }),

@@ -2,9 +2,7 @@
 
 import { mayDo, type User } from "../../actors/messages/users.ts";
 import type { ItemsRequest, ListRequest } from "../../actors/messages/listing_protocol.ts";
-import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { narrowed } from "../../actors/kv/rights.ts";
-import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import type { ListingKind, OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { AskError, type AskKind, type Body, type Reply } from "../../actors/runtime/messages.ts";
 import { schema, SchemaError } from "../../storage/util/schema.ts";
@@ -12,7 +10,7 @@ import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
 import { audit } from "./audit.ts";
 import { ADMIN_REQUESTS, isAdminKind } from "../wire/messages/admin.ts";
-import { checkAccess } from "../../actors/kv/kv.ts";
+import type { Kv } from "../../actors/kv/kv.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
@@ -28,12 +26,15 @@ export interface OperatorRequest {
 }
 
 type RequestBody = Body<OperatorProtocol, AskKind<OperatorProtocol>>;
+/** The requests that the actor `operator` answers. */
+type OperatorKind = Exclude<AskKind<OperatorProtocol>, ListingKind>;
 
 /** Check a request, send it, and log it if it changes something. By default, `send` asks this node's `operator`. */
 export async function askOperator(
   { log, ref }: Pick<NodeContext, "log" | "ref">,
   { sender: { remote, user }, isCurrent, kind, body, timeoutMs }: OperatorRequest,
-  send = (kind: AskKind<OperatorProtocol>, body: RequestBody) => operate(ref, kind, body, timeoutMs),
+  send = (kind: AskKind<OperatorProtocol>, body: RequestBody) =>
+    operate(ref, kind as OperatorKind, body, timeoutMs),
 ): Promise<AdminReply> {
   const refuse = (code: "bad-request" | "forbidden", message: string) =>
     ({ ok: false, code, message }) as const;
@@ -43,7 +44,7 @@ export async function askOperator(
     const { isForAll = false, role = "admin" } = ADMIN_REQUESTS[kind];
     const isAllowed = user === null || isForAll || mayDo(user, role) && isCurrent(user);
     const reply = isAllowed
-      ? await sendAs(user, kind, checked, (body) => send(kind, body))
+      ? await send(kind, checked)
       : refuse("forbidden", `user ${user.name} may not do this`);
     audit(log, { remote, ...(user && { user: user.name }) }, kind, checked, reply);
     return reply;
@@ -53,26 +54,24 @@ export async function askOperator(
   }
 }
 
-/** Send a request for a user. Listings of keys and items show only what this user may read. */
-async function sendAs(
-  user: User | null,
-  kind: AskKind<OperatorProtocol>,
-  body: RequestBody,
-  send: (body: RequestBody) => Promise<AdminReply>,
+/** Like {@link askOperator}, for a native client. Its listings of keys and items go to `kv`, like its reads. */
+export function askForClient(
+  context: Pick<NodeContext, "log" | "ref">,
+  kv: Pick<Kv, "list" | "items">,
+  request: OperatorRequest,
 ): Promise<AdminReply> {
-  if (kind === "items") {
-    const refusal = checkAccess(user, "read", storedKeyOf((body as ItemsRequest).key));
-    if (refusal !== null) return { ok: true, reply: refusal };
-  }
-  if (kind !== "keys") return await send(body);
-  const own = narrowed(user, body as ListRequest);
-  return "ok" in own ? { ok: true, reply: own } : await send(own);
+  const { sender: { user }, timeoutMs } = request;
+  return askOperator(context, request, async (kind, body) => {
+    if (kind === "keys") return { ok: true, reply: await kv.list(user, body as ListRequest) };
+    if (kind === "items") return { ok: true, reply: await kv.items(user, body as ItemsRequest) };
+    return await operate(context.ref, kind, body, timeoutMs);
+  });
 }
 
-async function operate<K extends AskKind<OperatorProtocol>>(
+async function operate(
   ref: NodeContext["ref"],
-  kind: K,
-  body: Body<OperatorProtocol, K>,
+  kind: OperatorKind,
+  body: RequestBody,
   timeoutMs: number,
 ): Promise<AdminReply> {
   try {

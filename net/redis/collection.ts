@@ -113,7 +113,7 @@ export class Collection {
   /** Delete the values of an item that a read has returned. Values that were written after the read stay. */
   async remove({ name, context }: Pick<CollectionItem, "name" | "context">): Promise<void> {
     const { server, user } = this.client;
-    await written(this.client, server.requests.put(user, this.#storedOf(name), null, { context }));
+    await written(this.client, server.kv.putAsync(user, this.#storedOf(name), null, { context }));
   }
 
   /** Delete an item. Among concurrent calls for one item, only one returns true, except during a network partition. */
@@ -172,7 +172,7 @@ export class Collection {
     const { server, user } = this.client;
     const type = COLLECTION_TYPES[this.type];
     const request = { key: this.key, type, from, to: null, most, timeoutMs: LIMITS.defaultDeadlineMs };
-    const listed: ListedItems = unwrap(await server.requests.items(user, request));
+    const listed: ListedItems = unwrap(await server.kv.items(user, request));
     const items = listed.items.map(({ item: name, values, context }) => (
       { name, context, ...youngest({ values })! }
     ));
@@ -204,12 +204,12 @@ export class Collection {
 
   async #read(name: Uint8Array) {
     const { server, user } = this.client;
-    return unwrap(await server.requests.get(user, this.#storedOf(name)));
+    return unwrap(await server.kv.getAsync(user, this.#storedOf(name)));
   }
 
   #change(name: Uint8Array, change: AtomicChange) {
     const { server, user } = this.client;
-    return written(this.client, server.requests.change(user, this.#storedOf(name), change));
+    return written(this.client, server.kv.change(user, this.#storedOf(name), change));
   }
 }
 
@@ -225,7 +225,7 @@ export async function firstItem(
   key: Uint8Array,
 ): Promise<SiblingValue & { readonly type: CollectionType } | null> {
   const request = { key, timeoutMs: LIMITS.defaultDeadlineMs };
-  const { item } = unwrap(await server.requests.firstItem(user, request));
+  const { item } = unwrap(await server.kv.firstItem(user, request));
   return item && { ...youngest(item)!, type: typeOf(item.type) };
 }
 

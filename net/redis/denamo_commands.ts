@@ -39,7 +39,7 @@ function parseQuorum(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") 
 
 async function get({ server, user }: Session, [key, ...words]: Arguments): Promise<RedisReply> {
   const requestOptions = parseQuorum(parseOptions(words, ["r"]), "r");
-  const { context, values } = unwrap(await server.requests.get(user, storedKeyOf(key!), requestOptions));
+  const { context, values } = unwrap(await server.kv.getAsync(user, storedKeyOf(key!), requestOptions));
   return fields({ context: bulk(toHex(context)), values: values.map(({ value }) => value) });
 }
 
@@ -58,7 +58,7 @@ async function put(
     ...(context !== undefined && context.length > 0 && { context }),
   };
   const written = unwrap(
-    await client.server.requests.put(client.user, storedKeyOf(key), value, requestOptions),
+    await client.server.kv.putAsync(client.user, storedKeyOf(key), value, requestOptions),
   );
   return bulk(toHex(written.context));
 }

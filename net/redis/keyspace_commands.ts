@@ -36,7 +36,7 @@ async function page(
 ) {
   const prefix = prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
-  const { keys, next } = unwrap(await server.requests.list(user, { place, prefix, most, timeoutMs }));
+  const { keys, next } = unwrap(await server.kv.list(user, { place, prefix, most, timeoutMs }));
   return { keys: keys.filter(({ key }) => matches(pattern, key)), next };
 }
 

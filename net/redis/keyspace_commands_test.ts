@@ -12,7 +12,7 @@ async function sizeOf(count: number) {
     .map((key) => ({ key, partition: partitionOf(storedKeyOf(key), partitions) }))
     .sort((a, b) => a.partition - b.partition);
   let pages = 0;
-  const requests = {
+  const kv = {
     list(_user: null, { most }: { most: number }) {
       const listed = keys.slice(pages * most, ++pages * most);
       const next = keys[pages * most - 1];
@@ -23,7 +23,7 @@ async function sizeOf(count: number) {
       });
     },
   };
-  const client = { server: { requests, options: { ring: () => ({ partitions }) } }, user: null };
+  const client = { server: { kv, options: { ring: () => ({ partitions }) } }, user: null };
   const size = Number(await KEYSPACE["dbsize"]!.run(client as unknown as Session, []));
   return { size, pages };
 }

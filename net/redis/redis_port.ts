@@ -8,7 +8,6 @@ import type { Connection, Endpoint, Network } from "../../storage/env/environmen
 import { LIMITS } from "../../storage/util/limits.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { acceptAll } from "../sockets/accept.ts";
-import { ContextSeal } from "../../actors/kv/context_seal.ts";
 import { listen } from "../native/listener.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { Kv } from "../../actors/kv/kv.ts";
@@ -72,8 +71,8 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
       acceptAll(socket, context, (connection) => server.serve(connection), () => server.makeRoom())
         .catch(context.crash);
       return {
-        answer: (answer) => server.requests.coordinator.answer(answer),
-        abandoned: () => server.requests.coordinator.abandon(),
+        answer: (answer) => server.kv.onAnswer(answer),
+        abandoned: () => server.kv.abandon(),
         address: () => ({ address: formatAddress(server.own) }),
         recall: (query) => ({ after: server.cursors.recall(query) }),
         drain() {
@@ -90,7 +89,7 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
 export class RedisServer {
   readonly environment;
   readonly log;
-  readonly requests: Kv;
+  readonly kv: Kv;
   readonly cursors: Cursors;
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
@@ -111,8 +110,8 @@ export class RedisServer {
     const { environment, log } = context;
     this.environment = environment;
     this.log = log;
-    const manner = { isPatient: true, isStrict: true };
-    this.requests = new Kv(context, new ContextSeal(options.sealKeys), options.metrics, manner);
+    const { sealKeys, metrics } = options;
+    this.kv = new Kv(context, { sealKeys, metrics, isPatient: true, isStrict: true });
     this.cursors = new Cursors({
       node: options.node,
       random: environment.random,
@@ -169,7 +168,7 @@ export class RedisServer {
    * another node.
    */
   sweep(): void {
-    this.requests.coordinator.sweep();
+    this.kv.sweep();
     const couldServe = this.#canServe;
     this.#canServe = this.options.about().refusing === null;
     if (couldServe && !this.#canServe) this.drain();

@@ -3,6 +3,7 @@ import { concatBytes, decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Connection } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import type { Requester } from "../../actors/kv/kv.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { Session } from "./session.ts";
@@ -34,17 +35,17 @@ function served(commands: readonly string[], more: object = {}) {
     },
     close: () => isOpen = false,
   };
-  const get = (_: null, key: Uint8Array) =>
+  const getAsync = (_: null, key: Uint8Array) =>
     new Promise<GetOutcome>((resolve) => {
       const values = [{ value: key, crc32c: 0, writtenMs: 0 }];
       reads.set(decodeUtf8(key), () => resolve({ ok: true, context: new Uint8Array(), values }));
     });
-  const submitGet = (user: null, key: Uint8Array, _: undefined, done: (outcome: GetOutcome) => void) =>
-    get(user, key).then(done);
+  const get = (user: null, key: Uint8Array, _: undefined, reply: Requester<GetOutcome>) =>
+    getAsync(user, key).then(reply.answer);
   const server = {
     environment: fake().environment,
     options: { hasUsers: false },
-    requests: { get, submitGet, ...more },
+    kv: { get, getAsync, ...more },
   };
   const replies = new Session(1, connection, server as unknown as RedisServer).run().then(() => received);
   const answer = (key: string) => {
@@ -115,7 +116,7 @@ Deno.test("a client that closes only its sending side of the connection still ge
 Deno.test("if DEL fails after it has deleted some of a key's data, the error says that the command may have taken effect", async () => {
   const failure = { ok: false, code: "quorum-unmet", message: "too few replicas", definite: true };
   const { replies, answer } = served(["DEL key"], {
-    put: () => Promise.resolve({ ok: true, context: new Uint8Array() }),
+    putAsync: () => Promise.resolve({ ok: true, context: new Uint8Array() }),
     firstItem: () => Promise.resolve(failure),
   });
   await macrotask();

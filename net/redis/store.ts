@@ -56,9 +56,12 @@ export function readAs<T>(
   shown: (found: SiblingValue | null) => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    client.server.requests.submitGet(client.user, storedKeyOf(key), undefined, (outcome) => {
-      if (outcome.ok) resolve(shown(youngest(outcome)));
-      else reject(new RequestFailed(outcome));
+    client.server.kv.get(client.user, storedKeyOf(key), undefined, {
+      ignoresContext: true,
+      answer(outcome) {
+        if (outcome.ok) resolve(shown(youngest(outcome)));
+        else reject(new RequestFailed(outcome));
+      },
     });
   });
 }
@@ -81,10 +84,13 @@ export function replace(
   expiry: Expiry,
 ): Promise<"OK"> {
   return new Promise((resolve, reject) => {
-    client.server.requests.replace(client.user, stored, value, expiry, (outcome) => {
-      if (!outcome.ok) return reject(new RequestFailed(outcome));
-      client.writes++;
-      resolve("OK");
+    client.server.kv.put(client.user, stored, value, { replace: true, expiresMs: expiry.expiresMs }, {
+      ignoresContext: true,
+      answer(outcome) {
+        if (!outcome.ok) return reject(new RequestFailed(outcome));
+        client.writes++;
+        resolve("OK");
+      },
     });
   });
 }
@@ -92,15 +98,15 @@ export function replace(
 /** Delete the value of a key. Returns whether it existed. */
 export async function remove(client: Session, key: Uint8Array): Promise<boolean> {
   const { server, user } = client;
-  const found = unwrap(await server.requests.get(user, storedKeyOf(key)));
+  const found = unwrap(await server.kv.getAsync(user, storedKeyOf(key)));
   const current = youngest(found);
   if (current === null) return false;
   const options = { context: found.context, afterMs: current.writtenMs };
-  await written(client, server.requests.put(user, storedKeyOf(key), null, options));
+  await written(client, server.kv.putAsync(user, storedKeyOf(key), null, options));
   return true;
 }
 
 /** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/coordinator/lead.ts`. */
 export function change(client: Session, key: Uint8Array, change: AtomicChange) {
-  return written(client, client.server.requests.change(client.user, storedKeyOf(key), change));
+  return written(client, client.server.kv.change(client.user, storedKeyOf(key), change));
 }

@@ -25,14 +25,14 @@ interface Kept {
  * Imitates a cluster with a single copy of each key. A context is the number of the writes that a client has seen. A
  * write keeps the values that its context does not cover.
  */
-export class FakeStore implements Pick<Kv, "get" | "put"> {
+export class FakeStore implements Pick<Kv, "getAsync" | "putAsync"> {
   /** The options of the last write. */
   last: PutRequestOptions = {};
   /** Called before each write, for example to write something at the same moment. */
   onPut: () => void = () => {};
   readonly #keys = new Map<string, { writes: number; values: Kept[] }>();
 
-  get(user: User | null, key: Uint8Array): Promise<GetOutcome> {
+  getAsync(user: User | null, key: Uint8Array): Promise<GetOutcome> {
     const refused = checkAccess(user, "read", key);
     if (refused !== null) return Promise.resolve(refused);
     const { writes, values } = this.#keys.get(toHex(key)) ?? { writes: 0, values: [] };
@@ -41,7 +41,7 @@ export class FakeStore implements Pick<Kv, "get" | "put"> {
     return Promise.resolve({ ok: true, values: shown, context });
   }
 
-  put(
+  putAsync(
     user: User | null,
     key: Uint8Array,
     value: Uint8Array | null,
