@@ -26,14 +26,6 @@ const MOST_GREETED = 64;
 /** Logged if two nodes have different rings with the same epoch. The simulator treats this message as a failure. */
 export const TWO_RINGS = "two rings have the same epoch";
 
-/** Decisions that a test can replace to plant a bug. */
-export const GOSSIPER_CORE = {
-  membership: (...known: ConstructorParameters<typeof Membership>): Membership => new Membership(...known),
-  isBehind,
-};
-
-export type GossiperCore = typeof GOSSIPER_CORE;
-
 export interface GossiperOptions extends ProcessStart {
   readonly node: NodeId;
   /** How many members get a message in each gossip round, and the milliseconds between two rounds. */
@@ -53,7 +45,6 @@ export interface GossiperOptions extends ProcessStart {
   readonly silentMs: (node: NodeId) => number;
   /** Called when another process uses the id of this node, so that this process must stop. */
   readonly onDuplicate: () => void;
-  readonly core: GossiperCore;
 }
 
 export function gossiper(options: GossiperOptions): NodeActor<GossiperProtocol> {
@@ -67,7 +58,7 @@ export function gossiper(options: GossiperOptions): NodeActor<GossiperProtocol> 
       const { clock, random } = context.environment;
       const { node: self, startNumber, bootId: boot, heartbeat } = options;
       const own = { self, startNumber, boot, random, ...heartbeat };
-      membership ??= options.core.membership(own, ringDigest(ring), clock.now());
+      membership ??= new Membership(own, ringDigest(ring), clock.now());
       return new Gossiper(options, context, membership, ring).handlers();
     },
   };
@@ -152,7 +143,7 @@ class Gossiper {
   /** Sends this node's ring to the sender of a gossip message if the sender has an older ring. */
   #compareRings(node: NodeId, { digest }: Gossip): void {
     const own = ringDigest(this.ring);
-    if (this.options.core.isBehind(digest, own)) {
+    if (isBehind(digest, own)) {
       this.context.ref("ring_manager").tell("sendRing", { node });
     } else if (digest.epoch === own.epoch && digest.checksum !== own.checksum) {
       this.context.log.error(TWO_RINGS, { peer: node, epoch: own.epoch });

@@ -13,7 +13,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { decodeGossip, encodeGossip } from "../dynamo/gossip/gossip_codec.ts";
 import type { ProcessStart } from "../dynamo/gossip/facts.ts";
-import { gossiper, GOSSIPER_CORE } from "./gossiper.ts";
+import { gossiper } from "./gossiper.ts";
 import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import type { Gossip, Liveness, Rumour } from "../dynamo/gossip/rumour.ts";
 
@@ -91,7 +91,6 @@ async function begin(ring = RING) {
       setMembers: (ids: readonly NodeId[]) => void told.push(`${ids.length} members`),
     } as never,
     silentMs: () => Infinity,
-    core: GOSSIPER_CORE,
   });
   const { system, clock, lines } = await stage(oneForOne(manager, coordinator, handoff, actor), SELF);
   system.setTransport({

@@ -10,7 +10,7 @@
 import { periodic } from "../runtime/periodic.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ballot } from "../dynamo/ring/paxos.ts";
-import { isGone, type MoveReport, MOVES_CORE, nextRing } from "../dynamo/ring/moves.ts";
+import { isGone, type MoveReport, nextRing } from "../dynamo/ring/moves.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { propose } from "./vote.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
@@ -19,9 +19,7 @@ import type { RebalancerProtocol } from "../messages/ring_protocol.ts";
 /** Logged after each vote on a step of a membership change. The simulator reads this message to follow the change. */
 export const VOTED = "voted on a membership change";
 
-/** Decisions that a test can replace to plant a bug. */
-export const REBALANCER_CORE = { ...MOVES_CORE, chooseDriver };
-
+/** Returns the member that proposes the next step: the first one in the ring that is alive and not `gone`. */
 function chooseDriver(ring: Ring, alive: readonly NodeId[]): NodeId | undefined {
   return ring.members.map(({ id }) => id).find((id) => alive.includes(id) && !isGone(ring, id));
 }
@@ -29,7 +27,6 @@ function chooseDriver(ring: Ring, alive: readonly NodeId[]): NodeId | undefined 
 export interface RebalancerOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
-  readonly core: typeof REBALANCER_CORE;
 }
 
 /** The average pause between two steps of a membership change. While there is no change, the pause is `IDLE_MS`. */
@@ -61,15 +58,15 @@ type RebalancerContext = NodeContext<RebalancerProtocol>;
  */
 async function drive(
   context: RebalancerContext,
-  { node, ring: ringOf, core }: RebalancerOptions,
+  { node, ring: ringOf }: RebalancerOptions,
   votes: { outbid: Ballot | null },
 ): Promise<boolean> {
   const ring = ringOf();
   if (ring.change === null) return false;
   const news = await context.ref("gossiper").ask("describe", {}, ASK).catch(() => []);
   const alive = news.filter(({ liveness }) => liveness === "alive").map((member) => member.node);
-  if (core.chooseDriver(ring, alive) !== node) return true;
-  const next = nextRing(ring, await askForReports(context, ring), core);
+  if (chooseDriver(ring, alive) !== node) return true;
+  const next = nextRing(ring, await askForReports(context, ring));
   if (next === null) return true;
   const outcome = await propose(context, { ring, next, fence: false }, votes.outbid);
   votes.outbid = outcome.kind === "outbid" ? outcome.promised : null;

@@ -12,7 +12,7 @@ import { decodeRing } from "../dynamo/ring/ring_codec.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
-import { rebalancer, REBALANCER_CORE } from "./rebalancer.ts";
+import { rebalancer } from "./rebalancer.ts";
 
 const IDS = ["a1", "b2", "c3"].map((name) => name.repeat(16));
 const [A, B, C] = IDS as [NodeId, NodeId, NodeId];
@@ -50,7 +50,7 @@ interface World {
   stopped: readonly NodeId[];
 }
 
-async function begin(given: Partial<World>, node = A, core = REBALANCER_CORE) {
+async function begin(given: Partial<World>, node = A) {
   const world: World = {
     ring: REST,
     alive: IDS,
@@ -110,7 +110,7 @@ async function begin(given: Partial<World>, node = A, core = REBALANCER_CORE) {
     asked++;
     return world.ring;
   };
-  const actor = rebalancer({ node, ring, core });
+  const actor = rebalancer({ node, ring });
   const { system, clock, lines } = await stage(oneForOne(manager, gossiper, store, actor), node);
   playOthers(
     system,
@@ -200,10 +200,9 @@ Deno.test("rebalancer: it checks the ring more often during a change, and contin
 });
 
 Deno.test("rebalancer: an exception in the rebalancer's own code crashes the actor, and is not mistaken for a member that does not answer", async () => {
-  const chooseDriver = () => {
-    throw new TypeError("the test says so");
-  };
-  const { pass, lines, stop } = await begin({ ring: COPYING }, A, { ...REBALANCER_CORE, chooseDriver });
+  // A change without a list of motions makes the rebalancer throw when it computes the next ring.
+  const ring = { ...COPYING, change: { ...COPYING.change!, motions: null as never } };
+  const { pass, lines, stop } = await begin({ ring });
   await pass(100);
   assert(lines.some((line) => line.includes("actor crashed") && line.includes("rebalancer")));
   await stop();

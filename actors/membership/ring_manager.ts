@@ -30,9 +30,6 @@ import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { publish } from "../messages/subscribers.ts";
 
-/** Functions that a test can replace to plant a bug. */
-export const RING_MANAGER_CORE = { learnRing, onAccept, onPrepare };
-
 export interface RingManagerOptions {
   readonly node: NodeId;
   load(): Acceptor;
@@ -43,7 +40,6 @@ export interface RingManagerOptions {
   /** Called when the ring or this node's vote on the next ring has changed, before other local actors are told. */
   readonly onCurrent: (current: CurrentRing) => void;
   readonly onRemoved: (wasLeaving: boolean) => void;
-  readonly core: typeof RING_MANAGER_CORE;
 }
 
 /** If a proposed ring change blocks client writes for this long, the node asks whether the change was committed. */
@@ -107,15 +103,14 @@ class RingManager {
   async #onLearn(bytes: Uint8Array): Promise<void> {
     const decoded = decodeRing(bytes);
     if (!decoded.ok) return this.context.log.warn("a ring from a peer is ignored", { why: decoded.message });
-    await this.#remember(this.options.core.learnRing(this.#vote, decoded.ring));
+    await this.#remember(learnRing(this.#vote, decoded.ring));
   }
 
   async #onPrepare(request: PrepareRequest): Promise<PrepareReply> {
     if (!this.options.trust.now.mayVote) return ABSTAINS;
     const holdsData = request.fence ? await this.#raiseFence() : false;
     if (holdsData === null) return UNFENCED;
-    const { core, node } = this.options;
-    const { acceptor, reply } = core.onPrepare(this.#vote, node, request, holdsData);
+    const { acceptor, reply } = onPrepare(this.#vote, this.options.node, request, holdsData);
     const isRemembered = await this.#remember(acceptor);
     this.#setFence();
     return isRemembered ? reply : FORGETFUL;
@@ -123,7 +118,7 @@ class RingManager {
 
   async #onAccept(request: AcceptRequest): Promise<AcceptReply> {
     if (!this.options.trust.now.mayVote) return ABSTAINS;
-    const { acceptor, reply } = this.options.core.onAccept(this.#vote, this.options.node, request);
+    const { acceptor, reply } = onAccept(this.#vote, this.options.node, request);
     return await this.#remember(acceptor) ? reply : FORGETFUL;
   }
 
@@ -149,7 +144,7 @@ class RingManager {
       return { ok: false, code: "bad-ring", message: "this node is not a member in the new ring" };
     }
     if (ring.clusterId === own.clusterId) {
-      return await this.#remember(this.options.core.learnRing(this.#vote, ring)) ? { ok: true } : UNABLE;
+      return await this.#remember(learnRing(this.#vote, ring)) ? { ok: true } : UNABLE;
     }
     if (own.members.length > 1) {
       const message = `this node is one of ${own.members.length} members of ${own.cluster} already`;

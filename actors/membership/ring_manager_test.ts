@@ -9,7 +9,7 @@ import { decodeAcceptor, encodeAcceptor } from "../dynamo/ring/paxos_codec.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
 import { encodeRing, ringDigest } from "../dynamo/ring/ring_codec.ts";
-import { RING_MANAGER_CORE, ringManager } from "./ring_manager.ts";
+import { ringManager } from "./ring_manager.ts";
 import { begun, following } from "../dynamo/ring/testing/rings.ts";
 
 const NODE = "ab".repeat(16);
@@ -55,7 +55,6 @@ async function begin(ring = RING) {
     onCurrent: ({ ring, writesBlocked }) =>
       void told.push(`node ${ring.epoch}${writesBlocked ? " fenced" : ""}`),
     onRemoved: (wasLeaving) => void told.push(wasLeaving ? "left" : "removed"),
-    core: RING_MANAGER_CORE,
   });
   const hear = (name: string) => ({ ring }: { ring: Ring }) => void told.push(`${name} ${ring.epoch}`);
   const store: ActorSpec<StoreProtocol> = {

@@ -16,7 +16,6 @@ import { GcRounds, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import { processMetrics } from "../../storage/env/real/process.ts";
-import type { NODE_CORES } from "./cores.ts";
 import { depart, end, NodeState, REMOVED } from "./state.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { ownFlags } from "../admin/server_command.ts";
@@ -43,7 +42,6 @@ export interface NodeServices {
   readonly settings: Settings;
   readonly env: Environment;
   readonly isSimulated: boolean;
-  readonly cores: typeof NODE_CORES;
   readonly journal: NodeJournal;
   readonly tuning: Tuning;
   readonly openEngine: EngineOpener | undefined;
@@ -68,7 +66,7 @@ export interface NetworkActors
 export function createServices(
   prepared: Pick<
     NodeServices,
-    "settings" | "env" | "isSimulated" | "cores" | "journal" | "reserve" | "tuning" | "openEngine"
+    "settings" | "env" | "isSimulated" | "journal" | "reserve" | "tuning" | "openEngine"
   >,
   start: { readonly address: string; readonly ring: Ring; readonly version: ProtocolVersion },
   authority: () => string | null,
@@ -107,7 +105,7 @@ export function createServices(
 }
 
 export function createParts(materials: NodeServices, outside: NetworkActors): NodeParts {
-  const { settings, access, cores, budget, gcRounds, state, reserve, env } = materials;
+  const { settings, access, budget, gcRounds, state, reserve, env, tuning } = materials;
   const { wallMs, facts: { nodeId: node } } = state;
   const { conflicts, quorum } = settings;
   const ring = () => state.ring;
@@ -118,11 +116,11 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
     lead: { node, ring, wallMs },
     gossiper: gossiperOptions(materials),
     expirer: { ring, wallMs, budget: expiryBudget(budget, reserve, env.clock) },
-    refiller: { node, budget, core: cores.refiller },
-    antiEntropy: { node, ring, budget, core: cores.antiEntropy },
-    handoff: { node, ring, budget, core: cores.handoff },
-    rebalancer: { node, ring, core: cores.rebalancer },
-    collector: { node, ring, gcRounds, core: cores.collector },
+    refiller: { node, budget, exchangeSteps: tuning.exchangeSteps },
+    antiEntropy: { node, ring, budget, exchangeSteps: tuning.exchangeSteps },
+    handoff: { node, ring, budget },
+    rebalancer: { node, ring },
+    collector: { node, ring, gcRounds, gcEveryMs: tuning.gcEveryMs, gcWaitMs: tuning.gcWaitMs },
     access,
     coordinator: {
       node,
@@ -147,7 +145,7 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
 function storeOptions(
   materials: NodeServices,
 ): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
-  const { settings: { conflicts }, cores, journal, gcRounds, state } = materials;
+  const { settings: { conflicts }, journal, gcRounds, state } = materials;
   const { trust, wallMs, facts: { nodeId: node } } = state;
   const common = { node, conflicts, wallMs, gcRounds, current: () => state.current, trust };
   return {
@@ -156,7 +154,6 @@ function storeOptions(
       load: () => loadVote(journal),
       trust,
       save: (vote) => saveVote(journal, vote),
-      core: cores.ringManager,
       onCurrent: (current) => {
         const isOtherCluster = current.ring.clusterId !== state.ring.clusterId;
         state.current = current;
@@ -183,7 +180,7 @@ function storeOptions(
 }
 
 function gossiperOptions(materials: NodeServices): NodeParts["gossiper"] {
-  const { settings: { heartbeat }, cores, journal, gcRounds, state, system } = materials;
+  const { settings: { heartbeat }, journal, gcRounds, state, system } = materials;
   const { addresses, clocks, trust, facts: { nodeId: node, bootId } } = state;
   return {
     node,
@@ -193,7 +190,6 @@ function gossiperOptions(materials: NodeServices): NodeParts["gossiper"] {
     trust,
     addresses,
     heartbeat,
-    core: cores.gossiper,
     startNumber: journal.startNumber,
     silentMs: (member) => state.silentMs(member),
     onStart: (member, seen) => {

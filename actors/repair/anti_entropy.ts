@@ -20,15 +20,12 @@ import { equalBytes } from "../../storage/util/bytes.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
-import { askForRoots, between, exchange, isEqual } from "./exchange.ts";
+import { askForRoots, between, exchange, type ExchangeSteps, isEqual } from "./exchange.ts";
 import type { AntiEntropyProtocol, PartitionHealth, RepairStatus } from "../messages/repair_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
-/** The decision functions of anti-entropy. A test can replace one with a faulty version to simulate a bug. */
-export const ANTI_ENTROPY_CORE = { choosePartners, exchange, isEqual };
-
 /** Returns the owners to compare a partition with: none while the partition moves, because it is still being copied. */
-function choosePartners(ring: Ring, partition: number, node: NodeId): readonly NodeId[] {
+export function choosePartners(ring: Ring, partition: number, node: NodeId): readonly NodeId[] {
   const placed = ownersOf(ring, partition);
   const owners = placed.others.length === 0 ? placed.owners.map(({ id }) => id) : [];
   return owners.includes(node) ? owners.filter((id) => id !== node) : [];
@@ -38,7 +35,7 @@ export interface AntiEntropyOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
   readonly budget: Throttle;
-  readonly core: typeof ANTI_ENTROPY_CORE;
+  readonly exchangeSteps?: ExchangeSteps | undefined;
 }
 
 /** The pause between two rounds of anti-entropy. It varies at random by up to a quarter. */
@@ -69,13 +66,13 @@ interface Pair {
   readonly name: string;
 }
 
-class AntiEntropy {
+export class AntiEntropy {
   /** For each pair of a partition and another owner: when the last successful comparison with that owner began. */
   readonly #comparedAt = new Map<string, number>();
   /** For each partition and each other owner: this node's digest of the partition when the two last compared it. */
   readonly #lastDigests = new Map<string, Uint8Array>();
   #ring: Ring | null = null;
-  /** The comparisons to make, computed from `#ring`: for each partition of this node, one entry per other owner. */
+  /** The result of `pairs`, computed from `#ring`. */
   #shared: readonly (readonly Pair[])[] = [];
   readonly #counts = { exchanges: 0, failures: 0, keysRepaired: 0, bytesExchanged: 0 };
 
@@ -83,7 +80,7 @@ class AntiEntropy {
 
   async round(): Promise<void> {
     const { epoch } = this.options.ring();
-    for (const [owner, some] of Map.groupBy(this.#pairs().flat(), ({ owner }) => owner)) {
+    for (const [owner, some] of Map.groupBy(this.pairs().flat(), ({ owner }) => owner)) {
       for (let first = 0; first < some.length; first += TREE_ITEMS) {
         await this.#compare(epoch, owner, some.slice(first, first + TREE_ITEMS));
       }
@@ -91,7 +88,7 @@ class AntiEntropy {
   }
 
   describe(): RepairStatus {
-    const shared = this.#pairs();
+    const shared = this.pairs();
     let unknown = 0;
     let oldestAt = Infinity;
     for (const pairs of shared) {
@@ -107,7 +104,7 @@ class AntiEntropy {
 
   partitions(): PartitionHealth[] {
     const now = this.context.environment.clock.now();
-    return this.#pairs().map((pairs) => {
+    return this.pairs().map((pairs) => {
       const at = this.#comparedWithAllAt(pairs);
       return { partition: pairs[0]!.partition, comparedMs: at === -Infinity ? null : Math.round(now - at) };
     });
@@ -120,12 +117,13 @@ class AntiEntropy {
     return at;
   }
 
-  #pairs(): readonly (readonly Pair[])[] {
-    const { core, node } = this.options;
+  /** The comparisons to make in the current ring: for each partition of this node, one pair per other owner. */
+  pairs(): readonly (readonly Pair[])[] {
+    const { node } = this.options;
     const ring = this.options.ring();
     if (this.#ring === ring) return this.#shared;
     this.#shared = ring.owners.map((_, partition) => {
-      const others = core.choosePartners(ring, partition, node);
+      const others = choosePartners(ring, partition, node);
       return others.map((owner) => ({ partition, owner, name: `${partition} ${owner}` }));
     }).filter((pairs) => pairs.length > 0);
     this.#ring = ring;
@@ -136,7 +134,7 @@ class AntiEntropy {
   }
 
   async #compare(epoch: number, owner: NodeId, pairs: readonly Pair[]): Promise<void> {
-    const { core, budget } = this.options;
+    const { budget } = this.options;
     const partitions = pairs.map(({ partition }) => partition);
     await budget.spend(partitions.length * DIGEST_BYTES);
     const startedAt = this.context.environment.clock.now();
@@ -144,11 +142,11 @@ class AntiEntropy {
     if (ok) this.#counts.bytesExchanged += partitions.length * DIGEST_BYTES;
     else this.#counts.failures++;
     for (const [i, pair] of pairs.entries()) {
-      const isEqual = core.isEqual(roots[i]!);
-      const isBusy = this.#hasChanged(pair, isEqual === null ? null : roots[i]![0]);
+      const isSame = isEqual(roots[i]!);
+      const isBusy = this.#hasChanged(pair, isSame === null ? null : roots[i]![0]);
       const mayWait = isBusy && startedAt < (this.#comparedAt.get(pair.name) ?? -Infinity) + BUSY_MS;
-      if (isEqual === true) this.#comparedAt.set(pair.name, startedAt);
-      else if (isEqual === false && !mayWait) await this.#exchange(epoch, pair);
+      if (isSame === true) this.#comparedAt.set(pair.name, startedAt);
+      else if (isSame === false && !mayWait) await this.#exchange(epoch, pair);
     }
   }
 
@@ -161,9 +159,10 @@ class AntiEntropy {
   }
 
   async #exchange(epoch: number, { partition, owner, name }: Pair): Promise<void> {
-    const { core, budget } = this.options;
+    const { budget, exchangeSteps } = this.options;
     const startedAt = this.context.environment.clock.now();
-    const { ok, ...figures } = await core.exchange({
+    const { ok, ...figures } = await exchange({
+      ...exchangeSteps,
       placement: { partition, epoch },
       ...between(this.context, owner, budget),
     });

@@ -46,22 +46,26 @@ import { type Hashes, NO_HASHES, type RemovableKey } from "../messages/removal_p
 import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { sleep } from "../../storage/env/sleep.ts";
+import type { CollectionStatus, CollectorProtocol, GcStep } from "../messages/collector_protocol.ts";
+import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import {
   chooseLeader,
-  type CollectionStatus,
-  type COLLECTOR_CORE,
-  type CollectorProtocol,
+  findBlockers,
+  GC_EVERY_MS,
+  GC_WAIT_MS,
   type GcReport,
-  type GcStep,
   nextRound,
-} from "../messages/collector_protocol.ts";
-import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
+  selectAgreedKeys,
+} from "../dynamo/recovery/gc_rules.ts";
 
 export interface CollectorOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
   readonly gcRounds: GcRounds;
-  readonly core: typeof COLLECTOR_CORE;
+  /** The pause between two rounds. Default: {@link GC_EVERY_MS}. */
+  readonly gcEveryMs?: number | undefined;
+  /** How long a round waits for earlier requests. Default: {@link GC_WAIT_MS}. */
+  readonly gcWaitMs?: number | undefined;
 }
 
 const ASK = { timeoutMs: 5_000 };
@@ -75,9 +79,9 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
     // Make the actor reentrant, so that a request that times out fails only its handler and does not crash the actor.
     reentrant: true,
     start(context) {
-      const { core, gcRounds } = options;
+      const { gcEveryMs = GC_EVERY_MS, gcRounds } = options;
       const one = new Collector(options, context);
-      const pauseMs = () => core.everyMs * (0.75 + context.environment.random.next() / 2);
+      const pauseMs = () => gcEveryMs * (0.75 + context.environment.random.next() / 2);
       return {
         look: periodic(context, "look", () => one.lead(), pauseMs),
         list: ({ epoch }) => one.list(epoch),
@@ -94,7 +98,7 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
 /** Thrown to end a round of tombstone collection early. People see the message in the node's status. */
 class RoundAborted extends Error {}
 
-class Collector {
+export class Collector {
   /** For each partition: the keys that the latest tombstone collection has selected for cleanup. */
   #listed = new Map<number, readonly RemovableKey[]>();
   #says = "";
@@ -131,10 +135,9 @@ class Collector {
 
   /** Leads a round of tombstone collection. Returns a sentence about the result, for people. */
   async #round(ring: Ring): Promise<string> {
-    const { core } = this.options;
+    const waitMs = this.options.gcWaitMs ?? GC_WAIT_MS;
     const reports = await this.#ofAll(ring, "list", () => ({ epoch: ring.epoch }), LONG);
-    this.#waitedFor = core.waitedFor(ring, reports);
-    if (this.#waitedFor.length > 0) throw new RoundAborted("waiting for members that are down or incomplete");
+    this.requireAll(ring, reports, "waiting for members that are down or incomplete");
     const count = [...reports.values()].reduce((sum, { listed }) => sum + listed, 0);
     if (count === 0) return "there is nothing to collect";
     const round = nextRound(reports.values());
@@ -148,23 +151,26 @@ class Collector {
     const takeAll = async (kind: "announce" | "close" | "seal") => {
       const answers = await this.#ofAll(ring, kind, stepOf, ASK);
       const taking = new Map([...reports].filter(([id]) => answers.get(id)?.ok === true));
-      this.#waitedFor = core.waitedFor(ring, taking);
-      if (this.#waitedFor.length > 0) throw new RoundAborted(`not all members completed the step "${kind}"`);
-      assert(taking.size === ring.members.length, "tombstone collection goes on without a member");
+      this.requireAll(ring, taking, `not all members completed the step "${kind}"`);
     };
     const { clock } = this.context.environment;
-    this.#says = `waiting ${
-      1.5 * core.waitMs / 1_000
-    } s for old requests to end, then collecting ${count} keys`;
-    await sleep(clock, core.waitMs / 2);
+    this.#says = `waiting ${1.5 * waitMs / 1_000} s for old requests to end, then collecting ${count} keys`;
+    await sleep(clock, waitMs / 2);
     await takeAll("announce");
-    await sleep(clock, core.waitMs);
+    await sleep(clock, waitMs);
     await takeAll("close");
     await takeAll("seal");
     const collected = await this.#ofAll(ring, "collect", stepOf, LONG);
     const removed = [...collected.values()].reduce((sum, one) => sum + one.removed, 0);
     this.context.log.info("tombstones and long histories were collected", { round, copies: removed });
     return `tombstones and long histories of ${removed} copies were collected`;
+  }
+
+  /** Abandons the round, with the message `otherwise`, unless the reports show that every member takes part. */
+  requireAll(ring: Ring, reports: ReadonlyMap<NodeId, GcReport>, otherwise: string): void {
+    this.#waitedFor = findBlockers(ring, reports);
+    if (this.#waitedFor.length > 0) throw new RoundAborted(otherwise);
+    assert(reports.size === ring.members.length, "tombstone collection goes on without a member");
   }
 
   async #ofAll<K extends "list" | "announce" | "close" | "seal" | "collect">(
@@ -193,7 +199,7 @@ class Collector {
     let listed = 0;
     const removable = canTakePart ? await store.ask("listRemovable", { most: MOST_LISTED }, ASK) : [];
     for (const { partition, keys } of removable) {
-      const agreed = await this.#agreed(ring, partition, keys);
+      const agreed = selectAgreedKeys(keys, await this.askOwners(ring, partition, keys));
       if (agreed.length > 0) this.#listed.set(partition, agreed);
       listed += agreed.length;
     }
@@ -201,13 +207,13 @@ class Collector {
     return { epoch: ring.epoch, isWell: canTakePart && isSure, announced, runId, listed };
   }
 
-  async #agreed(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<RemovableKey[]> {
+  /** Asks all owners of a partition for the hashes of these keys. The first owner also reports their old metadata. */
+  askOwners(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<Hashes[]> {
     const asked = { partition, epoch: ring.epoch, keys };
     const hashesOf = ({ id }: Member, position: number) =>
       storeOf(this.context, id).ask("hashes", { ...asked, withHistories: position === 0 }, ASK)
         .catch((): Hashes => NO_HASHES);
-    const owners = await Promise.all(preferenceList(ring, partition).map(hashesOf));
-    return this.options.core.agreed(keys, owners);
+    return Promise.all(preferenceList(ring, partition).map(hashesOf));
   }
 
   /** Takes a step of tombstone collection, unless this node's ring or store has changed since the round began. */

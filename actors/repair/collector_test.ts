@@ -15,10 +15,12 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
-import { COLLECTOR_CORE, type CollectorProtocol, type GcStep } from "../messages/collector_protocol.ts";
+import type { CollectorProtocol, GcStep } from "../messages/collector_protocol.ts";
 import { collector } from "./collector.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import type { Envelope } from "../runtime/messages.ts";
+import * as gcRules from "../dynamo/recovery/gc_rules.ts";
+import { removeSubstitutes, substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 
 const IDS = ["a0", "b0", "c0"].map((digits) => digits.repeat(16));
 /** The first member leads; the second one lists the tombstones of both partitions. */
@@ -70,7 +72,6 @@ class Member {
  */
 async function begin(
   isLost: (envelope: Envelope, to: Member) => boolean | void = () => false,
-  more: Partial<typeof COLLECTOR_CORE> = {},
 ) {
   const { environment, clock, lines } = fake();
   const all = new Map(IDS.map((id) => [id, new Member(id)]));
@@ -85,7 +86,6 @@ async function begin(
       return true;
     },
   };
-  const core = { ...COLLECTOR_CORE, everyMs: LOOK_MS, waitMs: WAIT_MS, ...more };
   for (const [node, member] of all) {
     const { gcRounds, held } = member;
     const store: ActorSpec<StoreProtocol> = {
@@ -112,7 +112,11 @@ async function begin(
     };
     member.system = new ActorSystem({ node, environment, transport });
     await member.system.start(
-      oneForOne(store, hints, collector({ node, ring: () => world.ring, gcRounds, core })),
+      oneForOne(
+        store,
+        hints,
+        collector({ node, ring: () => world.ring, gcRounds, gcEveryMs: LOOK_MS, gcWaitMs: WAIT_MS }),
+      ),
     );
   }
   const [first, second, last] = [...all.values()] as [Member, Member, Member];
@@ -255,14 +259,19 @@ Deno.test("tombstone collector: the member that leads the collection continues a
   await stop();
 });
 
-Deno.test("tombstone collector: a bug in its code crashes it, and is not mistaken for a member that does not answer", async () => {
-  const wrong = () => {
-    throw new TypeError("the test says so");
-  };
-  for (const core of [{ waitedFor: wrong }, { agreed: wrong }]) {
-    const { lines, pass, stop } = await begin(undefined, core);
-    await pass(2 * LOOK_MS);
-    assert(lines.some((line) => line.includes("actor crashed") && line.includes("collector")));
-    await stop();
-  }
-});
+testWithSubstitutes(
+  "tombstone collector: a bug in its code crashes it, and is not mistaken for a member that does not answer",
+  async () => {
+    const wrong = () => {
+      throw new TypeError("the test says so");
+    };
+    for (const bug of [{ findBlockers: wrong }, { selectAgreedKeys: wrong }]) {
+      removeSubstitutes();
+      substitute(gcRules, () => bug);
+      const { lines, pass, stop } = await begin();
+      await pass(2 * LOOK_MS);
+      assert(lines.some((line) => line.includes("actor crashed") && line.includes("collector")));
+      await stop();
+    }
+  },
+);

@@ -92,7 +92,15 @@ export function between(
   };
 }
 
-export interface ExchangeOptions {
+/** The size of the steps of an exchange. */
+export interface ExchangeSteps {
+  /** Into how many pieces a range is divided. Default: 16. */
+  readonly fanOut?: number;
+  /** How many objects are exchanged at a time. Default: 250. */
+  readonly batchKeys?: number;
+}
+
+export interface ExchangeOptions extends ExchangeSteps {
   readonly placement: Placement;
   readonly mine: Side;
   readonly theirs: Side;
@@ -100,10 +108,6 @@ export interface ExchangeOptions {
   readonly isOneWay?: boolean;
   /** Only with `isOneWay`: whether to fetch all objects of the other owner, without comparing the hash trees. */
   readonly fetchesAll?: boolean;
-  /** Into how many pieces a range is divided. Default: 16. */
-  readonly fanOut?: number;
-  /** How many objects are exchanged at a time. Default: 250. */
-  readonly batchKeys?: number;
   /** Waits a moment. Called when a store is still busy with the objects that it received before. */
   pause(): Promise<void>;
   /** Resolves when this many bytes may be transferred. */

@@ -26,20 +26,12 @@ import { periodic } from "../runtime/periodic.ts";
 import type { HandoffProtocol, Hint, HintFate, HintPage } from "../messages/handoff_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
-/** The functions that make the handoff's decisions. A test can replace one of them to simulate a bug. */
-export const HANDOFF_CORE = {
-  chooseRecipients,
-  standInsFor,
-  isDelivered: (fate: HintFate): boolean => fate === "arrived",
-  costOf,
-};
-
 /**
  * Returns the nodes to deliver a hint to. Usually this is only `target`, the node that the hint was kept for. If
  * `target` no longer owns the partition, all owners get the hint. While the partition moves, the old and the new owners
  * get it, because the new owners may already have copied the partition from `target`, without this write.
  */
-function chooseRecipients(ring: Ring, partition: number, target: NodeId): NodeId[] {
+export function chooseRecipients(ring: Ring, partition: number, target: NodeId): NodeId[] {
   const { owners, others } = ownersOf(ring, partition);
   const replicas = [...new Set([...owners, ...others].map(({ id }) => id))].filter((id) => !isGone(ring, id));
   return others.length === 0 && replicas.includes(target) ? [target] : replicas;
@@ -49,15 +41,20 @@ function chooseRecipients(ring: Ring, partition: number, target: NodeId): NodeId
  * Returns the nodes that may keep a hint for the member `away`, in order of preference. Usually this is only `node`,
  * which has the hint now. If `node` is leaving the cluster, they are the partition's stand-ins and then its owners.
  */
-function standInsFor(ring: Ring, partition: number, node: NodeId, away: NodeId): NodeId[] {
+export function standInsFor(ring: Ring, partition: number, node: NodeId, away: NodeId): NodeId[] {
   if (ring.change?.leaving !== node) return [node];
   const { owners, others } = ownersOf(ring, partition);
   const replicas = [...owners, ...others].map(({ id }) => id).filter((id) => isStaying(ring, id));
   return [...new Set([...standInsOf(ring, partition), ...replicas])].filter((id) => id !== away);
 }
 
+/** Whether all recipients have made a hint durable, so that this node may delete it. */
+export function isDelivered(fate: HintFate): boolean {
+  return fate === "arrived";
+}
+
 /** The size of these hints in bytes. Their delivery is charged to the budget for background work. */
-function costOf(hints: readonly Hint[]): number {
+export function costOf(hints: readonly Hint[]): number {
   return hints.reduce((sum, { key, object }) => sum + key.length + object.length, 0);
 }
 
@@ -65,7 +62,6 @@ export interface HandoffOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
   readonly budget: Throttle;
-  readonly core: typeof HANDOFF_CORE;
 }
 
 const ROUND_MS = 1_000;
@@ -111,7 +107,7 @@ class Handoff {
 
   /** Delivers the hints for a target in batches. Stops after a batch in which a hint could not be delivered. */
   async #deliverTo(target: NodeId, known: RingAndLiveness): Promise<void> {
-    const { budget, core } = this.options;
+    const { budget } = this.options;
     const store = this.context.ref("hint_store");
     let after: Uint8Array | null = null;
     let delivered = 0;
@@ -119,9 +115,9 @@ class Handoff {
     do {
       const page: HintPage | null = await store.ask("page", { target, after }, ASK).catch(() => null);
       if (page === null) break;
-      await budget.spend(core.costOf(page.hints));
+      await budget.spend(costOf(page.hints));
       const fates = await Promise.all(page.hints.map((hint) => this.#settle(target, hint, known)));
-      const hints = page.hints.filter((_, index) => core.isDelivered(fates[index]!));
+      const hints = page.hints.filter((_, index) => isDelivered(fates[index]!));
       const old = page.hints.filter((hint, index) => fates[index] === "collected" && !hints.includes(hint));
       if (hints.length > 0) store.tell("discard", { target, hints, isOutdated: false });
       if (old.length > 0) store.tell("discard", { target, hints: old, isOutdated: true });
@@ -139,7 +135,7 @@ class Handoff {
 
   /** Sends a hint to its live recipients. For each recipient that is down, finds a node to keep the hint meanwhile. */
   async #settle(target: NodeId, hint: Hint, known: RingAndLiveness): Promise<HintFate> {
-    const recipients = this.options.core.chooseRecipients(known.ring, hint.partition, target);
+    const recipients = chooseRecipients(known.ring, hint.partition, target);
     const present = recipients.filter((id) => known.alive.has(id));
     if (recipients.length === 0) return "failed";
     let fate: HintFate = "arrived";
@@ -153,8 +149,8 @@ class Handoff {
 
   /** Sends a hint to another node that can keep it until `away` is back. If there is none, the hint stays here. */
   async #handOn(target: NodeId, hint: Hint, away: NodeId, known: RingAndLiveness): Promise<HintFate> {
-    const { node, core } = this.options;
-    for (const standIn of core.standInsFor(known.ring, hint.partition, node, away)) {
+    const { node } = this.options;
+    for (const standIn of standInsFor(known.ring, hint.partition, node, away)) {
       if (standIn === node && away === target) return "failed"; // this node has the hint already
       if (!known.alive.has(standIn)) continue;
       const fate = await this.#send(hint, [standIn], away, known.ring.epoch);

@@ -5,7 +5,7 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
-import { handoff, HANDOFF_CORE } from "./handoff.ts";
+import { chooseRecipients, handoff, isDelivered, standInsFor } from "./handoff.ts";
 import type { HandoffProtocol, Hint, HintFate, HintStoreProtocol } from "../messages/handoff_protocol.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 
@@ -20,7 +20,6 @@ const seed = { clusterId: "00".repeat(16), cluster: "c", n: 2, partitions: 2, me
 const RING: Ring = { ...createRing(seed), members, owners: [[0, 1], [2, 3]] };
 
 Deno.test("handoff: a hint goes to its target, or to all owners if the target no longer owns the partition", () => {
-  const { chooseRecipients } = HANDOFF_CORE;
   assertEquals(chooseRecipients(RING, 0, IDS[1]!), [IDS[1]]);
   assertEquals(chooseRecipients(RING, 1, IDS[1]!), [IDS[2], IDS[3]], "the target owns other partitions now");
   assertEquals(chooseRecipients(RING, 0, "ff".repeat(16)), [IDS[0], IDS[1]], "the target has left");
@@ -28,7 +27,7 @@ Deno.test("handoff: a hint goes to its target, or to all owners if the target no
 
 Deno.test("handoff: a hint counts as delivered only if all its recipients have stored it", () => {
   const fates = ["arrived", "collected", "failed"] as const;
-  assertEquals(fates.map(HANDOFF_CORE.isDelivered), [true, false, false]);
+  assertEquals(fates.map(isDelivered), [true, false, false]);
 });
 
 Deno.test("handoff: while a partition moves, a hint goes to all old and new owners", () => {
@@ -38,7 +37,6 @@ Deno.test("handoff: while a partition moves, a hint goes to all old and new owne
     epoch: 2,
     change: { since: 2, joining: null, leaving: null, gone: [], motions },
   };
-  const { chooseRecipients } = HANDOFF_CORE;
   assertEquals(
     chooseRecipients(moving, 0, IDS[0]!),
     [IDS[0], IDS[1], IDS[2]],
@@ -54,7 +52,6 @@ Deno.test("handoff: while a partition moves, a hint goes to all old and new owne
 });
 
 Deno.test("handoff: a node keeps its hints until they are delivered, but a leaving node hands them to other members", () => {
-  const { standInsFor } = HANDOFF_CORE;
   assertEquals(standInsFor(RING, 0, IDS[2]!, IDS[1]!), [IDS[2]]);
   const motions = [{ partition: 1, phase: "copying", others: [0, 3] } as const];
   const leaving: Ring = {
@@ -157,7 +154,7 @@ async function begin(
       },
     }),
   };
-  const actor = handoff({ node, ring: () => ring, budget: { spend }, core: HANDOFF_CORE });
+  const actor = handoff({ node, ring: () => ring, budget: { spend } });
   const { system, clock, lines } = await stage(oneForOne(store, gossiper, coordinator, actor), node);
   return {
     world,

@@ -27,20 +27,17 @@ import type { Loss } from "../dynamo/recovery/incomplete.ts";
 import type { Standing } from "../messages/removal_protocol.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
-import { preferenceList } from "../dynamo/ring/ring.ts";
+import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
-import { askForRoots, between, exchange, isEqual, lacksMost } from "./exchange.ts";
+import { askForRoots, between, exchange, type ExchangeSteps, isEqual, lacksMost } from "./exchange.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { RefillerProtocol } from "../messages/repair_protocol.ts";
-
-/** Decisions that a test can replace to plant a bug. */
-export const REFILLER_CORE = { sourcesOf, exchange, chooseRecovery, hasKeptAll };
 
 export interface RefillerOptions {
   readonly node: NodeId;
   readonly budget: Throttle;
-  readonly core: typeof REFILLER_CORE;
+  readonly exchangeSteps?: ExchangeSteps | undefined;
 }
 
 const REFILL_MS = 1_000;
@@ -55,7 +52,7 @@ export function refiller(options: RefillerOptions): NodeActor<RefillerProtocol> 
       const work = async () => {
         const found = await storeOf(context, null).ask("listIncomplete", {}, ASK).catch(() => null);
         if (found === null) return;
-        await resolveOutdated(context, options.node, options.core, found);
+        await resolveOutdated(context, options.node, found);
         await refill.run(found);
       };
       return {
@@ -77,34 +74,38 @@ interface RefillSource {
 }
 
 /** Whether a store has neither restarted nor lost data between two reports of its `runId`. */
-function hasKeptAll(before: RefillSource["runId"], after: RefillSource["runId"]): boolean {
+export function hasKeptAll(before: string | undefined, after: string | undefined): boolean {
   return before === after;
+}
+
+/** Returns for each lost partition the members from which `node` must fetch it. */
+export function chooseSources(ring: Ring, losses: readonly Loss[], node: NodeId): NodeId[][] {
+  return losses.map(({ partition }) => sourcesOf(ring, partition, node));
 }
 
 const SILENT: RefillSource = { epoch: -1, same: new Set() };
 
-class Refill {
+export class Refill {
   fetchedBytes = 0;
 
   constructor(readonly options: RefillerOptions, readonly context: NodeContext<RefillerProtocol>) {}
 
   async run({ ring, losses }: Losses): Promise<void> {
-    const { node, core } = this.options;
     const store = storeOf(this.context, null);
-    const ownersOf = ({ partition }: Loss) => core.sourcesOf(ring, partition, node);
     let refilled = 0;
     for (let from = 0; from < losses.length; from += TREE_ITEMS) {
       const batch = losses.slice(from, from + TREE_ITEMS);
+      const owners = chooseSources(ring, batch, this.options.node);
       const reports = new Map<NodeId, MoveProgress | null>();
-      for (const owner of new Set(batch.flatMap(ownersOf))) reports.set(owner, await this.#progressOf(owner));
+      for (const owner of new Set(owners.flat())) reports.set(owner, await this.#progressOf(owner));
       const sources = new Map<NodeId, RefillSource>();
       for (const [owner, progress] of reports) {
-        const shared = batch.filter((loss) => ownersOf(loss).includes(owner));
+        const shared = batch.filter((_, at) => owners[at]!.includes(owner));
         sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
       }
-      for (const loss of batch) {
+      for (const [at, loss] of batch.entries()) {
         let isComplete = true;
-        for (const owner of ownersOf(loss)) {
+        for (const owner of owners[at]!) {
           isComplete &&= await this.#fetch(owner, ring.epoch, loss, sources.get(owner)!);
         }
         if (!isComplete) continue;
@@ -121,7 +122,7 @@ class Refill {
 
   async #hasKeptAll(owner: NodeId, runId: RefillSource["runId"]): Promise<boolean> {
     const progress = await this.#progressOf(owner);
-    return progress !== null && this.options.core.hasKeptAll(runId, progress.runId);
+    return progress !== null && hasKeptAll(runId, progress.runId);
   }
 
   /** Asks another owner in which partitions it has the same data as this node. */
@@ -152,8 +153,9 @@ class Refill {
     // Compare the Merkle roots again, because this node may just have fetched the same data from another owner.
     const roots = (await askForRoots(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
     if (isEqual(roots)) return await this.#hasKeptAll(owner, source.runId);
-    const { core, budget } = this.options;
-    const { isThrough, bytes } = await core.exchange({
+    const { budget, exchangeSteps } = this.options;
+    const { isThrough, bytes } = await exchange({
+      ...exchangeSteps,
       placement: { partition, epoch },
       isOneWay: true,
       fetchesAll: lacksMost(roots),
@@ -196,7 +198,6 @@ export function chooseRecovery(
 export async function resolveOutdated(
   context: Pick<NodeContext, "ref">,
   node: NodeId,
-  core: { readonly chooseRecovery: typeof chooseRecovery },
   { ring, outdated, damaged }: Losses,
 ): Promise<void> {
   if (outdated.length + damaged.length === 0) return;
@@ -214,7 +215,7 @@ export async function resolveOutdated(
     const asked = sourcesOf(ring, partition, node).map((id) => standings.get(id));
     const owners = preferenceList(ring, partition).map(({ id }) => id);
     const isOwnerGone = owners.includes(node) && owners.some((id) => isGone(ring, id));
-    const fate = core.chooseRecovery(partition, asked, own.sealed, isOwnerGone);
+    const fate = chooseRecovery(partition, asked, own.sealed, isOwnerGone);
     if (fate !== "wait") store.tell("resolve", { partition, isRebuilt: fate === "rebuild" });
   }
 }

@@ -14,8 +14,10 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
 import { EMPTY_DIGEST, encodeDigest } from "../dynamo/merkle/digest.ts";
-import { refiller, REFILLER_CORE } from "./refiller.ts";
+import { refiller } from "./refiller.ts";
 import type { RefillerProtocol } from "../messages/repair_protocol.ts";
+import * as exchangeModule from "./exchange.ts";
+import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 
 const IDS = ["a1", "b2", "c3"].map((name) => name.repeat(16));
 const [NODE, B, C] = IDS as [NodeId, NodeId, NodeId];
@@ -49,8 +51,6 @@ interface World {
   epoch: number;
   /** The number of keys in each partition at the other owners. This node has none. */
   keys: number;
-  /** Whether data can be fetched from the other owners. */
-  isReadable: boolean;
 }
 
 async function begin(given: Partial<World>) {
@@ -61,12 +61,10 @@ async function begin(given: Partial<World>) {
     silent: [],
     epoch: 1,
     keys: 0,
-    isReadable: true,
     ...given,
   };
   const refilled: number[] = [];
   const asked: string[] = [];
-  const fetched: number[] = [];
   let looks = 0;
   const rootsOf = (keys: number) => ({ partitions }: { partitions: readonly number[] }) => ({
     ok: true,
@@ -99,14 +97,7 @@ async function begin(given: Partial<World>) {
     progress: () => ({ epoch: world.epoch, since: 1, ready: [] }),
     treeRoots: (body: never) => rootsOf(world.keys)(body),
   };
-  const exchange: typeof REFILLER_CORE.exchange = ({ placement, isOneWay }) => {
-    assert(isOneWay);
-    fetched.push(placement.partition);
-    const isThrough = world.isReadable;
-    return Promise.resolve({ ok: false, isThrough, why: "the test says so", repaired: 0, bytes: 100 });
-  };
-  const core = { ...REFILLER_CORE, exchange };
-  const actor = refiller({ node: NODE, budget: { spend: () => Promise.resolve() }, core });
+  const actor = refiller({ node: NODE, budget: { spend: () => Promise.resolve() } });
   const { system, clock, lines } = await stage(oneForOne(store, actor), NODE);
   playOthers(system, ({ to, kind, body }) => {
     asked.push(`${to.node.slice(0, 2)} ${kind}`);
@@ -116,7 +107,6 @@ async function begin(given: Partial<World>) {
     world,
     refilled,
     asked,
-    fetched,
     lines,
     looks: () => looks,
     tell: () => system.ref<RefillerProtocol>("refiller").tell("refill", {}),
@@ -178,20 +168,28 @@ Deno.test("refiller: a copy of a partition that may be outdated is dropped, and 
   await stop();
 });
 
-Deno.test("refiller: a lost partition counts as restored only after a fetch from every owner whose copy differs", async () => {
-  const { world, refilled, fetched, describe, pass, stop } = await begin({
-    lost: [0],
-    keys: 10,
-    isReadable: false,
-  });
-  await pass(500);
-  assertEquals([fetched, refilled], [[0], []]);
-  world.isReadable = true;
-  await pass(1_000);
-  assertEquals([fetched, refilled], [[0, 0, 0], [0]]);
-  assertEquals(await describe(), { fetchedBytes: 300 });
-  await stop();
-});
+testWithSubstitutes(
+  "refiller: a lost partition counts as restored only after a fetch from every owner whose copy differs",
+  async () => {
+    const fetched: number[] = [];
+    let isThrough = false;
+    substitute(exchangeModule, () => ({
+      exchange({ placement, isOneWay }) {
+        assert(isOneWay);
+        fetched.push(placement.partition);
+        return Promise.resolve({ ok: false, isThrough, why: "the test says so", repaired: 0, bytes: 100 });
+      },
+    }));
+    const { refilled, describe, pass, stop } = await begin({ lost: [0], keys: 10 });
+    await pass(500);
+    assertEquals([fetched, refilled], [[0], []]);
+    isThrough = true;
+    await pass(1_000);
+    assertEquals([fetched, refilled], [[0, 0, 0], [0]]);
+    assertEquals(await describe(), { fetchedBytes: 300 });
+    await stop();
+  },
+);
 
 Deno.test("refiller: it checks the store for lost partitions once a second, even if it is told to check several times", async () => {
   const { looks, tell, pass, stop } = await begin({});

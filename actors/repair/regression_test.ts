@@ -51,7 +51,7 @@ async function resolved(
     tell: (kind: string, body: unknown) => void told.push([kind, body]),
   });
   const losses = { ring: RING, losses: [], outdated: [], damaged: [], ...found };
-  await resolveOutdated({ ref } as never, A, { chooseRecovery }, losses);
+  await resolveOutdated({ ref } as never, A, losses);
   return { told, asked };
 }
 

@@ -1,7 +1,7 @@
 import type { HintStoreStatus } from "../../actors/messages/handoff_protocol.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import type { BudgetStatus } from "../../actors/runtime/budget.ts";
-import { COLLECTOR_CORE } from "../../actors/messages/collector_protocol.ts";
+import { GC_EVERY_MS, GC_WAIT_MS } from "../../actors/dynamo/recovery/gc_rules.ts";
 import type { EngineStats } from "../../storage/engine/engine.ts";
 import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { MIB } from "../common/config.ts";
@@ -155,7 +155,7 @@ function repaired(repair: NodeStatus["repair"]): string {
 }
 
 /** The usual time from a delete until its tombstone is collected: the time between two collections, plus one run. */
-const COLLECTED_AFTER_MS = COLLECTOR_CORE.everyMs + 1.5 * COLLECTOR_CORE.waitMs;
+const COLLECTED_AFTER_MS = GC_EVERY_MS + 1.5 * GC_WAIT_MS;
 
 function tombstones({ store, collection }: NodeStatus, paint: Paint): string {
   const { sealed, isSure, says, waitedFor, leader } = collection;

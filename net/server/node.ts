@@ -17,7 +17,6 @@ import { HttpPort } from "../http/http_port.ts";
 import { TraceExport } from "../http/trace_export.ts";
 import { RedisTls } from "../redis/redis_tls.ts";
 import { listen } from "../native/listener.ts";
-import { NODE_CORES } from "../../actors/node/cores.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { watchOwnAddress, whyAddressIsTaken } from "./own_address.ts";
 import { createNetworkActors, type Ports } from "./socket_actors.ts";
@@ -34,10 +33,14 @@ import type { Tuning } from "../../actors/node/tuning.ts";
 export { LEFT, REMOVED, VERSION };
 export type { EngineName, NodeOptions };
 
-/** Functions of a node that a test replaces to simulate bugs. `version` makes the node speak an older protocol. */
-export type NodeCores =
-  & { readonly [Part in keyof typeof NODE_CORES]?: Partial<(typeof NODE_CORES)[Part]> }
-  & { readonly version?: ProtocolVersion; readonly tuning?: Tuning; readonly openEngine?: EngineOpener };
+/** Options of a node that only denamo's own tests and its simulator set. */
+export interface NodeCores {
+  /** Makes the node speak an older protocol. */
+  readonly version?: ProtocolVersion;
+  readonly tuning?: Tuning;
+  /** Opens the engines for data and for hints, so that a test can watch or damage them. */
+  readonly openEngine?: EngineOpener;
+}
 
 /** A running node. */
 export class Node implements AsyncDisposable {
@@ -87,8 +90,7 @@ export class Node implements AsyncDisposable {
     environment?: Environment,
     planted: object = {},
   ): Promise<Node> {
-    const { version = PROTOCOL_VERSION, tuning = {}, openEngine, ...replaced } = planted as NodeCores;
-    const cores = coresWith(replaced);
+    const { version = PROTOCOL_VERSION, tuning = {}, openEngine } = planted as NodeCores;
     const given = resolveSettings(options);
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : { ...given, path: absolutePath(given.path) };
@@ -116,7 +118,6 @@ export class Node implements AsyncDisposable {
         settings,
         env,
         isSimulated: environment !== undefined,
-        cores,
         journal,
         reserve,
         tuning,
@@ -217,17 +218,4 @@ function createTraceExport(
   if (!(sample >= 0 && sample <= 1)) throw new RangeError(`tracing.sample: ${sample} is not between 0 and 1`);
   tracer.sample = sample;
   return new TraceExport({ endpoint, tracer, environment });
-}
-
-/** Returns the default decision functions, overridden by a test's faulty versions. Throws if a name is unknown. */
-function coresWith(replaced: Omit<NodeCores, "version">): typeof NODE_CORES {
-  const cores: Record<string, object> = { ...NODE_CORES };
-  for (const [part, functions] of Object.entries(replaced)) {
-    const unknown = Object.keys(functions).find((name) => !(name in (cores[part] ?? {})));
-    if (unknown !== undefined) {
-      throw new RangeError(`cannot override ${part}.${unknown}: a node has no such replaceable function`);
-    }
-    cores[part] = { ...cores[part], ...functions };
-  }
-  return cores as typeof NODE_CORES;
 }

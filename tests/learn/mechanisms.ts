@@ -13,6 +13,7 @@ import { withChanges } from "../../storage/testing/with_changes.ts";
 import { opening } from "../sim/engines.ts";
 import { substituteMethod } from "../../storage/util/testing/substitute.ts";
 import type { Solution } from "./lab.ts";
+import { stopAntiEntropy } from "../sim/stop_anti_entropy.ts";
 
 /** How the nodes of a solution differ from denamo. */
 type Changes = Pick<Solution, "cores" | "substitute">;
@@ -22,15 +23,17 @@ function skipReadRepair(): void {
   substituteMethod(ReadQuorum.prototype, "repairs", () => () => []);
 }
 
-/** Nodes do not compare their copies. */
-const NO_ANTI_ENTROPY = { cores: { antiEntropy: { choosePartners: () => [] } } };
-
 /** Nothing repairs old copies. */
-export const NO_REPAIR: Changes = { ...NO_ANTI_ENTROPY, substitute: skipReadRepair };
+export const NO_REPAIR: Changes = {
+  substitute() {
+    skipReadRepair();
+    stopAntiEntropy();
+  },
+};
 
 const SWITCHES = {
   "read-repair": { substitute: skipReadRepair },
-  "anti-entropy": NO_ANTI_ENTROPY,
+  "anti-entropy": { substitute: stopAntiEntropy },
   repair: NO_REPAIR,
 } as const;
 
@@ -105,9 +108,10 @@ const openKeepingLatest: typeof openEngine = async (name, options) => {
 
 /** Replicas keep only the value with the latest time. Nothing is repaired. */
 export const LATEST_TIME: Changes = {
-  cores: { ...NO_ANTI_ENTROPY.cores, ...opening("data", openKeepingLatest) },
+  cores: opening("data", openKeepingLatest),
   substitute() {
     skipReadRepair();
+    stopAntiEntropy();
     readLatestReply();
     ignoreOlderVersions();
   },

@@ -3,7 +3,6 @@
  * files are completed and rewritten, hint stores fill up, and lists take several pages.
  */
 
-import { exchange } from "../../actors/repair/exchange.ts";
 import type { Write } from "../../actors/dynamo/object/object.ts";
 import type { NodeCores } from "../../net/server/node.ts";
 import type { Engine, ScanOptions } from "../../storage/engine/engine.ts";
@@ -90,15 +89,11 @@ export function smallNodes(
     });
     return {
       ...own,
-      ...(pageKeys < Infinity && smallSteps(own)),
-      collector: {
-        everyMs: COLLECT_EVERY_MS,
-        waitMs: timeoutMs + HELD_UP_MS,
-        ...own.collector,
-      },
       tuning: {
+        gcEveryMs: COLLECT_EVERY_MS,
+        gcWaitMs: timeoutMs + HELD_UP_MS,
         longHistory: LONG_HISTORY,
-        ...(pageKeys < Infinity && { leafKeys: SMALL_LEAF_KEYS }),
+        ...(pageKeys < Infinity && { exchangeSteps: SMALL_STEPS, leafKeys: SMALL_LEAF_KEYS }),
         ...(hintBytes > 0 && { hintBytes }),
         ...own.tuning,
       },
@@ -108,14 +103,6 @@ export function smallNodes(
         return withSmallPages(withWitness(watch(index, engine, options.directory), store), pageKeys);
       },
     };
-  };
-}
-
-function smallSteps({ antiEntropy, refiller }: NodeCores): Pick<NodeCores, "antiEntropy" | "refiller"> {
-  const inSteps = (own = exchange): typeof exchange => (options) => own({ ...options, ...SMALL_STEPS });
-  return {
-    antiEntropy: { ...antiEntropy, exchange: inSteps(antiEntropy?.exchange) },
-    refiller: { ...refiller, exchange: inSteps(refiller?.exchange) },
   };
 }
 

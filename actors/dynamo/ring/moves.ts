@@ -86,27 +86,24 @@ export function beginChange(
   return { ...ring, epoch, members, owners, change: { since: epoch, ...transition, motions } };
 }
 
-/** Functions that a test can replace to plant a bug. */
-export const MOVES_CORE = { isCopied, isSettled, isEmptied };
-
 /** The ring for the next step of the membership change; null if the reports allow no step yet. */
-export function nextRing(ring: Ring, reports: MoveReports, core = MOVES_CORE): Ring | null {
+export function nextRing(ring: Ring, reports: MoveReports): Ring | null {
   if (ring.change === null) return null;
   const owners = [...ring.owners];
   const motions: Motion[] = [];
   let isNew = false;
   for (const motion of ring.change.motions) {
     const { partition, phase, others } = motion;
-    if (phase === "copying" && core.isCopied(ring, motion, reports)) {
+    if (phase === "copying" && isCopied(ring, motion, reports)) {
       motions.push({ partition, phase: "settling", others: owners[partition]! });
       owners[partition] = others;
       isNew = true;
-    } else if (phase === "settling" && core.isSettled(ring, motion, reports)) {
+    } else if (phase === "settling" && isSettled(ring, motion, reports)) {
       isNew = true;
     } else motions.push(motion);
   }
   const epoch = ring.epoch + 1;
-  if (motions.length === 0 && core.isEmptied(ring, reports)) {
+  if (motions.length === 0 && isEmptied(ring, reports)) {
     const members = applyUpdates(ring.members, ring.change.updates);
     return without({ ...ring, epoch, members, owners, change: null }, ring.change.leaving);
   }
@@ -114,7 +111,8 @@ export function nextRing(ring: Ring, reports: MoveReports, core = MOVES_CORE): R
   return { ...ring, epoch, owners, change: { ...ring.change, motions } };
 }
 
-function isCopied(ring: Ring, motion: Motion, reports: MoveReports): boolean {
+/** Whether every member that must copy a moving partition has reported its copy for this membership change. */
+export function isCopied(ring: Ring, motion: Motion, reports: MoveReports): boolean {
   return receiversOf(ring, motion).every((id) => {
     const report = reports.get(id);
     return report?.since === ring.change?.since && report?.ready.has(motion.partition) === true;
@@ -125,7 +123,7 @@ function isCopied(ring: Ring, motion: Motion, reports: MoveReports): boolean {
  * Whether all old and new owners of a moving partition have learned this ring, and no new owner lacks data. Ignores
  * permanently lost members.
  */
-function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveReports): boolean {
+export function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveReports): boolean {
   return [...ring.owners[partition]!, ...others].every((index) => {
     const { id } = ring.members[index]!;
     const report = reports.get(id);
@@ -135,7 +133,7 @@ function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveRepor
 }
 
 /** Whether the leaving member has handed over all its data. Also true if it is permanently lost, or nobody leaves. */
-function isEmptied(ring: Ring, reports: MoveReports): boolean {
+export function isEmptied(ring: Ring, reports: MoveReports): boolean {
   const leaving = ring.change?.leaving ?? null;
   if (leaving === null || isGone(ring, leaving)) return true;
   const report = reports.get(leaving);

@@ -9,7 +9,6 @@ import {
   isLeaving,
   isStaying,
   type MoveReport,
-  MOVES_CORE,
   nextRing,
   receiversOf,
   sourcesOf,
@@ -18,6 +17,12 @@ import { type MembershipChange, plan } from "./plan.ts";
 import { isColocated } from "./testing/rings.ts";
 import { checkRing, createRing, type Member, ownersOf, type Ring } from "./ring.ts";
 import { decodeRing, encodeRing } from "./ring_codec.ts";
+import * as moves from "./moves.ts";
+import {
+  removeSubstitutes,
+  substitute,
+  testWithSubstitutes,
+} from "../../../storage/util/testing/substitute.ts";
 
 const id = (i: number) => (i * 2654435761 >>> 0).toString(16).padStart(32, "0");
 
@@ -74,49 +79,67 @@ function meets(r: number, reads: readonly string[], w: number, writes: readonly 
 
 const ids = (members: readonly Member[]) => members.map((one) => one.id);
 
-Deno.test("ring change: every ring is valid, and read and write quorums of consecutive rings overlap", () => {
-  fc.assert(
-    fc.property(
-      fc.array(fc.tuple(fc.nat(4), fc.nat(), fc.integer({ min: 2, max: 9 }), fc.infiniteStream(fc.nat(7))), {
-        maxLength: 8,
-      }),
-      (changes) => {
-        let ring = first;
-        for (const [kind, pick, i, chances] of changes) {
-          const planned = plan(ring, changeOf(ring, kind, pick, i));
-          if (!planned.ok) continue;
-          const path = [ring, planned.begun];
-          for (let ends = 0; path.at(-1)!.change !== null; ends++) {
-            const now = path.at(-1)!;
-            assert(ends < 100, "it never ends");
-            const chance = ends > 50 ? 7 : chances.next().value;
-            const stepped = chance === 0
-              ? cancelled(now)
-              : chance === 1
-              ? giveUp(now, now.members[pick % now.members.length]!.id)
-              : nextRing(
-                now,
-                reports(now, (one) => !isGone(now, one) && (ends > 50 || chances.next().value > 2)),
-              ) ?? (ends > 60 ? cancelled(now) : null);
-            if (stepped === null) continue;
-            assertEquals(checkRing(stepped), null);
-            const bytes = encodeRing(stepped);
-            const decoded = decodeRing(bytes);
-            assert(decoded.ok && equalBytes(encodeRing(decoded.ring), bytes));
-            path.push(stepped);
+/** Whether the change takes its next step if one of its conditions always counts as met. */
+function isTakenWithout(
+  condition: "isCopied" | "isSettled" | "isEmptied",
+  ring: Ring,
+  said: moves.MoveReports,
+): boolean {
+  substitute(moves, () => ({ [condition]: () => true }));
+  const next = nextRing(ring, said);
+  removeSubstitutes();
+  return next !== null;
+}
+
+testWithSubstitutes(
+  "ring change: every ring is valid, and read and write quorums of consecutive rings overlap",
+  () => {
+    fc.assert(
+      fc.property(
+        fc.array(
+          fc.tuple(fc.nat(4), fc.nat(), fc.integer({ min: 2, max: 9 }), fc.infiniteStream(fc.nat(7))),
+          {
+            maxLength: 8,
+          },
+        ),
+        (changes) => {
+          let ring = first;
+          for (const [kind, pick, i, chances] of changes) {
+            const planned = plan(ring, changeOf(ring, kind, pick, i));
+            if (!planned.ok) continue;
+            const path = [ring, planned.begun];
+            for (let ends = 0; path.at(-1)!.change !== null; ends++) {
+              const now = path.at(-1)!;
+              assert(ends < 100, "it never ends");
+              const chance = ends > 50 ? 7 : chances.next().value;
+              const stepped = chance === 0
+                ? cancelled(now)
+                : chance === 1
+                ? giveUp(now, now.members[pick % now.members.length]!.id)
+                : nextRing(
+                  now,
+                  reports(now, (one) => !isGone(now, one) && (ends > 50 || chances.next().value > 2)),
+                ) ?? (ends > 60 ? cancelled(now) : null);
+              if (stepped === null) continue;
+              assertEquals(checkRing(stepped), null);
+              const bytes = encodeRing(stepped);
+              const decoded = decodeRing(bytes);
+              assert(decoded.ok && equalBytes(encodeRing(decoded.ring), bytes));
+              path.push(stepped);
+            }
+            for (let at = 1; at < path.length; at++) judgeStep(path[at - 1]!, path[at]!);
+            ring = path.at(-1)!;
+            assert(
+              !isColocated(ring) || path.length > 2,
+              "the plan puts replicas into one zone without need",
+            );
           }
-          for (let at = 1; at < path.length; at++) judgeStep(path[at - 1]!, path[at]!);
-          ring = path.at(-1)!;
-          assert(
-            !isColocated(ring) || path.length > 2,
-            "the plan puts replicas into one zone without need",
-          );
-        }
-      },
-    ),
-    { numRuns: 300 },
-  );
-});
+        },
+      ),
+      { numRuns: 300 },
+    );
+  },
+);
 
 function cancelled(ring: Ring): Ring | null {
   const outcome = cancelChange(ring);
@@ -140,34 +163,36 @@ function judgeStep(before: Ring, after: Ring): void {
   }
 }
 
-Deno.test("ring change: the next step of a change waits until all members on which it depends have reported", () => {
-  const three = [2, 3].reduce((ring, i) => {
-    const planned = plan(ring, { kind: "join", member: member(i) });
+testWithSubstitutes(
+  "ring change: the next step of a change waits until all members on which it depends have reported",
+  () => {
+    const three = [2, 3].reduce((ring, i) => {
+      const planned = plan(ring, { kind: "join", member: member(i) });
+      assert(planned.ok);
+      return finish(planned.begun);
+    }, first);
+    const planned = plan(three, { kind: "join", member: member(4) });
     assert(planned.ok);
-    return finish(planned.begun);
-  }, first);
-  const planned = plan(three, { kind: "join", member: member(4) });
-  assert(planned.ok);
-  const { begun } = planned;
-  assertEquals(nextRing(begun, new Map()), null);
-  assertEquals(nextRing(begun, reports(begun, (one) => one !== id(4))), null);
-  // A planted bug takes the step too early.
-  assert(nextRing(begun, new Map(), { ...MOVES_CORE, isCopied: () => true }) !== null);
-  const other = new Map([[id(4), {
-    epoch: begun.epoch,
-    since: begun.epoch - 1,
-    ready: new Set([0, 1, 2, 3, 4, 5, 6, 7]),
-  }]]);
-  assertEquals(nextRing(begun, other), null, "a copy for an earlier change does not count for this one");
-  const flipped = nextRing(begun, reports(begun, (one) => one === id(4)))!;
-  assert(flipped.change!.motions.every(({ phase }) => phase === "settling"));
-  const old = new Map(
-    [...reports(flipped, () => true)].map(([one, said]) => [one, { ...said, epoch: begun.epoch }]),
-  );
-  assertEquals(nextRing(flipped, old), null, "no member has reported the new ring yet");
-  assert(nextRing(flipped, old, { ...MOVES_CORE, isSettled: () => true }) !== null);
-  assertEquals(finish(flipped).members.length, 4);
-});
+    const { begun } = planned;
+    assertEquals(nextRing(begun, new Map()), null);
+    assertEquals(nextRing(begun, reports(begun, (one) => one !== id(4))), null);
+    assert(isTakenWithout("isCopied", begun, new Map()), "a planted bug takes the step too early");
+    const other = new Map([[id(4), {
+      epoch: begun.epoch,
+      since: begun.epoch - 1,
+      ready: new Set([0, 1, 2, 3, 4, 5, 6, 7]),
+    }]]);
+    assertEquals(nextRing(begun, other), null, "a copy for an earlier change does not count for this one");
+    const flipped = nextRing(begun, reports(begun, (one) => one === id(4)))!;
+    assert(flipped.change!.motions.every(({ phase }) => phase === "settling"));
+    const old = new Map(
+      [...reports(flipped, () => true)].map(([one, said]) => [one, { ...said, epoch: begun.epoch }]),
+    );
+    assertEquals(nextRing(flipped, old), null, "no member has reported the new ring yet");
+    assert(isTakenWithout("isSettled", flipped, old), "a planted bug takes the step too early");
+    assertEquals(finish(flipped).members.length, 4);
+  },
+);
 
 Deno.test("ring change: a change copies no data from a member that is marked as lost, and does not wait for it", () => {
   const ring = [2, 3, 4].reduce((before, i) => {
@@ -191,38 +216,41 @@ Deno.test("ring change: a change copies no data from a member that is marked as 
   assertEquals(nextRing(given, reports(given, (one) => one !== id(2)))?.members.length, 3);
 });
 
-Deno.test("ring change: a leaving member is removed only after it knows the newest ring and has reported that it has no data or hints", () => {
-  const ring = [2, 3, 4].reduce((before, i) => {
-    const planned = plan(before, { kind: "join", member: member(i) });
-    assert(planned.ok);
-    return finish(planned.begun);
-  }, first);
-  const leave = plan(ring, { kind: "leave", id: id(2) });
-  assert(leave.ok);
-  let now = leave.begun;
-  while (now.change!.motions.length > 0) now = nextRing(now, reports(now, () => true))!;
-  assertEquals([checkRing(now), now.change!.leaving, now.members.length], [null, id(2), 4]);
-  const says = (part: Partial<MoveReport>) => {
-    const all = reports(now, () => true);
-    return nextRing(now, all.set(id(2), { ...all.get(id(2))!, ...part }));
-  };
-  assertEquals(says({ isEmptied: false }), null, "the member still has data or hints");
-  assertEquals(says({ epoch: now.epoch - 1 }), null, "with an older ring, the member may still get hints");
-  assertEquals(says({})?.members.length, 3);
-  assert(nextRing(now, new Map(), { ...MOVES_CORE, isEmptied: () => true }) !== null, "a planted bug");
-  // After a cancellation, the member stays, but without partitions. Partitions that have moved do not return.
-  const stays = cancelChange(now);
-  assert(stays.ok && stays.next.change === null && stays.next.members.length === 4);
-  const given = giveUp(now, id(2))!;
-  assertEquals(nextRing(given, new Map())?.removed, [id(2)]);
-  // A leaving member without partitions is waited for, too, because it may keep hints for others.
-  const again = plan(stays.next, { kind: "leave", id: id(2) });
-  assert(again.ok);
-  assertEquals([again.begun.change?.leaving, again.moves], [id(2), []]);
-  const lost = plan(stays.next, { kind: "force-remove", id: id(2) });
-  assert(lost.ok);
-  assertEquals([lost.begun.change, lost.begun.removed], [null, [id(2)]], "a lost member is not waited for");
-});
+testWithSubstitutes(
+  "ring change: a leaving member is removed only after it knows the newest ring and has reported that it has no data or hints",
+  () => {
+    const ring = [2, 3, 4].reduce((before, i) => {
+      const planned = plan(before, { kind: "join", member: member(i) });
+      assert(planned.ok);
+      return finish(planned.begun);
+    }, first);
+    const leave = plan(ring, { kind: "leave", id: id(2) });
+    assert(leave.ok);
+    let now = leave.begun;
+    while (now.change!.motions.length > 0) now = nextRing(now, reports(now, () => true))!;
+    assertEquals([checkRing(now), now.change!.leaving, now.members.length], [null, id(2), 4]);
+    const says = (part: Partial<MoveReport>) => {
+      const all = reports(now, () => true);
+      return nextRing(now, all.set(id(2), { ...all.get(id(2))!, ...part }));
+    };
+    assertEquals(says({ isEmptied: false }), null, "the member still has data or hints");
+    assertEquals(says({ epoch: now.epoch - 1 }), null, "with an older ring, the member may still get hints");
+    assertEquals(says({})?.members.length, 3);
+    assert(isTakenWithout("isEmptied", now, new Map()), "a planted bug takes the step too early");
+    // After a cancellation, the member stays, but without partitions. Partitions that have moved do not return.
+    const stays = cancelChange(now);
+    assert(stays.ok && stays.next.change === null && stays.next.members.length === 4);
+    const given = giveUp(now, id(2))!;
+    assertEquals(nextRing(given, new Map())?.removed, [id(2)]);
+    // A leaving member without partitions is waited for, too, because it may keep hints for others.
+    const again = plan(stays.next, { kind: "leave", id: id(2) });
+    assert(again.ok);
+    assertEquals([again.begun.change?.leaving, again.moves], [id(2), []]);
+    const lost = plan(stays.next, { kind: "force-remove", id: id(2) });
+    assert(lost.ok);
+    assertEquals([lost.begun.change, lost.begun.removed], [null, [id(2)]], "a lost member is not waited for");
+  },
+);
 
 Deno.test("ring change: cancelling a join before any partition has moved restores the old owners", () => {
   const planned = plan(first, { kind: "join", member: member(2) });

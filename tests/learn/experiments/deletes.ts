@@ -1,19 +1,19 @@
-import { COLLECTOR_CORE } from "../../../actors/messages/collector_protocol.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
+import { Collector } from "../../../actors/repair/collector.ts";
+import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 
 /** Both clusters look for old tombstones often, so that the experiment is short. */
-const SOON = { everyMs: 500, waitMs: 2_000 };
+const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 
 /** Tombstones are removed after some time, even if an owner has not seen them. */
-const BY_AGE: NodeCores = {
-  collector: {
-    ...SOON,
-    waitedFor: () => [],
-    agreed: (keys, owners) => COLLECTOR_CORE.agreed(keys, owners.filter(({ ok }) => ok)),
-  },
-};
+function collectByAge(): void {
+  substituteMethod(Collector.prototype, "requireAll", () => () => {});
+  substituteMethod(Collector.prototype, "askOwners", (honest) =>
+    async function (this: Collector, ...asked) {
+      return (await honest.apply(this, asked)).filter(({ ok }) => ok);
+    });
+}
 
 export const deletes = experiment({
   name: "deletes",
@@ -25,7 +25,7 @@ export const deletes = experiment({
   see: "The store that forgets too early gets the deleted cart back.",
   flags: {},
   files: [
-    ["actors/messages/collector_protocol.ts", "when a tombstone may be removed"],
+    ["actors/dynamo/recovery/gc_rules.ts", "when a tombstone may be removed"],
     ["actors/repair/collector.ts", "how the members agree on it"],
   ],
   exercise:
@@ -34,9 +34,9 @@ export const deletes = experiment({
   play: (_settings, seed) =>
     compare(
       seed,
-      [{ title: "after some time", cores: BY_AGE }, {
+      [{ title: "after some time", cores: SOON, substitute: collectByAge }, {
         title: "when all owners have them",
-        cores: { collector: SOON },
+        cores: SOON,
       }],
       async (lab) => {
         // The others must be able to collect without the node that is away. So it neither leads nor lists the key.

@@ -1,9 +1,9 @@
 import { Membership } from "../../../actors/dynamo/gossip/membership.ts";
-import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
 import { defaulted } from "../../../cli/common/flags.ts";
 import { integer } from "../../../cli/common/kinds.ts";
 import { GossipCluster } from "../../sim/scale/scale_cluster.ts";
 import { type Column, experiment, type Step } from "../experiment.ts";
+import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 
 const VICTIM = 7;
 const IN_A_ROW = 25;
@@ -12,23 +12,21 @@ const START_MS = 20_000;
 /** The times of the pictures after the node has died, in seconds. */
 const AT_S = [0, 5, 5.25, 5.5, 5.75, 6, 7, 30];
 
-/** Believes only what a node says about itself. The first rumour of a message is about its sender. */
-class Sceptic extends Membership {
-  override onGossip(
-    ...[from, gossip, nowMs]: Parameters<Membership["onGossip"]>
-  ): ReturnType<Membership["onGossip"]> {
-    const own: Gossip = { ...gossip, rumours: gossip.rumours.slice(0, 1) };
-    return super.onGossip(from, own, nowMs);
-  }
+/** Makes nodes believe only what a node says about itself. The first rumour of a message is about its sender. */
+function ignoreHearsay(): void {
+  substituteMethod(
+    Membership.prototype,
+    "onGossip",
+    (honest) =>
+      function (this: Membership, from, gossip, nowMs) {
+        return honest.call(this, from, { ...gossip, rumours: gossip.rumours.slice(0, 1) }, nowMs);
+      },
+  );
 }
 
-function columnOf(title: string, nodes: number, seed: number, membership?: typeof Membership): Column {
-  const cluster = new GossipCluster({
-    nodes,
-    seed,
-    loss: 0,
-    ...(membership && { core: { membership: (...known) => new membership(...known) } }),
-  });
+function columnOf(title: string, nodes: number, seed: number, substitute?: () => void): Column {
+  substitute?.();
+  const cluster = new GossipCluster({ nodes, seed, loss: 0 });
   cluster.run(START_MS);
   cluster.stop(VICTIM);
   const diedMs = cluster.now;
@@ -67,6 +65,7 @@ function columnOf(title: string, nodes: number, seed: number, membership?: typeo
       ? `After ${lastS.toFixed(1)} seconds, all nodes have noticed. `
       : `After ${seconds} seconds, ${nodes - 1 - known} nodes have not noticed. `) +
     `Each node sends ${rate.toFixed(1)} messages per second.`;
+  removeSubstitutes();
   return { title, steps, result: { isKept: isKnown, text } };
 }
 
@@ -91,7 +90,7 @@ export const gossip = experiment({
   play: ({ nodes }, seed) =>
     Promise.resolve({
       columns: [
-        columnOf("only what nodes say of themselves", nodes, seed, Sceptic),
+        columnOf("only what nodes say of themselves", nodes, seed, ignoreHearsay),
         columnOf("gossip", nodes, seed),
       ],
     }),

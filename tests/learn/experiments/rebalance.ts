@@ -2,6 +2,18 @@ import { defaulted } from "../../../cli/common/flags.ts";
 import { integer } from "../../../cli/common/kinds.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
+import { Refill } from "../../../actors/repair/refiller.ts";
+import { storeOf } from "../../../actors/messages/directory.ts";
+import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
+
+/** A new owner reports its partitions as complete without copying them. Anti-entropy brings the keys later. */
+function skipCopying(): void {
+  substituteMethod(Refill.prototype, "run", () =>
+    function (this: Refill, { losses }) {
+      for (const loss of losses) storeOf(this.context, null).tell("refilled", loss);
+      return Promise.resolve();
+    });
+}
 
 export const rebalance = experiment({
   name: "rebalance",
@@ -23,8 +35,8 @@ export const rebalance = experiment({
     compare(
       seed,
       [
-        { title: "answer first, copy later", cores: { refiller: { sourcesOf: () => [] } } },
-        { title: "copy first", cores: {} },
+        { title: "answer first, copy later", substitute: skipCopying },
+        { title: "copy first" },
       ].map((one) => ({ ...one, node: { quorum: { n: 2, r: 1, w: 2 } }, machines: 4 })),
       async (lab) => {
         const ann = await lab.person("Ann", 0);

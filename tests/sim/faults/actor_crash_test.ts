@@ -13,7 +13,7 @@ import { Caller, work } from "../workload.ts";
 const QUORUM = { n: 3, r: 2, w: 2 };
 
 /** Collects tombstones often, because none may be left when the history is checked. */
-const SOON: NodeCores = { collector: { everyMs: 500, waitMs: 2_000 } };
+const SOON: NodeCores = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 
 const ACTORS = [
   "ring_manager",

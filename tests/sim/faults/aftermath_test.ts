@@ -3,11 +3,12 @@
  * during a vote, and while a disk is full.
  */
 
-import { onPrepare } from "../../../actors/dynamo/ring/paxos.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Candidate } from "../../../actors/messages/operator_protocol.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage, startOutsider } from "../stage.ts";
+import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** A candidate for joining the cluster. The node answers at its address, but does not ask to join. */
 async function stranger(client: Client, world: Stage["world"]): Promise<Candidate> {
@@ -48,39 +49,40 @@ for (const loss of ["kept in memory only", "wiped while it was stopped"]) {
     ));
 }
 
-Deno.test("FAULTS 55: if a node dies while it proposes a new ring, the members soon accept writes again", () => {
-  let isVoting = false;
-  let promises = 0;
-  let onAllFenced = () => {};
-  const outbid = { kind: "outbid", promised: { round: 5, proposal: "f".repeat(32) } } as const;
-  const cores = {
-    ringManager: {
-      onPrepare: (...[acceptor, self, request, holdsData]: Parameters<typeof onPrepare>) => {
+testWithSubstitutes(
+  "FAULTS 55: if a node dies while it proposes a new ring, the members soon accept writes again",
+  () => {
+    let isVoting = false;
+    let promises = 0;
+    let onAllFenced = () => {};
+    const outbid = { kind: "outbid", promised: { round: 5, proposal: "f".repeat(32) } } as const;
+    substitute(paxos, (honest) => ({
+      onPrepare: (acceptor, self, request, holdsData) => {
         if (isVoting && request.fence && request.ballot.round === 1) return { acceptor, reply: outbid };
         if (isVoting && request.fence && ++promises === 3) onAllFenced();
-        return onPrepare(acceptor, self, request, holdsData);
+        return honest.onPrepare(acceptor, self, request, holdsData);
       },
-    },
-  };
-  return onStage({ nodes: 3, cores }, async ({ cluster, world, sleep, until }) => {
-    const client = await cluster.connect({ to: [0] });
-    const candidate = await stranger(client, world);
-    const died = Promise.withResolvers<void>();
-    onAllFenced = () =>
-      queueMicrotask(() => {
-        cluster.kill(0);
-        died.resolve();
-      });
-    isVoting = true;
-    client.admin("admit", candidate, { timeoutMs: 3_000 }).catch(() => {});
-    await died.promise;
-    isVoting = false;
-    await sleep(1_000);
-    await cluster.start(0);
-    const other = await cluster.connect({ to: [1] });
-    await until(() => other.put("k", "v", { timeoutMs: 1_000 }).then(() => true, () => false));
-  });
-});
+    }));
+    return onStage({ nodes: 3 }, async ({ cluster, world, sleep, until }) => {
+      const client = await cluster.connect({ to: [0] });
+      const candidate = await stranger(client, world);
+      const died = Promise.withResolvers<void>();
+      onAllFenced = () =>
+        queueMicrotask(() => {
+          cluster.kill(0);
+          died.resolve();
+        });
+      isVoting = true;
+      client.admin("admit", candidate, { timeoutMs: 3_000 }).catch(() => {});
+      await died.promise;
+      isVoting = false;
+      await sleep(1_000);
+      await cluster.start(0);
+      const other = await cluster.connect({ to: [1] });
+      await until(() => other.put("k", "v", { timeoutMs: 1_000 }).then(() => true, () => false));
+    });
+  },
+);
 
 Deno.test("FAULTS 36: joins fail while a member's disk is full, and repeated attempts crash no actor", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {

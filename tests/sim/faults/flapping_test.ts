@@ -10,8 +10,9 @@ import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { SimulatedNetwork } from "../../../actors/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, others } from "../stage.ts";
+import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const NODES = 5;
 const FOR_MS = 60_000;
@@ -77,9 +78,9 @@ async function flap(network: SimulatedNetwork, { cuts, cutMs, wellMs }: Flapping
   }
 }
 
-async function minute(flapping: Flapping, cores: NodeCores = {}): Promise<Minute> {
+async function minute(flapping: Flapping): Promise<Minute> {
   const { promise, resolve } = Promise.withResolvers<Minute>();
-  await onStage({ nodes: NODES, cores }, async ({ cluster, world, sleep, until }) => {
+  await onStage({ nodes: NODES }, async ({ cluster, world, sleep, until }) => {
     const clients = await Promise.all(others(NODES).map((index) => cluster.connect({ to: [index] })));
     await clients[0]!.put("k", "v");
     await sleep(10_000);
@@ -139,13 +140,13 @@ for (const [what, flapping] of Object.entries(FLAPPING)) {
 }
 
 /** Make every node change each gossip message before it handles the message. */
-function mishearing(mishear: (gossip: Gossip) => Gossip): NodeCores {
+function plantMishearing(mishear: (gossip: Gossip) => Gossip): void {
   class Mishearing extends Membership {
     override onGossip(from: string, gossip: Gossip, nowMs: number): Heard {
       return super.onGossip(from, mishear(gossip), nowMs);
     }
   }
-  return { gossiper: { membership: (...known) => new Mishearing(...known) } };
+  substitute(membershipModule, () => ({ Membership: Mishearing }));
 }
 
 let heard = 0;
@@ -161,12 +162,12 @@ const PLANTED: Readonly<Record<string, (gossip: Gossip) => Gossip>> = {
 };
 
 for (const [bug, mishear] of Object.entries(PLANTED)) {
-  Deno.test(`FAULTS 60: planted bug: ${bug}, and gossip floods the cluster`, async () => {
+  testWithSubstitutes(`FAULTS 60: planted bug: ${bug}, and gossip floods the cluster`, async () => {
+    plantMishearing(mishear);
     // During the long cuts suspicions spread. After short cuts most of them are outdated before others hear them.
     const long = FLAPPING["one node is cut off until its connections end"];
     const short = FLAPPING["one node is cut off, again and again"];
-    const isStorm = async (flapping: Flapping) =>
-      storms(await minute(flapping, mishearing(mishear))).length > 0;
+    const isStorm = async (flapping: Flapping) => storms(await minute(flapping)).length > 0;
     assert(await isStorm(long) || await isStorm(short));
   });
 }

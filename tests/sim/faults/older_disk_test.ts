@@ -1,9 +1,10 @@
 /** Bugs that the simulator found with nodes that start on an older copy of their disk: FAULTS 50. */
 
-import { onPrepare } from "../../../actors/dynamo/ring/paxos.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
 import { answerOf, machine, onStage, type Stage, startAlone, startOutsider, statusOf } from "../stage.ts";
+import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** Copy the disk of node 2, and start the node again. So the copy is older than the disk. */
 async function withBackup({ cluster, world }: Stage): Promise<DiskSnapshot> {
@@ -193,48 +194,49 @@ for (let seed = 1; seed <= 2; seed++) {
     }));
 }
 
-Deno.test("FAULTS 50: after a disk rollback, a node does not vote on ring changes: it may have forgotten votes", () => {
-  const asked: string[] = [];
-  const cores = {
-    ringManager: {
-      onPrepare: (...[acceptor, self, ...rest]: Parameters<typeof onPrepare>) => {
+testWithSubstitutes(
+  "FAULTS 50: after a disk rollback, a node does not vote on ring changes: it may have forgotten votes",
+  () => {
+    const asked: string[] = [];
+    substitute(paxos, (honest) => ({
+      onPrepare: (acceptor, self, ...rest) => {
         asked.push(self);
-        return onPrepare(acceptor, self, ...rest);
+        return honest.onPrepare(acceptor, self, ...rest);
       },
-    },
-  };
-  return onStage({ nodes: 3, cores }, async (stage) => {
-    const { cluster, world, sleep } = stage;
-    cluster.kill(2);
-    const backup = world.disk(machine(2)).snapshot();
-    await cluster.start(2);
-    await sleep(1_000);
-    cluster.kill(2);
-    world.disk(machine(2)).restore(backup);
-    await cluster.start(2);
-    await sleep(5_000);
-    const client = await cluster.connect({ to: [0] });
-    const { cluster: name } = await client.admin("clusterState", {});
-    const member = await startOutsider(stage);
-    asked.length = 0;
-    const outcome = await client.admin("admit", {
-      ...{
-        member,
-        cluster: name,
-        partitions: 16,
-        n: 3,
-        hash: "murmur3-32",
-        holdsData: false,
-        conflicts: "siblings",
-      },
-    }, { timeoutMs: 8_000 }).catch((error: Error) => error);
-    assertMatch(JSON.stringify(outcome), /these do not: node3.invalid:3003/);
-    assert(asked.includes(cluster.node(0).id) && !asked.includes(cluster.node(2).id));
-    cluster.kill(2, { power: true });
-    await cluster.start(2);
-    assert(!(await statusOf(stage, 2)).votes, "the journal has saved the doubt");
-  });
-});
+    }));
+    return onStage({ nodes: 3 }, async (stage) => {
+      const { cluster, world, sleep } = stage;
+      cluster.kill(2);
+      const backup = world.disk(machine(2)).snapshot();
+      await cluster.start(2);
+      await sleep(1_000);
+      cluster.kill(2);
+      world.disk(machine(2)).restore(backup);
+      await cluster.start(2);
+      await sleep(5_000);
+      const client = await cluster.connect({ to: [0] });
+      const { cluster: name } = await client.admin("clusterState", {});
+      const member = await startOutsider(stage);
+      asked.length = 0;
+      const outcome = await client.admin("admit", {
+        ...{
+          member,
+          cluster: name,
+          partitions: 16,
+          n: 3,
+          hash: "murmur3-32",
+          holdsData: false,
+          conflicts: "siblings",
+        },
+      }, { timeoutMs: 8_000 }).catch((error: Error) => error);
+      assertMatch(JSON.stringify(outcome), /these do not: node3.invalid:3003/);
+      assert(asked.includes(cluster.node(0).id) && !asked.includes(cluster.node(2).id));
+      cluster.kill(2, { power: true });
+      await cluster.start(2);
+      assert(!(await statusOf(stage, 2)).votes, "the journal has saved the doubt");
+    });
+  },
+);
 
 Deno.test("FAULTS 50: a node rolled back to a disk snapshot refetches the partitions it gained after the snapshot (seed 986000427)", () =>
   onStage({ nodes: 4 }, async (stage) => {

@@ -3,8 +3,9 @@
 import { Membership, type Round } from "../../../actors/dynamo/gossip/membership.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
+import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** The events of a test. */
 interface Watched {
@@ -17,7 +18,6 @@ interface Watched {
 }
 
 async function watch(
-  cores: NodeCores,
   play: (stage: Stage, failures: string[]) => Promise<void>,
 ): Promise<Watched> {
   const news: string[] = [];
@@ -26,7 +26,7 @@ async function watch(
   const onLog = ({ message }: { readonly message: string }) => {
     if (message.startsWith("a member is")) news.push(message);
   };
-  await onStage({ nodes: 3, node: { logLevel: "info" }, cores, onLog }, async (stage) => {
+  await onStage({ nodes: 3, node: { logLevel: "info" }, onLog }, async (stage) => {
     await stage.sleep(10_000);
     news.length = 0;
     await play(stage, failures);
@@ -41,8 +41,8 @@ async function watch(
 // --- pauses --------------------------------------------------------------------------------------------------
 
 /** Pause one node after the other, for the times in `lengths`, while three clients update the same key. */
-function pauses(lengths: readonly number[], cores: NodeCores = {}): Promise<Watched> {
-  return watch(cores, async ({ cluster, world, sleep }, failures) => {
+function pauses(lengths: readonly number[]): Promise<Watched> {
+  return watch(async ({ cluster, world, sleep }, failures) => {
     const clients = await Promise.all([0, 1, 2].map((index) => cluster.connect({ to: [index] })));
     let isOver = false;
     const working = clients.map(async (client, index) => {
@@ -78,22 +78,26 @@ Deno.test("FAULTS 64: if nodes pause for up to 5 s, no member counts as down, an
   assertEquals(failures, []);
 });
 
-Deno.test("FAULTS 64: planted bug: a suspect member counts as down at once, and the test detects that a paused node is declared down", async () => {
-  class Hasty extends Membership {
-    override tick(...now: Parameters<Membership["tick"]>): Round {
-      const { sends, changes } = super.tick(...now);
-      return { sends, changes: changes.map(({ node }) => ({ node, liveness: "down" })) };
+testWithSubstitutes(
+  "FAULTS 64: planted bug: a suspect member counts as down at once, and the test detects that a paused node is declared down",
+  async () => {
+    class Hasty extends Membership {
+      override tick(...now: Parameters<Membership["tick"]>): Round {
+        const { sends, changes } = super.tick(...now);
+        return { sends, changes: changes.map(({ node }) => ({ node, liveness: "down" })) };
+      }
     }
-  }
-  const { news } = await pauses(LONG_MS, { gossiper: { membership: (...known) => new Hasty(...known) } });
-  assert(news.some((line) => /down/.test(line)));
-});
+    substitute(membershipModule, () => ({ Membership: Hasty }));
+    const { news } = await pauses(LONG_MS);
+    assert(news.some((line) => /down/.test(line)));
+  },
+);
 
 // --- large values ----------------------------------------------------------------------------------------------
 
 /** Eight clients update the same key with values of 1 MiB, over links that carry 2.5 MiB per second. */
-function largeAndHot(cores: NodeCores = {}): Promise<Watched> {
-  return watch(cores, async ({ cluster, world }, failures) => {
+function largeAndHot(): Promise<Watched> {
+  return watch(async ({ cluster, world }, failures) => {
     const clients = await Promise.all(
       Array.from({ length: 8 }, (_, index) => cluster.connect({ to: [index % 3] })),
     );
@@ -113,18 +117,22 @@ Deno.test("FAULTS 64: while clients update a value of 1 MiB over slow links, no 
   assertEquals([news, incarnations], [[], [0, 0, 0]]);
 });
 
-Deno.test("FAULTS 64: planted bug: only gossip counts as a sign of life; large values delay the gossip, so a running member is suspected", async () => {
-  class Deaf extends Membership {
-    override tick(nowMs: number): Round {
-      return super.tick(nowMs);
+testWithSubstitutes(
+  "FAULTS 64: planted bug: only gossip counts as a sign of life; large values delay the gossip, so a running member is suspected",
+  async () => {
+    class Deaf extends Membership {
+      override tick(nowMs: number): Round {
+        return super.tick(nowMs);
+      }
     }
-  }
-  const { news } = await largeAndHot({ gossiper: { membership: (...known) => new Deaf(...known) } });
-  assert(news.some((line) => /suspect/.test(line)));
-});
+    substitute(membershipModule, () => ({ Membership: Deaf }));
+    const { news } = await largeAndHot();
+    assert(news.some((line) => /suspect/.test(line)));
+  },
+);
 
 Deno.test("FAULTS 64: a connection that needs over ten seconds for its data does not count as dead", async () => {
-  const { news, failures } = await watch({}, async ({ cluster, world }, failures) => {
+  const { news, failures } = await watch(async ({ cluster, world }, failures) => {
     const clients = await Promise.all(Array.from({ length: 40 }, () => cluster.connect({ to: [0] })));
     Object.assign(world.network.faults, { delayMinMs: 90, delayMaxMs: 110 });
     const value = new Uint8Array(2 ** 20);

@@ -3,8 +3,9 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import * as refillerModule from "../../../actors/repair/refiller.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 async function stateOf({ cluster }: Stage, index: number): Promise<string> {
   await using client = await cluster.connect({ to: [index] });
@@ -20,8 +21,8 @@ async function answerOf({ cluster }: Stage, client: Client, index: number, key: 
  * Nodes 1 and 2 (by index) restart with empty stores, and node 1 cannot reach node 0, which has all writes. Until the
  * network is whole again, node 1 must report that its data is incomplete.
  */
-function emptyWithoutSource(cores: NodeCores = {}): Promise<void> {
-  return onStage({ nodes: 3, node: { partitions: 1, storage: { persist: false } }, cores }, async (stage) => {
+function emptyWithoutSource(): Promise<void> {
+  return onStage({ nodes: 3, node: { partitions: 1, storage: { persist: false } } }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const client = await cluster.connect({ to: [0, 1] });
     for (let n = 0; n < 20; n++) await client.put(`k${n}`, `v${n}`);
@@ -44,11 +45,14 @@ function emptyWithoutSource(cores: NodeCores = {}): Promise<void> {
 Deno.test("with persist: false, a restarted node reports incomplete data until it has fetched all data again", () =>
   emptyWithoutSource());
 
-Deno.test("planted bug: an empty node ignores that it could not fetch its data, and claims to have all of it", async () => {
-  const refiller = { sourcesOf: () => [] };
-  const error = await emptyWithoutSource({ refiller }).then(() => null, (error: unknown) => error);
-  assertMatch(String(error), /serving|incomplete/);
-});
+testWithSubstitutes(
+  "planted bug: an empty node ignores that it could not fetch its data, and claims to have all of it",
+  async () => {
+    substitute(refillerModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) }));
+    const error = await emptyWithoutSource().then(() => null, (error: unknown) => error);
+    assertMatch(String(error), /serving|incomplete/);
+  },
+);
 
 Deno.test("with persist: false, reads with R = 2 find every acknowledged write, although nodes restart empty", () =>
   onStage({ nodes: 3, node: { storage: { persist: false } } }, async (stage) => {

@@ -14,6 +14,7 @@ import type { Violation } from "../checkers/checkers.ts";
 import { type Plan, planOf, type PlanOptions } from "../plans/plan.ts";
 import { simulate, type SimulateOptions } from "../scenario.ts";
 import { cutOff } from "../plans/simpler.ts";
+import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 
 /** The substitutes that plant a bug, as options of `simulate`. */
 export type Plant = Pick<SimulateOptions, "cores" | "judgesTrees">;
@@ -104,8 +105,8 @@ export function planFor(
 function planted({ isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptions {
   if (hasNoReserve) return { ...plant, node: { storage: { engine: "memory", reserveBytes: 0 } } };
   if (!isUnmended) return plant;
-  const antiEntropy = { choosePartners: () => [] };
-  return { ...plant, cores: { ...plant.cores, antiEntropy }, judgesTrees: false };
+  stopAntiEntropy();
+  return { ...plant, judgesTrees: false };
 }
 
 /** Play one history after the other until the bug is caught. Returns null if no seed shows it. */

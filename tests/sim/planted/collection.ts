@@ -4,9 +4,7 @@
  * @module
  */
 
-import { COLLECTOR_CORE } from "../../../actors/messages/collector_protocol.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
-import type { Bug, Plant } from "./bug.ts";
+import type { Bug } from "./bug.ts";
 import {
   awayThroughCollection,
   awayThroughOverwrites,
@@ -14,22 +12,26 @@ import {
   hintsThroughCollection,
   putBackAfterCollection,
 } from "./timetable.ts";
-import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
 import * as gcRoundsModule from "../../../actors/dynamo/recovery/gc_rounds.ts";
+import * as gcRules from "../../../actors/dynamo/recovery/gc_rules.ts";
+import * as refillerModule from "../../../actors/repair/refiller.ts";
+import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { Collector } from "../../../actors/repair/collector.ts";
 
-function nodes(cores: NodeCores): () => Plant {
-  return () => ({ cores });
+/** A node merges a copy that may be outdated, and never drops it. */
+function alwaysMerge(): void {
+  substitute(refillerModule, () => ({ chooseRecovery: () => "merge" }));
 }
 
 /** The collector goes on without the members that do not answer. */
-const WITHOUT_ALL: NodeCores = {
-  collector: {
-    waitedFor: () => [],
-    agreed: (keys, owners) => COLLECTOR_CORE.agreed(keys, owners.filter(({ ok }) => ok)),
-  },
+function collectWithoutAll(): void {
+  substituteMethod(Collector.prototype, "requireAll", () => () => {});
+  substitute(gcRules, (honest) => ({
+    selectAgreedKeys: (keys, owners) => honest.selectAgreedKeys(keys, owners.filter(({ ok }) => ok)),
+  }));
   // The owner that was away notices that it has missed a round. It would drop its copy, and so hide the bug.
-  refiller: { chooseRecovery: () => "merge" },
-};
+  alwaysMerge();
+}
 
 /** The default quorum. Calls of the timetables may ask for more replicas. */
 const STRICT = { n: 3, r: 2, w: 2 } as const;
@@ -50,13 +52,13 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     name: "a tombstone is collected before all owners have it",
     breaks: "an owner that was away brings back the deleted value",
     plan: { quorum: STRICT, faults: [], adjust: awayThroughCollection },
-    plant: nodes(WITHOUT_ALL),
+    plant: collectWithoutAll,
   },
   {
     name: "the history of a value is collected before all owners agree",
     breaks: "an owner that was away brings back the replaced value",
     plan: { quorum: STRICT, faults: [], adjust: awayThroughOverwrites },
-    plant: nodes(WITHOUT_ALL),
+    plant: collectWithoutAll,
   },
   {
     name: "tombstones are collected while nodes still keep older hints",
@@ -65,13 +67,13 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     plant: () => {
       substituteIn("replica_store/hint_store.ts", gcRoundsModule, { isStale: () => false });
       // The rounds are short. Otherwise the hints would be delivered before the collection.
-      return { cores: { collector: { everyMs: 100, waitMs: 0 } } };
+      return { cores: { tuning: { gcEveryMs: 100, gcWaitMs: 0 } } };
     },
   },
   {
     name: "a restored node merges data from before a tombstone collection",
     breaks: "a directory restored from a backup brings back values that were deleted since",
     plan: { quorum: STRICT, faults: [], adjust: putBackAfterCollection },
-    plant: nodes({ refiller: { chooseRecovery: () => "merge" } }),
+    plant: alwaysMerge,
   },
 ];

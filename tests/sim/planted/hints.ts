@@ -9,8 +9,9 @@ import type { Bug, Plant } from "./bug.ts";
 import { halfAway, hintsAtRisk } from "./timetable.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
-import { substitute } from "../../../storage/util/testing/substitute.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
+import * as handoffModule from "../../../actors/repair/handoff.ts";
+import { substitute } from "../../../storage/util/testing/substitute.ts";
 
 /** One acknowledgement is enough, and it may come from a stand-in. Then its hint is the only copy of the write. */
 const ONE_WRITES = { n: 3, r: 3, w: 1 } as const;
@@ -28,7 +29,7 @@ export const HINT_BUGS: readonly Bug[] = [
     name: "a hint is deleted before it is durable at its target",
     breaks: "an acknowledged write is lost if its hint was the only copy",
     plan: PLAN,
-    plant: hints({ handoff: { isDelivered: () => true } }),
+    plant: () => substitute(handoffModule, () => ({ isDelivered: () => true })),
   },
   {
     name: "a hint is acknowledged before it is durable",

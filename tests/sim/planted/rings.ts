@@ -4,14 +4,7 @@
  * @module
  */
 
-import {
-  type Acceptor,
-  createAcceptor,
-  isSameCluster,
-  onAccept,
-  onPrepare,
-} from "../../../actors/dynamo/ring/paxos.ts";
-import { sourcesOf } from "../../../actors/dynamo/ring/moves.ts";
+import { type Acceptor, createAcceptor, isSameCluster } from "../../../actors/dynamo/ring/paxos.ts";
 import { Membership } from "../../../actors/dynamo/gossip/membership.ts";
 import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
 import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
@@ -19,8 +12,12 @@ import { mayDrop } from "../../../actors/dynamo/ring/ownership.ts";
 import { type Bug, ONE_OF_TWO, SHORT_MS } from "./bug.ts";
 import { changing, founded } from "./timetable.ts";
 import { forgetOtherOwners } from "./quorums.ts";
-import { substituteIn } from "../../../storage/util/testing/substitute.ts";
 import * as ownershipModule from "../../../actors/dynamo/ring/ownership.ts";
+import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
+import * as rumourModule from "../../../actors/dynamo/gossip/rumour.ts";
+import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
+import * as refillerModule from "../../../actors/repair/refiller.ts";
+import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
 
 /** Ignores rumours about nodes that it does not consider alive. So it never takes back a suspicion. */
 class Grudge extends Membership {
@@ -61,30 +58,31 @@ export const RING_BUGS: readonly Bug[] = [
     breaks:
       "a node uses the ring that it received last, not the newest (riak_core merged rings by the second)",
     plan: { ...OPERATORS, from: 4 },
-    plant: () => ({
-      cores: {
-        gossiper: { isBehind: (theirs, own) => theirs.epoch > own.epoch },
-        ringManager: {
-          learnRing: (acceptor, ring) =>
-            isSameCluster(acceptor.ring, ring) && ring.epoch !== acceptor.ring.epoch
-              ? createAcceptor(ring)
-              : acceptor,
-        },
-      },
-    }),
+    plant() {
+      substitute(rumourModule, () => ({ isBehind: (theirs, own) => theirs.epoch > own.epoch }));
+      substitute(paxos, () => ({
+        learnRing: (acceptor, ring) =>
+          isSameCluster(acceptor.ring, ring) && ring.epoch !== acceptor.ring.epoch
+            ? createAcceptor(ring)
+            : acceptor,
+      }));
+    },
   },
   {
     name: "a partition moves to new owners before they have copied it",
     breaks: "the new owners lack acknowledged writes (Riak, when nodes join and leave under load)",
     plan: CHANGING,
-    plant: () => ({ cores: { refiller: { sourcesOf: () => [] } } }),
+    plant: () => substitute(refillerModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) })),
   },
   {
     name: "a refill copies from only one of the other owners",
     breaks: "if that owner has lost its data too, both count as complete and reads miss acknowledged writes",
     plan: { kind: "losers" },
     isUnmended: true,
-    plant: () => ({ cores: { refiller: { sourcesOf: (...of) => sourcesOf(...of).slice(0, 1) } } }),
+    plant: () =>
+      substitute(refillerModule, (honest) => ({
+        chooseSources: (...of) => honest.chooseSources(...of).map((owners) => owners.slice(0, 1)),
+      })),
   },
   {
     name: "a put asks only the old owners of a partition that moves",
@@ -102,29 +100,25 @@ export const RING_BUGS: readonly Bug[] = [
     name: "a member forgets its votes: what it has promised and accepted",
     breaks: "two rings are chosen for one epoch",
     plan: { faults: ["join"], nodes: 5, adjust: founded },
-    plant: () => ({
-      cores: {
-        ringManager: {
-          onPrepare: (acceptor, ...of) => ({ ...onPrepare(forgotten(acceptor), ...of), acceptor }),
-          onAccept: (acceptor, ...of) => onAccept(forgotten(acceptor), ...of),
-        },
-      },
-    }),
+    plant: () =>
+      substitute(paxos, (honest) => ({
+        onPrepare: (acceptor, ...of) => ({ ...honest.onPrepare(forgotten(acceptor), ...of), acceptor }),
+        onAccept: (acceptor, ...of) => honest.onAccept(forgotten(acceptor), ...of),
+      })),
   },
   {
     name: "a member accepts a ring in a lower ballot than it has promised",
     breaks: "two operators who ask for a change at the same time are both told that it was made",
     plan: OPERATORS,
-    plant: () => ({
-      cores: {
-        ringManager: { onAccept: (acceptor, ...of) => onAccept({ ...acceptor, promised: null }, ...of) },
-      },
-    }),
+    plant: () =>
+      substitute(paxos, (honest) => ({
+        onAccept: (acceptor, ...of) => honest.onAccept({ ...acceptor, promised: null }, ...of),
+      })),
   },
   {
     name: "a suspicion is never taken back",
     breaks: "the other nodes never consider a returned node alive again",
     plan: { faults: ["two-way", "majority"], forMs: SHORT_MS, from: 4 },
-    plant: () => ({ cores: { gossiper: { membership: (...known) => new Grudge(...known) } } }),
+    plant: () => substitute(membershipModule, () => ({ Membership: Grudge })),
   },
 ];

@@ -21,9 +21,10 @@ import { ALL_WRITE, type Bug, ONE_OF_TWO, type Plant, SHORT_MS, TWO_OF_THREE } f
 import { rotten, wipedAlone, wipedBesideStale } from "./timetable.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
-import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
 import * as trustModule from "../../../actors/dynamo/recovery/trust.ts";
 import * as objectModule from "../../../actors/dynamo/object/object.ts";
+import * as refillerModule from "../../../actors/repair/refiller.ts";
+import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
 
 /** From this size on, a record is written without copying it first. */
 const LARGE_BYTES = 32 * 1024;
@@ -186,13 +187,12 @@ export const STORE_BUGS: readonly Bug[] = [
     name: "a store fetches lost data from only one of the other owners",
     breaks: "an acknowledged write may be on another owner only",
     plan: { faults: [], quorum: TWO_OF_THREE, adjust: wipedBesideStale },
-    plant: () => ({
-      cores: {
-        refiller: {
-          sourcesOf: (ring, partition, node) =>
-            preferenceList(ring, partition).map(({ id }) => id).filter((id) => id !== node).slice(0, 1),
-        },
-      },
-    }),
+    plant: () =>
+      substitute(refillerModule, () => ({
+        chooseSources: (ring, losses, node) =>
+          losses.map(({ partition }) =>
+            preferenceList(ring, partition).map(({ id }) => id).filter((id) => id !== node).slice(0, 1)
+          ),
+      })),
   },
 ];

@@ -4,15 +4,13 @@
  * @module
  */
 
-import { ANTI_ENTROPY_CORE } from "../../../actors/repair/anti_entropy.ts";
 import type { ObjectHash } from "../../../actors/dynamo/object/hash.ts";
-import type { ExchangeOptions, ExchangeOutcome, Side } from "../../../actors/repair/exchange.ts";
+import type { ExchangeOptions, Side } from "../../../actors/repair/exchange.ts";
 import { APART, type Bug, ONE_OF_TWO } from "./bug.ts";
 import { substitute } from "../../../storage/util/testing/substitute.ts";
 import * as hashTreeModule from "../../../actors/dynamo/merkle/hash_tree.ts";
 import type { Cut, HashedKey } from "../../../actors/dynamo/merkle/digest.ts";
-
-const { exchange } = ANTI_ENTROPY_CORE;
+import * as exchangeModule from "../../../actors/repair/exchange.ts";
 
 /** Lets all hash trees ignore the changes for which `isHeard` is false. `before` is null if the key is new. */
 function deafenTrees(isHeard: (before: ObjectHash | null) => boolean): void {
@@ -48,11 +46,11 @@ function saltTrees(): void {
 }
 
 /** When it copies a whole partition, takes the first page of objects for the last. */
-function firstPageOnly(options: ExchangeOptions): Promise<ExchangeOutcome> {
+function firstPageOnly(options: ExchangeOptions): ExchangeOptions {
   const theirs: Side = {
     ask: async (kind, body) => ({ ...await options.theirs.ask(kind, body) as object, next: null }) as never,
   };
-  return exchange(options.fetchesAll ? { ...options, theirs } : options);
+  return options.fetchesAll ? { ...options, theirs } : options;
 }
 
 /** Bugs in hash trees and in anti-entropy. */
@@ -79,27 +77,29 @@ export const TREE_BUGS: readonly Bug[] = [
     name: "a comparison of replicas that breaks off counts as successful",
     breaks: "the replicas stay different (Riak's anti-entropy counted failed exchanges as repaired)",
     plan: { ...APART, from: 4 },
-    plant: () => ({
-      cores: {
-        antiEntropy: {
-          exchange: (options) => {
-            const broken = { ask: () => Promise.reject(new Error("broken off")) };
-            return exchange({ ...options, mine: broken }).then((outcome) => ({ ...outcome, ok: true }));
-          },
+    plant: () =>
+      substitute(exchangeModule, (honest) => ({
+        exchange: (options) => {
+          if (options.isOneWay) return honest.exchange(options); // a refill, not a comparison
+          const broken = { ask: () => Promise.reject(new Error("broken off")) };
+          return honest.exchange({ ...options, mine: broken }).then((outcome) => ({ ...outcome, ok: true }));
         },
-      },
-    }),
+      })),
   },
   {
     name: "the copy of a partition ends after its first page",
     breaks: "a node that has lost its disk lacks most keys, and its reads count all the same",
     plan: { kind: "pages", faults: ["wipe"], quorum: ONE_OF_TWO },
-    plant: () => ({ cores: { refiller: { exchange: firstPageOnly } } }),
+    plant: () =>
+      substitute(
+        exchangeModule,
+        (honest) => ({ exchange: (options) => honest.exchange(firstPageOnly(options)) }),
+      ),
   },
   {
     name: "hash trees that differ are taken for equal",
     breaks: "a replica lacks the writes that it missed until a client reads the keys",
     plan: { ...APART, from: 4 },
-    plant: () => ({ cores: { antiEntropy: { isEqual: () => true } } }),
+    plant: () => substitute(exchangeModule, () => ({ isEqual: () => true })),
   },
 ];

@@ -8,17 +8,17 @@
  * The option `codec` does it, and a test shows that the result is the same.
  */
 
-import { GOSSIPER_CORE, type GossiperCore } from "../../../actors/membership/gossiper.ts";
 import { decodeGossip, encodeGossip, gossipBytes } from "../../../actors/dynamo/gossip/gossip_codec.ts";
 import {
   type LivenessChange,
-  type Membership,
+  Membership,
   untilNextRoundMs,
 } from "../../../actors/dynamo/gossip/membership.ts";
 import type { Gossip, Rumour } from "../../../actors/dynamo/gossip/rumour.ts";
 import type { RingDigest } from "../../../actors/dynamo/ring/ring_codec.ts";
 import { Events } from "../../../actors/simulated/events.ts";
 import { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { isBehind } from "../../../actors/dynamo/gossip/rumour.ts";
 
 /** The time between two rounds of a node. This and {@link FANOUT} are the defaults of real nodes. */
 export const INTERVAL_MS = 500;
@@ -37,8 +37,6 @@ export interface GossipClusterOptions {
   readonly seed: number;
   /** The share of messages that are lost. */
   readonly loss: number;
-  /** Substitutes that plant bugs. */
-  readonly core?: Partial<GossiperCore>;
   /** Whether messages are encoded and decoded. */
   readonly codec?: boolean;
   /** Receives the simulated time now and then. */
@@ -88,7 +86,6 @@ export class GossipCluster {
   lessons = 0;
 
   readonly #options: GossipClusterOptions;
-  readonly #core: GossiperCore;
   readonly #nodes: Node[];
   readonly #index = new Map<string, number>();
   readonly #doubters: Set<number>[];
@@ -98,7 +95,6 @@ export class GossipCluster {
   /** @param options the number of nodes, the seed, and others */
   constructor(options: GossipClusterOptions) {
     this.#options = options;
-    this.#core = { ...GOSSIPER_CORE, ...options.core };
     const root = new SimulatedRandom(`scale/${options.seed}`);
     this.random = root.fork("world");
     const digest = { epoch: 1, checksum: 1 };
@@ -106,7 +102,7 @@ export class GossipCluster {
     this.#nodes = Array.from({ length: options.nodes }, (_, i) => {
       const random = root.fork(`node${i}`);
       const [self, boot] = [toId(i, 16), toId(i, 8)];
-      const membership = this.#core.membership({ ...fixed, self, boot, random }, digest, 0);
+      const membership = new Membership({ ...fixed, self, boot, random }, digest, 0);
       this.#index.set(self, i);
       const unused = { isUp: true, said: null, learnedMs: 0, interval: 0, sentBytes: 0 };
       return { id: self, membership, random, digest, ...unused };
@@ -214,7 +210,7 @@ export class GossipCluster {
     const { answer, changes } = to.membership.onGossip(from.id, gossip, this.now);
     if (answer !== null) this.#send(to, from, answer);
     this.#note(this.#index.get(to.id)!, changes, false);
-    if (this.#core.isBehind(gossip.digest, to.digest)) this.#sendRing(from, to.digest);
+    if (isBehind(gossip.digest, to.digest)) this.#sendRing(from, to.digest);
   }
 
   #sendRing(node: Node, digest: RingDigest): void {

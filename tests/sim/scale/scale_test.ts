@@ -7,16 +7,16 @@ import { type DetectorOptions, FailureDetector } from "../../../actors/dynamo/go
 import { type Heard, Membership, type Round } from "../../../actors/dynamo/gossip/membership.ts";
 import { compareRumours, type Gossip, type Rumour } from "../../../actors/dynamo/gossip/rumour.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import type { GossiperCore } from "../../../actors/membership/gossiper.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { jobsOf, main } from "./scale.ts";
-import { GossipCluster, type GossipClusterOptions } from "./scale_cluster.ts";
+import { GossipCluster } from "./scale_cluster.ts";
 import { LIFE, live, spread } from "./scale_measure.ts";
 import { drawChart, svgOf } from "./scale_plot.ts";
 import { chartsOf, expectedBytes, Findings, quantile, SCALE_LIMITS } from "./scale_report.ts";
 import { paint } from "../../../cli/common/paint.ts";
-
-type Core = GossipClusterOptions["core"];
+import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
+import * as rumourModule from "../../../actors/dynamo/gossip/rumour.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const SHORT = { ...LIFE, warmUpMs: 20_000, watchMs: 20_000 };
 
@@ -25,13 +25,12 @@ function measured(
   nodes: number,
   loss: number,
   seeds: { spreads: number; lives: number },
-  core: Core = {},
 ): Findings {
   const findings = new Findings(nodes, loss);
   for (let seed = 1; seed <= Math.max(seeds.spreads, seeds.lives); seed++) {
     const job = { nodes, seed, loss };
-    if (seed <= seeds.spreads) findings.add({ ...job, kind: "spread", spread: spread({ ...job, core }) });
-    if (seed <= seeds.lives) findings.add({ ...job, kind: "life", life: live({ ...job, core }, SHORT) });
+    if (seed <= seeds.spreads) findings.add({ ...job, kind: "spread", spread: spread(job) });
+    if (seed <= seeds.lives) findings.add({ ...job, kind: "life", life: live(job, SHORT) });
   }
   return findings;
 }
@@ -168,37 +167,48 @@ class Grudge extends Membership {
   }
 }
 
-function membership(make: new (...known: ConstructorParameters<typeof Membership>) => Membership): Core {
-  return { membership: (...known) => new make(...known) } satisfies Partial<GossiperCore>;
-}
-
-Deno.test("planted bug: a gossiper that always sends to the same member is caught", () => {
-  const findings = measured(100, 0, { spreads: 2, lives: 0 }, membership(OnePeer));
+testWithSubstitutes("planted bug: a gossiper that always sends to the same member is caught", () => {
+  substitute(membershipModule, () => ({ Membership: OnePeer }));
+  const findings = measured(100, 0, { spreads: 2, lives: 0 });
   assertMatch(findings.problems().join(), /a ring takes .* rounds, more than 12/);
 });
 
-Deno.test("planted bug: a gossiper that does not send a new ring to nodes with an older ring is caught", () => {
-  const findings = measured(10, 0, { spreads: 1, lives: 0 }, { isBehind: () => false });
-  assertMatch(findings.problems().join(), /a ring takes Infinity rounds/);
-});
+testWithSubstitutes(
+  "planted bug: a gossiper that does not send a new ring to nodes with an older ring is caught",
+  () => {
+    substitute(rumourModule, () => ({ isBehind: () => false }));
+    const findings = measured(10, 0, { spreads: 1, lives: 0 });
+    assertMatch(findings.problems().join(), /a ring takes Infinity rounds/);
+  },
+);
 
-Deno.test("planted bug: a gossiper that sends rumours about all members in every message is caught", () => {
-  const findings = measured(100, 0, { spreads: 0, lives: 1 }, membership(Chatterer));
-  assertMatch(findings.problems().join(), /a round costs \d+ bytes, more than 10556/);
-});
+testWithSubstitutes(
+  "planted bug: a gossiper that sends rumours about all members in every message is caught",
+  () => {
+    substitute(membershipModule, () => ({ Membership: Chatterer }));
+    const findings = measured(100, 0, { spreads: 0, lives: 1 });
+    assertMatch(findings.problems().join(), /a round costs \d+ bytes, more than 10556/);
+  },
+);
 
-Deno.test("planted bug: a failure detector with a fixed timeout is caught", () => {
-  const findings = measured(100, 0, { spreads: 0, lives: 1 }, membership(Impatient));
+testWithSubstitutes("planted bug: a failure detector with a fixed timeout is caught", () => {
+  substitute(membershipModule, () => ({ Membership: Impatient }));
+  const findings = measured(100, 0, { spreads: 0, lives: 1 });
   assertMatch(findings.problems().join(), /false suspicions/);
 });
 
-Deno.test("planted bug: a failure detector that does not adapt to the observed heartbeat intervals is caught", () => {
-  const findings = measured(7, 0.01, { spreads: 0, lives: 10 }, membership(Stubborn));
-  assert(findings.suspectedMs(1) > 9_000, `${findings.suspectedMs(1)} ms`);
-});
+testWithSubstitutes(
+  "planted bug: a failure detector that does not adapt to the observed heartbeat intervals is caught",
+  () => {
+    substitute(membershipModule, () => ({ Membership: Stubborn }));
+    const findings = measured(7, 0.01, { spreads: 0, lives: 10 });
+    assert(findings.suspectedMs(1) > 9_000, `${findings.suspectedMs(1)} ms`);
+  },
+);
 
-Deno.test("planted bug: a gossiper that never takes back a suspicion is caught", () => {
-  const findings = measured(10, 0, { spreads: 0, lives: 1 }, membership(Grudge));
+testWithSubstitutes("planted bug: a gossiper that never takes back a suspicion is caught", () => {
+  substitute(membershipModule, () => ({ Membership: Grudge }));
+  const findings = measured(10, 0, { spreads: 0, lives: 1 });
   assertMatch(findings.problems().join(), /a false suspicion was not refuted/);
 });
 

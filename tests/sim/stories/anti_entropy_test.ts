@@ -4,8 +4,9 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { NodeStatus, PartitionsView } from "../../../actors/messages/operator_protocol.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, others, type Stage } from "../stage.ts";
+import * as exchangeModule from "../../../actors/repair/exchange.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const NODES = [0, 1, 2];
 
@@ -108,9 +109,9 @@ Deno.test("FAULTS 62: if hash trees are compared during writes, nothing fails, a
   }));
 
 /** The age that a node reports for its oldest successful comparison, 20 s after another owner was killed. */
-async function ageWhileApart(cores: NodeCores): Promise<number | null> {
+async function ageWhileApart(): Promise<number | null> {
   let oldest: number | null = null;
-  await onStage({ nodes: 3, cores }, async (stage) => {
+  await onStage({ nodes: 3 }, async (stage) => {
     const { cluster, sleep, until } = stage;
     await until(async () => (await statusOf(stage, 0)).repair.unknown === 0);
     cluster.kill(2);
@@ -125,11 +126,15 @@ async function ageWhileApart(cores: NodeCores): Promise<number | null> {
 }
 
 Deno.test("anti-entropy: the reported time since the last successful comparison grows until the next success", async () => {
-  const age = await ageWhileApart({});
+  const age = await ageWhileApart();
   assert(age !== null && age >= 20_000, `${age}`);
 });
 
-Deno.test("anti-entropy, planted bug: failed comparisons count as successful, so the last successful comparison seems too recent", async () => {
-  const age = await ageWhileApart({ antiEntropy: { isEqual: () => true } });
-  assert(age !== null && age < 20_000, `${age}`);
-});
+testWithSubstitutes(
+  "anti-entropy, planted bug: failed comparisons count as successful, so the last successful comparison seems too recent",
+  async () => {
+    substitute(exchangeModule, () => ({ isEqual: () => true }));
+    const age = await ageWhileApart();
+    assert(age !== null && age < 20_000, `${age}`);
+  },
+);

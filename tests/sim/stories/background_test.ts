@@ -9,9 +9,11 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeCores } from "../../../net/server/node.ts";
+import { Node } from "../../../net/server/node.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { onStage, others, replicasOf, type Stage } from "../stage.ts";
+import * as handoffModule from "../../../actors/repair/handoff.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const PAUSED: BudgetSettings = { mostBytesPerS: null, isPaused: true };
 const FREE: BudgetSettings = { mostBytesPerS: null, isPaused: false };
@@ -68,10 +70,10 @@ Deno.test("no hint is delivered while background work is paused, and all are del
   }));
 
 /** How long nodes with a limited budget take to deliver their hints, which fill more than one page. */
-async function givingBackMs(cores: NodeCores): Promise<number> {
+async function givingBackMs(): Promise<number> {
   let tookMs = 0;
   const bound = { mostBytesPerS: 50_000, isPaused: false };
-  await onStage({ nodes: 4, cores }, async (stage) => {
+  await onStage({ nodes: 4 }, async (stage) => {
     const { cluster, world, until } = stage;
     const { away, left } = await withHints(stage, { keys: 120, sizeBytes: 20_000 }, bound);
     const startMs = world.now();
@@ -82,12 +84,16 @@ async function givingBackMs(cores: NodeCores): Promise<number> {
   return tookMs;
 }
 
-Deno.test("hints are delivered no faster than the budget allows; a planted bug that bypasses the budget is caught", async () => {
-  const tookMs = await givingBackMs({});
-  assert(tookMs > 5_000, `${tookMs}`);
-  const unpaidMs = await givingBackMs({ handoff: { costOf: () => 0 } });
-  assert(unpaidMs < 5_000, `${unpaidMs}`);
-});
+testWithSubstitutes(
+  "hints are delivered no faster than the budget allows; a planted bug that bypasses the budget is caught",
+  async () => {
+    const tookMs = await givingBackMs();
+    assert(tookMs > 5_000, `${tookMs}`);
+    substitute(handoffModule, () => ({ costOf: () => 0 }));
+    const unpaidMs = await givingBackMs();
+    assert(unpaidMs < 5_000, `${unpaidMs}`);
+  },
+);
 
 Deno.test("replicas are not repaired while background work is paused, and become equal afterwards", () =>
   onStage({ nodes: 3, node: { quorum: { n: 3, r: 1, w: 1, sloppy: false } } }, async (stage) => {

@@ -11,9 +11,11 @@ import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../s
 import { LONG, withoutHistory } from "../../../actors/dynamo/object/history.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import * as historyModule from "../../../actors/dynamo/object/history.ts";
+import * as handoffModule from "../../../actors/repair/handoff.ts";
+import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
-const SOON: NodeCores = { collector: { everyMs: 500, waitMs: 2_000 } };
+const SOON: NodeCores = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 /** A single unused entry of a version vector is already worth collecting. */
 const EAGER = { longHistory: 1 };
 const NODES = 3;
@@ -182,32 +184,39 @@ Deno.test("a hint revived by a disk rollback does not resurrect a key whose tomb
     assertEquals((await one.get("k", { r: 3 })).texts(), []);
   }));
 
-/** Hints are never delivered, because their recipient does not exist. */
-const KEPT: NodeCores = { ...SOON, handoff: { chooseRecipients: () => ["ff".repeat(16)] } };
+/** Makes hints undeliverable: their recipient does not exist. */
+function keepHints(): void {
+  substitute(handoffModule, () => ({ chooseRecipients: () => ["ff".repeat(16)] }));
+}
 
-Deno.test("while a node holds undelivered hints, tombstone garbage collection removes no tombstone", () =>
-  onStage({ nodes: 4, cores: KEPT }, async (stage) => {
-    const { cluster, sleep, until } = stage;
-    await using guide = await client(stage);
-    const primaries = await replicasOf(guide, "k");
-    const [target, other] = primaries;
-    await using one = await client(stage, other);
-    cluster.kill(target!);
-    await one.put("k", "new", { w: 3 });
-    await cluster.start(target!);
-    await using two = await client(stage, target);
-    await until(async () => (await two.admin("status", {})).state === "serving");
-    await until(() => bury(one, KEYS).then(() => true, () => false));
-    await sleep(20_000);
-    const { collection, store } = await one.admin("status", {});
-    assertEquals([collection.sealed, store.tombstones.collected], [0, 0]);
-    assert(collection.announced > 0, "rounds have begun");
-    const all = await Promise.all([0, 1, 2, 3].map((index) => says(stage, index)));
-    assert(
-      all.some((words) => /not all members completed the step "close"|for old requests to end/.test(words)),
-      `${all}`,
-    );
-  }));
+testWithSubstitutes(
+  "while a node holds undelivered hints, tombstone garbage collection removes no tombstone",
+  () => {
+    keepHints();
+    return onStage({ nodes: 4, cores: SOON }, async (stage) => {
+      const { cluster, sleep, until } = stage;
+      await using guide = await client(stage);
+      const primaries = await replicasOf(guide, "k");
+      const [target, other] = primaries;
+      await using one = await client(stage, other);
+      cluster.kill(target!);
+      await one.put("k", "new", { w: 3 });
+      await cluster.start(target!);
+      await using two = await client(stage, target);
+      await until(async () => (await two.admin("status", {})).state === "serving");
+      await until(() => bury(one, KEYS).then(() => true, () => false));
+      await sleep(20_000);
+      const { collection, store } = await one.admin("status", {});
+      assertEquals([collection.sealed, store.tombstones.collected], [0, 0]);
+      assert(collection.announced > 0, "rounds have begun");
+      const all = await Promise.all([0, 1, 2, 3].map((index) => says(stage, index)));
+      assert(
+        all.some((words) => /not all members completed the step "close"|for old requests to end/.test(words)),
+        `${all}`,
+      );
+    });
+  },
+);
 
 async function says(stage: Stage, index: number): Promise<string> {
   await using one = await client(stage, index);
@@ -233,7 +242,7 @@ async function vectorEntries(one: Client, key: string): Promise<number> {
 }
 
 Deno.test("FAULTS 75: the version vector of a key is shortened even if the key is written all the time", () =>
-  onStage({ nodes: NODES, cores: { ...SOON, tuning: EAGER } }, async (stage) => {
+  onStage({ nodes: NODES, cores: { tuning: { ...SOON.tuning, ...EAGER } } }, async (stage) => {
     await using one = await client(stage, 0);
     for (const index of [1, 2]) {
       await using other = await client(stage, index);
@@ -249,13 +258,9 @@ Deno.test("FAULTS 75: the version vector of a key is shortened even if the key i
 
 /** A key is overwritten during a round of collection, and one owner misses the write. Returns the values afterwards. */
 async function afterMissedWrite(): Promise<string[]> {
-  const collector = { everyMs: 500, waitMs: 20_000 };
-  const cores = {
-    ...KEPT,
-    collector,
-    tuning: EAGER,
-    antiEntropy: { choosePartners: () => [] },
-  };
+  keepHints();
+  stopAntiEntropy();
+  const cores = { tuning: { ...EAGER, gcEveryMs: 500, gcWaitMs: 20_000 } };
   let values: string[] = [];
   await onStage({ nodes: NODES, cores, node: { quorum: { sloppy: false } } }, async (stage) => {
     const { world, until } = stage;
@@ -277,9 +282,12 @@ async function afterMissedWrite(): Promise<string[]> {
   return values;
 }
 
-Deno.test("if a key is overwritten during a tombstone collection and one owner misses the write, the old value does not come back", async () => {
-  assertEquals(await afterMissedWrite(), ["new"]);
-});
+testWithSubstitutes(
+  "if a key is overwritten during a tombstone collection and one owner misses the write, the old value does not come back",
+  async () => {
+    assertEquals(await afterMissedWrite(), ["new"]);
+  },
+);
 
 testWithSubstitutes(
   "planted bug is caught: tombstone collection also prunes the version metadata of a concurrent write, so an overwritten value comes back",
@@ -290,7 +298,7 @@ testWithSubstitutes(
 );
 
 Deno.test("a deleted key stays deleted if a delayed attempt of an old write is stored as a hint during a tombstone collection", () =>
-  onStage({ nodes: 5, cores: { collector: { everyMs: 500 } } }, async (stage) => {
+  onStage({ nodes: 5, cores: { tuning: { gcEveryMs: 500 } } }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const { network } = world;
     await using guide = await client(stage);

@@ -4,6 +4,8 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const PORT = 6379;
 const OPTIONS = { nodes: 3, node: { resp: { port: PORT } } };
@@ -21,31 +23,36 @@ async function seen(client: Client, redis: RedisClient, key: string): Promise<un
 const EXTENSIONS = ["PERSIST $", "EXPIRE $ 1000", "GETEX $ EX 1000", "GETEX $ PERSIST"];
 
 for (const how of ["restarted", "paused"] as const) {
-  Deno.test(`FAULTS 76: a member that was ${how} does not undo PERSIST, EXPIRE or GETEX, of strings or counters`, () =>
-    // Without anti-entropy, the expirer always sees the stale copies before they are repaired.
-    onStage({ ...OPTIONS, cores: { antiEntropy: { choosePartners: () => [] } } }, async (stage) => {
-      const { cluster, world, sleep } = stage;
-      const [client, redis] = [await cluster.connect({ to: [0] }), await redisAt(stage, 0)];
-      const keys = others(32).map((n) => `k${n}`);
-      for (const [n, key] of keys.entries()) {
-        await redis.ask(`SET ${key} ${n < 16 ? 7 : 3} EX 20`);
-        if (n >= 16) await redis.ask(`INCRBY ${key} 4`);
-      }
-      await sleep(1_000);
-      if (how === "paused") world.pauseNode(machine(2));
-      else cluster.kill(2);
-      await sleep(12_000);
-      for (const [n, key] of keys.entries()) await redis.ask(EXTENSIONS[n % 4]!.replace("$", key));
-      await sleep(60_000);
-      if (how === "paused") world.resumeNode(machine(2));
-      else await cluster.start(2);
-      await sleep(60_000);
-      for (const key of keys) {
-        assertEquals(await seen(client, redis, key), [["7"], "7"], key);
-        assertEquals(await redis.ask(`SET ${key} other NX`), null, key);
-        assertEquals(await client.increment(key), 8, key);
-      }
-    }));
+  testWithSubstitutes(
+    `FAULTS 76: a member that was ${how} does not undo PERSIST, EXPIRE or GETEX, of strings or counters`,
+    () => {
+      // Without anti-entropy, the expirer always sees the stale copies before they are repaired.
+      stopAntiEntropy();
+      return onStage(OPTIONS, async (stage) => {
+        const { cluster, world, sleep } = stage;
+        const [client, redis] = [await cluster.connect({ to: [0] }), await redisAt(stage, 0)];
+        const keys = others(32).map((n) => `k${n}`);
+        for (const [n, key] of keys.entries()) {
+          await redis.ask(`SET ${key} ${n < 16 ? 7 : 3} EX 20`);
+          if (n >= 16) await redis.ask(`INCRBY ${key} 4`);
+        }
+        await sleep(1_000);
+        if (how === "paused") world.pauseNode(machine(2));
+        else cluster.kill(2);
+        await sleep(12_000);
+        for (const [n, key] of keys.entries()) await redis.ask(EXTENSIONS[n % 4]!.replace("$", key));
+        await sleep(60_000);
+        if (how === "paused") world.resumeNode(machine(2));
+        else await cluster.start(2);
+        await sleep(60_000);
+        for (const key of keys) {
+          assertEquals(await seen(client, redis, key), [["7"], "7"], key);
+          assertEquals(await redis.ask(`SET ${key} other NX`), null, key);
+          assertEquals(await client.increment(key), 8, key);
+        }
+      });
+    },
+  );
 }
 
 /**

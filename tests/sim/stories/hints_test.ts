@@ -3,7 +3,6 @@
  * broken promises.
  */
 
-import { HANDOFF_CORE } from "../../../actors/repair/handoff.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import {
   assert,
@@ -18,8 +17,10 @@ import type { Change } from "../../../storage/engine/engine.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
-import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
+import * as handoffModule from "../../../actors/repair/handoff.ts";
+import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** The hints and the store both use the lsm engine. */
 const ON_LSM = { storage: { engine: "lsm" } } as const;
@@ -73,8 +74,8 @@ async function assertCaught(story: Promise<void>): Promise<void> {
 }
 
 /** While all owners are down, stand-ins acknowledge a write. Then they deliver it to the owners. */
-function giveBack(cores: NodeCores = {}): Promise<void> {
-  return onStage({ nodes: NODES, node: ON_LSM, cores }, async (stage) => {
+function giveBack(): Promise<void> {
+  return onStage({ nodes: NODES, node: ON_LSM }, async (stage) => {
     const { cluster, until } = stage;
     const { primaries, strangers } = await cast(stage);
     await take(stage, primaries, strangers);
@@ -92,8 +93,8 @@ function giveBack(cores: NodeCores = {}): Promise<void> {
 }
 
 /** The owners are alive again, but their disks are full, so they refuse their hints at first. */
-function refuseOnce(cores: NodeCores, seed: number): Promise<void> {
-  return onStage({ nodes: NODES, node: ON_LSM, cores, seed }, async (stage) => {
+function refuseOnce(seed: number): Promise<void> {
+  return onStage({ nodes: NODES, node: ON_LSM, seed }, async (stage) => {
     const { cluster, world, until, sleep } = stage;
     const { primaries, strangers } = await cast(stage);
     await take(stage, primaries, strangers);
@@ -120,8 +121,8 @@ function refuseOnce(cores: NodeCores, seed: number): Promise<void> {
   });
 }
 
-async function refuse(cores: NodeCores = {}): Promise<void> {
-  for (let seed = 1; seed <= 4; seed++) await refuseOnce(cores, seed);
+async function refuse(): Promise<void> {
+  for (let seed = 1; seed <= 4; seed++) await refuseOnce(seed);
 }
 
 /** The values of `k`, read from all three replicas as soon as all of them answer. */
@@ -201,19 +202,27 @@ testWithSubstitutes(
   },
 );
 
-Deno.test("planted bug: hints go to the wrong owner, and the right one lacks the write", () => {
-  const chooseRecipients: typeof HANDOFF_CORE.chooseRecipients = (ring, partition, target) => {
-    const [first] = HANDOFF_CORE.chooseRecipients({ ...ring }, partition, "");
-    return first === undefined ? [target] : [first];
-  };
+testWithSubstitutes("planted bug: hints go to the wrong owner, and the right one lacks the write", () => {
+  substitute(handoffModule, (honest) => ({
+    chooseRecipients(ring, partition, target) {
+      const [first] = honest.chooseRecipients({ ...ring }, partition, "");
+      return first === undefined ? [target] : [first];
+    },
+  }));
   // Anti-entropy is off, because it would bring the write to the right owner.
-  return assertCaught(giveBack({ handoff: { chooseRecipients }, antiEntropy: { choosePartners: () => [] } }));
+  stopAntiEntropy();
+  return assertCaught(giveBack());
 });
 
 Deno.test("a hint is sent again if its target has refused it", () => refuse());
 
-Deno.test("planted bug: hints are deleted before they are durable at their target, and are lost", () =>
-  assertCaught(refuse({ handoff: { isDelivered: () => true } })));
+testWithSubstitutes(
+  "planted bug: hints are deleted before they are durable at their target, and are lost",
+  () => {
+    substitute(handoffModule, () => ({ isDelivered: () => true }));
+    return assertCaught(refuse());
+  },
+);
 
 /** Cut the power of the stand-ins after they have acknowledged a write. The owners must receive it all the same. */
 function powerCut(cores: NodeCores = {}, seed = 1): Promise<void> {

@@ -9,8 +9,10 @@ import { dropEarly } from "../planted/rings.ts";
 import { simulate } from "../scenario.ts";
 import { machine, onStage } from "../stage.ts";
 import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
-import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { forgetOtherOwners } from "../planted/quorums.ts";
+import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
+import * as refillerModule from "../../../actors/repair/refiller.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 for (const nodes of [2, 3]) {
   Deno.test(`a node that dies while joining a ${nodes}-node cluster can be force-removed, and no write is lost`, () =>
@@ -192,46 +194,50 @@ Deno.test("during a join, hints are delivered to owners that are up, and kept fo
     for (const key of KEYS) assertEquals((await client.get(key, { r: 3, sloppy: false })).texts(), ["first"]);
   }));
 
-Deno.test("after a partition has moved, reads ignore hints for its old owners if enough new owners are up", async () => {
-  for (const lost of [0, 1, 2, 4]) {
-    const cores: NodeCores = { rebalancer: { isSettled: () => false } };
-    await onStage({ nodes: 4, cores }, async (stage) => {
-      const { cluster, until } = stage;
-      const client = await cluster.connect({ to: [0] });
-      for (const key of KEYS) await client.put(key, "old");
-      cluster.kill(3);
-      await until(async () => await down(client) === 1);
-      for (const key of KEYS) await client.put(key, "kept", await client.get(key));
-      // Pause background work, so that the hints of these writes are not delivered.
-      for (const index of [0, 1, 2]) {
-        await using one = await cluster.connect({ to: [index] });
-        await one.admin("background", { set: { mostBytesPerS: null, isPaused: true } });
-      }
-      await cluster.start(3);
-      const { client: joiner, node } = await newcomer(stage, 4001, cores);
-      const known = cluster.node(0).address;
-      assert((await joiner.admin("join", { known }, { timeoutMs: 40_000 })).ok);
-      await until(async () => {
-        const { moves } = await client.admin("status", {});
-        return moves !== null && moves.copying === 0 && moves.settling > 0;
-      });
-      for (const key of KEYS) await joiner.put(key, "new", await joiner.get(key));
-      const { hints } = await client.admin("status", {});
-      assert(hints.count > 0, "there are hints to be counted by mistake");
-      if (lost < 4) cluster.kill(lost);
-      else await node.stop();
-      for (const index of [0, 1, 2, 3].filter((one) => one !== lost)) {
-        const reader = await cluster.connect({ to: [index] });
-        for (const key of KEYS) {
-          assertEquals((await reader.get(key)).texts(), ["new"], `${key}, ${lost} lost`);
+testWithSubstitutes(
+  "after a partition has moved, reads ignore hints for its old owners if enough new owners are up",
+  async () => {
+    substitute(movesModule, () => ({ isSettled: () => false }));
+    for (const lost of [0, 1, 2, 4]) {
+      await onStage({ nodes: 4 }, async (stage) => {
+        const { cluster, until } = stage;
+        const client = await cluster.connect({ to: [0] });
+        for (const key of KEYS) await client.put(key, "old");
+        cluster.kill(3);
+        await until(async () => await down(client) === 1);
+        for (const key of KEYS) await client.put(key, "kept", await client.get(key));
+        // Pause background work, so that the hints of these writes are not delivered.
+        for (const index of [0, 1, 2]) {
+          await using one = await cluster.connect({ to: [index] });
+          await one.admin("background", { set: { mostBytesPerS: null, isPaused: true } });
         }
-      }
-    });
-  }
-});
+        await cluster.start(3);
+        const { client: joiner, node } = await newcomer(stage, 4001);
+        const known = cluster.node(0).address;
+        assert((await joiner.admin("join", { known }, { timeoutMs: 40_000 })).ok);
+        await until(async () => {
+          const { moves } = await client.admin("status", {});
+          return moves !== null && moves.copying === 0 && moves.settling > 0;
+        });
+        for (const key of KEYS) await joiner.put(key, "new", await joiner.get(key));
+        const { hints } = await client.admin("status", {});
+        assert(hints.count > 0, "there are hints to be counted by mistake");
+        if (lost < 4) cluster.kill(lost);
+        else await node.stop();
+        for (const index of [0, 1, 2, 3].filter((one) => one !== lost)) {
+          const reader = await cluster.connect({ to: [index] });
+          for (const key of KEYS) {
+            assertEquals((await reader.get(key)).texts(), ["new"], `${key}, ${lost} lost`);
+          }
+        }
+      });
+    }
+  },
+);
 
 const PLANTED: Readonly<Record<string, () => NodeCores | void>> = {
-  "a new owner reports a copy that it does not have": () => ({ refiller: { sourcesOf: () => [] } }),
+  "a new owner reports a copy that it does not have": () =>
+    substitute(refillerModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) })),
   "a put asks only the old owners": forgetOtherOwners,
   "an old owner drops its copy before the new owner has one": dropEarly,
 };
@@ -260,11 +266,15 @@ for (const [what, plant] of Object.entries(PLANTED)) {
   );
 }
 
-Deno.test("with R = 1, no write is lost while partitions move, even if new owners take over before they have the data", async () => {
-  for (let seed = 1; seed <= 5; seed++) assertEquals(await lostWith({}, seed), 0);
-  // Owners change before the copy is made. This planted bug does no harm: without a copy an owner does not count.
-  assertEquals(await lostWith({ rebalancer: { isCopied: () => true } }, 1), 0);
-});
+testWithSubstitutes(
+  "with R = 1, no write is lost while partitions move, even if new owners take over before they have the data",
+  async () => {
+    for (let seed = 1; seed <= 5; seed++) assertEquals(await lostWith({}, seed), 0);
+    // Owners change before the copy is made. This planted bug does no harm: without a copy an owner does not count.
+    substitute(movesModule, () => ({ isCopied: () => true }));
+    assertEquals(await lostWith({}, 1), 0);
+  },
+);
 
 Deno.test("a ring change succeeds although an earlier proposer died with a vote still open (seed 5127)", async () => {
   assertEquals((await simulate(planOf(5127, { kind: "mixed" }))).violations, []);

@@ -1,13 +1,19 @@
 /** Two of three owners acknowledge a write. After several faults, a node must not drop the last copy. */
 
-import { REFILLER_CORE } from "../../../actors/repair/refiller.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { indexOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
-import { REBALANCER_CORE } from "../../../actors/membership/rebalancer.ts";
-import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import * as exchangeModule from "../../../actors/repair/exchange.ts";
+import * as moves from "../../../actors/dynamo/ring/moves.ts";
+import * as refillerModule from "../../../actors/repair/refiller.ts";
+import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+import {
+  substitute,
+  substituteMethod,
+  testWithSubstitutes,
+} from "../../../storage/util/testing/substitute.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
 
@@ -31,26 +37,31 @@ async function missingKeys(client: Client, r: number): Promise<string[]> {
   return missing;
 }
 
-/** Lets a test hold up the transfers of the refillers. Anti-entropy is off. */
-function slowTransfers() {
+/** Lets a test hold up the transfers of the refillers. The test must stop anti-entropy, which would be held up too. */
+function slowTransfers({ cluster }: Stage) {
   const slow = new Map<number, PromiseWithResolvers<void>>();
   const waiting = new Set<number>();
-  const cores = (index: number) => ({
-    antiEntropy: { choosePartners: () => [] },
-    refiller: {
-      async exchange(...[options]: Parameters<typeof REFILLER_CORE.exchange>) {
-        if (slow.has(index)) waiting.add(index);
-        await slow.get(index)?.promise;
-        return await REFILLER_CORE.exchange(options);
-      },
+  /** The id of the node that runs an exchange, by the exchange's local side. */
+  const ids = new WeakMap<exchangeModule.Side, string>();
+  substitute(exchangeModule, (honest) => ({
+    between(context, ...rest) {
+      const sides = honest.between(context, ...rest);
+      ids.set(sides.mine, context.ref("replica_store").address.node);
+      return sides;
     },
-  });
+    async exchange(options) {
+      const index = indexOf(cluster.nodes.find(({ id }) => id === ids.get(options.mine))!.address);
+      if (slow.has(index)) waiting.add(index);
+      await slow.get(index)?.promise;
+      return await honest.exchange(options);
+    },
+  }));
   const holdUp = (index: number) => void slow.set(index, Promise.withResolvers());
   const goOn = (index: number) => {
     slow.get(index)!.resolve();
     slow.delete(index);
   };
-  return { cores, waiting, holdUp, goOn };
+  return { waiting, holdUp, goOn };
 }
 
 async function joinFourth({ cluster }: Stage): Promise<void> {
@@ -60,110 +71,123 @@ async function joinFourth({ cluster }: Stage): Promise<void> {
   assert(joined.ok, JSON.stringify(joined));
 }
 
-Deno.test("a damaged copy is kept if another owner is removed by force, because it may be the last copy of a write", () => {
-  const cores = { collector: { everyMs: 500, waitMs: 2_000 }, antiEntropy: { choosePartners: () => [] } };
-  return onStage({ nodes: 3, cores }, async (stage) => {
-    const { cluster, world, until } = stage;
-    const client = await cluster.connect({ to: [2] });
-    await client.put("old", "value", { w: 3 });
-    await client.delete("old", { context: (await client.get("old", { r: 3 })).context, w: 3 });
-    await until(async () => (await statusOf(stage, 2)).collection.sealed > 0);
-    await client.put("rots", "this value rots", { w: 3 });
-    await writeWithoutThird(stage, await cluster.connect({ to: [0] }));
+testWithSubstitutes(
+  "a damaged copy is kept if another owner is removed by force, because it may be the last copy of a write",
+  () => {
+    stopAntiEntropy();
+    const cores = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
+    return onStage({ nodes: 3, cores }, async (stage) => {
+      const { cluster, world, until } = stage;
+      const client = await cluster.connect({ to: [2] });
+      await client.put("old", "value", { w: 3 });
+      await client.delete("old", { context: (await client.get("old", { r: 3 })).context, w: 3 });
+      await until(async () => (await statusOf(stage, 2)).collection.sealed > 0);
+      await client.put("rots", "this value rots", { w: 3 });
+      await writeWithoutThird(stage, await cluster.connect({ to: [0] }));
 
-    const { id } = cluster.node(0);
-    cluster.kill(0);
-    await cluster.stop(1);
-    const disk = world.disk(machine(1));
-    for (const [path, bytes] of disk.snapshot()) {
-      const at = new TextDecoder("latin1").decode(bytes ?? undefined).indexOf("this value rots");
-      if (at >= 0) disk.flipBit(path, at);
-    }
-    await cluster.start(1);
-    await until(async () => (await statusOf(stage, 1)).store.suspects > 0);
-    await until(async () => (await client.admin("forceRemove", { id, alive: true })).ok);
-    await until(() => isAtRest(client, 2));
-    await until(async () => (await statusOf(stage, 1)).store.incomplete === 0);
-    assertEquals(await missingKeys(client, 2), []);
-  });
-});
+      const { id } = cluster.node(0);
+      cluster.kill(0);
+      await cluster.stop(1);
+      const disk = world.disk(machine(1));
+      for (const [path, bytes] of disk.snapshot()) {
+        const at = new TextDecoder("latin1").decode(bytes ?? undefined).indexOf("this value rots");
+        if (at >= 0) disk.flipBit(path, at);
+      }
+      await cluster.start(1);
+      await until(async () => (await statusOf(stage, 1)).store.suspects > 0);
+      await until(async () => (await client.admin("forceRemove", { id, alive: true })).ok);
+      await until(() => isAtRest(client, 2));
+      await until(async () => (await statusOf(stage, 1)).store.incomplete === 0);
+      assertEquals(await missingKeys(client, 2), []);
+    });
+  },
+);
 
-Deno.test("after a partition has moved, its old owner keeps its copy until the new owners have all the data", () => {
-  const { cores, waiting, holdUp, goOn } = slowTransfers();
-  return onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
-    const { cluster, sleep, until } = stage;
-    const client = await cluster.connect({ to: [0] });
-    await writeWithoutThird(stage, client);
-    holdUp(1);
-    cluster.node(1).crash("replica_store");
-    await until(() => waiting.has(1));
-    await joinFourth(stage);
-    await sleep(20_000);
-    // Node 1 is the only node that has acknowledged the writes and has lost them.
-    cluster.node(3).crash("replica_store");
-    await sleep(500);
-    goOn(1);
-    await until(() => isAtRest(client, 4));
-    await sleep(5_000);
-    assertEquals(await missingKeys(client, 3), []);
-  });
-});
+testWithSubstitutes(
+  "after a partition has moved, its old owner keeps its copy until the new owners have all the data",
+  () => {
+    stopAntiEntropy();
+    return onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } } }, async (stage) => {
+      const { cluster, sleep, until } = stage;
+      const { waiting, holdUp, goOn } = slowTransfers(stage);
+      const client = await cluster.connect({ to: [0] });
+      await writeWithoutThird(stage, client);
+      holdUp(1);
+      cluster.node(1).crash("replica_store");
+      await until(() => waiting.has(1));
+      await joinFourth(stage);
+      await sleep(20_000);
+      // Node 1 is the only node that has acknowledged the writes and has lost them.
+      cluster.node(3).crash("replica_store");
+      await sleep(500);
+      goOn(1);
+      await until(() => isAtRest(client, 4));
+      await sleep(5_000);
+      assertEquals(await missingKeys(client, 3), []);
+    });
+  },
+);
 
-Deno.test("no write is lost if one owner has restored its lost data, and another owner's records become corrupt while a new member copies them", () => {
-  const { cores, waiting, holdUp, goOn } = slowTransfers();
-  const rotten = new Set<string>();
-  const openData: typeof openEngine = async (...how) => {
-    const engine = await openEngine(...how);
-    const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
-    const read = (key: Uint8Array, record: Uint8Array) =>
-      rotten.has(new TextDecoder().decode(key)) ? record.slice(0, -1) : record;
-    engine.get = (partition, key) => {
-      const record = get(partition, key);
-      return record && read(key, record);
-    };
-    engine.scan = async (options) => {
-      const page = await scan(options);
-      return {
-        ...page,
-        entries: page.entries.map(({ key, record }) => ({ key, record: read(key, record) })),
+testWithSubstitutes(
+  "no write is lost if one owner has restored its lost data, and another owner's records become corrupt while a new member copies them",
+  () => {
+    stopAntiEntropy();
+    const rotten = new Set<string>();
+    const openData: typeof openEngine = async (...how) => {
+      const engine = await openEngine(...how);
+      const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
+      const read = (key: Uint8Array, record: Uint8Array) =>
+        rotten.has(new TextDecoder().decode(key)) ? record.slice(0, -1) : record;
+      engine.get = (partition, key) => {
+        const record = get(partition, key);
+        return record && read(key, record);
       };
+      engine.scan = async (options) => {
+        const page = await scan(options);
+        return {
+          ...page,
+          entries: page.entries.map(({ key, record }) => ({ key, record: read(key, record) })),
+        };
+      };
+      return engine;
     };
-    return engine;
-  };
-  return onStage({
-    nodes: 3,
-    machines: 4,
-    node: { storage: { persist: false } },
-    cores: (index) => ({ ...cores(index), ...index === 1 && opening("data", openData) }),
-  }, async (stage) => {
-    const { cluster, until } = stage;
-    const client = await cluster.connect({ to: [0] });
-    await writeWithoutThird(stage, client);
-    for (const index of [0, 3]) holdUp(index);
-    cluster.node(0).crash("replica_store");
-    await until(() => waiting.has(0));
-    await joinFourth(stage);
-    await until(() => waiting.has(3));
-    // The new member has found nothing at node 0. Node 0 gets its data back, and only then node 1's records rot.
-    goOn(0);
-    await until(async () => (await statusOf(stage, 0)).store.incomplete === 0);
-    for (const key of KEYS) rotten.add(key);
-    goOn(3);
-    await until(() => isAtRest(client, 4));
-    // Node 1 loses the damaged records for good.
-    cluster.node(1).crash("replica_store");
-    rotten.clear();
-    await stage.sleep(5_000);
-    assertEquals(await missingKeys(client, 3), []);
-  });
-});
+    return onStage({
+      nodes: 3,
+      machines: 4,
+      node: { storage: { persist: false } },
+      cores: (index) => index === 1 ? opening("data", openData) : {},
+    }, async (stage) => {
+      const { cluster, until } = stage;
+      const { waiting, holdUp, goOn } = slowTransfers(stage);
+      const client = await cluster.connect({ to: [0] });
+      await writeWithoutThird(stage, client);
+      for (const index of [0, 3]) holdUp(index);
+      cluster.node(0).crash("replica_store");
+      await until(() => waiting.has(0));
+      await joinFourth(stage);
+      await until(() => waiting.has(3));
+      // The new member has found nothing at node 0. Node 0 gets its data back, and only then node 1's records rot.
+      goOn(0);
+      await until(async () => (await statusOf(stage, 0)).store.incomplete === 0);
+      for (const key of KEYS) rotten.add(key);
+      goOn(3);
+      await until(() => isAtRest(client, 4));
+      // Node 1 loses the damaged records for good.
+      cluster.node(1).crash("replica_store");
+      rotten.clear();
+      await stage.sleep(5_000);
+      assertEquals(await missingKeys(client, 3), []);
+    });
+  },
+);
 
 /** The owner that created a write loses its data before a second owner acknowledges. Does a read miss the write? */
 async function missesAcknowledgedWrite(): Promise<boolean> {
   let isMissed = false;
   const node = { partitions: 1, storage: { persist: false } };
+  stopAntiEntropy();
   await onStage(
-    { nodes: 3, node, cores: { antiEntropy: { choosePartners: () => [] } } },
+    { nodes: 3, node },
     async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const client = await cluster.connect({ to: [0] });
@@ -201,9 +225,12 @@ async function missesAcknowledgedWrite(): Promise<boolean> {
   return isMissed;
 }
 
-Deno.test("an owner's acknowledgement stops counting if the owner loses its data before the write has ended", async () => {
-  assert(!await missesAcknowledgedWrite());
-});
+testWithSubstitutes(
+  "an owner's acknowledgement stops counting if the owner loses its data before the write has ended",
+  async () => {
+    assert(!await missesAcknowledgedWrite());
+  },
+);
 
 testWithSubstitutes(
   "planted bug is caught: a replica acknowledges a write and then loses its data, but the acknowledgement still counts towards W",
@@ -213,26 +240,23 @@ testWithSubstitutes(
   },
 );
 
-/** Ends a move although an owner lacks data, so that only the refiller protects the writes. */
-const isSettled: typeof REBALANCER_CORE.isSettled = (ring, motion, reports) =>
-  REBALANCER_CORE.isSettled(
-    ring,
-    motion,
-    new Map([...reports].map(([id, one]) => [id, { ...one, incomplete: [] }])),
-  );
-
 /** Two owners lose their data one after the other while a new member copies from them. Returns the lost keys. */
-async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<string[]> {
+async function lostDuringJoin(): Promise<string[]> {
   let lost: string[] = [];
-  const { cores: slow, waiting, holdUp, goOn } = slowTransfers();
-  const cores = (index: number) => ({
-    ...slow(index),
-    rebalancer: { isSettled },
-    refiller: { ...slow(index).refiller, ...core },
-  });
-  await onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
+  stopAntiEntropy();
+  // End a move although an owner lacks data, so that only the refiller protects the writes.
+  substitute(moves, (honest) => ({
+    isSettled: (ring, motion, reports) =>
+      honest.isSettled(
+        ring,
+        motion,
+        new Map([...reports].map(([id, one]) => [id, { ...one, incomplete: [] }])),
+      ),
+  }));
+  await onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } } }, async (stage) => {
     const { cluster, sleep, until } = stage;
     const isComplete = async (index: number) => (await statusOf(stage, index)).store.incomplete === 0;
+    const { waiting, holdUp, goOn } = slowTransfers(stage);
     const client = await cluster.connect({ to: [0] });
     await writeWithoutThird(stage, client);
     for (const index of [0, 1, 3]) holdUp(index);
@@ -254,10 +278,17 @@ async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<stri
   return lost;
 }
 
-Deno.test("no write is lost if two owners lose their data one after the other while a new member copies from them", async () => {
-  assertEquals(await lostDuringJoin({}), []);
-});
+testWithSubstitutes(
+  "no write is lost if two owners lose their data one after the other while a new member copies from them",
+  async () => {
+    assertEquals(await lostDuringJoin(), []);
+  },
+);
 
-Deno.test("planted bug is caught: a node copies a partition from an owner that loses its data meanwhile, and treats the copy as complete", async () => {
-  assert((await lostDuringJoin({ hasKeptAll: () => true })).length > 0);
-});
+testWithSubstitutes(
+  "planted bug is caught: a node copies a partition from an owner that loses its data meanwhile, and treats the copy as complete",
+  async () => {
+    substitute(refillerModule, () => ({ hasKeptAll: () => true }));
+    assert((await lostDuringJoin()).length > 0);
+  },
+);

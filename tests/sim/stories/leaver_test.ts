@@ -8,8 +8,10 @@ import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeCores } from "../../../net/server/node.ts";
 import { onStage, others, replicasOf, type Stage } from "../stage.ts";
-import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import * as hintUsageModule from "../../../actors/replica_store/hint_usage.ts";
+import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
+import * as handoffModule from "../../../actors/repair/handoff.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const NODES = 4;
 /** Each key has one replica. While that replica is down, the only copy of a new write is a hint at its stand-in. */
@@ -46,9 +48,9 @@ async function isAtRest(client: Client, members: number): Promise<boolean> {
 }
 
 /** Let the node that keeps the hint leave, then restart the replica. Returns the values of `k`. */
-async function leave(cores: NodeCores = {}): Promise<readonly string[]> {
+async function leave(): Promise<readonly string[]> {
   let texts: readonly string[] = [];
-  await onStage({ nodes: NODES, node: SMALL, cores }, async (stage) => {
+  await onStage({ nodes: NODES, node: SMALL }, async (stage) => {
     const { cluster, until } = stage;
     const { owner, keeper, rest, guide } = await withHint(stage);
     const leaver = await cluster.connect({ to: [keeper] });
@@ -70,10 +72,14 @@ Deno.test("a leaving member hands over its hints for a member that is down, so t
   assertEquals(await leave(), ["v"]);
 });
 
-Deno.test("planted bug: a member leaves without handing over its hints, and an acknowledged write is lost", async () => {
-  const goes: NodeCores = { rebalancer: { isEmptied: () => true }, handoff: { standInsFor: () => [] } };
-  assertEquals(await leave(goes), []);
-});
+testWithSubstitutes(
+  "planted bug: a member leaves without handing over its hints, and an acknowledged write is lost",
+  async () => {
+    substitute(movesModule, () => ({ isEmptied: () => true }));
+    substitute(handoffModule, () => ({ standInsFor: () => [] }));
+    assertEquals(await leave(), []);
+  },
+);
 
 const PAUSED: BudgetSettings = { mostBytesPerS: null, isPaused: true };
 

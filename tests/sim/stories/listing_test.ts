@@ -6,10 +6,12 @@ import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 import * as keyPages from "../../../actors/coordinator/key_pages.ts";
-import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { fetchOneVersion } from "../planted/types.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
+import * as refillerModule from "../../../actors/repair/refiller.ts";
+import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {
   const keys = await Array.fromAsync(client.keys({ prefix }), decodeUtf8);
@@ -72,29 +74,30 @@ Deno.test("listing: it works while one of three nodes is dead, and fails while t
  */
 async function mistakesOf(count = 100): Promise<{ missing: string[]; deleted: string[] }> {
   const mistakes = { missing: [] as string[], deleted: [] as string[] };
-  await onStage(
-    { nodes: 3, cores: { antiEntropy: { choosePartners: () => [] } } },
-    async (stage) => {
-      const { cluster, sleep } = stage;
-      const writer = await cluster.connect({ to: [1, 2] });
-      const old = await fill(writer, count, "old");
-      cluster.kill(0);
-      const fresh = await fill(writer, count, "new");
-      await Promise.all(old.slice(count / 2).map((key) => writer.delete(key)));
-      await cluster.start(0);
-      await sleep(5_000);
-      const listed = await keysOf(await cluster.connect({ to: [0] }));
-      mistakes.missing = [...fresh, ...old.slice(0, count / 2)].filter((key) => !listed.includes(key));
-      mistakes.deleted = old.slice(count / 2).filter((key) => listed.includes(key));
-    },
-  );
+  stopAntiEntropy();
+  await onStage({ nodes: 3 }, async (stage) => {
+    const { cluster, sleep } = stage;
+    const writer = await cluster.connect({ to: [1, 2] });
+    const old = await fill(writer, count, "old");
+    cluster.kill(0);
+    const fresh = await fill(writer, count, "new");
+    await Promise.all(old.slice(count / 2).map((key) => writer.delete(key)));
+    await cluster.start(0);
+    await sleep(5_000);
+    const listed = await keysOf(await cluster.connect({ to: [0] }));
+    mistakes.missing = [...fresh, ...old.slice(0, count / 2)].filter((key) => !listed.includes(key));
+    mistakes.deleted = old.slice(count / 2).filter((key) => listed.includes(key));
+  });
   return mistakes;
 }
 
-Deno.test("listing: a node that has missed writes and deletes still lists the right keys", async () => {
-  assertEquals(await mistakesOf(), { missing: [], deleted: [] });
-  assertEquals(await mistakesOf(4), { missing: [], deleted: [] }); // most partitions are empty
-});
+testWithSubstitutes(
+  "listing: a node that has missed writes and deletes still lists the right keys",
+  async () => {
+    assertEquals(await mistakesOf(), { missing: [], deleted: [] });
+    assertEquals(await mistakesOf(4), { missing: [], deleted: [] }); // most partitions are empty
+  },
+);
 
 testWithSubstitutes(
   "planted bug is caught: a listing contains only the keys that one owner has",
@@ -129,12 +132,20 @@ testWithSubstitutes(
 /** The id of a node that does not exist. */
 const NOBODY = "0".repeat(32);
 
+/** Keeps all lost partitions incomplete. Only the partition `except` counts as refilled, at once. */
+function stopRepairs(except?: number): void {
+  stopAntiEntropy();
+  substitute(refillerModule, () => ({
+    chooseSources: (_, losses) => losses.map(({ partition }) => partition === except ? [] : [NOBODY]),
+  }));
+}
+
 /** Lists keys at a node that has lost its data, while another node is dead. Returns the keys, or the failure. */
 async function listedAfterLoss(): Promise<string[] | ClientErrorCode> {
   let outcome: string[] | ClientErrorCode = [];
   const node = { storage: { engine: "memory" as const, persist: false } };
-  const unrepaired = { antiEntropy: { choosePartners: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
-  await onStage({ nodes: 3, node, cores: unrepaired }, async ({ cluster, sleep }) => {
+  stopRepairs();
+  await onStage({ nodes: 3, node }, async ({ cluster, sleep }) => {
     await fill(await cluster.connect(), 50);
     cluster.kill(0);
     await cluster.start(0);
@@ -146,26 +157,31 @@ async function listedAfterLoss(): Promise<string[] | ClientErrorCode> {
   return outcome;
 }
 
-Deno.test("listing: it fails if too many owners of a partition have incomplete copies", async () => {
-  assertEquals(await listedAfterLoss(), "quorum-unmet");
-});
+testWithSubstitutes(
+  "listing: it fails if too many owners of a partition have incomplete copies",
+  async () => {
+    assertEquals(await listedAfterLoss(), "quorum-unmet");
+  },
+);
 
-Deno.test("listing: if all owners of a partition have lost their data, the listing fails, and does not omit the partition", () => {
-  const node = { storage: { engine: "memory" as const, persist: false } };
-  const onlyFirst = (_: unknown, partition: number) => partition === 0 ? [] : [NOBODY];
-  const cores = { antiEntropy: { choosePartners: () => [] }, refiller: { sourcesOf: onlyFirst } };
-  return onStage({ nodes: 3, node, cores }, async ({ cluster, sleep }) => {
-    await fill(await cluster.connect(), 50);
-    for (const index of [0, 1, 2]) {
-      cluster.kill(index);
-      await cluster.start(index);
-      await sleep(5_000);
-    }
-    const { code, message } = await failureOf(cluster.connect().then((client) => keysOf(client)));
-    assertEquals(code, "quorum-unmet");
-    assertMatch(message, /only 0 of 3 owners of partition 1 can list/);
-  });
-});
+testWithSubstitutes(
+  "listing: if all owners of a partition have lost their data, the listing fails, and does not omit the partition",
+  () => {
+    const node = { storage: { engine: "memory" as const, persist: false } };
+    stopRepairs(0);
+    return onStage({ nodes: 3, node }, async ({ cluster, sleep }) => {
+      await fill(await cluster.connect(), 50);
+      for (const index of [0, 1, 2]) {
+        cluster.kill(index);
+        await cluster.start(index);
+        await sleep(5_000);
+      }
+      const { code, message } = await failureOf(cluster.connect().then((client) => keysOf(client)));
+      assertEquals(code, "quorum-unmet");
+      assertMatch(message, /only 0 of 3 owners of partition 1 can list/);
+    });
+  },
+);
 
 testWithSubstitutes("planted bug is caught: a listing trusts incomplete copies of a partition", async () => {
   substitute(keyPages, () => ({ isComplete: () => true }));
@@ -190,16 +206,19 @@ async function listDuring({ cluster, world, sleep }: Stage, fault: () => void): 
 async function itemsDuringLoss(): Promise<string[]> {
   let items: string[] = [];
   const node = { storage: { engine: "memory" as const, persist: false } };
-  const unrepaired = { antiEntropy: { choosePartners: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
-  await onStage({ nodes: 3, node, cores: unrepaired }, async (stage) => {
+  stopRepairs();
+  await onStage({ nodes: 3, node }, async (stage) => {
     items = await listDuring(stage, () => stage.cluster.node(0).crash("replica_store"));
   });
   return items;
 }
 
-Deno.test("listing: no item is missing if an owner loses its data in the middle of the listing (seed 9301905)", async () => {
-  assertEquals(await itemsDuringLoss(), ["book"]);
-});
+testWithSubstitutes(
+  "listing: no item is missing if an owner loses its data in the middle of the listing (seed 9301905)",
+  async () => {
+    assertEquals(await itemsDuringLoss(), ["book"]);
+  },
+);
 
 testWithSubstitutes(
   "planted bug is caught: a listing accepts values from an owner that has lost its data",

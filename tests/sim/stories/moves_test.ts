@@ -1,9 +1,11 @@
 /** Membership changes in clusters that hold data, while clients read and write: FAULTS 51, 55, 57 and 59. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import { isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
+import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
+import * as handoffModule from "../../../actors/repair/handoff.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 Deno.test("FAULTS 55: if a node joins a cluster with data while clients write, nothing is lost, and no request fails", () =>
   onStage({ nodes: 3 }, async (stage) => {
@@ -163,8 +165,10 @@ Deno.test("FAULTS 51: a member whose directory was wiped restarts with a new id,
     assertEquals(lost, []);
   }));
 
-/** No hint ever counts as delivered, so the nodes that keep hints never delete them. */
-const UNDELIVERED: NodeCores = { handoff: { isDelivered: () => false } };
+/** Lets no hint count as delivered, so that the nodes that keep hints never delete them. */
+function keepHints(): void {
+  substitute(handoffModule, () => ({ isDelivered: () => false }));
+}
 
 /** Kill the last node, let a member leave that keeps hints for it, and restart the last node. */
 async function leaveWithHints({ cluster, sleep }: Stage) {
@@ -185,34 +189,45 @@ async function leaveWithHints({ cluster, sleep }: Stage) {
   return { client, leaver, taken, node, terminated };
 }
 
-Deno.test("FAULTS 59: a leaving member remains a member while it keeps hints, and is given no new hints", () =>
-  onStage({ nodes: 5, cores: UNDELIVERED }, async (stage) => {
-    const { until, sleep } = stage;
-    const { client, leaver, taken, node, terminated } = await leaveWithHints(stage);
-    await until(async () => {
-      const { moves } = await client.admin("status", {});
-      return moves?.copying === 0 && moves.settling === 0;
+testWithSubstitutes(
+  "FAULTS 59: a leaving member remains a member while it keeps hints, and is given no new hints",
+  () => {
+    keepHints();
+    return onStage({ nodes: 5 }, async (stage) => {
+      const { until, sleep } = stage;
+      const { client, leaver, taken, node, terminated } = await leaveWithHints(stage);
+      await until(async () => {
+        const { moves } = await client.admin("status", {});
+        return moves?.copying === 0 && moves.settling === 0;
+      });
+      await sleep(30_000);
+      const { moves, members } = await client.admin("status", {});
+      const { hints, store } = await leaver.admin("status", {});
+      assertEquals([moves?.leaving, members], [node, 5]);
+      assertEquals([store.engine.keys, hints.taken, hints.count > 0], [0, taken, true]);
+      // An operator can still remove it by force. Its process then reports that it was removed, not that it has left.
+      const removed = await client.admin("forceRemove", { id: node, alive: true });
+      assert(removed.ok, JSON.stringify(removed));
+      const { reason } = await terminated;
+      assert(reason.includes("removed"), reason);
+      await until(() => isAtRest(client, 4));
     });
-    await sleep(30_000);
-    const { moves, members } = await client.admin("status", {});
-    const { hints, store } = await leaver.admin("status", {});
-    assertEquals([moves?.leaving, members], [node, 5]);
-    assertEquals([store.engine.keys, hints.taken, hints.count > 0], [0, taken, true]);
-    // An operator can still remove it by force. Its process then reports that it was removed, not that it has left.
-    const removed = await client.admin("forceRemove", { id: node, alive: true });
-    assert(removed.ok, JSON.stringify(removed));
-    const { reason } = await terminated;
-    assert(reason.includes("removed"), reason);
-    await until(() => isAtRest(client, 4));
-  }));
+  },
+);
 
-Deno.test("planted bug: a member leaves with undelivered hints, and its exit reason wrongly says `removed`", () =>
-  onStage({ nodes: 5, cores: { ...UNDELIVERED, rebalancer: { isEmptied: () => true } } }, async (stage) => {
-    const { client, terminated } = await leaveWithHints(stage);
-    const { reason } = await terminated;
-    assert(reason.includes("removed"), reason);
-    await stage.until(() => isAtRest(client, 4));
-  }));
+testWithSubstitutes(
+  "planted bug: a member leaves with undelivered hints, and its exit reason wrongly says `removed`",
+  () => {
+    keepHints();
+    substitute(movesModule, () => ({ isEmptied: () => true }));
+    return onStage({ nodes: 5 }, async (stage) => {
+      const { client, terminated } = await leaveWithHints(stage);
+      const { reason } = await terminated;
+      assert(reason.includes("removed"), reason);
+      await stage.until(() => isAtRest(client, 4));
+    });
+  },
+);
 
 Deno.test("FAULTS 55: if a leaving member dies and is removed by force, the change is completed without it", () =>
   onStage({ nodes: 4 }, async (stage) => {

@@ -5,7 +5,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 
-const cores = { collector: { everyMs: 500, waitMs: 2_000 } };
+const cores = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 const KEYS = Array.from({ length: 30 }, (_, n) => `k${n}`);
 
 /** Copies the disk of a node. Returns a function that starts the node from this copy, and waits for its refill. */

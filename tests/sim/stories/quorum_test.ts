@@ -9,10 +9,10 @@ import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
-import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { changeOwners, readWith } from "../planted/quorums.ts";
+import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** The read quorum of RLDB: it waits until enough replies are identical. */
 class IdenticalReplies extends ReadQuorum {
@@ -75,35 +75,42 @@ async function disagreement(stage: Stage): Promise<{ replicas: number[]; client:
   return { replicas, client };
 }
 
-/** Without anti-entropy, so that only reads repair replicas. */
-const UNMENDED: NodeCores = { antiEntropy: { choosePartners: () => [] } };
+// The next three tests stop anti-entropy, so that only reads repair replicas.
 
-Deno.test("if three replicas hold a new value, an old value and no value, a read with R = 2 returns the new value", () =>
-  onStage({ nodes: 3, cores: UNMENDED }, async (stage) => {
-    const { client } = await disagreement(stage);
-    assertEquals((await client.get("k", { r: 2 })).texts(), ["22"]);
-  }));
+testWithSubstitutes(
+  "if three replicas hold a new value, an old value and no value, a read with R = 2 returns the new value",
+  () => {
+    stopAntiEntropy();
+    return onStage({ nodes: 3 }, async (stage) => {
+      const { client } = await disagreement(stage);
+      assertEquals((await client.get("k", { r: 2 })).texts(), ["22"]);
+    });
+  },
+);
 
 testWithSubstitutes(
   "planted bug from RLDB, denamo's predecessor: a read needs R identical replies, so it fails if the replicas differ",
   () => {
+    stopAntiEntropy();
     readWith(IdenticalReplies);
-    return onStage({ nodes: 3, cores: UNMENDED }, async (stage) => {
+    return onStage({ nodes: 3 }, async (stage) => {
       const { client } = await disagreement(stage);
       assertEquals((await failureOf(client.get("k", { r: 2 }))).code, "quorum-unmet");
     });
   },
 );
 
-Deno.test("a read repairs stale replicas, and `explain` shows the repaired copies", () =>
-  onStage({ nodes: 3, seed: 2, cores: UNMENDED }, async (stage) => {
+testWithSubstitutes("a read repairs stale replicas, and `explain` shows the repaired copies", () => {
+  stopAntiEntropy();
+  return onStage({ nodes: 3, seed: 2 }, async (stage) => {
     const { client } = await disagreement(stage);
     await client.get("k", { r: 2 });
     await stage.sleep(500);
     assertEquals(await answers(client, "k"), ["found 2", "found 2", "found 2"]);
     const { coordinator } = await client.admin("status", {});
     assertEquals(coordinator.readRepairs, 2);
-  }));
+  });
+});
 
 /** Write a key through a node that does not own it, while the first owner is dead. */
 function putPastDeadPrimary(

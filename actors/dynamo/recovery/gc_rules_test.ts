@@ -1,10 +1,14 @@
-import type { Hashes } from "./removal_protocol.ts";
-import { createRing, type Ring } from "../dynamo/ring/ring.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
-import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { chooseLeader, COLLECTOR_CORE, type GcReport, nextRound } from "./collector_protocol.ts";
-
-const { waitedFor, agreed, waitMs } = COLLECTOR_CORE;
+import { createRing, type Ring } from "../ring/ring.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import {
+  chooseLeader,
+  findBlockers,
+  GC_WAIT_MS,
+  type GcReport,
+  nextRound,
+  selectAgreedKeys,
+} from "./gc_rules.ts";
 
 const members = [0, 1, 2].map((index) => ({
   id: `0${index}`.repeat(16),
@@ -25,12 +29,12 @@ Deno.test("tombstone collection: it is led by the member with the lowest id, and
 
 Deno.test("tombstone collection: it waits for members that do not answer, have another ring, or lack data", () => {
   const reports = new Map(members.map(({ id }) => [id, WELL]));
-  assertEquals(waitedFor(RING, reports), []);
+  assertEquals(findBlockers(RING, reports), []);
   for (const change of [null, { isWell: false }, { epoch: 3 }, { epoch: 5 }]) {
     const some = new Map(reports);
     if (change === null) some.delete(second!);
     else some.set(second!, { ...WELL, ...change });
-    assertEquals(waitedFor(RING, some), [second]);
+    assertEquals(findBlockers(RING, some), [second]);
   }
 });
 
@@ -42,18 +46,22 @@ Deno.test("tombstone collection: a new round of collection gets a higher number 
 Deno.test("tombstone collection: a tombstone is removed only if all owners of its key report the same hash", () => {
   const keys = [1, 2, 3, 4].map((n) => Uint8Array.of(n));
   const [a, b] = [Uint8Array.of(10), Uint8Array.of(11)];
-  const said = (...hashes: readonly (Uint8Array | null)[]): Hashes => ({ ok: true, hashes });
+  const said = (...hashes: readonly (Uint8Array | null)[]) => ({ ok: true, hashes });
   const one = said(a, a, null, b);
-  assertEquals(agreed(keys, [one, said(a, b, null, b), said(a, a, a, b)]), [
+  assertEquals(selectAgreedKeys(keys, [one, said(a, b, null, b), said(a, a, a, b)]), [
     { key: keys[0]!, hash: a },
     { key: keys[3]!, hash: b },
   ]);
-  assertEquals(agreed(keys, [one, { ok: false, hashes: [] }]), []);
-  assertEquals(agreed(keys, [one, said(a)]), [{ key: keys[0]!, hash: a }], "an answer that was cut short");
-  assertEquals(agreed(keys, []), []);
-  assertEquals(agreed(keys, [said(null, a)]), [{ key: keys[1]!, hash: a }], "an only owner");
+  assertEquals(selectAgreedKeys(keys, [one, { ok: false, hashes: [] }]), []);
+  assertEquals(
+    selectAgreedKeys(keys, [one, said(a)]),
+    [{ key: keys[0]!, hash: a }],
+    "an answer that was cut short",
+  );
+  assertEquals(selectAgreedKeys(keys, []), []);
+  assertEquals(selectAgreedKeys(keys, [said(null, a)]), [{ key: keys[1]!, hash: a }], "an only owner");
 });
 
 Deno.test("tombstone collection: it waits at least twice the longest request deadline, to outlast any retry", () => {
-  assert(waitMs >= 2 * LIMITS.deadlineMs);
+  assert(GC_WAIT_MS >= 2 * LIMITS.deadlineMs);
 });

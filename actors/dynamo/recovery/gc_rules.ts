@@ -1,0 +1,71 @@
+/** The decisions and delays of tombstone collection. `actors/repair/collector.ts` explains its steps. */
+
+import { equalBytes } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import type { NodeId } from "../object/ids.ts";
+import type { Ring } from "../ring/ring.ts";
+
+/** The pause between two rounds of tombstone collection. It varies at random by up to a quarter. */
+export const GC_EVERY_MS = 60_000;
+
+/**
+ * How long the leader of tombstone collection waits after it announces a round, so that all earlier requests and their
+ * retries time out. Afterwards, stores refuse objects from before the round. The leader also waits half this time
+ * before the announcement.
+ */
+export const GC_WAIT_MS = 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs;
+
+/** A member's report at the start of a round of tombstone collection. */
+export type GcReport = {
+  /** The epoch of the member's ring. */
+  readonly epoch: number;
+  /** Whether the member can collect tombstones: it knows the latest ring and collection round, and lacks no data. */
+  readonly isWell: boolean;
+  readonly announced: number;
+  /** The random id of the member's store, which changes whenever the store starts or loses data. */
+  readonly runId: string;
+  /** How many keys the member has listed for this round. */
+  readonly listed: number;
+};
+
+/** An owner's answer for a list of keys: a hash for each key, and perhaps its old metadata. */
+interface OwnerHashes<History> {
+  readonly ok: boolean;
+  readonly hashes: readonly (Uint8Array | null)[];
+  readonly histories?: readonly (History | null)[] | undefined;
+}
+
+/** The member with the lowest id leads the rounds of tombstone collection. */
+export function chooseLeader(ring: Ring): NodeId | null {
+  return ring.change === null ? ring.members[0]!.id : null;
+}
+
+/** The number of the next round of tombstone collection: higher than every round number in the members' reports. */
+export function nextRound(reports: Iterable<GcReport>): number {
+  return 1 + Math.max(0, ...Array.from(reports, ({ announced }) => announced));
+}
+
+/** Returns the members that prevent a round: they did not answer, cannot take part, or have another ring. */
+export function findBlockers(ring: Ring, reports: ReadonlyMap<NodeId, GcReport>): NodeId[] {
+  return ring.members.map(({ id }) => id).filter((id) => {
+    const report = reports.get(id);
+    return report === undefined || !report.isWell || report.epoch !== ring.epoch;
+  });
+}
+
+/**
+ * Returns the keys for which all owners have stored identical objects; none if an owner did not answer. Each key comes
+ * with the obsolete metadata (`actors/dynamo/object/history.ts`) that the first owner has reported for it.
+ */
+export function selectAgreedKeys<History>(
+  keys: readonly Uint8Array[],
+  owners: readonly OwnerHashes<History>[],
+): { key: Uint8Array; hash: Uint8Array; history?: History }[] {
+  return keys.flatMap((key, at) => {
+    const [first, ...others] = owners.map(({ ok, hashes }) => ok ? hashes[at] ?? null : null);
+    if (first === undefined || first === null) return [];
+    if (!others.every((hash) => hash !== null && equalBytes(hash, first))) return [];
+    const history = owners[0]!.histories?.[at];
+    return [{ key, hash: first, ...(history && { history }) }];
+  });
+}
