@@ -185,9 +185,9 @@ export class Cluster implements AsyncDisposable {
     const machine = this.#machine(index);
     if (machine.node) throw new Error(`node ${index} runs already`);
     const path = this.simulation ? SIMULATED_PATH : `${this.#directory}/node_${index + 1}`;
-    const { cores = {} } = this.#options;
+    const { internals = {} } = this.#options;
     const node = { ...this.#options.node, ...changed };
-    const own = typeof cores === "function" ? cores(index) : cores;
+    const own = typeof internals === "function" ? internals(index) : internals;
     const options: NodeOptions = {
       logLevel: "silent",
       ...(this.simulation && { partitions: SIMULATED_PARTITIONS }),

@@ -21,8 +21,8 @@ export interface ClusterOptions {
   readonly machines?: number;
   /** Options of every node. The cluster chooses ports and paths itself. */
   readonly node?: Omit<NodeOptions, "host" | "port" | "advertise" | "seeds">;
-  /** @ignore Only for denamo's own tests: replaces functions of the nodes (`NodeCores`), to simulate bugs. */
-  readonly cores?: object | ((index: number) => object);
+  /** @ignore Only for denamo's own tests: the `NodeInternals` of all nodes, or of the node with each index. */
+  readonly internals?: object | ((index: number) => object);
   /** Options of every client. */
   readonly client?: Omit<ConnectOptions, "environment">;
   /** Called with every line that a simulated node logs. */
@@ -41,7 +41,7 @@ const NAMES = Object.keys(
     faults: 0,
     machines: 0,
     node: 0,
-    cores: 0,
+    internals: 0,
     client: 0,
     onLog: 0,
     onMessage: 0,

@@ -34,7 +34,7 @@ export { LEFT, REMOVED, VERSION };
 export type { EngineName, NodeOptions };
 
 /** Options of a node that only denamo's own tests and its simulator set. */
-export interface NodeCores {
+export interface NodeInternals {
   /** Makes the node speak an older protocol. */
   readonly version?: ProtocolVersion;
   readonly tuning?: Tuning;
@@ -88,9 +88,9 @@ export class Node implements AsyncDisposable {
   static async start(
     options: NodeOptions = {},
     environment?: Environment,
-    planted: object = {},
+    internals: object = {},
   ): Promise<Node> {
-    const { version = PROTOCOL_VERSION, tuning = {}, openEngine } = planted as NodeCores;
+    const { version = PROTOCOL_VERSION, tuning = {}, openEngine } = internals as NodeInternals;
     const given = resolveSettings(options);
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : { ...given, path: absolutePath(given.path) };

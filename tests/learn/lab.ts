@@ -1,6 +1,6 @@
 /**
  * Plays the same story in several simulated clusters, and records what each of them does. The clusters consist of real
- * nodes. They differ in their options, or in decision functions that a naive solution replaces.
+ * nodes. They differ in their options, or in methods that a naive solution replaces.
  */
 
 import { decodeObject } from "../../actors/dynamo/object/codec.ts";
@@ -16,7 +16,7 @@ import { DenamoError } from "../../net/client/errors.ts";
 import type { GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
 import { SIMULATED_PATH } from "../../net/cluster/machine.ts";
-import type { NodeCores } from "../../net/server/node.ts";
+import type { NodeInternals } from "../../net/server/node.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import { spokenIn } from "../sim/report/tap.ts";
 import { machine, replicasOf } from "../sim/stage.ts";
@@ -35,8 +35,8 @@ export interface Solution {
   readonly machines?: number;
   /** Options of every node. */
   readonly node?: ClusterOptions["node"];
-  /** Decision functions that the solution replaces: in all nodes, or in the node with this index. */
-  readonly cores?: NodeCores | ((index: number) => NodeCores);
+  /** Internal options: of all nodes, or of the node with this index. */
+  readonly internals?: NodeInternals | ((index: number) => NodeInternals);
   /** Replaces methods in all nodes, with `substituteMethod`. The substitutes end with the story. */
   readonly substitute?: () => void;
   /** Whether pictures show the time at which each value was written, instead of its version. Default: false. */
@@ -122,7 +122,7 @@ export class Lab {
         ...solution.node,
         storage: { engine: "memory", ...solution.node?.storage },
       },
-      cores: (index) => lab.#observed(index),
+      internals: (index) => lab.#observed(index),
       onMessage: (message) => void lab.#messages.push(message),
     });
     for (const [index, { id }] of lab.cluster.nodes.entries()) lab.#names.set(id, machine(index));
@@ -217,13 +217,13 @@ export class Lab {
 
   // --- observing ------------------------------------------------------------------------------------------------
 
-  /** The decision functions of a node. They are those of the solution, and also tell the lab what it needs to know. */
-  #observed(index: number): NodeCores {
-    const { cores: given = {} } = this.#solution;
-    const cores = typeof given === "function" ? given(index) : given;
-    const { openEngine: open = openEngine } = cores;
+  /** The internal options of a node. They are those of the solution, and also tell the lab what it needs to know. */
+  #observed(index: number): NodeInternals {
+    const { internals: given = {} } = this.#solution;
+    const internals = typeof given === "function" ? given(index) : given;
+    const { openEngine: open = openEngine } = internals;
     return {
-      ...cores,
+      ...internals,
       openEngine: async (name, options, store) => {
         const engine = await open(name, options, store);
         (store === "data" ? this.#stores : this.#hints)[index] = engine;

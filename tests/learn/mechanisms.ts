@@ -16,7 +16,7 @@ import type { Solution } from "./lab.ts";
 import { stopAntiEntropy } from "../sim/stop_anti_entropy.ts";
 
 /** How the nodes of a solution differ from denamo. */
-type Changes = Pick<Solution, "cores" | "substitute">;
+type Changes = Pick<Solution, "internals" | "substitute">;
 
 /** Reads find old copies, but do not repair them. */
 function skipReadRepair(): void {
@@ -108,7 +108,7 @@ const openKeepingLatest: typeof openEngine = async (name, options) => {
 
 /** Replicas keep only the value with the latest time. Nothing is repaired. */
 export const LATEST_TIME: Changes = {
-  cores: opening("data", openKeepingLatest),
+  internals: opening("data", openKeepingLatest),
   substitute() {
     skipReadRepair();
     stopAntiEntropy();

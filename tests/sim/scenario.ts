@@ -24,13 +24,13 @@ import { withOneDown } from "./checkers/one_down.ts";
 import { Resent } from "./checkers/resent.ts";
 import { PARTITIONS, type Plan } from "./plans/plan.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
-import { type Cores, smallNodes } from "./small_nodes.ts";
+import { type ClusterInternals, smallNodes } from "./small_nodes.ts";
 import { Caller, work } from "./workload.ts";
 
 /** Options that are not part of a plan: observers, and planted bugs. */
 export interface SimulateOptions {
-  /** Substitutes that plant bugs in the nodes. */
-  readonly cores?: Cores;
+  /** Internal options of the nodes, for example an engine with a planted bug. */
+  readonly internals?: ClusterInternals;
   /**
    * Whether to wait for equal hash trees and to check them (default true). Without anti-entropy they do
    * not become equal.
@@ -72,7 +72,7 @@ export interface Report {
 
 /** Play the history of a plan. */
 export async function simulate(plan: Plan, options: SimulateOptions = {}): Promise<Report> {
-  const { cores, node, onLog, onMessage, judgesTrees = true } = options;
+  const { internals, node, onLog, onMessage, judgesTrees = true } = options;
   const logged: Violation[] = [];
   /** The store of each node, as it was last opened. */
   const stores = new Map<number, Engine>();
@@ -93,7 +93,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
       ...node,
       quorum: { ...plan.quorum, sloppy: plan.sloppy },
     },
-    cores: smallNodes(plan, cores, {
+    internals: smallNodes(plan, internals, {
       onStore: (index, store) => stores.set(index, store),
       onHintActor: () => hintActors++,
       onCreated: (write) => resent.onCreated(write, world?.now() ?? 0),

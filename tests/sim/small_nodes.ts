@@ -4,7 +4,7 @@
  */
 
 import type { Write } from "../../actors/dynamo/object/object.ts";
-import type { NodeCores } from "../../net/server/node.ts";
+import type { NodeInternals } from "../../net/server/node.ts";
 import type { Engine, ScanOptions } from "../../storage/engine/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
@@ -59,15 +59,15 @@ export interface Witness {
   onCreated(write: Pick<Write, "requestId" | "value" | "attempt">): void;
 }
 
-/** The decisions to replace: for all nodes, or for the node with each index. */
-export type Cores = NodeCores | ((index: number) => NodeCores);
+/** Internal options: for all nodes, or for the node with each index. */
+export type ClusterInternals = NodeInternals | ((index: number) => NodeInternals);
 
-/** Returns the substitutes for the nodes of a plan. They include those in `cores`, which may plant bugs. */
+/** Returns the internal options for the nodes of a plan. They include those in `internals`, which may plant bugs. */
 export function smallNodes(
   { hintBytes, timeoutMs, pageKeys = Infinity, isWatched = false }: Plan,
-  cores: Cores = {},
+  internals: ClusterInternals = {},
   { onStore, onHintActor, onCreated, watch }: Witness,
-): (index: number) => NodeCores {
+): (index: number) => NodeInternals {
   const writers = new Set<WriterId>();
   const withWitness = (engine: Engine, store: StoreKind): Engine => {
     let ownIds = 0;
@@ -81,7 +81,7 @@ export function smallNodes(
     });
   };
   return (index) => {
-    const own = typeof cores === "function" ? cores(index) : cores;
+    const own = typeof internals === "function" ? internals(index) : internals;
     const { openEngine: open = openEngine } = own;
     const sizesOf = (engine: EngineName) => ({
       ...STORE[engine],

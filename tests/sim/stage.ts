@@ -8,7 +8,7 @@ import { DenamoError } from "../../net/client/errors.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
 import { Node } from "../../net/server/node.ts";
 import type { Member } from "../../actors/dynamo/ring/ring.ts";
-import type { Cores } from "./small_nodes.ts";
+import type { ClusterInternals } from "./small_nodes.ts";
 
 /** A simulated cluster, and tools to control it. */
 export interface Stage {
@@ -27,7 +27,7 @@ export interface Stage {
  * damage its single journal. Histories (`deno task sim`) use the default engine of real nodes.
  */
 export async function onStage(
-  options: Omit<ClusterOptions, "cores"> & { readonly cores?: Cores },
+  options: Omit<ClusterOptions, "internals"> & { readonly internals?: ClusterInternals },
   play: (stage: Stage) => Promise<void>,
 ): Promise<void> {
   const node = {

@@ -34,9 +34,9 @@ export const deletes = experiment({
   play: (_settings, seed) =>
     compare(
       seed,
-      [{ title: "after some time", cores: SOON, substitute: collectByAge }, {
+      [{ title: "after some time", internals: SOON, substitute: collectByAge }, {
         title: "when all owners have them",
-        cores: SOON,
+        internals: SOON,
       }],
       async (lab) => {
         // The others must be able to collect without the node that is away. So it neither leads nor lists the key.

@@ -1,13 +1,13 @@
 import { defaulted } from "../../../cli/common/flags.ts";
 import { integer } from "../../../cli/common/kinds.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
+import type { NodeInternals } from "../../../net/server/node.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../sim/engines.ts";
 
 /** The node syncs each write before it acknowledges it, whatever its options say. */
-const SYNC_FIRST: NodeCores = opening(
+const SYNC_FIRST: NodeInternals = opening(
   "data",
   (name, options) => openEngine(name, { ...options, sync: "always" }),
 );
@@ -37,7 +37,7 @@ export const durability = experiment({
       seed,
       [
         { title: `sync ${delay} ms later`, node: later },
-        { title: "node1 syncs first", node: later, cores: (index) => index === 0 ? SYNC_FIRST : {} },
+        { title: "node1 syncs first", node: later, internals: (index) => index === 0 ? SYNC_FIRST : {} },
         { title: "all sync first" },
       ],
       async (lab) => {

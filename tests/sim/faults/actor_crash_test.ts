@@ -1,7 +1,7 @@
 /** Actors of a node crash while clients work. The cluster must keep serving, and `status` must count the restarts. */
 
 import { INTENSITY } from "../../../actors/node/tree.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
+import type { NodeInternals } from "../../../net/server/node.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { check } from "../checkers/checkers.ts";
 import { History } from "../checkers/history.ts";
@@ -13,7 +13,7 @@ import { Caller, work } from "../workload.ts";
 const QUORUM = { n: 3, r: 2, w: 2 };
 
 /** Collects tombstones often, because none may be left when the history is checked. */
-const SOON: NodeCores = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
+const SOON: NodeInternals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 
 const ACTORS = [
   "ring_manager",
@@ -28,7 +28,7 @@ const ACTORS = [
 
 for (const actor of ACTORS) {
   Deno.test(`if the actor ${actor} crashes on each node under load, the cluster serves and counts the restarts`, () =>
-    onStage({ nodes: 3, seed: 11, cores: SOON }, async ({ cluster, world, sleep, until }) => {
+    onStage({ nodes: 3, seed: 11, internals: SOON }, async ({ cluster, world, sleep, until }) => {
       const history = new History(() => world.now());
       const startMs = world.now();
       const plan = { ...planOf(11, { nodes: 3, faults: [] }), quorum: QUORUM };

@@ -28,7 +28,7 @@ for (const [fault, change] of Object.entries(FAULTS)) {
       engines.push(engine);
       return engine;
     };
-    await onStage({ nodes: 4, cores: opening("hints", openHints) }, async (stage) => {
+    await onStage({ nodes: 4, internals: opening("hints", openHints) }, async (stage) => {
       const { cluster, until, sleep } = stage;
       const owners = await replicasOf(await cluster.connect(), "k");
       const [away, standIn] = [owners[2]!, others(4, ...owners)[0]!];

@@ -94,7 +94,7 @@ for (const isDeleted of [false, true]) {
   const what = isDeleted ? ", and deleted keys stay deleted" : "";
   Deno.test(`FAULTS 40: a running node rebuilds damaged tables, and becomes healthy again${what}`, () =>
     onStage(
-      { nodes: 3, node: { storage: { engine: "lsm" } }, cores: opening("data", openSmall) },
+      { nodes: 3, node: { storage: { engine: "lsm" } }, internals: opening("data", openSmall) },
       async (stage) => {
         const { cluster, world, sleep, until } = stage;
         const client = await cluster.connect({ to: [0] });
@@ -152,9 +152,9 @@ Deno.test("FAULTS 40: damage in the hint store does not stop handoff, and causes
       engine,
       { ...options, memtableBytes: 4_096, blockBytes: 512 } as typeof options,
     );
-  const cores = opening("hints", openHints);
+  const internals = opening("hints", openHints);
   await onStage(
-    { nodes: 4, node: { storage: { engine: "lsm" }, logLevel: "info" }, cores, onLog },
+    { nodes: 4, node: { storage: { engine: "lsm" }, logLevel: "info" }, internals, onLog },
     async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const client = await cluster.connect({ to: [0, 1] });

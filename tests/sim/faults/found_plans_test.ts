@@ -138,7 +138,7 @@ Deno.test("a store that is busy after a large write is not reported as unwritabl
   };
   let nowMs = 0;
   const onMessage = ({ sentMs }: SeenMessage) => void (nowMs = sentMs);
-  const report = await simulate(plan, { cores: opening("data", busyStores(() => nowMs)), onMessage });
+  const report = await simulate(plan, { internals: opening("data", busyStores(() => nowMs)), onMessage });
   assertEquals(report.violations, [], explainRun(report));
 });
 

@@ -17,7 +17,7 @@ import { cutOff } from "../plans/simpler.ts";
 import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 
 /** The substitutes that plant a bug, as options of `simulate`. */
-export type Plant = Pick<SimulateOptions, "cores" | "judgesTrees">;
+export type Plant = Pick<SimulateOptions, "internals" | "judgesTrees">;
 
 /** A known mistake, and the histories in which the checkers must find it. */
 export interface Bug {

@@ -67,7 +67,7 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     plant: () => {
       substituteIn("replica_store/hint_store.ts", gcRoundsModule, { isStale: () => false });
       // The rounds are short. Otherwise the hints would be delivered before the collection.
-      return { cores: { tuning: { gcEveryMs: 100, gcWaitMs: 0 } } };
+      return { internals: { tuning: { gcEveryMs: 100, gcWaitMs: 0 } } };
     },
   },
   {

@@ -4,8 +4,7 @@
  * @module
  */
 
-import type { NodeCores } from "../../../net/server/node.ts";
-import type { Bug, Plant } from "./bug.ts";
+import type { Bug } from "./bug.ts";
 import { halfAway, hintsAtRisk } from "./timetable.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
@@ -19,10 +18,6 @@ const ONE_WRITES = { n: 3, r: 3, w: 1 } as const;
 /** There are more nodes than replicas, and at times half of the nodes are down. */
 const PLAN: Bug["plan"] = { nodes: 6, quorum: ONE_WRITES, sloppy: true, faults: [], adjust: hintsAtRisk };
 
-function hints(cores: NodeCores): () => Plant {
-  return () => ({ cores });
-}
-
 /** Bugs that lose hints, or that create wrong versions from them. */
 export const HINT_BUGS: readonly Bug[] = [
   {
@@ -35,9 +30,12 @@ export const HINT_BUGS: readonly Bug[] = [
     name: "a hint is acknowledged before it is durable",
     breaks: "a power cut takes acknowledged writes whose only copy was a hint",
     plan: { ...PLAN, adjust: (plan) => hintsAtRisk(plan, 3_500) },
-    plant: hints(
-      opening("hints", (name, options) => openEngine(name, { ...options, sync: { intervalMs: 60_000 } })),
-    ),
+    plant: () => ({
+      internals: opening(
+        "hints",
+        (name, options) => openEngine(name, { ...options, sync: { intervalMs: 60_000 } }),
+      ),
+    }),
   },
   {
     name: "a hint store keeps its writer id after it has deleted hints",

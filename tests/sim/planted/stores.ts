@@ -31,7 +31,7 @@ const LARGE_BYTES = 32 * 1024;
 
 /** Lets every node open the store for its own data with `open`. */
 function openingData(open: typeof openEngine): Plant {
-  return { cores: opening("data", open) };
+  return { internals: opening("data", open) };
 }
 
 /** Lets every node judge its store by wrong facts. */

@@ -480,9 +480,9 @@ async function isRestoredComplete(during: DuringBackup): Promise<boolean> {
       },
     });
   };
-  const cores = opening("data", openData);
+  const internals = opening("data", openData);
   let isComplete = false;
-  await onStage({ nodes: 3, machines: 4, cores }, async (stage) => {
+  await onStage({ nodes: 3, machines: 4, internals }, async (stage) => {
     const { cluster } = stage;
     await (await cluster.connect({ to: [0] })).put("k", "v", { w: 3 });
     const backup = backUp(stage, 2);

@@ -204,11 +204,11 @@ Deno.test(
   "a cluster that fails to start leaves no nodes running",
   { sanitizeResources: true },
   async () => {
-    const cores = (index: number) => {
+    const internals = (index: number) => {
       if (index === 1) throw new Error("no second node");
       return {};
     };
-    await assertRejects(() => Cluster.inProcess({ nodes: 2, cores }), Error, "no second node");
+    await assertRejects(() => Cluster.inProcess({ nodes: 2, internals }), Error, "no second node");
     // If the first node were still running, the test runner would report its open listener as a leak.
   },
 );

@@ -6,7 +6,7 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
+import type { NodeInternals } from "../../../net/server/node.ts";
 import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { LONG, withoutHistory } from "../../../actors/dynamo/object/history.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -15,7 +15,7 @@ import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
-const SOON: NodeCores = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
+const SOON: NodeInternals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 /** A single unused entry of a version vector is already worth collecting. */
 const EAGER = { longHistory: 1 };
 const NODES = 3;
@@ -45,7 +45,7 @@ async function areGone(one: Client, keys: readonly string[]): Promise<boolean> {
 }
 
 Deno.test("the tombstone of a deleted key is removed from all replicas, and the key can be written again", () =>
-  onStage({ nodes: NODES, cores: SOON }, async (stage) => {
+  onStage({ nodes: NODES, internals: SOON }, async (stage) => {
     await using one = await client(stage);
     await bury(one, KEYS);
     await stage.until(() => areGone(one, KEYS));
@@ -58,7 +58,7 @@ Deno.test("the tombstone of a deleted key is removed from all replicas, and the 
   }));
 
 Deno.test("FAULTS 75: the long version vector of a key is shortened, and contexts that were read before stay valid", () =>
-  onStage({ nodes: NODES, cores: SOON }, async (stage) => {
+  onStage({ nodes: NODES, internals: SOON }, async (stage) => {
     const { cluster, sleep, until } = stage;
     // A node uses a new writer id after each start, and each id adds an entry to the version vector.
     for (let start = 0; start < 5; start++) {
@@ -94,7 +94,7 @@ Deno.test("FAULTS 75: the long version vector of a key is shortened, and context
   }));
 
 Deno.test("FAULTS 61: no tombstone is collected while a node is away, so the node brings no deleted value back", () =>
-  onStage({ nodes: NODES, cores: SOON }, async (stage) => {
+  onStage({ nodes: NODES, internals: SOON }, async (stage) => {
     const { cluster, sleep, until } = stage;
     await using one = await client(stage);
     for (const key of KEYS) await one.put(key, `old ${key}`, { w: 3 });
@@ -114,7 +114,7 @@ Deno.test("FAULTS 61: no tombstone is collected while a node is away, so the nod
   }));
 
 Deno.test("FAULTS 61: after a dead member is removed by force, tombstones are collected, and the member cannot return", () =>
-  onStage({ nodes: NODES + 1, cores: SOON }, async (stage) => {
+  onStage({ nodes: NODES + 1, internals: SOON }, async (stage) => {
     const { cluster, sleep, until } = stage;
     await using one = await client(stage);
     for (const key of KEYS) await one.put(key, `old ${key}`, { w: 3 });
@@ -133,7 +133,7 @@ Deno.test("FAULTS 61: after a dead member is removed by force, tombstones are co
   }));
 
 Deno.test("an older copy of a node's disk brings back no value whose tombstone was collected", () =>
-  onStage({ nodes: NODES, cores: SOON }, async (stage) => {
+  onStage({ nodes: NODES, internals: SOON }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     await using one = await client(stage);
     for (const key of [...KEYS, "kept"]) await one.put(key, `old ${key}`, { w: 3 });
@@ -155,7 +155,7 @@ Deno.test("an older copy of a node's disk brings back no value whose tombstone w
   }));
 
 Deno.test("a hint revived by a disk rollback does not resurrect a key whose tombstone was garbage-collected", () =>
-  onStage({ nodes: 4, cores: SOON }, async (stage) => {
+  onStage({ nodes: 4, internals: SOON }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     await using guide = await client(stage);
     const primaries = await replicasOf(guide, "k");
@@ -193,7 +193,7 @@ testWithSubstitutes(
   "while a node holds undelivered hints, tombstone garbage collection removes no tombstone",
   () => {
     keepHints();
-    return onStage({ nodes: 4, cores: SOON }, async (stage) => {
+    return onStage({ nodes: 4, internals: SOON }, async (stage) => {
       const { cluster, sleep, until } = stage;
       await using guide = await client(stage);
       const primaries = await replicasOf(guide, "k");
@@ -224,7 +224,7 @@ async function says(stage: Stage, index: number): Promise<string> {
 }
 
 Deno.test("after tombstones were collected, every node accepts writes immediately", () =>
-  onStage({ nodes: NODES, cores: SOON }, async (stage) => {
+  onStage({ nodes: NODES, internals: SOON }, async (stage) => {
     await using one = await client(stage);
     await bury(one, KEYS);
     await stage.until(() => areGone(one, KEYS));
@@ -242,7 +242,7 @@ async function vectorEntries(one: Client, key: string): Promise<number> {
 }
 
 Deno.test("FAULTS 75: the version vector of a key is shortened even if the key is written all the time", () =>
-  onStage({ nodes: NODES, cores: { tuning: { ...SOON.tuning, ...EAGER } } }, async (stage) => {
+  onStage({ nodes: NODES, internals: { tuning: { ...SOON.tuning, ...EAGER } } }, async (stage) => {
     await using one = await client(stage, 0);
     for (const index of [1, 2]) {
       await using other = await client(stage, index);
@@ -260,9 +260,9 @@ Deno.test("FAULTS 75: the version vector of a key is shortened even if the key i
 async function afterMissedWrite(): Promise<string[]> {
   keepHints();
   stopAntiEntropy();
-  const cores = { tuning: { ...EAGER, gcEveryMs: 500, gcWaitMs: 20_000 } };
+  const internals = { tuning: { ...EAGER, gcEveryMs: 500, gcWaitMs: 20_000 } };
   let values: string[] = [];
-  await onStage({ nodes: NODES, cores, node: { quorum: { sloppy: false } } }, async (stage) => {
+  await onStage({ nodes: NODES, internals, node: { quorum: { sloppy: false } } }, async (stage) => {
     const { world, until } = stage;
     await using one = await client(stage, 0);
     await using other = await client(stage, 1);
@@ -298,7 +298,7 @@ testWithSubstitutes(
 );
 
 Deno.test("a deleted key stays deleted if a delayed attempt of an old write is stored as a hint during a tombstone collection", () =>
-  onStage({ nodes: 5, cores: { tuning: { gcEveryMs: 500 } } }, async (stage) => {
+  onStage({ nodes: 5, internals: { tuning: { gcEveryMs: 500 } } }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const { network } = world;
     await using guide = await client(stage);

@@ -12,7 +12,7 @@ import {
   fail,
 } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
+import type { NodeInternals } from "../../../net/server/node.ts";
 import type { Change } from "../../../storage/engine/engine.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
@@ -225,8 +225,8 @@ testWithSubstitutes(
 );
 
 /** Cut the power of the stand-ins after they have acknowledged a write. The owners must receive it all the same. */
-function powerCut(cores: NodeCores = {}, seed = 1): Promise<void> {
-  return onStage({ nodes: NODES, node: ON_LSM, cores, seed }, async (stage) => {
+function powerCut(internals: NodeInternals = {}, seed = 1): Promise<void> {
+  return onStage({ nodes: NODES, node: ON_LSM, internals, seed }, async (stage) => {
     const { cluster, until } = stage;
     const { primaries, strangers } = await cast(stage);
     await take(stage, primaries, strangers);
@@ -241,8 +241,8 @@ function powerCut(cores: NodeCores = {}, seed = 1): Promise<void> {
 }
 
 /** Repeat this with several seeds, because a power cut loses a random part of the data that was not synced. */
-async function powerCuts(cores: NodeCores = {}): Promise<void> {
-  for (let seed = 1; seed <= 8; seed++) await powerCut(cores, seed);
+async function powerCuts(internals: NodeInternals = {}): Promise<void> {
+  for (let seed = 1; seed <= 8; seed++) await powerCut(internals, seed);
 }
 
 Deno.test("an acknowledged hint survives a power cut", () => powerCuts());
@@ -256,9 +256,9 @@ Deno.test("planted bug: hints are acknowledged before they are durable, and a po
 const ROOM = 400;
 
 /** Write more hints than the hint stores have room for. */
-function fill(cores: NodeCores = {}): Promise<void> {
+function fill(internals: NodeInternals = {}): Promise<void> {
   return onStage(
-    { nodes: NODES, node: ON_LSM, cores: { tuning: { hintBytes: ROOM }, ...cores } },
+    { nodes: NODES, node: ON_LSM, internals: { tuning: { hintBytes: ROOM }, ...internals } },
     async (stage) => {
       const { cluster, until } = stage;
       const { primaries, strangers } = await cast(stage);

@@ -3,7 +3,6 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { planOf } from "../plans/plan.ts";
 import { dropEarly } from "../planted/rings.ts";
 import { simulate } from "../scenario.ts";
@@ -235,7 +234,7 @@ testWithSubstitutes(
   },
 );
 
-const PLANTED: Readonly<Record<string, () => NodeCores | void>> = {
+const PLANTED: Readonly<Record<string, () => void>> = {
   "a new owner reports a copy that it does not have": () =>
     substitute(refillerModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) })),
   "a put asks only the old owners": forgetOtherOwners,
@@ -245,10 +244,10 @@ const PLANTED: Readonly<Record<string, () => NodeCores | void>> = {
 /** Reads need only one answer. So if an owner lacks a write, a read soon shows it. */
 const ONE_OF_TWO = { n: 2, r: 1, w: 2 };
 
-async function lostWith(cores: NodeCores, seed: number): Promise<number> {
+async function countLost(seed: number): Promise<number> {
   let lost = 0;
-  await onStage({ nodes: 3, seed, cores, node: { quorum: ONE_OF_TWO } }, async (stage) => {
-    const writer = await underLoad(stage, (client) => joined(stage, client, cores, { quorum: ONE_OF_TWO }));
+  await onStage({ nodes: 3, seed, node: { quorum: ONE_OF_TWO } }, async (stage) => {
+    const writer = await underLoad(stage, (client) => joined(stage, client, { quorum: ONE_OF_TWO }));
     lost = writer.lost.length;
   });
   return lost;
@@ -258,9 +257,9 @@ for (const [what, plant] of Object.entries(PLANTED)) {
   testWithSubstitutes(
     `a planted bug in moving partitions loses acknowledged writes, and the test detects the loss: ${what}`,
     async () => {
-      const cores = plant() ?? {};
+      plant();
       let lost = 0;
-      for (let seed = 1; seed <= 5 && lost === 0; seed++) lost = await lostWith(cores, seed);
+      for (let seed = 1; seed <= 5 && lost === 0; seed++) lost = await countLost(seed);
       assert(lost > 0, "no write was lost");
     },
   );
@@ -269,10 +268,10 @@ for (const [what, plant] of Object.entries(PLANTED)) {
 testWithSubstitutes(
   "with R = 1, no write is lost while partitions move, even if new owners take over before they have the data",
   async () => {
-    for (let seed = 1; seed <= 5; seed++) assertEquals(await lostWith({}, seed), 0);
+    for (let seed = 1; seed <= 5; seed++) assertEquals(await countLost(seed), 0);
     // Owners change before the copy is made. This planted bug does no harm: without a copy an owner does not count.
     substitute(movesModule, () => ({ isCopied: () => true }));
-    assertEquals(await lostWith({}, 1), 0);
+    assertEquals(await countLost(1), 0);
   },
 );
 

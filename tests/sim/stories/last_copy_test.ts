@@ -75,8 +75,8 @@ testWithSubstitutes(
   "a damaged copy is kept if another owner is removed by force, because it may be the last copy of a write",
   () => {
     stopAntiEntropy();
-    const cores = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
-    return onStage({ nodes: 3, cores }, async (stage) => {
+    const internals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
+    return onStage({ nodes: 3, internals }, async (stage) => {
       const { cluster, world, until } = stage;
       const client = await cluster.connect({ to: [2] });
       await client.put("old", "value", { w: 3 });
@@ -155,7 +155,7 @@ testWithSubstitutes(
       nodes: 3,
       machines: 4,
       node: { storage: { persist: false } },
-      cores: (index) => index === 1 ? opening("data", openData) : {},
+      internals: (index) => index === 1 ? opening("data", openData) : {},
     }, async (stage) => {
       const { cluster, until } = stage;
       const { waiting, holdUp, goOn } = slowTransfers(stage);

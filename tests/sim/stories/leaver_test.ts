@@ -6,7 +6,6 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/server/node.ts";
 import { onStage, others, replicasOf, type Stage } from "../stage.ts";
 import * as hintUsageModule from "../../../actors/replica_store/hint_usage.ts";
 import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
@@ -85,11 +84,10 @@ const PAUSED: BudgetSettings = { mostBytesPerS: null, isPaused: true };
 
 /** Let the node that keeps the hint leave. It cannot hand the hint over, so the leave must wait. Then call `end`. */
 async function stuck(
-  cores: NodeCores,
   end: (stage: Stage, at: Awaited<ReturnType<typeof withHint>>) => Promise<void>,
   settings: BudgetSettings | null = null,
 ): Promise<void> {
-  await onStage({ nodes: NODES, node: SMALL, cores }, async (stage) => {
+  await onStage({ nodes: NODES, node: SMALL }, async (stage) => {
     const { cluster, sleep } = stage;
     const at = await withHint(stage);
     const leaver = await cluster.connect({ to: [at.keeper] });
@@ -107,7 +105,7 @@ testWithSubstitutes(
   () => {
     let isFull = false;
     substitute(hintUsageModule, () => ({ hasRoom: () => !isFull && (isFull = true) }));
-    return stuck({}, async ({ cluster, until }, { owner, guide }) => {
+    return stuck(async ({ cluster, until }, { owner, guide }) => {
       await cluster.start(owner);
       await until(() => isAtRest(guide, NODES - 1));
       await until(() =>
@@ -118,7 +116,7 @@ testWithSubstitutes(
 );
 
 Deno.test("a leave waits while background work is paused on the leaving member, and `status` names it", () =>
-  stuck({}, async ({ cluster, until }, { keeper, guide }) => {
+  stuck(async ({ cluster, until }, { keeper, guide }) => {
     const { problems } = (await guide.admin("status", {})).verdict;
     assert(
       problems.some(({ code, member }) => code === "change-waits" && member === cluster.node(keeper).address),
@@ -129,13 +127,13 @@ Deno.test("a leave waits while background work is paused on the leaving member, 
   }, PAUSED));
 
 Deno.test("if undelivered hints block a leave, an operator can cancel it or force-remove the member", async () => {
-  await stuck({}, async ({ until, cluster }, { keeper, guide }) => {
+  await stuck(async ({ until, cluster }, { keeper, guide }) => {
     const cancelled = await guide.admin("cancel", {});
     assert(cancelled.ok, JSON.stringify(cancelled));
     await until(() => isAtRest(guide, NODES));
     assertEquals((await (await cluster.connect({ to: [keeper] })).admin("status", {})).hints.count, 1);
   }, PAUSED);
-  await stuck({}, async ({ until, cluster }, { keeper, guide }) => {
+  await stuck(async ({ until, cluster }, { keeper, guide }) => {
     const removed = await guide.admin("forceRemove", { id: cluster.node(keeper).id, alive: true });
     assert(removed.ok, JSON.stringify(removed));
     await until(() => isAtRest(guide, NODES - 1));

@@ -244,8 +244,8 @@ Deno.test("listing: no item is missing if a replica's record is damaged after th
     };
     return engine;
   };
-  const cores = (index: number) => index === 0 ? opening("data", openData) : {};
-  return onStage({ nodes: 3, cores }, async (stage) => {
+  const internals = (index: number) => index === 0 ? opening("data", openData) : {};
+  return onStage({ nodes: 3, internals }, async (stage) => {
     assertEquals(await listDuring(stage, () => isDamaged = true), ["book"]);
   });
 });

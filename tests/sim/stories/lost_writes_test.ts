@@ -5,7 +5,7 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
-import type { Cores } from "../small_nodes.ts";
+import type { ClusterInternals } from "../small_nodes.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening, watchVersions } from "../engines.ts";
@@ -14,8 +14,8 @@ Deno.test("FAULTS 77: a re-sent set stays, although it replaces the write that r
   let onCreated = () => {};
   const watched: typeof openEngine = async (...which) =>
     watchVersions(await openEngine(...which), "data", () => onCreated());
-  const cores: Cores = (index) => index === 0 ? opening("data", watched) : {};
-  return onStage({ nodes: 3, cores }, async ({ cluster, world, sleep }) => {
+  const internals: ClusterInternals = (index) => index === 0 ? opening("data", watched) : {};
+  return onStage({ nodes: 3, internals }, async ({ cluster, world, sleep }) => {
     // The setter knows only node 0 at first. It finds the others in the list of members.
     const name = "setter";
     const setter = await Client.connect(cluster.node(0).address, { environment: world.environment(name) });
@@ -53,7 +53,7 @@ Deno.test("FAULTS 75: a value of 100 bytes takes under 260 bytes after 1,000 ove
       },
     });
   };
-  return onStage({ nodes: 3, cores: opening("data", openData) }, async ({ cluster }) => {
+  return onStage({ nodes: 3, internals: opening("data", openData) }, async ({ cluster }) => {
     const clients = await Promise.all(others(3).map((index) => cluster.connect({ to: [index] })));
     for (let n = 0; n < 1_000; n++) await clients[n % 3]!.set("key", `${n}`.padEnd(100), { w: 3 });
     assert(largest > 100 && largest < 260, `${largest} bytes`);

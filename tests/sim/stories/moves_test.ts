@@ -35,7 +35,7 @@ Deno.test("a new member gets thousands of partitions with little data in a few s
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "first");
     const events = world.eventCount;
-    const joiner = await joined(stage, client, {}, { partitions });
+    const joiner = await joined(stage, client, { partitions });
     const { store } = await joiner.admin("status", {});
     assert(store.engine.keys > 0);
     const { epoch, owners } = await joiner.admin("ring", {});

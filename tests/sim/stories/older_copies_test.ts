@@ -5,7 +5,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 
-const cores = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
+const internals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 const KEYS = Array.from({ length: 30 }, (_, n) => `k${n}`);
 
 /** Copies the disk of a node. Returns a function that starts the node from this copy, and waits for its refill. */
@@ -29,7 +29,7 @@ async function assertDeleted(client: Client): Promise<void> {
 }
 
 Deno.test("deleted values stay deleted if two nodes start from older copies, one after the other", () =>
-  onStage({ nodes: 3, cores }, async (stage) => {
+  onStage({ nodes: 3, internals }, async (stage) => {
     const { cluster, sleep } = stage;
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "old", { w: 3 });
@@ -47,7 +47,7 @@ Deno.test("deleted values stay deleted if two nodes start from older copies, one
   }));
 
 Deno.test("deleted values stay deleted if a node starts from a snapshot that was made during its last run", () =>
-  onStage({ nodes: 3, cores }, async (stage) => {
+  onStage({ nodes: 3, internals }, async (stage) => {
     const client = await stage.cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "old", { w: 3 });
     const restore = copyDisk(stage, 1);
@@ -57,7 +57,7 @@ Deno.test("deleted values stay deleted if a node starts from a snapshot that was
   }));
 
 Deno.test("a node that starts from a snapshot shows no deleted value, not even in its first milliseconds", () =>
-  onStage({ nodes: 3, cores }, async (stage) => {
+  onStage({ nodes: 3, internals }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "old", { w: 3 });
@@ -80,7 +80,7 @@ Deno.test("a node that starts from a snapshot shows no deleted value, not even i
   }));
 
 Deno.test("deleted values stay deleted if a node starts from a snapshot that was made while it joined", () =>
-  onStage({ nodes: 3, cores }, async (stage) => {
+  onStage({ nodes: 3, internals }, async (stage) => {
     const { cluster, until } = stage;
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "old".repeat(300), { w: 3 });

@@ -2,7 +2,7 @@
 
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeCores, type NodeOptions } from "../../../net/server/node.ts";
+import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import type { Stage } from "../stage.ts";
 
 const BASE: NodeOptions = { logLevel: "silent", partitions: 16, storage: { path: "data", reserveBytes: 0 } };
@@ -62,10 +62,9 @@ class Writer {
 export async function newcomer(
   { world }: Stage,
   port = 4001,
-  cores: NodeCores = {},
   options: NodeOptions = {},
 ) {
-  const node = await Node.start({ ...BASE, ...options, port }, world.environment(`newcomer${port}`), cores);
+  const node = await Node.start({ ...BASE, ...options, port }, world.environment(`newcomer${port}`));
   const client = await Client.connect(node.address, { environment: world.environment(`guest${port}`) });
   return { node, client };
 }
@@ -100,10 +99,9 @@ export async function underLoad(
 export async function joined(
   stage: Stage,
   client: Client,
-  cores: NodeCores = {},
   options: NodeOptions = {},
 ): Promise<Client> {
-  const { client: joiner } = await newcomer(stage, 4001, cores, options);
+  const { client: joiner } = await newcomer(stage, 4001, options);
   const outcome = await joiner.admin("join", { known: stage.cluster.node(0).address }, { timeoutMs: 40_000 });
   assert(outcome.ok, JSON.stringify(outcome));
   await stage.until(async () => await isAtRest(client, 4) && await isAtRest(joiner, 4));

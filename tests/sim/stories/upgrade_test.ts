@@ -44,9 +44,9 @@ class Worker {
 Deno.test("if members are upgraded one by one, and one is downgraded, no call fails, and no write is lost", async () => {
   const versions = [OLD, OLD, OLD];
   const seen: SeenMessage[] = [];
-  const cores = (index: number) => ({ version: versions[index]! });
+  const internals = (index: number) => ({ version: versions[index]! });
   await onStage(
-    { nodes: 3, cores, onMessage: (message) => seen.push(message) },
+    { nodes: 3, internals, onMessage: (message) => seen.push(message) },
     async ({ cluster, sleep }) => {
       const clients = await Promise.all(
         [OLD, NEW].map((version) => cluster.connect({ protocolVersion: version, zone: "default" })),
@@ -77,7 +77,7 @@ Deno.test("a member with another major protocol version is refused, and both sid
   const log: string[] = [];
   const options = {
     nodes: 3,
-    cores: (index: number) => ({ version: versions[index]! }),
+    internals: (index: number) => ({ version: versions[index]! }),
     onLog: ({ node, fields }: { node: string; fields: unknown }) =>
       void log.push(`${node}: ${JSON.stringify(fields)}`),
   };
