@@ -256,6 +256,22 @@ Deno.test("the ports reach the coordinator, the lead and the key lister only thr
   }
 });
 
+Deno.test("the product has no tables of functions for tests to replace", () => {
+  const planted = [
+    "options.core.merge(held, incoming);",
+    "const { cores } = services;",
+    "export const STORE_CORE = { merge };",
+    "interface Options { readonly rules: StoreCore }",
+    "class Store { #core = {}; }",
+  ];
+  for (const line of planted) {
+    assertEquals(tidy.testHooks("actors/planted.ts", line).length, 1, line);
+    none(tidy.testHooks("tests/planted.ts", line));
+  }
+  none(tidy.testHooks("net/a.ts", 'const score = parseScore("one core"); // on two cores'));
+  none(SOURCES.flatMap((path) => tidy.testHooks(path, read(path))));
+});
+
 Deno.test("deno task doc documents every export", () => {
   const paths = Object.values(denoJson.exports).map((path) => path.replace("./", ""));
   assertEquals(denoJson.tasks.doc.command.split(" ").filter((word) => word.endsWith(".ts")), paths);
