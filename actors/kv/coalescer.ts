@@ -12,22 +12,17 @@
  * only the value of the latest would remain anyway.
  */
 
-import { equalBytes } from "../../storage/util/bytes.ts";
-import { murmur3 } from "../../storage/util/murmur3.ts";
-import { NumberMap } from "../../storage/util/number_map.ts";
+import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
 
 /** Gets the outcome of a request. */
 export type Done<T> = (outcome: T) => void;
 
 /** A request that is under way or waits. */
-interface Turn<T> {
-  readonly key: Uint8Array;
+interface Queued<T> {
   send: (done: Done<T>) => void;
   /** Whether a later request for the same key may replace this queued request. Both callers then share one outcome. */
   mayBeJoined: boolean;
   readonly callers: Done<T>[];
-  /** The next request for the same key. It is sent when this one has ended. */
-  next: Turn<T> | null;
 }
 
 /**
@@ -46,41 +41,31 @@ interface Turn<T> {
  * ```
  */
 export class Coalescer<T> {
-  /** The latest request for each key, indexed by the key's hash. The value is a list because hashes can collide. */
-  readonly #latest = new NumberMap<Turn<T>[]>();
+  // The next request begins in a microtask: a direct call would recurse deeply if many requests fail at once.
+  readonly #queue = new KeyQueue<Queued<T>>((turn) => queueMicrotask(() => this.#begin(turn)));
 
   /**
    * Calls `send` after the earlier requests for the key have ended, and passes the outcome to `done`. If `mayBeJoined`,
    * a later request may take the place of this one while it waits. Then `done` gets the outcome of the later request.
    */
   run(key: Uint8Array, send: (done: Done<T>) => void, mayBeJoined: boolean, done: Done<T>): void {
-    const hash = murmur3(key) | 0;
-    const turns = this.#latest.get(hash);
-    const last = turns?.find((turn) => equalBytes(turn.key, key));
-    if (last?.mayBeJoined) {
+    const turn = this.#queue.join(key, "write", { send, mayBeJoined, callers: [done] });
+    const last = turn.before?.value;
+    if (last === undefined) this.#begin(turn);
+    else if (last.mayBeJoined) {
+      this.#queue.leave(turn);
       last.send = send;
       last.mayBeJoined = mayBeJoined;
-      return void last.callers.push(done);
+      last.callers.push(done);
     }
-    const turn: Turn<T> = { key, send, mayBeJoined, callers: [done], next: null };
-    this.#latest.set(hash, turns === undefined ? [turn] : [...turns.filter((one) => one !== last), turn]);
-    if (last === undefined) this.#begin(hash, turn);
-    else last.next = turn;
   }
 
-  #begin(hash: number, turn: Turn<T>): void {
-    turn.mayBeJoined = false;
-    turn.send((outcome) => {
-      const { next, callers } = turn;
-      // Start the next request in a microtask: a direct call would recurse deeply if many requests fail at once.
-      if (next !== null) queueMicrotask(() => this.#begin(hash, next));
-      else this.#forget(hash, turn);
-      for (const done of callers) done(outcome);
+  #begin(turn: Turn<Queued<T>>): void {
+    const request = turn.value;
+    request.mayBeJoined = false;
+    request.send((outcome) => {
+      this.#queue.leave(turn);
+      for (const done of request.callers) done(outcome);
     });
-  }
-
-  #forget(hash: number, turn: Turn<T>): void {
-    const turns = this.#latest.delete(hash)!;
-    if (turns.length > 1) this.#latest.set(hash, turns.filter((one) => one !== turn));
   }
 }

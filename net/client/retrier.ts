@@ -13,7 +13,6 @@ import {
   MOST_LISTED,
 } from "../../actors/messages/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { ABORTED, type ClientErrorCode, type ClientFailure, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
@@ -28,7 +27,7 @@ import {
 import { type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
-import { KeyQueue, type TurnKind } from "./key_queue.ts";
+import { KeyQueue, type Turn, type TurnKind } from "../../storage/util/key_queue.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 
 /** A function that merges the current values of a key into one new value; see `Client.update`. */
@@ -46,7 +45,11 @@ const PASSING_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "quo
 const RETRY_BACKOFF = { minMs: 10, maxMs: 500 };
 
 export class Retrier {
-  readonly #turns = new KeyQueue();
+  /**
+   * Orders the calls on each key. Otherwise two concurrent updates would both read the old value, and one change would
+   * be lost or become a sibling.
+   */
+  readonly #turns = new KeyQueue<() => void>(({ value: begin }) => begin());
 
   constructor(readonly requests: RequestBuilder, readonly environment: ClientEnvironment) {}
 
@@ -171,14 +174,17 @@ export class Retrier {
     const failure = validateTimeout(options.timeoutMs);
     if (failure) return failure;
     const deadline = this.environment.clock.now() + timeoutOf(options);
-    const name = toHex(key);
-    const end = await this.#wait(deadline, options, (begin) => this.#turns.ask(name, kind, begin));
+    let turn!: Turn<() => void>;
+    const end = await this.#wait(deadline, options, (begin) => {
+      turn = this.#turns.join(key, kind, begin);
+      return turn.state === "running" ? null : () => this.#turns.leave(turn);
+    });
     if (end === "aborted") return ABORTED;
     if (end === "late") return definitely("timeout", "earlier calls on this key took too long");
     try {
       return await this.#persist(options, deadline, passing, begin(deadline));
     } finally {
-      this.#turns.end(name, kind);
+      this.#turns.leave(turn);
     }
   }
 

@@ -1,39 +1,47 @@
-import { murmur3 } from "../../storage/util/murmur3.ts";
-import { NumberMap } from "../../storage/util/number_map.ts";
+import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
 
-/**
- * Runs tasks with the same key one after the other, and tasks with different keys side by side. Keys are compared by
- * their hashes. If two keys have the same hash, their tasks run one after the other, too. That does no harm.
- */
+interface Task {
+  /** For how many of its turns the task still waits. */
+  waitsFor: number;
+  /** Begins the task. Null if the task never had to wait. */
+  begin: (() => void) | null;
+}
+
+/** The only key in the queue of the tasks that use all keys. */
+const ALL = new Uint8Array(0);
+
+function onBegin({ value: task }: Turn<Task>): void {
+  if (--task.waitsFor === 0) task.begin!();
+}
+
+/** Runs tasks with the same key one after the other, and tasks with different keys side by side. */
 export class TaskOrder {
-  /** Maps the hash of each key that is in use to the last task that uses the key. */
-  readonly #inUse = new NumberMap<Promise<unknown>>();
-  /** The last task that was run with `keys` null. Such a task conflicts with every other task. */
-  #whole: Promise<unknown> | null = null;
+  readonly #keys = new KeyQueue(onBegin);
+  /** A task that uses all keys is a write in this queue. The tasks that arrive behind it are reads. */
+  readonly #all = new KeyQueue(onBegin);
 
   /** Run a task after all earlier tasks that use the same keys. If `keys` is null, the task uses all keys. */
-  run<T>(keys: readonly Uint8Array[] | null, task: () => T | Promise<T>): T | Promise<T> {
-    const hashes = keys === null ? [] : keys.map((key) => murmur3(key) | 0);
-    const earlier = this.#earlier(keys === null ? this.#inUse.keys() : hashes);
-    const done = earlier.length === 0 ? task() : Promise.allSettled(earlier).then(task);
-    if (!(done instanceof Promise)) return done;
-    for (const hash of hashes) this.#inUse.set(hash, done);
-    if (keys === null) this.#whole = done;
-    const forget = () => {
-      for (const hash of hashes) if (this.#inUse.get(hash) === done) this.#inUse.delete(hash);
-      if (this.#whole === done) this.#whole = null;
-    };
-    done.then(forget, forget);
-    return done;
-  }
-
-  #earlier(hashes: readonly number[]): Promise<unknown>[] {
-    const earlier: Promise<unknown>[] = this.#whole === null ? [] : [this.#whole];
-    if (this.#inUse.size === 0) return earlier;
-    for (const hash of hashes) {
-      const last = this.#inUse.get(hash);
-      if (last !== undefined) earlier.push(last);
+  run<T>(keys: readonly Uint8Array[] | null, work: () => T | Promise<T>): T | Promise<T> {
+    const task: Task = { waitsFor: 0, begin: null };
+    const turns = (keys ?? this.#keys.keys()).map((key) => this.#keys.join(key, "write", task));
+    for (const turn of turns) {
+      // A task that names a key twice must not wait for itself.
+      if (turn.before?.value === task) this.#keys.leave(turn);
+      else if (turn.state === "waiting") task.waitsFor++;
     }
-    return earlier;
+    const isFree = keys !== null && this.#all.isEmpty;
+    const barrier = isFree ? null : this.#all.join(ALL, keys === null ? "write" : "read", task);
+    if (barrier?.state === "waiting") task.waitsFor++;
+    const leave = () => {
+      for (const turn of turns) this.#keys.leave(turn);
+      if (barrier !== null) this.#all.leave(barrier);
+    };
+    let done: T | Promise<T> | undefined;
+    try {
+      return done = task.waitsFor === 0 ? work() : new Promise<void>((go) => task.begin = go).then(work);
+    } finally {
+      if (done instanceof Promise) done.then(leave, leave);
+      else leave();
+    }
   }
 }

@@ -1,0 +1,31 @@
+import { macrotask } from "../../storage/env/real/clock.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import { TaskOrder } from "./task_order.ts";
+
+Deno.test("a task waits for the earlier tasks that share a key with it, and a task without a list of keys runs alone", async () => {
+  const order = new TaskOrder();
+  const running = new Map<string, () => void>();
+  for (const name of ["a", "b", "aab", "c", "*", "d", "e", "**"]) {
+    const keys = name.startsWith("*") ? null : [...name].map(encodeUtf8);
+    void order.run(keys, () => new Promise<void>((end) => running.set(name, end)));
+  }
+  const seen: string[] = [];
+  for (const name of ["a", "b", "aab", "c", "*", "e", "d", "**"]) {
+    seen.push([...running.keys()].join());
+    running.get(name)!();
+    running.delete(name);
+    await macrotask();
+  }
+  assertEquals(seen, ["a,b,c", "b,c", "c,aab", "c", "*", "d,e", "d", "**"]);
+});
+
+Deno.test("a task that fails, or ends at once, frees its keys", async () => {
+  const order = new TaskOrder();
+  const keys = [encodeUtf8("a")];
+  assertThrows(() => order.run(keys, () => JSON.parse("")), SyntaxError);
+  assertEquals(order.run(keys, () => 1), 1);
+  const failed = order.run(keys, () => Promise.reject(new Error("failed")));
+  const outcomes = await Promise.allSettled([failed, order.run(keys, () => 2)]);
+  assertEquals(outcomes.map(({ status }) => status), ["rejected", "fulfilled"]);
+});
