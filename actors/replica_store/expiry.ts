@@ -11,7 +11,7 @@
 
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { expiresAt } from "../dynamo/object/conflicts.ts";
-import { writeTimeOf } from "../dynamo/object/tally.ts";
+import { writeTimeOf } from "../dynamo/object/age.ts";
 import type { Records } from "./records.ts";
 import type { ExpiredKey, ExpiryStep } from "../messages/store_protocol.ts";
 

@@ -13,6 +13,7 @@
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
+import { compareAges } from "../../actors/dynamo/object/age.ts";
 import { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
 import { exact, flag, integer, list, oneOf, optional, schema, text } from "../../storage/util/schema.ts";
 import type { GetResult } from "../../net/client/found.ts";
@@ -30,8 +31,9 @@ export function formatLine(
   { key, item }: ExportedName,
   { values, expiresMs, writtenMs, contentTypes, deletedMs }: GetResult,
 ): string {
-  // Of values with the same write time, readers get the first. So it comes last here.
-  const order = values.map((_, at) => at).sort((a, b) => writtenMs[a]! - writtenMs[b]! || b - a);
+  const dated = writtenMs.map((writtenMs, at) => ({ writtenMs, expiresMs: expiresMs[at] ?? Infinity }));
+  // Of values with the same age, readers get the first. So it comes last here.
+  const order = values.map((_, at) => at).sort((a, b) => compareAges(dated[a]!, dated[b]!) || b - a);
   const shown: object[] = order.map((at) => ({
     ...shownBytes("value", values[at]!),
     ...(expiresMs[at] !== null && { expiresMs: expiresMs[at] }),

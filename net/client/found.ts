@@ -1,5 +1,6 @@
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { youngest } from "../../actors/dynamo/object/conflicts.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { type Outcome, unwrap } from "./errors.ts";
 
@@ -18,7 +19,7 @@ export class GetResult {
   /** Pass this context to `put` or `delete` to replace exactly these values. */
   readonly context: Uint8Array;
   readonly #deletedMs: number | null;
-  readonly #youngest: SiblingValue | undefined;
+  readonly #youngest: SiblingValue | null;
 
   /** @ignore */
   constructor({ values, context, goneMs }: Pick<GetSuccess, "values" | "context" | "goneMs">) {
@@ -29,10 +30,7 @@ export class GetResult {
     this.contentTypes = values.map(({ contentType }) => contentType ?? null);
     this.context = context;
     this.#deletedMs = goneMs ?? null;
-    this.#youngest = values.reduce<SiblingValue | undefined>(
-      (youngest, one) => youngest === undefined || one.writtenMs > youngest.writtenMs ? one : youngest,
-      undefined,
-    );
+    this.#youngest = youngest({ values }); // without `goneMs`: a concurrent delete hides no value from this client
   }
 
   /** @ignore For `denamo export`: the time of the latest delete among the key's siblings; null if there is none. */

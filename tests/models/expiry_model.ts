@@ -15,7 +15,7 @@ import {
   type StoredObject,
   type Write,
 } from "../../actors/dynamo/object/object.ts";
-import { writeTimeOf } from "../../actors/dynamo/object/tally.ts";
+import { writeTimeOf } from "../../actors/dynamo/object/age.ts";
 import { descends } from "../../actors/dynamo/object/version_vector.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { BACKGROUND_SPEEDS, ModelCluster, type ModelNode } from "./cluster.ts";

@@ -1,5 +1,5 @@
 import { encodeContext } from "../../actors/dynamo/object/context.ts";
-import { writeTimeOf } from "../../actors/dynamo/object/tally.ts";
+import { writeTimeOf } from "../../actors/dynamo/object/age.ts";
 import { expectBroken, expectCaught, expectNone, RUNS } from "./expect.ts";
 import { type ExpiryCommand, expiryModel, type ExpiryWorkload } from "./expiry_model.ts";
 import { PRODUCT, type Product } from "./product.ts";

@@ -23,7 +23,8 @@ import { compareDots, join, type VersionVector } from "./version_vector.ts";
 import type { CausalContext } from "./context.ts";
 import { isDeleted } from "./history.ts";
 import { hasSeen, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
-import { counted, isCounting, writeTimeOf } from "./tally.ts";
+import { counted, isCounting } from "./tally.ts";
+import { compareAges, writeTimeOf } from "./age.ts";
 
 /** The policy for concurrent writes. All nodes of a cluster use the same policy. */
 export type ConflictPolicy = "siblings" | "last-write-wins";
@@ -118,9 +119,7 @@ export function canExpire({ expiresMs }: Sibling): boolean {
 }
 
 function isYounger(a: Sibling, b: Sibling): boolean {
-  if (writeTimeOf(a) !== writeTimeOf(b)) return writeTimeOf(a) > writeTimeOf(b);
-  if (a.expiresMs !== b.expiresMs) return (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity);
-  return compareDots(a.dot, b.dot) > 0;
+  return (compareAges(a, b) || compareDots(a.dot, b.dot)) > 0;
 }
 
 /**
@@ -130,9 +129,7 @@ function isYounger(a: Sibling, b: Sibling): boolean {
 export function youngest({ values, goneMs = -1 }: Shown): SiblingValue | null {
   let found: SiblingValue | null = null;
   for (const one of values) {
-    if (one.writtenMs < goneMs) continue;
-    const order = found === null ? 1 : one.writtenMs - found.writtenMs;
-    if (order > 0 || order === 0 && (one.expiresMs ?? Infinity) > (found!.expiresMs ?? Infinity)) found = one;
+    if (one.writtenMs >= goneMs && (found === null || compareAges(one, found) > 0)) found = one;
   }
   return found;
 }

@@ -12,7 +12,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { CONFLICT_POLICIES, type ConflictPolicy, expiresAt, shownValues, youngest } from "./conflicts.ts";
 import { merge } from "./merge.ts";
 import { causalContextOf, createVersion, type StoredObject, type Write } from "./object.ts";
-import { writeTimeOf } from "./tally.ts";
+import { writeTimeOf } from "./age.ts";
 
 let writes = 0;
 

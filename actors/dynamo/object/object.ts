@@ -60,14 +60,8 @@ import {
 import type { CausalContext } from "./context.ts";
 import type { RequestId } from "./ids.ts";
 import { OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES, VECTOR_ENTRY_BYTES } from "./layout.ts";
-import {
-  buildCountedVersion,
-  buildVersion,
-  isCounting,
-  seenTally,
-  tallyAfter,
-  writeTimeOf,
-} from "./tally.ts";
+import { buildCountedVersion, buildVersion, isCounting, seenTally, tallyAfter } from "./tally.ts";
+import { writeTimeOf } from "./age.ts";
 
 /** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {

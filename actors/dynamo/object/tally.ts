@@ -38,6 +38,7 @@ import type { WriterId } from "./ids.ts";
 import { ID_BYTES } from "./layout.ts";
 import type { Sibling, Write } from "./object.ts";
 import { decodeTally, encodeTally, type Tally, type TallyEntry } from "./tally_codec.ts";
+import { compareAges, writeTimeOf } from "./age.ts";
 
 /** A reserved writer id. In a counter's list of increments, its entry holds the combined sum of several writers. */
 const ALL: WriterId = "0".repeat(2 * ID_BYTES);
@@ -52,11 +53,6 @@ interface Counter extends Tally {
 
 /** The parts that add up to a counter's current value: the base value and the increments. */
 type Summands = Pick<Counter, "base" | "entries">;
-
-/** When the value of a sibling was written. A later change of only the expiry time does not count as a write. */
-export function writeTimeOf({ writtenAtMs, wallMs }: Pick<Sibling, "writtenAtMs" | "wallMs">): number {
-  return writtenAtMs ?? wallMs;
-}
 
 /** Whether a sibling is a counter: it stores increments beside its value. {@link counted} adds them up. */
 export function hasTally({ tally }: Sibling): boolean {
@@ -119,7 +115,12 @@ function combineCounter(siblings: readonly Sibling[], seen?: Uint8Array): Counte
     }
     if (isOutlived) continue;
     const changed = changeOf(sibling, tally);
-    if (base === null || isYounger(sibling, changed, base, changedMs)) [base, changedMs] = [sibling, changed];
+    // The checksum breaks a tie in the same way on all replicas.
+    if (
+      base === null || compareAges(sibling, base, changed - changedMs || sibling.crc32c - base.crc32c) > 0
+    ) {
+      [base, changedMs] = [sibling, changed];
+    }
   }
   return { base, changedMs, wallMs, entries: joined(tallies) };
 }
@@ -143,12 +144,6 @@ function outlives(a: Sibling, b: Sibling): boolean {
  */
 function changeOf({ tombstone, expiresMs, wallMs }: Sibling, tally: Tally | null): number {
   return tombstone && expiresMs !== undefined ? expiresMs : tally?.changedMs ?? wallMs;
-}
-
-/** Whether the value of `a` was written later than that of `b`. Ties are broken the same way on all replicas. */
-function isYounger(a: Sibling, aChangedMs: number, b: Sibling, bChangedMs: number): boolean {
-  const order = writeTimeOf(a) - writeTimeOf(b) || aChangedMs - bChangedMs || a.crc32c - b.crc32c;
-  return order > 0 || order === 0 && (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity);
 }
 
 /** Merges the increments of several versions of a counter. The result has one entry for each writer. */

@@ -16,7 +16,8 @@ import { shownValues } from "./conflicts.ts";
 import { isDeleted, withoutHistory } from "./history.ts";
 import { merge } from "./merge.ts";
 import { causalContextOf, createVersion, type Sibling, type StoredObject, type Write } from "./object.ts";
-import { counted, isCounting, writeTimeOf } from "./tally.ts";
+import { counted, isCounting } from "./tally.ts";
+import { writeTimeOf } from "./age.ts";
 import { decodeTally, encodeTally, type Tally } from "./tally_codec.ts";
 
 /** The functions under test. A test plants a bug by replacing one of them. */
