@@ -1,6 +1,6 @@
 /**
- * Sends the calls of a client. Each call goes to the node that can serve it best, and to another node if the first one
- * fails.
+ * Sends the calls of a client. Each call goes to the node that can serve it best (`node_chooser.ts`), and to another
+ * node if the first one fails.
  *
  * - A node counts as unresponsive (`silent`) if it answers neither its calls nor a ping. Its calls are resent to
  *   another node. A write is resent only after its lease, and then only the new node's answer counts
@@ -15,7 +15,6 @@
  */
 
 import type { RingView } from "../../actors/messages/operator_protocol.ts";
-import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
@@ -26,6 +25,7 @@ import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";
+import { NodeChooser } from "./node_chooser.ts";
 import { adminCall, type ClientCall, Pending, type Retries } from "./pending.ts";
 import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frames/frame.ts";
@@ -36,13 +36,6 @@ import { isAnswer, isDefinite, isOverdue } from "./giving_up.ts";
 /** The types of the messages that answer reads and writes. Only these answers count for a connection's flow control. */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
 
-/**
- * The client treats a node as unresponsive if the node has unanswered calls and sends nothing for too long. The limit
- * is this factor times the usual call latency, clamped between `PATIENCE_MIN_MS` and `PATIENCE_MAX_MS`.
- */
-const TIMEOUT_PER_LATENCY = 4;
-const PATIENCE_MIN_MS = 160;
-const PATIENCE_MAX_MS = 1_000;
 /** How often the client fetches the ring again, to learn which members own which partitions now. */
 const RING_MS = 30_000;
 /** If the client's timer fires more than this late, the client assumes that its process was suspended or busy. */
@@ -52,6 +45,7 @@ const HELD_UP_MS = 200;
 export class Router {
   readonly #clock: Clock;
   readonly #links: Links;
+  readonly #chooser: NodeChooser;
   readonly #hedges = new Hedges();
   readonly #pending = new NumberMap<Pending>();
   /** Calls that wait because the connected nodes accept no more calls for now. */
@@ -59,25 +53,16 @@ export class Router {
   /** Calls that wait until the client is connected to a node that can serve them. */
   readonly #stranded = new Set<Pending>();
   #last = 0;
-  /** The index of the connection that was chosen last. The next search starts after it (round robin). */
-  #chosen = 0;
-  /**
-   * Returns the addresses of the nodes that own a key; null if the client does not know them. A request that goes
-   * directly to an owner saves a message between nodes (Dynamo, section 6.4).
-   */
-  #ownersOf: ((key: Uint8Array) => readonly string[]) | null = null;
   /** When the client next asks a node which members own the partitions. */
   #askForRingAt = Infinity;
   #beat: Timer | null = null;
-  #beatAt = 0;
   /** Whether the periodic timer that checks the calls last fired more than {@link HELD_UP_MS} late. */
   #wasHeldUp = false;
-  /** After this many timer ticks ({@link BEAT_MS}) of silence, a node with unanswered calls counts as unresponsive. */
-  #patienceBeats = PATIENCE_MIN_MS / BEAT_MS;
 
   constructor(addresses: readonly string[], settings: ClientSettings) {
     this.#clock = settings.environment.clock;
     this.#links = new Links(addresses, settings, this);
+    this.#chooser = new NodeChooser(this.#links);
   }
 
   /** Connect to a node. Resolves to null, or to the failure if no node can be reached. */
@@ -116,48 +101,17 @@ export class Router {
     }
   }
 
-  // --- choosing a node ---------------------------------------------------------------------------------------
+  // --- sending a call ----------------------------------------------------------------------------------------
 
   /** Returns a node's health rank, one of {@link FITNESS}. A lower number is better. */
   fitnessOf(link: Link): number {
-    const fitness = link.fitness(this.#beatAt, this.#patienceBeats);
-    return fitness === FITNESS.fit && this.#links.isFar(link.node.address) ? FITNESS.far : fitness;
-  }
-
-  /**
-   * Choose a node for a call, among the nodes that have not received this call yet. The criteria are, in this order:
-   * the best health rank ({@link FITNESS}), room for more calls, ownership of the key, and the fewest calls in flight.
-   * Ties are broken by round robin.
-   */
-  #choose(pending: Pending): Link | null {
-    const { open } = this.#links;
-    const { key } = pending.call;
-    const owners = key === null ? undefined : this.#ownersOf?.(key);
-    let best: Link | null = null;
-    let least = Infinity;
-    const first = this.#chosen + 1;
-    for (let turn = 0; turn < open.length; turn++) {
-      const at = (first + turn) % open.length;
-      const link = open[at]!;
-      if (link.isRetired || pending.wasSentTo(link)) continue;
-      const fitness = this.fitnessOf(link);
-      if (fitness === FITNESS.refusing && pending.call.key !== null) continue;
-      const isStranger = owners !== undefined && !owners.includes(link.node.address);
-      const drawbacks = 4 * fitness + 2 * Number(link.isFull) + Number(isStranger);
-      const burden = drawbacks * LIMITS.requestsInFlight + link.inFlight;
-      if (burden >= least) continue;
-      best = link;
-      least = burden;
-      this.#chosen = at;
-    }
-    if (best && owners && !owners.includes(best.node.address)) this.#links.missedOwners = owners;
-    return best;
+    return this.#chooser.fitnessOf(link);
   }
 
   /** Send a call to a node, or queue it until a node is available. Fails the call if no node is left to try. */
   #place(pending: Pending): void {
     if (this.#isLeased(pending)) return void this.#stranded.add(pending);
-    const link = this.#choose(pending);
+    const link = this.#chooser.choose(pending);
     const isFit = link !== null && this.fitnessOf(link) < FITNESS.silent;
     if (!isFit) this.#links.search(true);
     if (link !== null && (isFit || !this.#links.isSearching)) {
@@ -206,7 +160,7 @@ export class Router {
       this.#pending.delete(pending.number);
       this.#pending.set(pending.number = ++this.#last, pending);
     }
-    const patienceMs = this.#links.knowsOthers ? this.#patienceBeats * BEAT_MS : PATIENCE_MAX_MS;
+    const patienceMs = this.#chooser.patienceMs;
     pending.leaseMs = retries.leaseMs(patienceMs, pending.deadline - now);
     link.allowSilence(pending.leaseMs);
     // After a long pause, the client knows the node's clock less exactly. The node's lease is shorter by that much.
@@ -348,7 +302,7 @@ export class Router {
   // --- the regular check of all calls ------------------------------------------------------------------------
 
   #startBeat(): void {
-    this.#beatAt = this.#clock.now();
+    this.#chooser.beatAt = this.#clock.now();
     this.#beat = this.#clock.after(BEAT_MS, () => this.#onBeat());
   }
 
@@ -357,23 +311,15 @@ export class Router {
     if (this.#links.isClosed) return;
     // A very late timer means that this process was suspended, and unread answers may be waiting in the sockets. So
     // skip one timeout check, to read those answers before any call is failed.
-    this.#wasHeldUp = !this.#wasHeldUp && this.#clock.now() - this.#beatAt > BEAT_MS + HELD_UP_MS;
+    this.#wasHeldUp = !this.#wasHeldUp && this.#clock.now() - this.#chooser.beatAt > BEAT_MS + HELD_UP_MS;
     if (this.#wasHeldUp) return this.#startBeat();
-    const patienceMs = Math.min(
-      PATIENCE_MAX_MS,
-      Math.max(PATIENCE_MIN_MS, TIMEOUT_PER_LATENCY * this.#hedges.usualMs),
-    );
-    this.#patienceBeats = patienceMs / BEAT_MS;
-    // With only one connected node, the client cannot fail over. So it waits the maximum time before it treats that
-    // node as unresponsive.
-    const patienceBeats = this.#links.open.length > 1 ? this.#patienceBeats : PATIENCE_MAX_MS / BEAT_MS;
-    for (const link of this.#links.open) link.beat(Math.ceil(patienceBeats / 2));
+    this.#chooser.onBeat(this.#hedges.usualMs);
     const now = this.#clock.now();
     for (const pending of this.#pending.values()) this.#look(pending, now);
     if (now >= this.#askForRingAt) {
       this.#askForRingAt = now + RING_MS;
       this.submit(adminCall("ring", {}), now + LIMITS.defaultDeadlineMs, (answer) => {
-        if (answer.ok) this.#ownersOf = createOwnerLookup(answer.reply as RingView);
+        if (answer.ok) this.#chooser.setRing(answer.reply as RingView);
       });
     }
     this.#links.closeRetired();
@@ -393,7 +339,7 @@ export class Router {
     const isSilent = !this.#isHopeful(pending);
     const isSlow = call.kind === "read" && awaited.length === 1 && now - pending.sentAt > this.#hedges.slowMs;
     if (!isSilent && !isSlow) return;
-    const link = this.#choose(pending);
+    const link = this.#chooser.choose(pending);
     if (link === null || link.isFull || this.fitnessOf(link) >= FITNESS.silent) return;
     if (isSilent || this.#hedges.take()) this.#send(link, pending);
   }
@@ -413,10 +359,4 @@ export class Router {
       ? this.#links.whyNone
       : definitely("overloaded", "earlier calls were not answered in time");
   }
-}
-
-/** Returns a function that looks up the addresses of a key's owners in this ring. */
-function createOwnerLookup({ members, owners }: RingView): (key: Uint8Array) => readonly string[] {
-  const addresses = owners.map((indexes) => indexes.map((index) => members[index]!.address));
-  return (key) => addresses[partitionOf(key, addresses.length)]!;
 }

@@ -1,0 +1,92 @@
+/** Ranks the nodes to which a client is connected, and chooses the node for each call. */
+
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import type { RingView } from "../../actors/messages/operator_protocol.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { BEAT_MS, FITNESS, type Link } from "./link.ts";
+import type { Links } from "./links.ts";
+import type { Pending } from "./pending.ts";
+
+/**
+ * The client treats a node as unresponsive if the node has unanswered calls and sends nothing for too long. The limit
+ * is this factor times the usual call latency, clamped between `PATIENCE_MIN_MS` and `PATIENCE_MAX_MS`.
+ */
+const TIMEOUT_PER_LATENCY = 4;
+const PATIENCE_MIN_MS = 160;
+const PATIENCE_MAX_MS = 1_000;
+
+export class NodeChooser {
+  readonly #links: Links;
+  /** When the router last set its periodic timer. The ranks use this time, to save reading the clock. */
+  beatAt = 0;
+  /** The index of the connection that was chosen last. The next search starts after it (round robin). */
+  #chosen = 0;
+  /**
+   * Returns the addresses of the nodes that own a key; null if the client does not know them. A request that goes
+   * directly to an owner saves a message between nodes (Dynamo, section 6.4).
+   */
+  #ownersOf: ((key: Uint8Array) => readonly string[]) | null = null;
+  /** After this many timer ticks ({@link BEAT_MS}) of silence, a node with unanswered calls counts as unresponsive. */
+  #patienceBeats = PATIENCE_MIN_MS / BEAT_MS;
+
+  constructor(links: Links) {
+    this.#links = links;
+  }
+
+  /** How long a write waits for a silent node. It waits the maximum time if the client knows no other node. */
+  get patienceMs(): number {
+    return this.#links.knowsOthers ? this.#patienceBeats * BEAT_MS : PATIENCE_MAX_MS;
+  }
+
+  /** Returns a node's health rank, one of {@link FITNESS}. A lower number is better. */
+  fitnessOf(link: Link): number {
+    const fitness = link.fitness(this.beatAt, this.#patienceBeats);
+    return fitness === FITNESS.fit && this.#links.isFar(link.node.address) ? FITNESS.far : fitness;
+  }
+
+  /**
+   * Choose a node for a call, among the nodes that have not received this call yet. The criteria are, in this order:
+   * the best health rank ({@link FITNESS}), room for more calls, ownership of the key, and the fewest calls in flight.
+   * Ties are broken by round robin.
+   */
+  choose(pending: Pending): Link | null {
+    const { open } = this.#links;
+    const { key } = pending.call;
+    const owners = key === null ? undefined : this.#ownersOf?.(key);
+    let best: Link | null = null;
+    let least = Infinity;
+    const first = this.#chosen + 1;
+    for (let turn = 0; turn < open.length; turn++) {
+      const at = (first + turn) % open.length;
+      const link = open[at]!;
+      if (link.isRetired || pending.wasSentTo(link)) continue;
+      const fitness = this.fitnessOf(link);
+      if (fitness === FITNESS.refusing && pending.call.key !== null) continue;
+      const isStranger = owners !== undefined && !owners.includes(link.node.address);
+      const drawbacks = 4 * fitness + 2 * Number(link.isFull) + Number(isStranger);
+      const burden = drawbacks * LIMITS.requestsInFlight + link.inFlight;
+      if (burden >= least) continue;
+      best = link;
+      least = burden;
+      this.#chosen = at;
+    }
+    if (best && owners && !owners.includes(best.node.address)) this.#links.missedOwners = owners;
+    return best;
+  }
+
+  /** Learn from a ring which nodes own which keys. */
+  setRing({ members, owners }: RingView): void {
+    const addresses = owners.map((indexes) => indexes.map((index) => members[index]!.address));
+    this.#ownersOf = (key) => addresses[partitionOf(key, addresses.length)]!;
+  }
+
+  /** Adapt the patience to `usualMs`, the latency of recent calls, and let each connection count its silence. */
+  onBeat(usualMs: number): void {
+    const patienceMs = Math.min(PATIENCE_MAX_MS, Math.max(PATIENCE_MIN_MS, TIMEOUT_PER_LATENCY * usualMs));
+    this.#patienceBeats = patienceMs / BEAT_MS;
+    // With only one connected node, the client cannot fail over. So it waits the maximum time before it treats that
+    // node as unresponsive.
+    const patienceBeats = this.#links.open.length > 1 ? this.#patienceBeats : PATIENCE_MAX_MS / BEAT_MS;
+    for (const link of this.#links.open) link.beat(Math.ceil(patienceBeats / 2));
+  }
+}
