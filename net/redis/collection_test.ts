@@ -104,14 +104,14 @@ Deno.test("if several clients set a score with ZADD GT at the same time, the gre
 Deno.test("a delete replaces only the values that it has read, so a concurrent write stays", async () => {
   const context = Uint8Array.of(7);
   const requestOptions: unknown[] = [];
-  const requests = {
-    get: () => Promise.resolve({ ok: true, values: [{ value: encodeUtf8("x"), writtenMs: 1 }], context }),
-    put: (_user: null, _key: Uint8Array, value: null, more: unknown) => {
+  const kv = {
+    getAsync: () => Promise.resolve({ ok: true, values: [{ value: encodeUtf8("x"), writtenMs: 1 }], context }),
+    putAsync: (_user: null, _key: Uint8Array, value: null, more: unknown) => {
       requestOptions.push(value, more);
       return Promise.resolve({ ok: true, context });
     },
   };
-  const client = { server: { requests }, user: null } as unknown as Session;
+  const client = { server: { kv }, user: null } as unknown as Session;
   assert(await new Collection(client, encodeUtf8("s"), "set").delete(encodeUtf8("m")));
   assertEquals(requestOptions, [null, { context }]);
 });
