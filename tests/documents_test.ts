@@ -1,7 +1,8 @@
-/** Checks that the links, anchors and file paths in the Markdown files lead somewhere. */
+/** Checks that the links and paths in the Markdown files lead somewhere, and that their lists are complete. */
 
 import { posix } from "node:path";
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
+import { LAYERS } from "./tidy.ts";
 
 const ROOT = new URL("../", import.meta.url);
 
@@ -88,4 +89,24 @@ Deno.test("the table of contents of the operator's manual lists its sections in 
   const manual = FILES.get("cli/README.md")!;
   const listed = Array.from(manual.split("\n## ")[0]!.matchAll(/\]\(#(.*?)\)/g), ([, anchor]) => anchor);
   assertEquals(listed, findHeadings(manual, "#{2,3}").map(toAnchor));
+});
+
+/** Returns a section of ARCHITECTURE.md, and the lines of its first picture. */
+function readArchitecture(title: string): { text: string; picture: string[] } {
+  const text = FILES.get(".github/ARCHITECTURE.md")!.split(`\n## ${title}\n`)[1]!.split("\n## ")[0]!;
+  return { text, picture: text.split("```")[1]!.trim().split("\n") };
+}
+
+Deno.test("ARCHITECTURE.md has a section and a line in its picture for each line of LAYERS, in the same order", () => {
+  const { text, picture } = readArchitecture("The layers");
+  assertEquals(findHeadings(text, "###"), LAYERS.map((line) => line.map((path) => `\`${path}\``).join(", ")));
+  const drawn = picture.map((line) => line.match(/\w+[/.]\S+|\bcli\b/g)).filter((line) => line !== null);
+  assertEquals(drawn.reverse(), LAYERS.map((line) => line.map((path) => path.replace(/\/$/, ""))));
+});
+
+Deno.test("ARCHITECTURE.md draws the actors of the directory, in the same order", () => {
+  const source = Deno.readTextFileSync(new URL("actors/messages/directory.ts", ROOT));
+  const actors = Array.from(source.matchAll(/^ {2}(\w+): \w+Protocol;$/gm), ([, name]) => name);
+  const [, ...children] = readArchitecture("The supervision tree").picture;
+  assertEquals(children.map((line) => line.split(" ")[1]), actors);
 });

@@ -3,8 +3,8 @@
  * key, and W of them must have it on stable storage.
  *
  * If an owner seems to be down or does not answer, the next healthy node keeps the object for it as a hint
- * (`../handoff/`). A sloppy write can count this stand-in in place of the owner. A strict write also leaves hints, but
- * never counts them.
+ * (`actors/repair/handoff.ts`). A sloppy write can count this stand-in in place of the owner. A strict write also
+ * leaves hints, but never counts them.
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
