@@ -15,11 +15,12 @@ import { merge } from "../../../actors/dynamo/object/merge.ts";
 import { STORE_PREFIX } from "../../../actors/dynamo/object/ids.ts";
 import { APART, type Bug, OPTIONS, TORN } from "./bug.ts";
 import { Dots } from "../../../actors/dynamo/object/dots.ts";
-import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
+import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import * as contextModule from "../../../actors/dynamo/object/context.ts";
 import * as mergeModule from "../../../actors/dynamo/object/merge.ts";
 import * as objectModule from "../../../actors/dynamo/object/object.ts";
 import * as objectStoreModule from "../../../actors/replica_store/object_store.ts";
+import { Resent } from "../checkers/resent.ts";
 
 type Created = ReturnType<typeof createVersion>;
 type Write = Parameters<typeof createVersion>[1];
@@ -122,6 +123,23 @@ function mergeKeepingAbandoned(a: StoredObject, b: StoredObject): StoredObject {
   return { vector, siblings: siblings.map(({ dot }) => all.find((one) => isSame(one.dot, dot))!) };
 }
 
+/**
+ * Lets the stores treat every attempt of a write as the first. The checkers recognise a re-sent write by its marker, so
+ * they are told the true attempt. Otherwise they would convict what they allow every re-sent write.
+ */
+function withoutRetryMarkers(): void {
+  const attempts = new Map<string, number | undefined>();
+  substituteCreate((local, write) => {
+    const outcome = createVersion(local, { ...write, attempt: 0 });
+    if (outcome.ok) attempts.set(write.requestId, write.attempt);
+    return outcome;
+  });
+  substituteMethod(Resent.prototype, "onCreated", (honest) =>
+    function (this: Resent, write, atMs) {
+      honest.call(this, { ...write, attempt: attempts.get(write.requestId) }, atMs);
+    });
+}
+
 /** Lets every store take the same writer id at each start. */
 export function withOldActorId(): void {
   substitute(objectStoreModule, (honest) => ({
@@ -217,8 +235,8 @@ export const VERSION_BUGS: readonly Bug[] = [
   {
     name: "two coordinators create two versions for the same request",
     breaks: "without a retry marker, a re-sent write appears as two siblings (Riak's put forwarded twice)",
-    plan: TORN,
-    plant: () => substituteCreate((local, write) => createVersion(local, { ...write, attempt: 0 })),
+    plan: { ...TORN, from: 3 },
+    plant: withoutRetryMarkers,
   },
   {
     name: "a merge keeps the first attempt of a write, despite its retry marker",
