@@ -9,7 +9,8 @@ import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import { askSettings } from "./moving.ts";
 import { ASK, type Operator, type RuntimeMetrics } from "./options.ts";
-import { findProblems, type HealthFacts, type Reachability } from "./problems.ts";
+import { findProblems } from "./problems.ts";
+import type { HealthFacts, Reachability } from "./health_facts.ts";
 import { Memory, type Verdict } from "../messages/verdict.ts";
 import type { PeerStatus } from "../messages/network_protocol.ts";
 

@@ -11,7 +11,7 @@ import type { Member } from "../dynamo/ring/ring.ts";
 import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import type { BackUp } from "./backups.ts";
-import type { HandshakeRefusal, HealthFacts } from "./problems.ts";
+import type { HandshakeRefusal, HealthFacts } from "./health_facts.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "../messages/operator_protocol.ts";

@@ -1,79 +1,32 @@
-/** Finds the problems of a node, and the commands that help. Each function looks for one kind of problem. */
+/**
+ * Finds the problems of a node, and the commands that help. Each function looks for one kind of problem.
+ * `cluster_problems.ts` finds those that concern other members.
+ */
 
-import type { Liveness } from "../dynamo/gossip/rumour.ts";
-import type { HintTarget } from "../messages/handoff_protocol.ts";
-import type { NodeId } from "../dynamo/object/ids.ts";
-import { majority } from "../dynamo/ring/paxos.ts";
-import { isGone, isStaying, receiversOf } from "../dynamo/ring/moves.ts";
-import { effectiveQuorum, type Member, ownersOf, type Ring, underReplicated } from "../dynamo/ring/ring.ts";
-import type { DiskSpace } from "../../storage/env/environment.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
+import { isGone, isStaying } from "../dynamo/ring/moves.ts";
+import { effectiveQuorum, type Member, ownersOf } from "../dynamo/ring/ring.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
-import { are, counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
-import type { CertificateStatus, MemberSettings } from "../messages/operator_protocol.ts";
-import { adviseReplacement, restartCommand, type ServerFlags, startFurtherNode } from "./server_command.ts";
+import { are, counted, follow, replaceAt, resume, run, runOn, startAgain } from "./advice.ts";
+import { restartCommand } from "./server_command.ts";
 import { settingsProblems } from "./settings_problems.ts";
-import { type Finding, type Help, type Problem, type ProblemCode, worstFirst } from "../messages/verdict.ts";
-
-/** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
-export type Reachability = Liveness | "unreachable";
-
-export interface HealthFacts {
-  readonly node: NodeId;
-  readonly address: string;
-  readonly directory: string;
-  /** The settings of this node that differ from the defaults. */
-  readonly flags: ServerFlags;
-  readonly ring: Ring;
-  readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
-  readonly reach: ReadonlyMap<NodeId, Reachability>;
-  /** The members that refuse this node, because they do not reach it at its new address. */
-  readonly notReachedBy: ReadonlySet<NodeId>;
-  readonly isStopping: boolean;
-  /** The seeds through which this node tries to join a cluster, and their last refusal; null if it is not joining. */
-  readonly asks: { readonly seeds: readonly string[]; readonly refusal: HandshakeRefusal | null } | null;
-  readonly writesBlocked: boolean;
-  /** Whether other members have confirmed that this node's data is not an old copy. If not, reads ignore this node. */
-  readonly isConfirmed: boolean;
-  /** Whether the data directory was moved or restored, and some members have not accepted this node since then. */
-  readonly isMoved: boolean;
-  /** Whether this node may have forgotten how it voted on a membership change, for example after a restore. */
-  readonly hasLostVote: boolean;
-  /** The problems that other members report. Contains only members that were asked and have answered. */
-  readonly reports: ReadonlyMap<NodeId, readonly Problem[]>;
-  /** The settings of this node, and of the members that were asked and have answered. */
-  readonly settings: ReadonlyMap<NodeId, MemberSettings>;
-  /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
-  readonly refusing: { readonly store: string | null; readonly others: string | null };
-  readonly space: DiskSpace | null;
-  /** The size of the replica store on the disk. */
-  readonly storeBytes: number;
-  readonly certificates: readonly CertificateStatus[];
-  /** This machine's time, in milliseconds since 1970. */
-  readonly wallMs: number;
-  readonly damagedFiles: number;
-  readonly incomplete: ReadonlySet<number>;
-  readonly hints: readonly HintTarget[];
-  readonly clockAheadMs: number | null;
-  readonly seeds: readonly string[];
-  readonly isPaused: boolean;
-  /** The number of recent requests that were answered, and the number that failed for each error code. */
-  readonly requests: { readonly answered: number; readonly failed: Readonly<Record<string, number>> };
-}
-
-export interface HandshakeRefusal {
-  readonly by: string;
-  readonly code: string;
-  readonly message: string;
-}
+import { type Finding, worstFirst } from "../messages/verdict.ts";
+import { degraded, failing, type HealthFacts, judgeReachability } from "./health_facts.ts";
+import {
+  changeWaits,
+  hints,
+  members,
+  noMajority,
+  noVote,
+  noVotingMajority,
+  othersWithoutVote,
+  reached,
+  RECONNECT_MS,
+  tooFewMembers,
+} from "./cluster_problems.ts";
 
 /** Clock skew is reported only from this size on. Smaller skew is normal on machines without a time server. */
 const CLOCK_MS = 5_000;
-/** A broken connection is reported only after this time, because most nodes reconnect sooner. */
-const RECONNECT_MS = 5_000;
 const VOTE_MS = 5_000;
-/** Undelivered hints for a live member are reported as a problem after this time. */
-const HINTS_MS = 60_000;
 /** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
 /** A disk is reported if less than this share of it is free. */
@@ -83,8 +36,6 @@ const AMPLE_BYTES = 5 * 2 ** 30;
 const DAY_MS = 86_400_000;
 /** A certificate is reported this long before it expires. Tools that renew certificates usually act at 30 days. */
 const CERTIFICATE_MS = 28 * DAY_MS;
-const DISK_PROBLEMS: readonly ProblemCode[] = ["disk-full", "poisoned"];
-const NO_VOTE = "has no vote on membership changes, because its data directory may have lost an earlier vote";
 
 export function findProblems(facts: HealthFacts): Finding[] {
   const found = [
@@ -113,14 +64,6 @@ export function findProblems(facts: HealthFacts): Finding[] {
     tooFewMembers(facts),
   ].filter((one) => one !== null);
   return worstFirst(found);
-}
-
-function failing(code: ProblemCode, message: string, help: readonly Help[]): Finding {
-  return { code, member: null, severity: "failing", message, help };
-}
-
-function degraded(code: ProblemCode, message: string, help: readonly Help[]): Finding {
-  return { code, member: null, severity: "degraded", message, help };
 }
 
 // --- requests fail ---------------------------------------------------------------------------------------------
@@ -303,25 +246,6 @@ function incomplete({ incomplete: { size }, isPaused, address }: HealthFacts): F
   return degraded("incomplete", message, [isPaused ? resume(address) : follow(address)]);
 }
 
-function noVote(facts: HealthFacts): Finding | null {
-  const { hasLostVote, ring, address, node, seeds } = facts;
-  const others = ring.members.filter(({ id }) => id !== node);
-  if (!hasLostVote || others.length === 0) return null;
-  const message = `this node ${NO_VOTE}`;
-  if (needsRestoredVotes(facts)) return degraded("no-vote", message, [restoreVotes(address)]);
-  const voters = others.filter(({ id }) => facts.reports.has(id) && mayVote(facts, id));
-  const known = (voters[0] ?? others[0]!).address;
-  const replace = (condition: string) => {
-    const empty = startFurtherNode(facts, seeds, false, `${condition}start an empty node`);
-    return [empty.help, replaceAt(address, empty.address, known, "then let it replace this node")];
-  };
-  const help = voters.length >= majority(ring) ? replace("") : [
-    ...replace("if more than half of the members are up and can vote, "),
-    restoreVotes(address, "if at least half of the members have no vote: "),
-  ];
-  return degraded("no-vote", message, help);
-}
-
 function clockOff({ clockAheadMs, address }: HealthFacts): Finding | null {
   if (clockAheadMs === null || Math.abs(clockAheadMs) < CLOCK_MS) return null;
   const seconds = Math.round(Math.abs(clockAheadMs) / 1000);
@@ -334,178 +258,4 @@ function paused({ isPaused, address }: HealthFacts): Finding | null {
   if (!isPaused) return null;
   const message = "background work is paused: nothing is repaired or copied";
   return degraded("paused", message, [resume(address)]);
-}
-
-// --- the cluster needs attention -------------------------------------------------------------------------------
-
-function members(facts: HealthFacts): Finding[] {
-  const { ring, address: own } = facts;
-  return ring.members.flatMap((member): Finding[] => {
-    const { id, address } = member;
-    const way = judgeReachability(facts, id);
-    if (way === "alive") return [];
-    if (isGone(ring, id)) {
-      const message =
-        `the former member at ${address} is being replaced or removed: others copy its partitions`;
-      return [{
-        ...degraded("member-down", message, [facts.isPaused ? resume(own) : follow(own)]),
-        member: address,
-      }];
-    }
-    if (way === "unreachable") {
-      const message = `${address} is alive, but this node cannot connect to it`;
-      const help = [run("health", address, "try it from this machine")];
-      return [{ ...degraded("member-unreachable", message, help), member: address, graceMs: RECONNECT_MS }];
-    }
-    const message = way === "down" ? `${address} is down` : `${address} does not answer`;
-    const empty = adviseReplacement(facts, member);
-    const replace = replaceAt(address, address, own, "then let it take its old place");
-    const remove = run(`force-remove ${shellWord(address)}`, own, "if it will not come back, remove it");
-    const help = [
-      startAgain(address),
-      ...way === "down" && canChangeMembers(facts) ? [empty, replace, remove] : [],
-    ];
-    return [{ ...degraded("member-down", message, help), member: address }];
-  });
-}
-
-/** Returns whether a member can be reached. A member that gossip has not mentioned yet counts as alive. */
-function judgeReachability({ node, reach }: HealthFacts, id: NodeId): Reachability {
-  return id === node ? "alive" : reach.get(id) ?? "alive";
-}
-
-function reached(facts: HealthFacts): number {
-  return facts.ring.members.filter(({ id }) => judgeReachability(facts, id) === "alive").length;
-}
-
-function hasMajority(facts: HealthFacts): boolean {
-  return 2 * reached(facts) > facts.ring.members.length;
-}
-
-function noMajority(facts: HealthFacts): Finding | null {
-  if (hasMajority(facts)) return null;
-  const { ring, node } = facts;
-  const message =
-    `this node reaches ${reached(facts)} of ${ring.members.length} members: the others are down, ` +
-    "or it is cut off from them";
-  const purpose = "ask one of them from another machine: if it answers there, repair the network here";
-  const other = ring.members.find(({ id }) => id !== node);
-  const help = other === undefined ? [] : [run("health", other.address, purpose)];
-  return degraded("no-majority", message, help);
-}
-
-/** Returns a problem that another member reports about itself. */
-function reported({ reports }: HealthFacts, id: NodeId, code: ProblemCode): Problem | undefined {
-  return reports.get(id)?.find((problem) => problem.code === code && problem.member === null);
-}
-
-function hasLostVote(facts: HealthFacts, id: NodeId): boolean {
-  return id === facts.node ? facts.hasLostVote : reported(facts, id, "no-vote") !== undefined;
-}
-
-/** Whether a member can vote on a ring change now. Another live member can, unless it has reported otherwise. */
-function mayVote(facts: HealthFacts, id: NodeId): boolean {
-  const isWaiting = id === facts.node ? facts.isMoved : reported(facts, id, "unconfirmed") !== undefined;
-  return judgeReachability(facts, id) === "alive" && !isWaiting && !hasLostVote(facts, id);
-}
-
-function canChangeMembers(facts: HealthFacts): boolean {
-  return facts.ring.members.filter(({ id }) => mayVote(facts, id)).length >= majority(facts.ring);
-}
-
-/** Whether so many members have lost their right to vote (after a restore) that no ring change can get a majority. */
-function needsRestoredVotes(facts: HealthFacts): boolean {
-  const { members } = facts.ring;
-  return members.length > 1 &&
-    members.filter(({ id }) => !hasLostVote(facts, id)).length < majority(facts.ring);
-}
-
-function noVotingMajority(facts: HealthFacts): Finding | null {
-  if (!needsRestoredVotes(facts)) return null;
-  const { ring: { members }, address } = facts;
-  const lost = members.filter(({ id }) => hasLostVote(facts, id)).length;
-  const message = `the membership cannot change: ${lost} of ${members.length} members ${
-    lost === 1 ? "has" : "have"
-  } no vote`;
-  return { ...degraded("no-voting-majority", message, [restoreVotes(address)]), forMs: 0 };
-}
-
-function othersWithoutVote(facts: HealthFacts): Finding[] {
-  const isStuck = needsRestoredVotes(facts);
-  return facts.ring.members.flatMap(({ id, address }) => {
-    const problem = reported(facts, id, "no-vote");
-    if (problem === undefined || isGone(facts.ring, id)) return [];
-    const help = isStuck ? restoreVotes(facts.address) : run("status", address, "see what helps there");
-    return [{
-      ...degraded("no-vote", `${address} ${NO_VOTE}`, [help]),
-      member: address,
-      forMs: problem.forMs,
-    }];
-  });
-}
-
-function changeWaits(facts: HealthFacts): Finding | null {
-  const { ring, address: own } = facts;
-  if (ring.change === null) return null;
-  const away = ring.members.filter(({ id }) => !isGone(ring, id) && judgeReachability(facts, id) !== "alive");
-  const [first] = away;
-  if (first === undefined) return null;
-  const message = `a membership change waits for ${away.map(({ address }) => address).join(", ")}`;
-  return degraded("change-waits", message, [
-    startAgain(first.address),
-    run(`force-remove ${shellWord(first.address)}`, own, "if it will not come back, continue without it"),
-    run("cancel", own, "or cancel the change"),
-  ]);
-}
-
-/** Returns the members for which the membership change waits, each with the problem codes that would block it. */
-export function neededByChange(ring: Ring): Map<NodeId, readonly ProblemCode[]> {
-  const needed = new Map<NodeId, readonly ProblemCode[]>();
-  if (ring.change === null) return needed;
-  const need = (id: NodeId, code: ProblemCode) => {
-    if (!isGone(ring, id)) needed.set(id, [...new Set([...needed.get(id) ?? DISK_PROBLEMS, code])]);
-  };
-  const { motions, leaving } = ring.change;
-  for (const motion of motions) {
-    if (motion.phase === "copying") receiversOf(ring, motion).forEach((id) => need(id, "paused"));
-    else ownersOf(ring, motion.partition).owners.forEach(({ id }) => need(id, "incomplete"));
-  }
-  // Once no partition has to move any more, the change waits only for the leaving member to hand over its hints.
-  if (motions.length === 0 && leaving !== null) need(leaving, "paused");
-  return needed;
-}
-
-/** Reports that a membership change waits for the live member at `address`, because that member has `problem`. */
-export function changeWaitsFor(address: string, { code, message, forMs }: Problem): Problem {
-  const help = code === "paused" ? resume(address) : run("status", address, "see what helps there");
-  const waits = `a membership change waits for ${address}, which reports: ${message}`;
-  return { ...degraded("change-waits", waits, [help]), member: address, forMs };
-}
-
-function hints(facts: HealthFacts): Finding[] {
-  const { ring, isPaused, address: own } = facts;
-  return facts.hints.flatMap(({ node, count, bytes }): Finding[] => {
-    const address = ring.members.find(({ id }) => id === node)?.address ?? node;
-    const found: Finding[] = [];
-    if (10 * bytes >= 9 * LIMITS.hintTargetBytes) {
-      const message = `this node has hardly any room left for the writes that it keeps for ${address}`;
-      found.push({ ...degraded("hints-full", message, [startAgain(address)]), member: address });
-    }
-    if (count > 0 && judgeReachability(facts, node) === "alive") {
-      const writes = counted(count, "write");
-      const message = `${writes} kept for ${address} cannot be delivered, although it is alive`;
-      const help = isPaused ? resume(own) : run("status", address, "see its problems");
-      found.push({ ...degraded("hints-stuck", message, [help]), member: address, graceMs: HINTS_MS });
-    }
-    return found;
-  });
-}
-
-function tooFewMembers(facts: HealthFacts): Finding | null {
-  const { ring, asks, seeds } = facts;
-  if (!underReplicated(ring) || asks !== null) return null;
-  const { members, n } = ring;
-  const copies = members.length === 1 ? "1 copy of each key is" : `${members.length} copies of each key are`;
-  const message = `only ${copies} kept instead of ${n}: the cluster has ${counted(members.length, "member")}`;
-  return degraded("under-replicated", message, [startFurtherNode(facts, seeds, true, "add a node").help]);
 }

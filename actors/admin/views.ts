@@ -20,7 +20,7 @@ import { currentRing, memberNews, movesView } from "./moving.ts";
 import { ASK, type Operator } from "./options.ts";
 import { groupMoves, type NodeSummary, type Overview, type Reports } from "../messages/overview.ts";
 import type { ClusterState, NodeStatus, PartitionState } from "../messages/operator_protocol.ts";
-import { changeWaitsFor, neededByChange } from "./problems.ts";
+import { changeWaitsFor, neededByChange } from "./cluster_problems.ts";
 import { startFurtherNode } from "./server_command.ts";
 import type { Problem } from "../messages/verdict.ts";
 

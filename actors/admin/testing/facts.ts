@@ -6,7 +6,7 @@
 
 import { createRing, type Ring } from "../../dynamo/ring/ring.ts";
 import type { MemberSettings } from "../../messages/operator_protocol.ts";
-import type { HealthFacts } from "../problems.ts";
+import type { HealthFacts } from "../health_facts.ts";
 
 /** The members, with their ids and addresses. */
 export const MEMBERS = [1, 2, 3].map((digit) => ({

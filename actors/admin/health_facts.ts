@@ -1,0 +1,75 @@
+/** The facts in which a node looks for problems, and the helpers that all kinds of problems share. */
+
+import type { Liveness } from "../dynamo/gossip/rumour.ts";
+import type { HintTarget } from "../messages/handoff_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { DiskSpace } from "../../storage/env/environment.ts";
+import type { CertificateStatus, MemberSettings } from "../messages/operator_protocol.ts";
+import type { ServerFlags } from "./server_command.ts";
+import type { Finding, Help, Problem, ProblemCode } from "../messages/verdict.ts";
+
+/** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
+export type Reachability = Liveness | "unreachable";
+
+export interface HealthFacts {
+  readonly node: NodeId;
+  readonly address: string;
+  readonly directory: string;
+  /** The settings of this node that differ from the defaults. */
+  readonly flags: ServerFlags;
+  readonly ring: Ring;
+  readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
+  readonly reach: ReadonlyMap<NodeId, Reachability>;
+  /** The members that refuse this node, because they do not reach it at its new address. */
+  readonly notReachedBy: ReadonlySet<NodeId>;
+  readonly isStopping: boolean;
+  /** The seeds through which this node tries to join a cluster, and their last refusal; null if it is not joining. */
+  readonly asks: { readonly seeds: readonly string[]; readonly refusal: HandshakeRefusal | null } | null;
+  readonly writesBlocked: boolean;
+  /** Whether other members have confirmed that this node's data is not an old copy. If not, reads ignore this node. */
+  readonly isConfirmed: boolean;
+  /** Whether the data directory was moved or restored, and some members have not accepted this node since then. */
+  readonly isMoved: boolean;
+  /** Whether this node may have forgotten how it voted on a membership change, for example after a restore. */
+  readonly hasLostVote: boolean;
+  /** The problems that other members report. Contains only members that were asked and have answered. */
+  readonly reports: ReadonlyMap<NodeId, readonly Problem[]>;
+  /** The settings of this node, and of the members that were asked and have answered. */
+  readonly settings: ReadonlyMap<NodeId, MemberSettings>;
+  /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
+  readonly refusing: { readonly store: string | null; readonly others: string | null };
+  readonly space: DiskSpace | null;
+  /** The size of the replica store on the disk. */
+  readonly storeBytes: number;
+  readonly certificates: readonly CertificateStatus[];
+  /** This machine's time, in milliseconds since 1970. */
+  readonly wallMs: number;
+  readonly damagedFiles: number;
+  readonly incomplete: ReadonlySet<number>;
+  readonly hints: readonly HintTarget[];
+  readonly clockAheadMs: number | null;
+  readonly seeds: readonly string[];
+  readonly isPaused: boolean;
+  /** The number of recent requests that were answered, and the number that failed for each error code. */
+  readonly requests: { readonly answered: number; readonly failed: Readonly<Record<string, number>> };
+}
+
+export interface HandshakeRefusal {
+  readonly by: string;
+  readonly code: string;
+  readonly message: string;
+}
+
+export function failing(code: ProblemCode, message: string, help: readonly Help[]): Finding {
+  return { code, member: null, severity: "failing", message, help };
+}
+
+export function degraded(code: ProblemCode, message: string, help: readonly Help[]): Finding {
+  return { code, member: null, severity: "degraded", message, help };
+}
+
+/** Returns whether a member can be reached. A member that gossip has not mentioned yet counts as alive. */
+export function judgeReachability({ node, reach }: HealthFacts, id: NodeId): Reachability {
+  return id === node ? "alive" : reach.get(id) ?? "alive";
+}
