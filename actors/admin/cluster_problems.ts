@@ -6,7 +6,7 @@ import { isGone, receiversOf } from "../dynamo/ring/moves.ts";
 import { ownersOf, type Ring, underReplicated } from "../dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
-import { are, counted, follow, replaceAt, restoreVotes, resume, run, startAgain } from "./advice.ts";
+import { counted, follow, replaceAt, restoreVotes, resume, run, startAgain } from "./advice.ts";
 import { adviseReplacement, startFurtherNode } from "./server_command.ts";
 import type { Finding, Problem, ProblemCode } from "../messages/verdict.ts";
 import { degraded, type HealthFacts, judgeReachability } from "./health_facts.ts";
@@ -52,7 +52,7 @@ export function members(facts: HealthFacts): Finding[] {
   });
 }
 
-export function reached(facts: HealthFacts): number {
+function reached(facts: HealthFacts): number {
   return facts.ring.members.filter(({ id }) => judgeReachability(facts, id) === "alive").length;
 }
 

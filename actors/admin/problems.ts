@@ -19,7 +19,6 @@ import {
   noVote,
   noVotingMajority,
   othersWithoutVote,
-  reached,
   RECONNECT_MS,
   tooFewMembers,
 } from "./cluster_problems.ts";

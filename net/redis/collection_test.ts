@@ -105,7 +105,8 @@ Deno.test("a delete replaces only the values that it has read, so a concurrent w
   const context = Uint8Array.of(7);
   const requestOptions: unknown[] = [];
   const kv = {
-    getAsync: () => Promise.resolve({ ok: true, values: [{ value: encodeUtf8("x"), writtenMs: 1 }], context }),
+    getAsync: () =>
+      Promise.resolve({ ok: true, values: [{ value: encodeUtf8("x"), writtenMs: 1 }], context }),
     putAsync: (_user: null, _key: Uint8Array, value: null, more: unknown) => {
       requestOptions.push(value, more);
       return Promise.resolve({ ok: true, context });
