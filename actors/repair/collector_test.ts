@@ -275,3 +275,14 @@ testWithSubstitutes(
     }
   },
 );
+
+testWithSubstitutes(
+  "tombstone collector: an assertion stops a round that would go on without a member",
+  async () => {
+    substitute(gcRules, () => ({ findBlockers: () => [] }), { keepsAssertions: true });
+    const { lines, pass, stop } = await begin(({ to }) => to.node === LAST);
+    assertEquals(await pass(), 6);
+    assert(lines.some((line) => line.includes("actor crashed") && line.includes("goes on without a member")));
+    await stop();
+  },
+);
