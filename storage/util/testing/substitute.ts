@@ -79,7 +79,8 @@ export function substitute<M extends object>(
 }
 
 /**
- * Replaces a method until the test ends or calls {@link removeSubstitutes}. This needs no import map.
+ * Replaces a method until the test ends or calls {@link removeSubstitutes}. This needs no import map. In a test of
+ * {@link testWithSubstitutes}, it also turns the assertions of the product off.
  *
  * @param owner the prototype of a class, or the class itself for a static method
  * @param make gets the method as it was before
@@ -89,6 +90,7 @@ export function substituteMethod<O, N extends keyof O>(
   name: N,
   make: (honest: O[N]) => O[N],
 ): void {
+  turnAssertionsOff();
   const honest = owner[name];
   owner[name] = make(honest);
   undos.push(() => owner[name] = honest);
