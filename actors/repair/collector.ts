@@ -208,12 +208,12 @@ export class Collector {
   }
 
   /** Asks all owners of a partition for the hashes of these keys. The first owner also reports their old metadata. */
-  askOwners(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<Hashes[]> {
+  async askOwners(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<Hashes[]> {
     const asked = { partition, epoch: ring.epoch, keys };
     const hashesOf = ({ id }: Member, position: number) =>
       storeOf(this.context, id).ask("hashes", { ...asked, withHistories: position === 0 }, ASK)
         .catch((): Hashes => NO_HASHES);
-    return Promise.all(preferenceList(ring, partition).map(hashesOf));
+    return await Promise.all(preferenceList(ring, partition).map(hashesOf));
   }
 
   /** Takes a step of tombstone collection, unless this node's ring or store has changed since the round began. */

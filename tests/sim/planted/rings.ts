@@ -109,7 +109,7 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "a member accepts a ring in a lower ballot than it has promised",
     breaks: "two operators who ask for a change at the same time are both told that it was made",
-    plan: OPERATORS,
+    plan: { ...OPERATORS, from: 8 },
     plant: () =>
       substitute(paxos, (honest) => ({
         onAccept: (acceptor, ...of) => honest.onAccept({ ...acceptor, promised: null }, ...of),
