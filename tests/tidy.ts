@@ -174,7 +174,7 @@ export function repeatedTypes(sources: ReadonlyMap<string, string>): TidyProblem
 export function uncheckedRefs(path: string, source: string): TidyProblem[] {
   if (isTest(path) || path.startsWith("actors/runtime/")) return [];
   return Array.from(
-    source.matchAll(/\bref<|\bnew ActorSystem\(|\bActorSpec<\w+>/g),
+    source.matchAll(/\bref<|\bref\([^()]* as "|\bnew ActorSystem\(|\bActorSpec<\w+>/g),
     ({ 0: text, index }) => `${path}:${lineAt(source, index)}: ${text} bypasses actors/messages/directory.ts`,
   );
 }
@@ -182,10 +182,10 @@ export function uncheckedRefs(path: string, source: string): TidyProblem[] {
 /** The folders of the ports at which clients arrive. */
 const PORTS = ["net/native/", "net/redis/", "net/http/"];
 /** These files of the native port serve other nodes, whose coordinators they name. */
-const PEER_FILES = /^net\/native\/peer/;
+const PEER_FILES = /^net\/native\/(peer|peers|peer_checks|peer_session)\.ts$/;
 /** The names of the actors behind `Kv`, and the modules with which a port could do the work of `Kv` itself. */
 const BEHIND_KV =
-  /"(coordinator|lead|key_lister)"|\/(coordinator\/\w+|kv\/(coordinator_client|context_seal|rights|validate))\.ts"/g;
+  /["'](coordinator|lead|key_lister|replica_store|hint_store)["']|\bref\(`|\bstoreOf\b|\/(coordinator\/\w+|kv\/(coordinator_client|context_seal|rights|validate))\.ts"/g;
 
 /** Places where a port passes by the one entry point, `actors/kv/kv.ts`. */
 export function entryPointProblems(path: string, source: string): TidyProblem[] {

@@ -247,12 +247,15 @@ Deno.test("the ports reach the coordinator, the lead and the key lister only thr
     'context.ref("coordinator").tell("put", request);',
     'context.ref({ node, actor: "lead" });',
     'context.ref("key_lister");',
+    "context.ref(`coordinator`);",
+    'context.ref("replica_store");',
+    "storeOf(context, null);",
     'import { CoordinatorClient } from "../../actors/kv/coordinator_client.ts";',
     'import { ContextSeal } from "../../actors/kv/context_seal.ts";',
     'import { rangeOf } from "../../actors/coordinator/range.ts";',
   ].join("\n");
   for (const port of ["native", "redis", "http"]) {
-    assertEquals(tidy.entryPointProblems(`net/${port}/a.ts`, planted).length, 6);
+    assertEquals(tidy.entryPointProblems(`net/${port}/peerless.ts`, planted).length, 9);
   }
 });
 

@@ -49,7 +49,7 @@ export interface NodeOptions {
   readonly heartbeat?: { readonly fanout?: number; readonly interval?: number };
   /** The storage engine, and the data directory. */
   readonly storage?: {
-    /** The engine. Default `memory`, which keeps records in memory and writes every change to a journal. */
+    /** The engine. Default `lsm`. */
     readonly engine?: EngineName;
     /** The data directory, which no other node may use. Default `./denamo-data/PORT`. */
     readonly path?: string;

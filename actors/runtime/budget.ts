@@ -57,8 +57,7 @@ export class Budget implements Throttle {
   #tickedAt: number;
   #timer: Timer | null = null;
 
-  /** @param decide calculates the rate for the next second; a test can replace it to plant a bug */
-  constructor(readonly clock: Clock, readonly decide: typeof nextRate = nextRate) {
+  constructor(readonly clock: Clock) {
     this.#filledAt = this.#tickedAt = clock.now();
   }
 
@@ -160,7 +159,7 @@ export class Budget implements Throttle {
     this.#tickedAt = Math.max(this.#tickedAt, now - 60 * TICK_MS);
     for (; this.#tickedAt + TICK_MS <= now; this.#tickedAt += TICK_MS) {
       const p99Ms = this.#latencies.p99(this.#tickedAt);
-      this.#bytesPerS = this.decide(this.#bytesPerS, p99Ms, this.#pace());
+      this.#bytesPerS = nextRate(this.#bytesPerS, p99Ms, this.#pace());
     }
     this.#availableBytes += this.#bytesPerS * (now - this.#filledAt) / 1000;
     this.#availableBytes = Math.min(this.#availableBytes, this.#bytesPerS / 10);

@@ -3,17 +3,18 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { FakeClock } from "./testing/fake.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { Budget } from "./budget.ts";
-import type { nextRate } from "./budget.ts";
+import * as budgetModule from "./budget.ts";
+import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 
 const CHUNK = 256 * 1024;
 /** Bytes that background work may spend in a second while no client request is slow. */
 const SECOND = LIMITS.backgroundBytesPerS;
 
 /** Spends for `forMs`, while client requests take `requestMs` (null: there are none). Returns bytes per second. */
-async function spending(forMs: number, requestMs: number | null, decide?: typeof nextRate) {
+async function spending(forMs: number, requestMs: number | null) {
   const world = new Simulation({ seed: 1 });
   const { clock } = world.environment("n1");
-  const budget = new Budget(clock, decide);
+  const budget = new Budget(clock);
   let isOver = false;
   const spender = (async () => {
     while (!isOver) await budget.spend(CHUNK);
@@ -41,10 +42,13 @@ Deno.test("budget: background work may use the full rate, but only a small part 
   assert(slow > LIMITS.backgroundLeastBytesPerS / 2, `${slow}`);
 });
 
-Deno.test("planted bug: background work does not slow down when client latency rises; the test detects it", async () => {
-  const heedless: typeof nextRate = (_rate, _p99, { mostBytesPerS }) => mostBytesPerS;
-  assert(await spending(60_000, 200, heedless) > LIMITS.backgroundBytesPerS / 8);
-});
+testWithSubstitutes(
+  "planted bug: background work does not slow down when client latency rises; the test detects it",
+  async () => {
+    substitute(budgetModule, () => ({ nextRate: (_rate, _p99, { mostBytesPerS }) => mostBytesPerS }));
+    assert(await spending(60_000, 200) > LIMITS.backgroundBytesPerS / 8);
+  },
+);
 
 Deno.test("budget: an operator can limit, pause and resume background work", async () => {
   const world = new Simulation({ seed: 1 });
