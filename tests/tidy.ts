@@ -184,8 +184,13 @@ const PORTS = ["net/native/", "net/redis/", "net/http/"];
 /** These files of the native port serve other nodes, whose coordinators they name. */
 const PEER_FILES = /^net\/native\/(peer|peers|peer_checks|peer_session)\.ts$/;
 /** The names of the actors behind `Kv`, and the modules with which a port could do the work of `Kv` itself. */
-const BEHIND_KV =
-  /["'](coordinator|lead|key_lister|replica_store|hint_store)["']|\bref\(`|\bstoreOf\b|\/(coordinator\/\w+|kv\/(coordinator_client|context_seal|rights|validate))\.ts"/g;
+const BEHIND_KV = new RegExp(
+  [
+    /["'](coordinator|lead|key_lister|replica_store|hint_store)["']|\bref\(`|\bstoreOf\b/.source,
+    /\/(coordinator\/\w+|kv\/(coordinator_client|context_seal|rights|validate))\.ts"/.source,
+  ].join("|"),
+  "g",
+);
 
 /** Places where a port passes by the one entry point, `actors/kv/kv.ts`. */
 export function entryPointProblems(path: string, source: string): TidyProblem[] {
