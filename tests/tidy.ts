@@ -32,6 +32,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ["actors/dynamo/object/"],
   ["actors/dynamo/ring/", "actors/dynamo/merkle/"],
   ["actors/dynamo/gossip/", "actors/dynamo/quorum/", "actors/dynamo/recovery/"],
+  ["actors/dynamo/atomic/"],
   ["actors/runtime/"], // after the paper, so that the paper cannot import it
   ["actors/simulated/"],
   ["actors/messages/"],

@@ -26,16 +26,21 @@ import { PeerTable } from "./peer_table.ts";
 import { GetOperation } from "./get_operation.ts";
 import { PutOperation, type PutOperationOptions } from "./put_operation.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
-import type {
-  CoordinatorProtocol,
-  GetOutcome,
-  GetRequest,
-  OriginProtocol,
-  PutOutcome,
-  PutRequest,
+import {
+  type CoordinatorProtocol,
+  type GetOutcome,
+  type GetRequest,
+  MAJORITY,
+  NOT_FINAL,
+  type OriginProtocol,
+  type PutOutcome,
+  type PutRequest,
 } from "../messages/coordinator_protocol.ts";
 import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { LeadRead, LeadWrite, Probe } from "./lead_operations.ts";
+import { majorityOf } from "../dynamo/atomic/reading.ts";
+import { isTermKey } from "../dynamo/object/stored_key.ts";
 
 export interface CoordinatorOptions {
   readonly node: NodeId;
@@ -85,7 +90,7 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
   };
 }
 
-type UnderWay = GetOperation | PutOperation | DeliveryOperation;
+type UnderWay = GetOperation | PutOperation | DeliveryOperation | LeadRead | LeadWrite | Probe;
 
 /** The part of the coordinator that a get or put under way uses. */
 export interface OperationHost {
@@ -133,8 +138,9 @@ class Coordinator implements OperationHost {
       put: (request) => this.#onPut(request),
       replicaRead: ({ ticket, replica, answer }) => {
         const request = this.#requestOf(ticket, replica, answer, true);
-        if (request === undefined || request instanceof DeliveryOperation) return;
-        request.onReplicaRead(replica, this.#fresh(answer));
+        if (request instanceof Probe) request.onAnswer();
+        else if (request === undefined || !("onReplicaRead" in request)) return;
+        else request.onReplicaRead(replica, this.#fresh(answer));
         this.#settle(request);
       },
       stored: ({ tickets, replica }) => {
@@ -158,6 +164,20 @@ class Coordinator implements OperationHost {
         new Promise((report) =>
           this.#begin(new DeliveryOperation(delivery, this.#nextTicket++, this.nodes, report))
         ),
+      readAsLead: (received) =>
+        new Promise((report) => {
+          this.#counts.gets++;
+          const request = this.context.tracer.follow("read", received);
+          this.#begin(new LeadRead(request, this.#nextTicket++, this.nodes, report));
+        }),
+      writeAsLead: (received) =>
+        new Promise((report) => {
+          if (!isTermKey(received.key)) this.#counts.puts++;
+          const request = this.context.tracer.follow("write", received);
+          this.#begin(new LeadWrite(request, this.#nextTicket++, this.nodes, report));
+        }),
+      reaches: ({ node }) =>
+        new Promise((report) => this.#begin(new Probe(node, this.#nextTicket++, this.nodes, report))),
       liveness: ({ node, liveness }) => {
         this.onLiveness(node, liveness);
         if (liveness === "down") this.#onPeerLost(node);
@@ -178,7 +198,11 @@ class Coordinator implements OperationHost {
 
   #onGet(received: GetRequest): void {
     const request = this.context.tracer.follow("read", received);
-    const requestOptions = this.#admit(request, "R", request.r === 0 ? this.#quorum.r : request.r);
+    const requestOptions = this.#admit(
+      request,
+      "R",
+      request.isLinearizable ? MAJORITY : request.r || this.#quorum.r,
+    );
     if (requestOptions !== null) {
       this.#begin(new GetOperation(request, requestOptions, this.#nextTicket++, this, this.options));
     }
@@ -206,7 +230,9 @@ class Coordinator implements OperationHost {
   }
 
   /** Returns the quorum that a request must meet. If the request cannot begin, sends a refusal and returns null. */
-  #admit(request: GetRequest | PutRequest, name: string, needed: number): PutOperationOptions | null {
+  #admit(request: GetRequest | PutRequest, name: string, asked: number): PutOperationOptions | null {
+    const isMajority = asked === MAJORITY;
+    const needed = isMajority ? majorityOf(this.#quorum.n) : asked;
     request.span?.set({ origin: request.origin.actor, ...(request.client && { client: request.client }) });
     const refusal = this.#refusal(request.deadline, name, needed);
     if (refusal !== null) {
@@ -215,7 +241,15 @@ class Coordinator implements OperationHost {
     }
     request.span?.set({ needed });
     const { sloppy = this.options.quorum.sloppy, patient = false } = request;
-    return { needed, sloppy, patient, r: this.#quorum.r, conflicts: this.options.conflicts };
+    const r = isMajority ? needed : this.#quorum.r;
+    return {
+      needed,
+      isMajority,
+      sloppy: sloppy && !isMajority,
+      patient,
+      r,
+      conflicts: this.options.conflicts,
+    };
   }
 
   #refusal(deadline: number, name: string, needed: number): Failure | null {
@@ -268,8 +302,9 @@ class Coordinator implements OperationHost {
 
   #send(request: GetRequest | PutRequest, outcome: GetOutcome | PutOutcome): void {
     const { failures } = this.#counts;
-    if (!outcome.ok) failures[outcome.code] = (failures[outcome.code] ?? 0) + 1;
-    else if ("requestId" in request) this.#counts.puts++;
+    if (!outcome.ok) {
+      if (outcome !== NOT_FINAL) failures[outcome.code] = (failures[outcome.code] ?? 0) + 1;
+    } else if ("requestId" in request) this.#counts.puts++;
     else this.#counts.gets++;
     if (request.span !== undefined) {
       if (outcome.ok && "values" in outcome) request.span.set({ siblings: outcome.values.length });
@@ -280,7 +315,7 @@ class Coordinator implements OperationHost {
     this.#receiver.tell("answer", { ticket, outcome });
   }
 
-  renew(request: GetOperation | PutOperation): void {
+  renew(request: GetOperation | PutOperation | LeadRead | LeadWrite): void {
     this.#underWay.delete(request.ticket);
     request.ticket = this.#nextTicket++;
     this.#underWay.set(request.ticket, request);
@@ -296,7 +331,7 @@ class Coordinator implements OperationHost {
 
   #onReplicaWrote(ticket: number, replica: NodeId, answer: WriteAnswer): void {
     const request = this.#requestOf(ticket, replica, answer);
-    if (request === undefined || request instanceof GetOperation) return;
+    if (request === undefined || !("onReplicaWrote" in request)) return;
     request.onReplicaWrote(replica, answer);
     this.#settle(request);
   }
@@ -309,7 +344,7 @@ class Coordinator implements OperationHost {
     isRead = false,
   ): UnderWay | undefined {
     const request = this.#underWay.get(ticket);
-    const isForClient = request !== undefined && !(request instanceof DeliveryOperation);
+    const isForClient = request !== undefined && "begunAt" in request;
     this.nodes.onAnswer(replica, isForClient ? request.begunAt : null);
     if (!isForClient) return request;
     request.request.span?.note(

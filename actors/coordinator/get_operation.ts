@@ -5,14 +5,16 @@
 
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { shownValues } from "../dynamo/object/conflicts.ts";
+import { canExpire, shownValues } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
-import { causalContextOf } from "../dynamo/object/object.ts";
-import { isItemKey } from "../dynamo/object/stored_key.ts";
 import type { CoordinatorOptions, OperationHost } from "./coordinator.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
-import type { GetOutcome, GetRequest } from "../messages/coordinator_protocol.ts";
+import { type GetOutcome, type GetRequest, NOT_FINAL } from "../messages/coordinator_protocol.ts";
+import { countsForRead, isFinal } from "../dynamo/atomic/reading.ts";
+import { laterTerm } from "../dynamo/atomic/term.ts";
+import { NO_TERM } from "../dynamo/object/winner.ts";
+import { summarizeRead, uncounted } from "./lead_operations.ts";
 
 /** How long a read still waits for slow replicas after the client has its answer, to repair them. */
 const LINGER_MS = 250;
@@ -36,6 +38,8 @@ export class GetOperation {
   outdated = false;
   #phase = READING;
   #read!: KeyRead;
+  /** For a linearizable read: the highest term that a replica has named. */
+  #term = NO_TERM;
 
   constructor(
     readonly request: GetRequest,
@@ -49,11 +53,11 @@ export class GetOperation {
 
   /** Asks the replicas. Called again if the read must start again under a newer ring. */
   start(): void {
-    const { key, deadline, span } = this.request;
+    const { key, deadline, span, isLinearizable: isAtomic } = this.request;
     this.outdated = false;
     this.#read = new KeyRead(
       this.coordinator.nodes,
-      { key, ticket: this.ticket, deadline },
+      { key, ticket: this.ticket, deadline, isAtomic },
       this.requestOptions,
       span,
     );
@@ -74,6 +78,10 @@ export class GetOperation {
   }
 
   onReplicaRead(replica: NodeId, answer: ReadAnswer): void {
+    if (this.request.isLinearizable) {
+      if (!countsForRead(answer, null)) answer = uncounted(answer);
+      else if (answer.ok) this.#term = laterTerm(this.#term, answer.term ?? NO_TERM);
+    }
     this.#read.onAnswer(replica, answer);
     this.#conclude();
   }
@@ -115,15 +123,22 @@ export class GetOperation {
     if (state === "impossible" && !this.outdated) this.#fail("quorum-unmet");
     if (state !== "enough") return;
     const object = this.#read.quorum.response();
+    if (this.request.isLinearizable && !this.#isFinal()) return this.#answer(NOT_FINAL);
     this.#read.lookForStale();
     if (object === null) return this.#answer(NOTHING);
-    const { values, goneMs } = shownValues(this.options.conflicts, object, () => this.#begunWallMs());
-    const { key } = this.request;
-    const context = encodeContext(causalContextOf(object), key, this.#read.place.ring.clusterId);
-    // `goneMs` is the time of the key's latest delete; the Redis port hides values that are older. It is omitted for
-    // items such as hash fields, where a write wins over a concurrent delete.
-    const isGoneShown = goneMs !== undefined && !isItemKey(key);
-    this.#answer(isGoneShown ? { ok: true, values, context, goneMs } : { ok: true, values, context });
+    const shown = shownValues(this.options.conflicts, object, () => this.#begunWallMs());
+    const { values } = shown;
+    const seen = { vector: object.vector, isAbsent: values.length === 0 };
+    const context = encodeContext(seen, this.request.key, this.#read.place.ring.clusterId);
+    this.#answer(
+      object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context },
+    );
+  }
+
+  /** Whether a linearizable read may answer. Without the cluster's time, it cannot tell whether a value has expired. */
+  #isFinal(): boolean {
+    const reading = summarizeRead(this.#read, this.#term);
+    return isFinal(reading) && (!reading.object?.siblings.some(canExpire) || this.#begunWallMs() !== null);
   }
 
   /**

@@ -14,7 +14,6 @@ import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { causalContextOf } from "../dynamo/object/object.ts";
 import { clientKeyOf, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { Questions } from "../kv/pending_requests.ts";
@@ -133,8 +132,9 @@ class KeyLister {
     if ("ok" in part) return part;
     const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!.name;
     const { clusterId } = this.options.ring();
-    const items = part.keys.map(({ key, object, values }) => {
-      return { item: nameOf(key), values, context: encodeContext(causalContextOf(object), key, clusterId) };
+    const items = part.keys.map(({ key, object: { vector }, values, winner }) => {
+      const context = encodeContext({ vector }, key, clusterId);
+      return { item: nameOf(key), values, ...(winner && { winner }), context };
     });
     // The next request begins with the first possible name after `part.next`: the same name, followed by a byte 0.
     return { ok: true, items, next: part.next && concatBytes(nameOf(part.next), Uint8Array.of(0)) };
@@ -150,7 +150,8 @@ class KeyLister {
       if ("ok" in part) return part;
       const [found] = part.keys;
       if (found !== undefined) {
-        return { ok: true, item: { type: readStoredKey(found.key)!.item!.type, values: found.values } };
+        const { values, winner = 0 } = found;
+        return { ok: true, item: { type: readStoredKey(found.key)!.item!.type, values, winner } };
       }
       if (part.next === null) return { ok: true, item: null };
       after = part.next;

@@ -1,11 +1,17 @@
 /** The pure functions of key listing, which merge the answers of several replicas into one list of keys. */
 
 import { decodeObject } from "../dynamo/object/codec.ts";
-import { type ConflictPolicy, shownValues } from "../dynamo/object/conflicts.ts";
+import { type ConflictPolicy, type Shown, shownValues } from "../dynamo/object/conflicts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
-import type { SiblingValue, StoredObject } from "../dynamo/object/object.ts";
-import { clientKeyOf, isItemKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
+import {
+  clientKeyOf,
+  isItemKey,
+  isTermKey,
+  readStoredKey,
+  storedKeyOf,
+} from "../dynamo/object/stored_key.ts";
 import { decodeDigest } from "../dynamo/merkle/digest.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { Objects } from "../messages/tree_protocol.ts";
@@ -25,9 +31,8 @@ export interface KeyToFetch {
 }
 
 /** A key that exists, with the values that a reader gets. */
-export interface FoundKey extends KeyToFetch {
+export interface FoundKey extends KeyToFetch, Shown {
   readonly object: StoredObject;
-  readonly values: readonly SiblingValue[];
 }
 
 export interface Named {
@@ -85,7 +90,10 @@ export function first<K extends { readonly key: Uint8Array }>(
   return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
 }
 
-/** Drops deleted and expired keys from `part`. Cuts `part` off at the first key that an owner has left unanswered. */
+/**
+ * Drops terms, and deleted and expired keys, from `part`. Cuts `part` off at the first key that an owner has left
+ * unanswered.
+ */
 export function keepExisting(
   part: KeyBatch<KeyToFetch>,
   answers: readonly OwnerObjects[],
@@ -104,9 +112,9 @@ export function keepExisting(
   const keys = part.keys.flatMap((candidate) => {
     const { key } = candidate;
     const object = next === null || compareBytes(key, next) <= 0 ? objects.get(toHex(key)) : undefined;
-    if (object === undefined) return [];
-    const { values } = shownValues(policy, object, wallMs);
-    return values.length === 0 ? [] : [{ ...candidate, object, values }];
+    if (object === undefined || isTermKey(key)) return [];
+    const shown = shownValues(policy, object, wallMs);
+    return shown.values.length === 0 ? [] : [{ ...candidate, object, ...shown }];
   });
   return { keys, next };
 }

@@ -19,16 +19,24 @@ import type { PeerTable } from "./peer_table.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
+import { majorityOf } from "../dynamo/atomic/reading.ts";
 
 /** The conditions under which a read succeeds. */
 export interface KeyReadOptions {
   readonly needed: number;
+  /** Whether each list of owners needs a majority, whatever `needed` says. */
+  readonly isMajority?: boolean;
   /** Whether a stand-in that holds a hint for the key may count towards R, in place of a replica that is down. */
   readonly sloppy: boolean;
   /** Whether to wait until the deadline for nodes that do not answer. By default, the read gives up after a second. */
   readonly patient?: boolean;
   /** For the read of a write: the size of the value. A large value gives the nodes more time to answer. */
   readonly valueBytes?: number;
+}
+
+/** How many of these owners must answer. While a cluster grows, a partition may have fewer than R or W owners. */
+export function quorumSize({ needed, isMajority }: KeyReadOptions, { length }: readonly NodeId[]): number {
+  return isMajority ? majorityOf(length) : Math.min(needed, length);
 }
 
 /** The shortest time that a read waits for the first R replicas before it also asks the remaining ones. */
@@ -60,18 +68,21 @@ export class KeyRead {
   /** Starts the read. Asks R replicas, or all replicas if any member of the cluster seems to be down. */
   constructor(
     readonly nodes: PeerTable,
-    question: Pick<ReplicaRead, "key" | "ticket" | "deadline" | "withoutValues">,
+    question: Pick<ReplicaRead, "key" | "ticket" | "deadline" | "withoutValues" | "isAtomic">,
     readonly requestOptions: KeyReadOptions,
     readonly span?: OpenSpan,
   ) {
     const { partition, epoch, replicas } = this.place = nodes.placeOf(question.key);
-    const needed = Math.min(requestOptions.needed, replicas.length);
+    const needed = quorumSize(requestOptions, replicas);
     this.quorum = new ReadQuorum({ needed, replicas });
-    const { key, ticket, deadline, withoutValues } = question;
+    const { key, ticket, deadline, withoutValues, isAtomic } = question;
     const read = { key, ticket, deadline, partition, epoch, from: nodes.self };
-    this.#read = span === undefined && !withoutValues
-      ? read
-      : { ...read, ...(withoutValues && { withoutValues }), ...(span && { trace: span.trace }) };
+    this.#read = span === undefined && !withoutValues && !isAtomic ? read : {
+      ...read,
+      ...(withoutValues && { withoutValues }),
+      ...(isAtomic && { isAtomic }),
+      ...(span && { trace: span.trace }),
+    };
     this.askedAt = nodes.now();
     this.#order = nodes.inTurn(this.place);
     this.#ask(needed);

@@ -1,166 +1,200 @@
 /**
- * Applies read-modify-write changes, such as an append or a conditional write.
- *
- * The problem: a client reads "a", appends "b" and writes "ab", while another client appends "c". One of the two writes
- * is lost, or both stay as siblings.
- *
- * The idea: one node makes all such changes of a key, one after the other. This node is the lead of the key: the first
- * of its owners that can be reached. It reads the key from R replicas, and writes with the context of this read.
- *
- * The limit: while nodes cannot reach each other, a key may have two leads, and two conditional writes may both
- * succeed. Their values become siblings, and Redis clients see the youngest. So conditional writes are not locks.
+ * The actor `lead` makes atomic changes. `actors/dynamo/atomic/lead.ts` has the rules, and explains why they are safe.
+ * This file queues the changes of each key, and carries out the steps of each batch with the help of the coordinator
+ * and the replica store. `lead_router.ts` finds the node that leads.
  */
 
-import type { Failure } from "../dynamo/quorum/failure.ts";
-import type { Liveness } from "../dynamo/gossip/rumour.ts";
-import { youngest } from "../dynamo/object/conflicts.ts";
-import type { NodeId, RequestId } from "../dynamo/object/ids.ts";
-import { CoordinatorClient } from "../kv/coordinator_client.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
+import { toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
-import { Coalescer, type Done } from "../kv/coalescer.ts";
-import { Questions } from "../kv/pending_requests.ts";
-import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
-import { periodic } from "../runtime/periodic.ts";
-import { AskError } from "../runtime/messages.ts";
-import { decideEffect, ImpossibleChange } from "../messages/change.ts";
-import type { AtomicOutcome, IdentifiedChange, LeadProtocol } from "../messages/lead_protocol.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
+import {
+  type AtomicOutcome,
+  decideBatch,
+  Leadership,
+  type LeadHost,
+  type Replicable,
+  type Setback,
+  type Steps,
+  type WaitingChange,
+} from "../dynamo/atomic/lead.ts";
+import { encodeObject } from "../dynamo/object/codec.ts";
+import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import type { NodeId, RequestId } from "../dynamo/object/ids.ts";
+import { termKeyOf } from "../dynamo/object/stored_key.ts";
+import type { Term } from "../dynamo/object/winner.ts";
+import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
+import type { LeadRequest } from "../messages/coordinator_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
+import { AskError } from "../runtime/messages.ts";
+import { periodic } from "../runtime/periodic.ts";
+import { LeadRouter } from "./lead_router.ts";
 
 export interface LeadOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
+  readonly conflicts: ConflictPolicy;
   /** The cluster's time: the median of the members' wall clocks. Null if this node does not know it yet. */
   readonly wallMs: () => number | null;
 }
 
-/** The maximum time to wait for the gossiper's answer, or for the node to which a change was forwarded. */
-const PATIENCE_MS = 3_000;
-const SWEEP_MS = 250;
+/** How often the actor checks that the nodes which owe it an answer are still there. */
+const TICK_MS = 250;
+/** The most changes in one batch. A batch is applied without a pause, so it must not take long. */
+const BATCH_CHANGES = 256;
+/** The pause of a lead that has met another term again. */
+const PAUSE = { minMs: 4, maxMs: 200 };
+/** How long after its deadline a step still waits for the coordinator or the store. */
+const GRACE_MS = 250;
 
 export function lead(options: LeadOptions): NodeActor<LeadProtocol> {
   return {
     name: "lead",
     reentrant: true,
     start(context) {
-      const lead = new Lead(options, context);
+      const batches = new Batches(options, context);
+      const router = new LeadRouter(options, context, (change) => batches.add(change));
       return {
-        change: (change) => lead.route(change),
-        peerLost: ({ node }) => lead.questions.onPeerLost(node),
-        apply: (change) => lead.make(change, true), // patient: the sender can ask no other node
-        answer: (answer) => lead.coordinator.answer(answer),
-        abandoned: () => lead.coordinator.abandon(),
-        tick: periodic(context, "tick", () => lead.coordinator.sweep(), () => SWEEP_MS),
+        change: (change) => router.route(change),
+        apply: (change) => router.deliver(change.lead, change),
+        reaches: ({ node }) => router.reaches(node),
+        peerLost: ({ node }) => router.onPeerLost(node),
+        tick: periodic(context, "tick", () => router.watch(), () => TICK_MS),
       };
     },
   };
 }
 
-class Lead {
-  readonly coordinator: CoordinatorClient;
-  readonly questions = new Questions();
-  readonly #changes = new Coalescer<AtomicOutcome>();
-  /** The request ids of the read-modify-write changes that this node began recently, to detect duplicate messages. */
+type QueuedChange = WaitingChange & RoutedChange;
+
+/** Runs one batch of a key at a time. The changes that arrive meanwhile form the next batch. */
+class Batches {
+  /** The waiting changes of each key for which a batch is under way, by the key's hex digits. */
+  readonly #queues = new Map<string, QueuedChange[]>();
+  readonly #leaderships = new Map<number, Leadership>();
+  /** The request ids of the changes that this node began recently, to detect duplicate messages. */
   readonly #begun = new Recent<RequestId, true>(LIMITS.recentRequests);
 
-  constructor(readonly options: LeadOptions, readonly context: NodeContext<LeadProtocol>) {
-    this.coordinator = new CoordinatorClient(context, { isStrict: true });
-  }
+  constructor(readonly options: LeadOptions, readonly context: NodeContext<LeadProtocol>) {}
 
-  /** Forwards a read-modify-write change to the first reachable owner of the key, which may be this node. */
-  async route({ patient = false, ...change }: LeadProtocol["change"][0]): Promise<AtomicOutcome> {
-    const gossiper = this.context.ref("gossiper");
-    const members = await gossiper.ask("describe", {}, { timeoutMs: PATIENCE_MS }).catch((): null => null);
-    if (members === null) return failure("unavailable", "this node is busy; try again", true);
-    const request = { ...change, requestId: this.coordinator.requestId() };
-    const liveness = new Map<NodeId, Liveness>(members.map((member) => [member.node, member.liveness]));
-    const ring = this.options.ring();
-    for (const { id } of preferenceList(ring, partitionOf(change.key, ring.partitions))) {
-      if (id === this.options.node) return await this.make(request, patient);
-      if (liveness.get(id) !== "alive") continue;
-      try {
-        const timeoutMs = Math.min(PATIENCE_MS, change.timeoutMs);
-        return await this.context.ref({ node: id, actor: "lead" })
-          .ask("apply", { ...request, timeoutMs }, { timeoutMs, signal: this.questions.signalOf(id) });
-      } catch (error) {
-        if (!(error instanceof AskError)) throw error;
-        if (error.definite || error.code === "unreachable") continue; // certainly not done there: ask the next owner
-        return failure("timeout", "the node that makes such changes of this key did not answer", false);
+  add(change: RoutedChange): Promise<AtomicOutcome> {
+    return new Promise((done) => {
+      // Reject a duplicate message. The client may have been told that the first attempt changed nothing, and applying
+      // the duplicate would make that answer false (found with simulator seed 9107195).
+      if (this.#begun.get(change.requestId)) {
+        return done({ ok: false, code: "timeout", message: "this change was tried before", definite: false });
       }
-    }
-    return failure("unavailable", "no owner of the key can be reached", true);
+      this.#begun.set(change.requestId, true);
+      const queued = { ...change, deadline: this.context.environment.clock.now() + change.timeoutMs, done };
+      const name = toHex(change.key);
+      const queue = this.#queues.get(name);
+      if (queue !== undefined) queue.push(queued);
+      else this.#run(name, [queued]).catch(this.context.crash);
+    });
   }
 
-  /**
-   * Applies a read-modify-write change on this node, after the key's earlier changes. If `patient` is true, it waits
-   * for unresponsive replicas until the deadline.
-   */
-  make(change: IdentifiedChange, patient: boolean): Promise<AtomicOutcome> {
-    const deadline = this.#now() + change.timeoutMs;
-    const send = (done: Done<AtomicOutcome>) =>
-      this.#make(change, deadline, patient).then(done, this.context.crash);
-    return new Promise((answer) => this.#changes.run(change.key, send, false, answer));
-  }
-
-  /** Reads the key and writes the changed value. Begins neither the read nor the write after the deadline. */
-  async #make(
-    { key, change, requestId, trace }: IdentifiedChange,
-    deadline: number,
-    patient: boolean,
-  ): Promise<AtomicOutcome> {
-    // Reject a duplicate message. The client may have been told that the first attempt changed nothing, and applying
-    // the duplicate would make that answer false (found with simulator seed 9107195).
-    if (this.#begun.get(requestId)) return failure("timeout", "this change was tried before", false);
-    this.#begun.set(requestId, true);
-    const remainingMs = () => deadline - this.#now();
-    const late = failure("overloaded", "too many changes of this key at the same time; try again", true);
-    if (remainingMs() <= 0) return late;
-    const wallMs = this.options.wallMs();
-    const read = await this.coordinator.get(key, { patient, trace, timeoutMs: remainingMs() });
-    if (!read.ok) return { ...read, definite: true };
-    const { context } = read;
-    const current = youngest(read);
-    // Without the cluster's time, this node cannot tell whether the value has expired. If it has, the changed value
-    // would inherit the past expiry time and be lost.
-    if (current?.expiresMs !== undefined && wallMs === null) {
-      return failure("unavailable", "this node does not know the cluster's time yet", true);
+  async #run(name: string, queue: QueuedChange[]): Promise<void> {
+    this.#queues.set(name, queue);
+    while (queue.length > 0) {
+      const batch = queue.splice(0, BATCH_CHANGES);
+      const host = new BatchHost(this.options, this.context, batch);
+      const leadership = this.#leaderships.get(host.partition) ?? new Leadership();
+      this.#leaderships.set(host.partition, leadership);
+      const steps = decideBatch(host, leadership, batch);
+      for (let step = steps.next(); !step.done;) step = steps.next(await step.value);
     }
-    try {
-      const { write, answer, sizeBytes } = decideEffect(change, current);
-      if (write === undefined) return { ok: true, isWritten: false, answer, sizeBytes, context };
-      if (remainingMs() <= 0) return late;
-      const { value, ...requestOptions } = write;
-      const readMs = requestOptions.adds && wallMs !== null ? Math.trunc(wallMs) : undefined;
-      const afterMs = requestOptions.adds || requestOptions.writtenAtMs !== undefined
-        ? undefined
-        : current?.writtenMs ?? 0;
-      const options = {
-        ...requestOptions,
-        readMs,
-        afterMs,
-        requestId,
-        context,
-        patient,
-        trace,
-        timeoutMs: remainingMs(),
-      };
-      const written = await this.coordinator.put(key, value, options);
-      if (!written.ok) return written;
-      const done = { ok: true, isWritten: true, context: written.context } as const;
-      if (!("values" in written)) return { ...done, answer, sizeBytes };
-      const { value: sum } = written.values[0]!;
-      return { ...done, answer: sum, sizeBytes: sum.length };
-    } catch (error) {
-      if (!(error instanceof ImpossibleChange)) throw error;
-      return failure(error.code, error.message, true);
-    }
-  }
-
-  #now(): number {
-    return this.context.environment.clock.now();
+    this.#queues.delete(name);
   }
 }
 
-function failure(code: Failure["code"], message: string, definite: boolean): Failure {
-  return { ok: false, code, message, definite };
+/** Carries out the steps of one batch. Each step yields a promise. */
+class BatchHost implements LeadHost {
+  readonly key: Uint8Array;
+  readonly clusterId: string;
+  readonly conflicts: ConflictPolicy;
+  readonly partition: number;
+  readonly #request: Omit<LeadRequest, "term">;
+  readonly #mayUseReserve: boolean;
+
+  constructor(
+    readonly options: LeadOptions,
+    readonly context: NodeContext<LeadProtocol>,
+    batch: readonly QueuedChange[],
+  ) {
+    const { clusterId, partitions } = options.ring();
+    const key = this.key = batch[0]!.key;
+    this.clusterId = clusterId;
+    this.conflicts = options.conflicts;
+    this.partition = partitionOf(key, partitions);
+    this.#mayUseReserve = batch.some(({ mayUseReserve }) => mayUseReserve);
+    this.#request = {
+      key,
+      deadline: Math.max(...batch.map(({ deadline }) => deadline)),
+      patient: batch.every(({ patient }) => patient),
+      trace: batch.find(({ trace }) => trace)?.trace,
+    };
+  }
+
+  now(): number {
+    return this.context.environment.clock.now();
+  }
+
+  wallMs(): number | null {
+    const wallMs = this.options.wallMs();
+    return wallMs === null ? null : Math.max(0, Math.trunc(wallMs));
+  }
+
+  claimTerm(least: Term) {
+    const body = { partition: this.partition, least, mayUseReserve: this.#mayUseReserve };
+    return wait(this.context.ref("replica_store").ask("claimTerm", body, this.#patience()));
+  }
+
+  read(term: Term) {
+    return wait(
+      this.context.ref("coordinator").ask(
+        "readAsLead",
+        { ...this.#request, term, patient: false },
+        this.#patience(),
+      ),
+    );
+  }
+
+  create(draft: ChangeDraft) {
+    const body = { partition: this.partition, key: this.key, draft, createBy: this.#request.deadline };
+    return wait(this.context.ref("replica_store").ask("createChange", body, this.#patience()));
+  }
+
+  write(what: "key" | "term", { object, gcRound }: Replicable, term: Term) {
+    const key = what === "key" ? this.key : termKeyOf(this.partition);
+    // Only the write of a version waits for silent owners: if it fails, the change is in doubt.
+    const patient = what === "key" && this.#request.patient;
+    const body = { ...this.#request, key, term, patient, object: encodeObject(object), gcRound };
+    return wait(this.context.ref("coordinator").ask("writeAsLead", body, this.#patience()));
+  }
+
+  *pause(attempt: number): Steps<void> {
+    const { clock, random } = this.context.environment;
+    yield sleep(clock, backoffMs(PAUSE, attempt, random.next()));
+  }
+
+  #patience() {
+    return { timeoutMs: Math.max(0, this.#request.deadline - this.now()) + GRACE_MS };
+  }
+}
+
+/** Waits for the answer of another actor of this node. A missing answer becomes a setback. */
+function* wait<T>(asked: Promise<T>): Steps<T | Setback> {
+  return (yield asked.catch((error): Setback => {
+    if (!(error instanceof AskError)) throw error;
+    const code = error.code === "overloaded" || error.code === "timeout" ? error.code : "unavailable";
+    return {
+      ok: false,
+      code,
+      message: `the ${error.to.actor} of the lead has not answered`,
+      definite: error.definite,
+    };
+  })) as T | Setback;
 }

@@ -44,6 +44,8 @@ interface PeerEntry {
   /** How long the node usually takes to answer a request: a moving average. */
   usualMs: number;
   probedAt: number;
+  /** When the connection to the node last broke. */
+  brokenAt: number;
 }
 
 export class PeerTable {
@@ -163,6 +165,7 @@ export class PeerTable {
         busyAt: -Infinity,
         usualMs: 0,
         probedAt: -Infinity,
+        brokenAt: -Infinity,
       };
       this.#peers.set(node, peer);
     }
@@ -218,6 +221,7 @@ export class PeerTable {
     if (!isBusy && !this.#peers.has(node)) return;
     this.#peer(node).busyAt = isBusy ? this.now() : -Infinity;
     if (isBusy) this.lost.delete(node);
+    else this.#peer(node).brokenAt = this.now();
   }
 
   /** Why a message to this node could not be sent: the queue to a busy node is full, or there is no connection. */
@@ -249,9 +253,20 @@ export class PeerTable {
     const peer = this.#peer(node);
     if (now < peer.probedAt + PROBE_MS) return;
     peer.probedAt = now;
+    this.ping(node, 0);
+  }
+
+  /** Sends a node a small read whose answer has the number `ticket`. */
+  ping(node: NodeId, ticket: number): boolean {
     const { partition, epoch } = this.placeOf(ANY_KEY);
-    const question = { key: ANY_KEY, partition, epoch, from: this.self, ticket: 0, withoutValues: true };
-    this.read(node, { ...question, deadline: now + LOST_MS });
+    const question = { key: ANY_KEY, partition, epoch, from: this.self, ticket, withoutValues: true };
+    return this.read(node, { ...question, deadline: this.now() + LOST_MS });
+  }
+
+  /** Whether a node has answered anything since `sinceMs`, and its connection has not broken afterwards. */
+  hasAnswered(node: NodeId, sinceMs: number): boolean {
+    const { answeredAt, brokenAt } = this.#peer(node);
+    return answeredAt >= sinceMs && answeredAt > brokenAt;
   }
 
   /** The unresponsive nodes to ping. Nodes that are down need no ping, because the gossiper reports their return. */

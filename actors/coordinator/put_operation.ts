@@ -18,7 +18,7 @@
  *      this node creates no version, and can tell the client that nothing was written.
  *  - `catching-up`: the client has seen versions that the local replica lacks. The replica first fetches them.
  *
- * Some writes must not take effect twice: increments, and the writes of the Redis port. If a node may have created the
+ * Some writes must not take effect twice: those of the Redis port. If a node may have created the
  * version of such a write, no other node is asked, and the write fails with `timeout`.
  */
 
@@ -26,9 +26,7 @@ import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import { decodeSeen, encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { causalContextOf, valueOf } from "../dynamo/object/object.ts";
-import { counted } from "../dynamo/object/tally.ts";
-import { writeTimeOf } from "../dynamo/object/age.ts";
+import { newestWriteMs } from "../dynamo/object/object.ts";
 import { covers, descends } from "../dynamo/object/version_vector.ts";
 import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
@@ -38,7 +36,12 @@ import { Creation, isCutOff, leaseMs, nextCoordinator } from "./creation.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 import type { PeerTable } from "./peer_table.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
-import type { GetSuccess, PutOutcome, PutRequest, PutSuccess } from "../messages/coordinator_protocol.ts";
+import {
+  MAJORITY,
+  type PutOutcome,
+  type PutRequest,
+  type PutSuccess,
+} from "../messages/coordinator_protocol.ts";
 import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 import { Replication } from "./replication.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
@@ -57,7 +60,7 @@ const CATCH_UP_MS = 100;
 const LEAST_LEFT_MS = 2_000;
 
 /** After these failures, no other node is tried: it would fail in the same way, or no time is left. */
-const FINAL = ["bad-context", "too-many-siblings", "too-large", "not-a-number", "bad-request", "timeout"];
+const FINAL = ["bad-context", "too-many-siblings", "too-large", "bad-request", "timeout"];
 
 /** The phase of a write. `work` keeps track of the requests of this phase and their answers. */
 type PutPhase =
@@ -136,8 +139,8 @@ export class PutOperation {
 
   /** Whether this write must not go to a second node if the first one may have created its version. */
   get isOnce(): boolean {
-    const { isOnce, adds, forwarded } = this.request;
-    return isOnce === true || adds === true || forwarded;
+    const { isOnce, forwarded } = this.request;
+    return isOnce === true || forwarded;
   }
 
   /** The end of the lease that the sender has given to this write. */
@@ -194,7 +197,7 @@ export class PutOperation {
       ? nodes.create(this.#createVersion(attempt, createBy, caughtUp), this.#standsInFor)
       : nodes.forward(coordinator, {
         ...this.request,
-        w,
+        w: this.requestOptions.isMajority ? MAJORITY : w,
         sloppy,
         forwarded: true,
         asStandIn: !replicas.includes(coordinator),
@@ -238,11 +241,11 @@ export class PutOperation {
   #createVersion(attempt: number, createBy: number, caughtUp: boolean): VersionRequest {
     const { request, ticket, place: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, trace } = request;
-    const { replace, ttlMs, expiresMs, contentType, writtenAtMs, adds, afterMs, readMs, isImport } = request;
+    const { replace, ttlMs, expiresMs, contentType, isExpiry, afterMs, isImport } = request;
     // deno-fmt-ignore
     return {
-      key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType, writtenAtMs, adds,
-      afterMs, readMs, isImport, ticket, partition, epoch, attempt, createBy, caughtUp,
+      key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType, isExpiry,
+      afterMs, isImport, ticket, partition, epoch, attempt, createBy, caughtUp,
     };
   }
 
@@ -281,17 +284,14 @@ export class PutOperation {
 
   /** Sends the merged object to all replicas. `isStored` is true if this node's store already has the object. */
   #replicate({ object, gcRound, seen }: Created, isStored: boolean): void {
-    const { ticket, requestOptions, request: { key, span, adds } } = this;
+    const { ticket, requestOptions, request: { key, span } } = this;
     span?.set({ siblings: decodeObject(object).siblings.length });
     const version = { key, object, gcRound, ticket };
     const standsInFor = isStored ? this.#standsInFor : null;
     const work = new Replication(this.nodes, version, requestOptions, { isStored, standsInFor, span });
     this.place = work.place; // the ring may have changed
     const context = encodeContext(seen, key, this.place.ring.clusterId);
-    const success: PutSuccess | GetSuccess = adds
-      ? { ok: true, context, values: [valueOf(counted(decodeObject(object).siblings))] }
-      : { ok: true, context };
-    this.#phase = { name: "replicating", work, success };
+    this.#phase = { name: "replicating", work, success: { ok: true, context } };
     this.#conclude();
   }
 
@@ -372,7 +372,8 @@ export class PutOperation {
 
   #read(needed: number, withoutValues: boolean): KeyRead {
     const { request: { key, value, deadline, span }, requestOptions: { sloppy, patient = false } } = this;
-    const requestOptions = { needed, sloppy, patient, valueBytes: value?.length ?? 0 };
+    const isMajority = withoutValues && this.requestOptions.isMajority === true;
+    const requestOptions = { needed, isMajority, sloppy, patient, valueBytes: value?.length ?? 0 };
     const read = new KeyRead(
       this.nodes,
       { key, deadline, ticket: this.ticket, withoutValues },
@@ -401,9 +402,10 @@ export class PutOperation {
       this.tried.push(this.nodes.self, ...this.place.replicas.filter((node) => question.isLost(node)));
     } else if (request.replace) {
       const found = question.quorum.response();
-      const context = found && encodeContext(causalContextOf(found), request.key, this.place.ring.clusterId);
+      const context = found &&
+        encodeContext({ vector: found.vector }, request.key, this.place.ring.clusterId);
       this.#isUninformed = question.quorum.isSloppy;
-      const afterMs = this.#isUninformed ? undefined : Math.max(0, ...found?.siblings.map(writeTimeOf) ?? []);
+      const afterMs = this.#isUninformed ? undefined : Math.max(0, newestWriteMs(found?.siblings ?? []));
       this.request = { ...request, context: context ?? request.context, afterMs, replace: false };
     }
     this.#tryNext();
@@ -452,9 +454,9 @@ export class PutOperation {
   /** Whether the answers so far have all versions that the client has seen. */
   #hasCaughtUp({ quorum }: KeyRead): boolean {
     const { key, context } = this.request;
-    const clock = quorum.response()?.vector ?? [];
+    const vector = quorum.response()?.vector ?? [];
     const seen = context && decodeSeen(context, key, this.place.ring.clusterId);
-    return seen !== null && descends(clock, seen.vector) &&
-      (seen.own === undefined || covers(clock, seen.own));
+    return seen !== null && descends(vector, seen.vector) &&
+      (seen.own === undefined || covers(vector, seen.own));
   }
 }

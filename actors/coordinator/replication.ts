@@ -11,14 +11,14 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReplicaWrite } from "../messages/key_requests.ts";
 import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
-import type { KeyReadOptions } from "./key_read.ts";
+import { type KeyReadOptions, quorumSize } from "./key_read.ts";
 import type { PeerTable } from "./peer_table.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
 import { type WriteFailure, WriteQuorum } from "../dynamo/quorum/write_quorum.ts";
 
 /** The object to replicate. `ticket` is a request id, which the replicas repeat in their answers. */
-export type ReplicatedVersion = Pick<ReplicaWrite, "key" | "object" | "gcRound" | "ticket">;
+export type ReplicatedVersion = Pick<ReplicaWrite, "key" | "object" | "gcRound" | "ticket" | "isAtomic">;
 
 /** The state of a write when its replication begins. */
 interface ReplicationOptions {
@@ -50,18 +50,17 @@ export class Replication {
     readonly requestOptions: KeyReadOptions,
     readonly options: ReplicationOptions,
   ) {
-    const { needed, sloppy } = requestOptions;
+    const { sloppy } = requestOptions;
     const { isStored, standsInFor, span } = options;
     const { partition, epoch, replicas, others, recipients } = this.place = nodes.placeOf(version.key);
-    const { key, object, gcRound, ticket } = version;
-    const write = { key, object, gcRound, ticket, partition, epoch, from: nodes.self };
+    const { key, object, gcRound, ticket, isAtomic } = version;
+    const write = { key, object, gcRound, ticket, partition, epoch, from: nodes.self, isAtomic };
     this.#write = span === undefined ? write : { ...write, trace: span.trace };
-    // While a cluster grows, a partition may have fewer than W owners. Then all of them must acknowledge the write.
-    const quorum = { needed: Math.min(needed, replicas.length), replicas, sloppy };
+    const quorum = { needed: quorumSize(requestOptions, replicas), replicas, sloppy };
     this.quorum = new WriteQuorum(
       others.length === 0
         ? quorum
-        : { ...quorum, others: { needed: Math.min(needed, others.length), replicas: others } },
+        : { ...quorum, others: { needed: quorumSize(requestOptions, others), replicas: others } },
     );
     if (standsInFor !== null) this.quorum.standIn(nodes.self, standsInFor);
     this.#sentAt = nodes.now();

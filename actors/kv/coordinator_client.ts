@@ -1,13 +1,14 @@
 /** Sends requests to the coordinator of this node, and returns their outcomes. Any actor can use it. */
 
-import type {
-  CoordinatorProtocol,
-  GetOutcome,
-  GetRequestOptions,
-  OriginProtocol,
-  PutBody,
-  PutOutcome,
-  PutRequestOptions,
+import {
+  type CoordinatorProtocol,
+  type GetOutcome,
+  type GetRequestOptions,
+  MAJORITY,
+  type OriginProtocol,
+  type PutBody,
+  type PutOutcome,
+  type PutRequestOptions,
 } from "../messages/coordinator_protocol.ts";
 import { newRequestPrefix, REQUEST_PREFIX_BYTES, type RequestId } from "../dynamo/object/ids.ts";
 import { ID_BYTES } from "../dynamo/object/layout.ts";
@@ -28,7 +29,7 @@ export interface SubmitPutOptions
 export interface PortOptions {
   /** Whether requests wait for unresponsive nodes until the deadline, and not just a second. */
   readonly isPatient?: boolean;
-  /** Whether only owners count for a quorum, and a write fails instead of being re-sent when it is in doubt. */
+  /** Whether only owners count, a write needs majorities, and fails instead of being re-sent when it is in doubt. */
   readonly isStrict?: boolean;
   /**
    * Whether the clients manage their writes, as the native client does: every write brings its request id, and the
@@ -77,6 +78,7 @@ export class CoordinatorClient {
     const result = this.#coordinator.tell("get", {
       key,
       r: options.r ?? 0,
+      isLinearizable: options.isLinearizable,
       sloppy: isStrict ? false : options.sloppy,
       patient: options.patient ?? isPatient,
       origin: this.context.self.address,
@@ -105,7 +107,7 @@ export class CoordinatorClient {
       value,
       crc32c: options.crc32c ?? (value === null ? 0 : crc32c(value)),
       context,
-      w: options.w ?? 0,
+      w: options.w || (isStrict ? MAJORITY : 0),
       sloppy: isStrict ? false : options.sloppy,
       isOnce: isStrict,
       patient: options.patient ?? isPatient,
@@ -113,10 +115,8 @@ export class CoordinatorClient {
       ttlMs: options.ttlMs,
       expiresMs: options.expiresMs,
       contentType: options.contentType,
-      writtenAtMs: options.writtenAtMs,
-      adds: options.adds,
+      isExpiry: options.isExpiry,
       afterMs: options.afterMs,
-      readMs: options.readMs,
       requestId: options.requestId ?? this.requestId(),
       attempt: options.attempt,
       createBy: options.createBy,

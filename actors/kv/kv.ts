@@ -15,6 +15,7 @@ import {
   definitely,
   type GetOutcome,
   type GetRequestOptions,
+  NOT_FINAL,
   type OriginProtocol,
   type PutOutcome,
   type PutRequestOptions,
@@ -26,8 +27,9 @@ import {
   type PortOptions,
   type SubmitPutOptions,
 } from "./coordinator_client.ts";
-import type { AtomicChange } from "../messages/change.ts";
-import type { AtomicOutcome, LeadProtocol } from "../messages/lead_protocol.ts";
+import type { AtomicChange } from "../dynamo/atomic/change.ts";
+import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
+import type { LeadProtocol } from "../messages/lead_protocol.ts";
 import { Coalescer, type Done } from "./coalescer.ts";
 import type {
   FirstItem,
@@ -80,7 +82,13 @@ export interface Requester<T> extends Partial<Pick<Ticket, "deadline" | "trace" 
   answer(outcome: T): void;
 }
 
+/** The options of an atomic change. */
+export type ChangeOptions = Omit<Requester<never>, "answer"> & Pick<GetRequestOptions, "timeoutMs">;
+
 const NO_OPTIONS = {};
+const LINEARIZABLE = { isLinearizable: true };
+/** How long after the deadline of a change its answer may still arrive. */
+const LEAD_GRACE_MS = 750;
 const NO_BYTES = new Uint8Array(0);
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
 const STOPPING = definitely("stopping", "this node is stopping");
@@ -132,7 +140,10 @@ export class Kv {
     this.#seal = new ContextSeal(options.sealKeys);
   }
 
-  /** Read a key. Concurrent reads of a key without `options` may share one outcome (`coalescer.ts`). */
+  /**
+   * Read a key. Concurrent reads of a key without `options` may share one outcome (`coalescer.ts`). At a strict port
+   * such reads are linearizable.
+   */
   get(
     user: User | null,
     key: Uint8Array,
@@ -143,6 +154,7 @@ export class Kv {
     const refusal = this.#refusalOf(user, "read", key);
     if (refusal !== null) request.answer(refusal);
     else if (options === undefined) this.#queueGet(key, request);
+    else if (options.isLinearizable) this.#readFinal(key, options, request);
     else this.#coordinator.submitGet(key, options, request);
   }
 
@@ -181,14 +193,35 @@ export class Kv {
   }
 
   /**
-   * Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/coordinator/lead.ts`.
+   * Make an atomic change (`actors/dynamo/atomic/change.ts`). It needs a majority of the key's owners. If the outcome
+   * is a failure that is not `definite`, the change has taken effect once or never.
    */
-  async change(user: User | null, key: Uint8Array, change: AtomicChange): Promise<AtomicOutcome> {
-    const outcome = this.#refusalOf(user, "write", key) ??
+  async change(
+    user: User | null,
+    key: Uint8Array,
+    change: AtomicChange,
+    options: ChangeOptions = NO_OPTIONS,
+  ): Promise<AtomicOutcome> {
+    const isWrite = change.kind !== "read";
+    const opened = this.#opened(change);
+    const outcome = this.#refusalOf(user, isWrite ? "write" : "read", key) ??
       ("value" in change ? validateValue(change.value) : null) ??
-      await this.#askLead(key, change, LIMITS.defaultDeadlineMs);
-    this.options.metrics.count(true, outcome);
-    return outcome;
+      ("ifEqual" in change ? validateValue(change.ifEqual ?? null) : null) ??
+      (opened === null ? BAD_CONTEXT : await this.#askLead(
+        key,
+        opened,
+        options.deadline ?? this.#coordinator.deadlineOf(options),
+        options,
+      ));
+    this.options.metrics.count(isWrite, outcome);
+    return outcome.ok && !options.ignoresContext ? this.#seal.sealed(outcome) : outcome;
+  }
+
+  /** Returns the change with the seal of its context removed; null if the seal is wrong. */
+  #opened(change: AtomicChange): AtomicChange | null {
+    if (change.kind !== "compareAndSet") return change;
+    const context = this.#seal.open(change.context);
+    return context && { ...change, context };
   }
 
   /** List keys. A user gets only keys that this user may read. */
@@ -233,9 +266,22 @@ export class Kv {
   #queueGet(key: Uint8Array, request: KvRequest): void {
     const send = (answer: Done<GetOutcome>) => {
       const deadline = this.#coordinator.deadlineOf(NO_OPTIONS);
-      this.#coordinator.submitGet(key, NO_OPTIONS, { deadline, isWrite: false, answer });
+      const ticket = { deadline, isWrite: false, answer };
+      if (this.options.isStrict) this.#readFinal(key, LINEARIZABLE, ticket);
+      else this.#coordinator.submitGet(key, NO_OPTIONS, ticket);
     };
     this.#reads.run(key, send, true, (outcome) => request.answer(outcome));
+  }
+
+  /** A linearizable read. Usually the owners agree, and the coordinator answers. Otherwise the lead does. */
+  #readFinal(key: Uint8Array, options: GetRequestOptions, ticket: Ticket<GetOutcome>): void {
+    const { deadline, trace, client } = ticket;
+    const answer = (outcome: GetOutcome) => {
+      if (outcome !== NOT_FINAL) return ticket.answer(outcome);
+      this.#askLead(key, { kind: "read" }, deadline, ticket)
+        .then((final) => ticket.answer(final.ok ? final : { ...final, definite: true }), this.context.crash);
+    };
+    this.#coordinator.submitGet(key, options, { deadline, trace, client, isWrite: false, answer });
   }
 
   /** Send a write that replaces all values of a key, after the earlier such writes. */
@@ -252,21 +298,22 @@ export class Kv {
   async #increment(key: Uint8Array, amount: Uint8Array, request: KvRequest): Promise<void> {
     const { clock } = this.context.environment;
     const change = { kind: "increment", amount: decodeUtf8(amount), isWhole: false } as const;
-    const outcome = await this.#askLead(key, change, request.deadline - clock.now(), request);
+    const outcome = await this.#askLead(key, change, request.deadline, request);
     if (!outcome.ok) return request.answer(outcome);
     const value = outcome.answer!;
     const sum = { value, crc32c: crc32c(value), writtenMs: Math.trunc(clock.wall()) };
     request.answer({ ok: true, values: [sum], context: outcome.context });
   }
 
-  /** Send a read-modify-write to the actor `lead`, which runs one such change per key at a time. */
+  /** Send an atomic change to the actor `lead`. */
   async #askLead(
     key: Uint8Array,
     change: AtomicChange,
-    timeoutMs: number,
+    deadline: number,
     from: Pick<Ticket, "trace" | "client"> = NO_OPTIONS,
   ): Promise<AtomicOutcome> {
-    const { tracer, self } = this.context;
+    const { tracer, self, environment: { clock } } = this.context;
+    const timeoutMs = Math.max(0, Math.min(LIMITS.deadlineMs, Math.floor(deadline - clock.now())));
     const { span } = tracer.follow<Traced>(change.kind, { trace: from.trace ?? tracer.begin() });
     span?.set({ origin: self.address.actor, ...(from.client && { client: from.client }) });
     const body = { key, change, patient: this.options.isPatient ?? false, timeoutMs };
@@ -274,7 +321,7 @@ export class Kv {
     try {
       // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
       const traced = span ? { ...body, trace: span.trace } : body;
-      outcome = await this.#lead.ask("change", traced, { timeoutMs: 2 * timeoutMs });
+      outcome = await this.#lead.ask("change", traced, { timeoutMs: timeoutMs + LEAD_GRACE_MS });
     } catch (error) {
       if (!(error instanceof AskError)) throw error;
       const { definite } = error;

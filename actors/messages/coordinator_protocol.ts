@@ -39,6 +39,9 @@ import {
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type Failure, FAILURE_CODES } from "../dynamo/quorum/failure.ts";
 import type { ReplyAddress } from "./directory.ts";
+import type { StepResult } from "../dynamo/atomic/lead.ts";
+import type { MajorityReading } from "../dynamo/atomic/reading.ts";
+import type { Term } from "../dynamo/object/winner.ts";
 
 /** A read that met its quorum. If `values` is empty, the key does not exist. */
 export interface GetSuccess extends Shown {
@@ -86,7 +89,20 @@ interface Received extends Origin, Traced {
   readonly client?: string | undefined;
 }
 
-export type GetRequest = Received & LaidOut<typeof getBody>;
+export type GetRequest = Received & LaidOut<typeof getBody> & {
+  /**
+   * Whether to read a majority of the owners, and to answer only with a value that is final
+   * (`actors/dynamo/atomic/reading.ts`). Otherwise the outcome is {@link NOT_FINAL}. Never on the wire.
+   */
+  readonly isLinearizable?: boolean | undefined;
+};
+
+/** The outcome of a linearizable read whose value is not final yet. The sender must ask the lead. */
+export const NOT_FINAL: Failure = definitely("unavailable", "the value of the key is not final yet");
+
+/** In place of R or W: a majority of the key's owners, and during a move a majority of each list of owners. */
+export const MAJORITY = 255;
+
 export type PutBody = LaidOut<typeof putBody>;
 export type PutRequest = Received & PutBody & {
   /** Whether the write must fail, and not go to a second node, if the first one may have made it. Never on the wire. */
@@ -127,7 +143,7 @@ export const putBody = struct({
    */
   replace: option(256),
   /**
-   * If true, `value` is a decimal number, and the write adds it to the present value (`actors/dynamo/object/tally.ts`).
+   * If true, `value` is a decimal number, and the write adds it to the present value.
    * Such a write is made at most once: if its outcome is unknown, no other node is asked to make it.
    */
   adds: option(1024),
@@ -158,18 +174,13 @@ export const putBody = struct({
   expiresMs: optional(128, u64),
   /** The media type of the value, as the client gave it. */
   contentType: optional(2048, contentType),
-  /**
-   * When the key's current value was written. Only set for a write that changes the expiry time or deletes an expired
-   * value. The new version keeps this old timestamp, so that it loses against a concurrent write of a new value.
-   */
-  writtenAtMs: optional(4096, u64),
+  /** Whether the write is a delete of values that have expired (`actors/repair/expirer.ts`). */
+  isExpiry: option(4096),
   /**
    * Set if `context` comes from a read of R replicas, and the write is to replace all values of the key. It is the
-   * latest write time that the read has found, or 0. The coordinator sets it for `replace`.
+   * latest creation time that the read has found, or 0. The coordinator sets it for `replace`.
    */
   afterMs: optional(32768, u64),
-  /** For an increment: the cluster's time when its sender read the counter. Expiry is judged at this time. */
-  readMs: optional(16384, u64),
   key: sized(u16),
   /** The context that the client sent; null if it sent none. */
   context: nullable(2, "follows", sized(u32)),
@@ -179,8 +190,9 @@ export const putBody = struct({
 
 export const getSuccess = published<GetSuccess>()(struct({
   ok: constant(true),
-  /** The time of the latest delete among the key's siblings. An export needs it. */
-  goneMs: noneAs(u64, undefined, Number.MAX_SAFE_INTEGER),
+  flags: u8,
+  isDeleted: option(1),
+  winner: optional(2, u32),
   context: sized(u32),
   values: array(
     u32,
@@ -221,6 +233,16 @@ export type PortProtocol = OriginProtocol & {
   abandoned: [Record<never, never>, void];
 };
 
+/** A step of the lead that needs a majority of the key's owners. */
+export interface LeadRequest extends Traced {
+  readonly key: Uint8Array;
+  readonly term: Term;
+  /** When the lead stops waiting, on the local monotonic clock. */
+  readonly deadline: number;
+  /** Whether to wait until the deadline for nodes that do not answer. */
+  readonly patient: boolean;
+}
+
 export type CoordinatorProtocol = OriginProtocol & {
   /** Read a key. The coordinator sends the outcome with the message `answer`. */
   get: [GetRequest, void];
@@ -245,6 +267,12 @@ export type CoordinatorProtocol = OriginProtocol & {
   peerBusy: [{ node: NodeId }, void];
   /** The gossiper's view of a member has changed. A member that is down also counts as lost. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
+  /** See `LeadHost.read`. Never sent to a peer. */
+  readAsLead: [LeadRequest, StepResult<MajorityReading>];
+  /** See `LeadHost.write`. Never sent to a peer. */
+  writeAsLead: [LeadRequest & Pick<ReplicaWrite, "object" | "gcRound">, StepResult<object>];
+  /** Find out whether a node answers. This takes about a second at most. Never sent to a peer. */
+  reaches: [{ node: NodeId }, boolean];
   /** Send a hint to its recipients, and return the result. Never sent to a peer. */
   deliver: [Delivery, HintFate];
   /** Check the deadlines of all requests. Sent by the coordinator's own timer. */
@@ -285,7 +313,8 @@ export interface Delivery extends Omit<ReplicaWrite, "from" | "ticket"> {
   readonly deadline: number;
 }
 
-export interface GetRequestOptions extends Pick<GetRequest, "sloppy" | "patient" | "trace"> {
+export interface GetRequestOptions
+  extends Pick<GetRequest, "sloppy" | "patient" | "trace" | "isLinearizable"> {
   /** How many replicas must answer. Default: the node's R. */
   readonly r?: number;
   /** How long to wait for the answer. Default 5 seconds, at most a minute. */
@@ -299,12 +328,12 @@ type Chosen =
   | "ttlMs"
   | "expiresMs"
   | "contentType"
-  | "writtenAtMs"
+  | "isExpiry"
   | "adds"
-  | "afterMs"
-  | "readMs";
+  | "afterMs";
 
-export interface PutRequestOptions extends Omit<GetRequestOptions, "r">, Partial<Pick<PutRequest, Chosen>> {
+export interface PutRequestOptions
+  extends Omit<GetRequestOptions, "r" | "isLinearizable">, Partial<Pick<PutRequest, Chosen>> {
   /** The causal context from an earlier read or write. This write replaces the versions that the context covers. */
   readonly context?: Uint8Array;
 }

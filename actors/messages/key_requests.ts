@@ -38,12 +38,22 @@ export const replicaRead = struct({
   flags: u8,
   /** Whether the coordinator needs only the versions, so that the replica may leave out the values. */
   withoutValues: option(1),
+  /** Whether the read is part of an atomic call. The replica then names its term, and answers only with synced data. */
+  isAtomic: option(2),
   key: rest,
 });
 export type ReplicaRead = LaidOut<typeof replicaRead> & Traced;
 
 /** An object that the replica must merge into its stored object. */
-export const replicaWrite = struct({ ...request, gcRound, key: sized(u16), object: rest });
+export const replicaWrite = struct({
+  ...request,
+  gcRound,
+  flags: u8,
+  /** Whether the write comes from a lead. The replica then names its term in its acknowledgement. */
+  isAtomic: option(1),
+  key: sized(u16),
+  object: rest,
+});
 export type ReplicaWrite = LaidOut<typeof replicaWrite> & Traced;
 
 /** An object that a hint store must keep for the replica `target`, which is away. */
@@ -51,4 +61,4 @@ export const keep = struct({ ...request, gcRound, target: hex(16), key: sized(u1
 export type Keep = LaidOut<typeof keep> & Traced;
 
 /** The fields that all requests to a replica have. */
-export type ReplicaRequest = Omit<ReplicaWrite, "gcRound" | "object">;
+export type ReplicaRequest = Omit<ReplicaWrite, "gcRound" | "object" | "isAtomic">;

@@ -1,60 +1,91 @@
-/** The messages of the actor `lead`, which executes read-modify-write operations on a key. */
+/** The messages of the actor `lead`, which makes atomic changes (`actors/dynamo/atomic/lead.ts`). */
 
-import type { ClientRequest, OriginProtocol } from "./coordinator_protocol.ts";
-import { FAILURE_CODES } from "../dynamo/quorum/failure.ts";
-import type { NodeId } from "../dynamo/object/ids.ts";
-import { changeSchema } from "./change.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import {
   bytes,
   flag,
   hexId,
   type Infer,
   integer,
+  list,
   nullable,
   oneOf,
+  optional,
   outcome,
-  type ProtocolOf,
   record,
+  type Schema,
   text,
 } from "../../storage/util/schema.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
+import { changeSchema } from "../dynamo/atomic/change.ts";
+import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { FAILURE_CODES } from "../dynamo/quorum/failure.ts";
 import type { Traced } from "../runtime/tracing.ts";
 
-const identifiedChange = record({
+const keyChange = {
   key: bytes(LIMITS.storedKeyBytes, 1),
   change: changeSchema,
-  timeoutMs: integer(0),
-  /** The id of the request. It lets the receiver recognize a retry, so that the change is made only once. */
-  requestId: hexId(16),
-});
-export type IdentifiedChange = Infer<typeof identifiedChange> & Pick<Traced, "trace">;
-export type KeyChange = Omit<IdentifiedChange, "requestId">;
-
-const changeOutcome = outcome(
-  record({
-    isWritten: flag,
-    /** The value to return to the client: the old value or the result of an increment. See `Effect` in `change.ts`. */
-    answer: nullable(bytes(LIMITS.valueBytes)),
-    sizeBytes: integer(0),
-    /** The causal context for the client's next write of the key. */
-    context: bytes(LIMITS.frameBytes),
-  }),
-  record({ code: oneOf(...FAILURE_CODES), message: text(1024), definite: flag }),
-);
-export type AtomicOutcome = Infer<typeof changeOutcome>;
-
-export const LEAD_MESSAGES = {
-  /** Change a key at this node. The sender has chosen this node because it is the key's first reachable owner. */
-  apply: { body: identifiedChange, reply: changeOutcome },
+  timeoutMs: integer(0, LIMITS.deadlineMs),
 };
 
-export type LeadProtocol = OriginProtocol & ProtocolOf<typeof LEAD_MESSAGES> & {
+const routedChange = record({
+  ...keyChange,
+  /** The node that is to make the change. If it is not the receiver, the receiver passes the change on. */
+  lead: hexId(16),
+  /** Whether to wait until the deadline for replicas that do not answer. */
+  patient: flag,
+  /** Whether the lead may take a term although its disk is full, because the disks of all owners are. */
+  mayUseReserve: flag,
+  /** Lets the lead recognize a message that arrives twice, so that the change is made only once. */
+  requestId: hexId(16),
+});
+export type RoutedChange = Infer<typeof routedChange> & Pick<Traced, "trace">;
+export type KeyChange = Pick<RoutedChange, keyof typeof keyChange | "trace">;
+
+const shownValue = record({
+  value: bytes(LIMITS.valueBytes),
+  crc32c: integer(0, 0xffff_ffff),
+  writtenMs: integer(0),
+  expiresMs: optional(integer(0)),
+  contentType: optional(text(255, 1)),
+});
+
+/** The schema of an {@link AtomicOutcome}. */
+export const atomicOutcome: Schema<AtomicOutcome> = outcome(
+  record({
+    isWritten: flag,
+    answer: nullable(bytes(LIMITS.valueBytes)),
+    sizeBytes: integer(0),
+    context: bytes(LIMITS.frameBytes),
+    nowMs: nullable(integer(0)),
+    values: list(shownValue, LIMITS.frameBytes),
+    winner: optional(integer(0)),
+    isDeleted: optional(flag),
+  }),
+  record({
+    code: oneOf(...FAILURE_CODES),
+    message: text(1024),
+    definite: flag,
+    answered: optional(integer(0)),
+    needed: optional(integer(0)),
+    declined: optional(oneOf("unable", "full")),
+  }),
+);
+
+export const LEAD_MESSAGES = {
+  /** Make a change at this node, or pass it on to the node `lead`, which the sender cannot reach. */
+  apply: { body: routedChange, reply: atomicOutcome },
+  /** Say whether this node can reach `node`. */
+  reaches: { body: record({ node: hexId(16) }), reply: flag },
+};
+
+export type LeadProtocol = {
+  apply: [RoutedChange, AtomicOutcome];
+  reaches: [{ node: NodeId }, boolean];
   /** Find the key's lead (the first owner that can be reached), and let it make the change. Never sent to a peer. */
-  change: [KeyChange & Pick<ClientRequest, "patient">, AtomicOutcome];
+  change: [KeyChange & { patient: boolean }, AtomicOutcome];
   /** The connection to a member broke, so the outcome of requests that were sent to it is unknown. */
   peerLost: [{ node: NodeId }, void];
-  /** This node's coordinator has crashed, and will not answer the requests that were under way. */
-  abandoned: [Record<never, never>, void];
-  /** Answer requests whose deadline has passed. Sent by the actor's own timer. */
+  /** Check that the nodes which owe an answer are still there. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];
 };

@@ -69,6 +69,8 @@ export type ListedItem = {
   readonly item: Uint8Array;
   /** The item's values. There may be several after concurrent writes. */
   readonly values: readonly SiblingValue[];
+  /** The position in `values` of the value for readers that expect only one. Absent if it is 0. */
+  readonly winner?: number;
   /** Pass this context to a write of the item, to replace exactly the values that were listed. */
   readonly context: Uint8Array;
 };
@@ -86,7 +88,7 @@ export type FirstItemRequest = Pick<ItemsRequest, "key" | "timeoutMs">;
 /** The first item of a key, such as a field of a hash. `item` is null if the key has no items. */
 export type FirstItem = {
   readonly ok: true;
-  readonly item: { readonly type: number; readonly values: readonly SiblingValue[] } | null;
+  readonly item: Pick<ListedItem, "values" | "winner"> & { readonly type: number } | null;
 };
 
 export type KeyListerProtocol = {

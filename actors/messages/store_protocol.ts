@@ -29,6 +29,10 @@ import type { ReadAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
 import type { VersionVector } from "../dynamo/object/version_vector.ts";
 import type { Loss } from "../dynamo/recovery/incomplete.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
+import type { Replicable, StepResult } from "../dynamo/atomic/lead.ts";
+import type { CreatedChange } from "../dynamo/atomic/batch.ts";
+import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
+import type { Term } from "../dynamo/object/winner.ts";
 
 /** The maximum number of keys in one message between replica stores. */
 export const PAGE_ENTRIES = 1000;
@@ -90,14 +94,10 @@ export interface VersionRequest extends Placement, Traced {
   readonly replace?: boolean | undefined;
   /** The media type of the value. */
   readonly contentType?: string | undefined;
-  /** The Unix time at which the existing value was first written. Set only to change its expiry or to expire it. */
-  readonly writtenAtMs?: number | undefined;
-  /** Whether the write is an increment. Then `value` is the amount, as decimal text. */
-  readonly adds?: boolean | undefined;
-  /** Set if the write is to replace all values: the latest write time that its read of R replicas has found. */
+  /** Whether the write is a delete of values that have expired. */
+  readonly isExpiry?: boolean | undefined;
+  /** Set if the write is to replace all values: the latest creation time that its read of R replicas has found. */
   readonly afterMs?: number | undefined;
-  /** For an increment: the cluster's time when its sender read the counter; undefined if it was unknown. */
-  readonly readMs?: number | undefined;
   /** Whether the write imports a sibling, so that the higher limits for imports apply. */
   readonly isImport?: boolean | undefined;
   /** All retries of the client's write have the same id. */
@@ -124,7 +124,6 @@ export type VersionAnswer =
       | "bad-context"
       | "too-many-siblings"
       | "too-large"
-      | "not-a-number"
       | "superseded"
       | "late"
       | "behind";
@@ -179,6 +178,16 @@ export type ReplicaStoreProtocol = ControlProtocol & {
   write: [ReplicaWrite, void];
   /** Create a version. Answered with `coordinator.created`, then with `stored` when durable. Never sent to a peer. */
   createVersion: [VersionRequest, void];
+  /** See `LeadHost.claimTerm`. With `mayUseReserve`, a full disk takes the term, too. Never sent to a peer. */
+  claimTerm: [
+    { partition: number; least: Term; mayUseReserve: boolean },
+    StepResult<Replicable & { term: Term }>,
+  ];
+  /** See `LeadHost.create`. From `createBy` on (monotonic clock), the store refuses. Never sent to a peer. */
+  createChange: [
+    { partition: number; key: Uint8Array; draft: ChangeDraft; createBy: number },
+    StepResult<Replicable & CreatedChange>,
+  ];
   /** Use this ring from now on. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
   /** Mark all partitions as incomplete, because the data directory may be an old backup. Never sent to a peer. */
@@ -236,9 +245,6 @@ export interface ExpiredKey {
   readonly key: Uint8Array;
   /** The version vector of the key. The delete replaces only the versions that this vector includes. */
   readonly vector: VersionVector;
-  /** When the newest of the expired values was written, in milliseconds since 1970. */
-  readonly writtenAtMs: number;
-  readonly expiresMs: number;
 }
 
 /** The expired keys in one page of a partition, and the number of bytes read. */

@@ -113,7 +113,7 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
     ...storeOptions(materials),
     peers: outside.peers,
     listeners: outside.listeners,
-    lead: { node, ring, wallMs },
+    lead: { node, ring, conflicts, wallMs },
     gossiper: gossiperOptions(materials),
     expirer: { ring, wallMs, budget: expiryBudget(budget, reserve, env.clock) },
     refiller: { node, budget, exchangeSteps: tuning.exchangeSteps },

@@ -6,11 +6,11 @@
  * value, and no version that the copy lacks. Otherwise read repair updates the copy, and the store judges it again.
  *
  * The expirer sends the same delete as a client that has read the expired values, so a concurrent write stays, and so
- * does a concurrent change of the expiry time. The tombstone gets the write time and the expiry time of the value.
- * These mark it as the remains of an expired value, which hide no later change (`actors/dynamo/object/conflicts.ts`).
+ * does a concurrent change of the expiry time. The tombstone gets the write time and the ballot of the value, so
+ * it hides no later change (`inPlaceOf` in `actors/dynamo/object/object.ts`).
  */
 
-import type { GetSuccess } from "../messages/coordinator_protocol.ts";
+import { type GetSuccess, MAJORITY } from "../messages/coordinator_protocol.ts";
 import { decodeSeen } from "../dynamo/object/context.ts";
 import { descends } from "../dynamo/object/version_vector.ts";
 import type { ExpiredKey } from "../messages/store_protocol.ts";
@@ -80,9 +80,9 @@ async function expire(
   coordinator: CoordinatorClient,
   due: ExpiredKey,
 ): Promise<void> {
-  const { key, writtenAtMs, expiresMs } = due;
-  const { n, members, clusterId } = options.ring();
-  const read = await coordinator.get(key, { r: (Math.min(n, members.length) >> 1) + 1 });
+  const { key } = due;
+  const { clusterId } = options.ring();
+  const read = await coordinator.get(key, { r: MAJORITY });
   const context = read.ok ? confirmExpiry(due, read, clusterId) : null;
-  if (context !== null) void coordinator.put(key, null, { context, writtenAtMs, expiresMs });
+  if (context !== null) void coordinator.put(key, null, { context, isExpiry: true });
 }

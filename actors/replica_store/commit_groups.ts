@@ -14,12 +14,15 @@ import type { Log } from "../../storage/env/environment.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
+import type { Term } from "../dynamo/object/winner.ts";
 
 /** A coordinator that waits for a write to become durable. `ticket` is its request number; 0 means "do not answer". */
 export interface Waiter {
   readonly ticket: number;
   readonly from: NodeId;
   readonly span?: OpenSpan | undefined;
+  /** For a write of a lead: the term to name in the acknowledgement. */
+  readonly term?: Term | undefined;
 }
 
 /** Why the engine refused a record. `overloaded`: too many writes wait for the disk. `unavailable`: other reasons. */
@@ -41,6 +44,8 @@ export interface CommitGroup {
   sizeBytes: number;
   readonly durable: Promise<void>;
   readonly waiting: Waiter[];
+  /** The reads that wait for this group: see {@link CommitGroups.afterSync}. */
+  readonly readers: ((isDurable: boolean) => void)[];
   /** Whether the writes of this group have become durable or have failed. */
   isSettled: boolean;
 }
@@ -55,6 +60,8 @@ export class CommitGroups {
   newest: CommitGroup | null = null;
   /** Whether a group of writes has failed, and no later group has become durable. */
   #isInDoubt = false;
+  /** For each partition, the group that has its latest record. */
+  readonly #latest: (CommitGroup | undefined)[] = [];
 
   constructor(
     readonly engine: Pick<Engine, "write">,
@@ -90,6 +97,7 @@ export class CommitGroups {
     }
     const group = this.newest?.durable === durable ? this.newest : this.#open(durable);
     group.sizeBytes += sizeBytes;
+    this.#latest[partition] = group;
     this.#wait(waiter, group);
     return null;
   }
@@ -105,6 +113,16 @@ export class CommitGroups {
     return true;
   }
 
+  /**
+   * Calls `then` when all present records of a partition are durable, or with false if they may not be. An atomic call
+   * must not rest on a record that a power cut can still take away.
+   */
+  afterSync(partition: number, then: (isDurable: boolean) => void): void {
+    const group = this.#latest[partition];
+    if (group !== undefined && !group.isSettled) group.readers.push(then);
+    else then(!this.#isInDoubt);
+  }
+
   #wait(waiter: Waiter, { waiting }: CommitGroup): void {
     if (waiter.ticket === 0) return;
     waiter.span?.beginLastStep("sync the journal");
@@ -112,13 +130,14 @@ export class CommitGroups {
   }
 
   #open(durable: Promise<void>): CommitGroup {
-    const group: CommitGroup = { durable, sizeBytes: 0, waiting: [], isSettled: false };
+    const group: CommitGroup = { durable, sizeBytes: 0, waiting: [], readers: [], isSettled: false };
     this.newest = group;
     const settle = (answer: WriteAnswer) => {
       group.isSettled = true;
       this.space?.release(group.sizeBytes);
       if (this.newest === group) this.newest = null;
-      this.acknowledge(group.waiting, answer);
+      this.acknowledge(group.waiting.splice(0), answer);
+      for (const then of group.readers.splice(0)) then(answer.ok);
     };
     const onDurable = () => {
       this.#isInDoubt = false;

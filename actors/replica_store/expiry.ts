@@ -11,7 +11,6 @@
 
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { expiresAt } from "../dynamo/object/conflicts.ts";
-import { writeTimeOf } from "../dynamo/object/age.ts";
 import type { Records } from "./records.ts";
 import type { ExpiredKey, ExpiryStep } from "../messages/store_protocol.ts";
 
@@ -64,10 +63,7 @@ export class ExpiryIndex {
       if (object === null) continue;
       const at = expiresAt(object);
       const isDue = at <= patientMs;
-      if (isDue) {
-        const writtenAtMs = Math.max(...object.siblings.map(writeTimeOf));
-        due.push({ key, vector: object.vector, writtenAtMs, expiresMs: at });
-      }
+      if (isDue) due.push({ key, vector: object.vector });
       const again = isDue ? nowMs + DELETE_RETRY_MS : at <= nowMs ? nowMs + TURN_MS : at;
       current.soonest = Math.min(current.soonest, again);
     }

@@ -97,7 +97,12 @@ export class ObjectStore extends Records {
   #answerGroup(waiters: readonly Waiter[], answer: WriteAnswer): void {
     if (!answer.ok) return waiters.forEach((waiter) => this.answerWrite(waiter, answer));
     const stored = new Map<NodeId, number[]>();
-    for (const { ticket, from, span } of waiters) {
+    for (const waiter of waiters) {
+      const { ticket, from, span, term } = waiter;
+      if (term !== undefined) {
+        this.answerWrite(waiter, { ok: true, term });
+        continue;
+      }
       span?.end();
       const tickets = stored.get(from);
       if (tickets !== undefined) tickets.push(ticket);

@@ -10,7 +10,7 @@
 import type { Engine } from "../../storage/engine/engine.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { type StoredObject, withoutValues } from "../dynamo/object/object.ts";
+import { type Sibling, type StoredObject, withoutValues } from "../dynamo/object/object.ts";
 import { isSimple, readCounter, replaces } from "../dynamo/object/simple.ts";
 import { compareDots } from "../dynamo/object/version_vector.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
@@ -30,6 +30,9 @@ import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import { isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { Terms } from "./terms.ts";
+import type { Waiter } from "./commit_groups.ts";
+import { isTermKey } from "../dynamo/object/stored_key.ts";
 
 export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaStoreProtocol> {
   return {
@@ -48,6 +51,11 @@ export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaSto
  */
 const SHORT_BYTES = 1_024;
 
+/**
+ * A lead gets no acknowledgement when it creates a version. It sends the object to its own store, like to all others.
+ */
+const NOBODY_WAITS: Waiter = { ticket: 0, from: "" };
+
 class ReplicaStore {
   readonly #objects: ObjectStore;
   readonly #index: UpkeepKeys;
@@ -55,6 +63,7 @@ class ReplicaStore {
   readonly #merger: Merger;
   readonly #remover: Remover;
   readonly #creator: VersionCreator;
+  readonly #terms: Terms;
 
   constructor(
     readonly options: ReplicaStoreOptions,
@@ -77,6 +86,11 @@ class ReplicaStore {
       isMisplaced: (placement) => partitions.ownership.isMisplaced(placement),
       onDamaged: (partition) => partitions.onDamaged(partition),
     });
+    this.#terms = new Terms(
+      options,
+      partitions,
+      (body, version) => this.#storage.write(body, version, NOBODY_WAITS),
+    );
     // This store may have lost data. Tell the coordinator not to count the store's earlier acknowledgements towards W.
     if (options.trust.now.missing !== "nothing") {
       context.ref("coordinator").tell("peerLost", { node });
@@ -102,6 +116,8 @@ class ReplicaStore {
       read: (body) => this.#onRead(tracer.follow("read the replica", body)),
       write: (body) => this.#onWrite(tracer.follow("write the replica", body)),
       createVersion: (body) => this.#creator.create(tracer.follow("create the version", body), this.#storage),
+      claimTerm: (body) => this.#terms.claim(body),
+      createChange: (body) => this.#terms.createChange(body),
       ring: ({ ring }) => partitions.takeRing(ring),
       inspect: ({ key, partition }) => this.#inspect(partition, key),
       progress: () => partitions.progress(),
@@ -235,7 +251,8 @@ class ReplicaStore {
     const answer: ReadAnswer = typeof record === "string"
       ? { ok: false, code: record }
       : this.#answer(partition, this.#shortened(read, record));
-    this.#objects.answerRead(read, answer);
+    if (read.isAtomic && answer.ok) this.#terms.answerRead(read, answer);
+    else this.#objects.answerRead(read, answer);
   }
 
   /** Returns the record. Leaves out the values if the coordinator needs only the versions and the record is large. */
@@ -269,7 +286,7 @@ class ReplicaStore {
         body.key,
         record,
         waiter,
-        () => this.#isDelete(record, before),
+        () => this.#needsNoSpace(body.key, record, before),
       );
       if (refusal === null) this.#index.onWrite(body, object, record, before);
       return refusal;
@@ -292,7 +309,7 @@ class ReplicaStore {
     if (typeof local === "string") {
       return objects.answerWrite(body, { ok: false, code: local, definite: true });
     }
-    const stored = this.#merge(body, local, incoming);
+    const stored = this.#merge(body.isAtomic ? this.#terms.withTerm(body) : body, local, incoming);
     if (stored instanceof Promise) return stored.then(() => {});
   }
 
@@ -329,21 +346,32 @@ class ReplicaStore {
     const { groups } = this.#objects;
     const isHeld = before === record;
     if (isHeld && groups.join(body)) return true;
-    const code = groups.write(body.partition, body.key, record, body, () => this.#isDelete(record, before));
+    const code = groups.write(
+      body.partition,
+      body.key,
+      record,
+      body,
+      () => this.#needsNoSpace(body.key, record, before),
+    );
     if (code === null) this.#index.onWrite(body, object, record, before);
     else this.#objects.answerWrite(body, { ok: false, code, definite: !isHeld });
     return code === null;
   }
 
-  /** Whether `record` has only tombstones, or lacks some values of the record `before` and has no new ones. */
-  #isDelete(record: EncodedObject, before: EncodedObject | null | undefined): boolean {
+  /**
+   * Whether a full disk takes a record: it has only tombstones, or is a term, or lacks some values of the record
+   * `before` and has no new ones, or is a lead's rewrite. Deletes and atomic reads need these records.
+   */
+  #needsNoSpace(key: Uint8Array, record: EncodedObject, before: EncodedObject | null | undefined): boolean {
+    if (isTermKey(key)) return true;
     const valuesIn = (encoded: EncodedObject) =>
       this.#objects.decode(encoded)?.siblings.filter(({ tombstone }) => !tombstone);
     const values = valuesIn(record);
     if (values === undefined || values.length === 0) return values !== undefined;
     const held = before && valuesIn(before) || [];
-    return values.length < held.length &&
-      values.every(({ dot }) => held.some((old) => compareDots(old.dot, dot) === 0));
+    const isSame = (a: Sibling, b: Sibling) => compareDots(a.rewriteOf ?? a.dot, b.rewriteOf ?? b.dot) === 0;
+    return (values.length < held.length || values.some(({ rewriteOf }) => rewriteOf)) &&
+      values.every((one) => held.some((old) => isSame(old, one)));
   }
 
   /**

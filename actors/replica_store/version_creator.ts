@@ -8,10 +8,10 @@
 
 import { covers, descends, EMPTY_VECTOR } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
-import { canExpire, replacedBy, unseen } from "../dynamo/object/conflicts.ts";
+import { replacedBy, unseen } from "../dynamo/object/conflicts.ts";
 import { type CausalContext, decodeSeen } from "../dynamo/object/context.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { causalContextOf, createVersion, seenAfter, type StoredObject } from "../dynamo/object/object.ts";
+import { createVersion, seenAfter, type StoredObject } from "../dynamo/object/object.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { Clock as Time } from "../../storage/env/environment.ts";
 import type { Waiter } from "./commit_groups.ts";
@@ -29,7 +29,11 @@ export interface KeyStorage {
   /** Returns the record of the key, null if there is none, or why it cannot be read. */
   read(body: VersionRequest): EncodedObject | null | RecordTrouble;
   /** Stores a version, and answers `waiter` when it is durable. Returns null, or why the store refuses the version. */
-  write(body: VersionRequest, version: CreatedVersion, waiter: Waiter): WriteRefusal | null;
+  write(
+    body: Pick<VersionRequest, "partition" | "key">,
+    version: CreatedVersion,
+    waiter: Waiter,
+  ): WriteRefusal | null;
 }
 
 /** The result of a client write: the key's new object, both decoded and encoded. */
@@ -104,9 +108,9 @@ export class VersionCreator {
   ): void | Promise<void> {
     const { store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
-    const { partition, requestId, attempt, ticket, span, adds, writtenAtMs, readMs } = body;
+    const { partition, requestId, attempt, ticket, span, isExpiry } = body;
     const held = local === null ? null : store.decode(local);
-    const seen = body.replace && held !== null ? causalContextOf(held) : given;
+    const seen: CausalContext = body.replace && held !== null ? { vector: held.vector } : given;
     const { vector: context, own } = seen;
     if (local !== null && held === null) {
       this.#refuse(body, "unreadable", "the local replica of the key is damaged");
@@ -117,24 +121,18 @@ export class VersionCreator {
     if (isBehind && !body.caughtUp) {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
     }
-    // This copy of a counter may lack a change of its expiry time, or increments that its tombstone must keep.
-    const isExpiry = writtenAtMs !== undefined && body.value === null;
-    if (isBehind && (isExpiry || adds && held?.siblings.some(canExpire))) {
-      return this.#refuse(body, "unavailable", "this node's copy of the key is not up to date");
+    // The tombstone takes the place of the winner that the expirer has judged. So this copy must be the same.
+    if (isExpiry && (isBehind || !descends(context, known))) {
+      return this.#refuse(body, "superseded", "the key has changed since its values were found expired");
     }
     const expiresMs = this.#expiryOf(body);
-    // Refuse an increment if its sender lacked the cluster's time, and so cannot tell whether the counter has expired.
-    const mayHaveExpired = adds && readMs === undefined && held?.siblings.some(canExpire);
-    if (expiresMs === null || mayHaveExpired) {
+    if (expiresMs === null) {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");
     }
-    // An expiry, or a change of its time, writes no new value. So it never wins against a write that it has not seen.
-    const policy = writtenAtMs === undefined ? conflicts : "siblings";
     const created = createVersion(held, {
-      context: replacedBy(policy, context, held),
+      context: replacedBy(conflicts, context, held),
       own,
       afterMs: body.replace ? 0 : body.afterMs,
-      tally: seen.tally,
       value: body.value,
       crc32c: body.crc32c,
       requestId,
@@ -142,9 +140,7 @@ export class VersionCreator {
       wallMs: clock.wall(),
       expiresMs,
       contentType: body.contentType,
-      writtenAtMs,
-      adds,
-      nowMs: readMs,
+      isExpiry,
       isImport: body.isImport,
       dot: dots.next(),
     });
@@ -160,8 +156,8 @@ export class VersionCreator {
       const isFull = refusal === "unavailable" && this.options.space?.refusal;
       return this.#refuse(body, refusal, isFull ? "the disk is full" : "the local store takes no writes now");
     }
-    if (!adds) this.overwritten += unseen(policy, seen, held);
-    const newSeen = seenAfter(object, seen, dot);
+    this.overwritten += unseen(conflicts, seen, held);
+    const newSeen = seenAfter(object, seen, dot, body.value === null);
     store.answerCreated(ticket, { ok: true, object: record, gcRound: storage.gcRound(), seen: newSeen });
   }
 

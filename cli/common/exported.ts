@@ -13,7 +13,6 @@
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
-import { compareAges } from "../../actors/dynamo/object/age.ts";
 import { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
 import { exact, flag, integer, list, oneOf, optional, schema, text } from "../../storage/util/schema.ts";
 import type { GetResult } from "../../net/client/found.ts";
@@ -29,18 +28,16 @@ export type ExportedKey = ReturnType<typeof readLine>;
 /** Formats a key or an item, with its values, as one JSON line of an export file. Adds no line break. */
 export function formatLine(
   { key, item }: ExportedName,
-  { values, expiresMs, writtenMs, contentTypes, deletedMs }: GetResult,
+  { values, expiresMs, writtenMs, contentTypes, ranking: { winner, isDeleted } }: GetResult,
 ): string {
-  const dated = writtenMs.map((writtenMs, at) => ({ writtenMs, expiresMs: expiresMs[at] ?? Infinity }));
-  // Of values with the same age, readers get the first. So it comes last here.
-  const order = values.map((_, at) => at).sort((a, b) => compareAges(dated[a]!, dated[b]!) || b - a);
+  const rank = (at: number) => at === winner ? Number.MAX_SAFE_INTEGER : writtenMs[at]!;
+  const order = values.map((_, at) => at).sort((a, b) => rank(a) - rank(b));
   const shown: object[] = order.map((at) => ({
     ...shownBytes("value", values[at]!),
     ...(expiresMs[at] !== null && { expiresMs: expiresMs[at] }),
     ...(contentTypes[at] !== null && { contentType: contentTypes[at] }),
   }));
-  const hidden = writtenMs.filter((ms) => deletedMs !== null && ms < deletedMs).length;
-  if (hidden > 0) shown.splice(hidden, 0, { deleted: true });
+  if (isDeleted) shown.push({ deleted: true });
   const shownItem = item && { type: item.type, ...shownBytes("item", item.name) };
   return JSON.stringify({ ...shownBytes("key", key), ...shownItem, values: shown });
 }

@@ -1,6 +1,4 @@
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
-import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
-import { youngest } from "../../actors/dynamo/object/conflicts.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { type Outcome, unwrap } from "./errors.ts";
 
@@ -18,29 +16,29 @@ export class GetResult {
   readonly contentTypes: readonly (string | null)[];
   /** Pass this context to `put` or `delete` to replace exactly these values. */
   readonly context: Uint8Array;
-  readonly #deletedMs: number | null;
-  readonly #youngest: SiblingValue | null;
+  readonly #winner: number;
+  readonly #isDeleted: boolean;
 
   /** @ignore */
-  constructor({ values, context, goneMs }: Pick<GetSuccess, "values" | "context" | "goneMs">) {
+  constructor({ values, context, winner = 0, isDeleted = false }: Omit<GetSuccess, "ok">) {
     this.values = values.map(({ value }) => value);
     this.checksums = values.map(({ crc32c }) => crc32c);
     this.expiresMs = values.map(({ expiresMs }) => expiresMs ?? null);
     this.writtenMs = values.map(({ writtenMs }) => writtenMs);
     this.contentTypes = values.map(({ contentType }) => contentType ?? null);
     this.context = context;
-    this.#deletedMs = goneMs ?? null;
-    this.#youngest = youngest({ values }); // without `goneMs`: a concurrent delete hides no value from this client
+    this.#winner = winner;
+    this.#isDeleted = isDeleted;
   }
 
-  /** @ignore For `denamo export`: the time of the latest delete among the key's siblings; null if there is none. */
-  get deletedMs(): number | null {
-    return this.#deletedMs;
+  /** @ignore For `denamo export`: the position of `value` in `values`, and whether a delete hides it from Redis. */
+  get ranking(): { readonly winner: number; readonly isDeleted: boolean } {
+    return { winner: this.#winner, isDeleted: this.#isDeleted };
   }
 
   /** The key's value, or the most recently written value if there are several. Undefined if the key is missing. */
   get value(): Uint8Array | undefined {
-    return this.#youngest?.value;
+    return this.values[this.#winner];
   }
 
   /** {@link GetResult.value} as text. */

@@ -9,10 +9,10 @@
  * All items of a collection expire at the same time: a new item gets the expiry time of an existing one.
  */
 
-import { type AtomicChange, type Expiry, expiryOf } from "../../actors/messages/change.ts";
+import { type AtomicChange, type Expiry, expiryOf } from "../../actors/dynamo/atomic/change.ts";
 import { type ListedItems, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
-import { youngest } from "../../actors/dynamo/object/conflicts.ts";
-import { parseInt64, parseUnits } from "../../actors/dynamo/object/decimal.ts";
+import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
+import { parseInt64, parseUnits } from "../../actors/dynamo/atomic/decimal.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { ITEM_TYPES, itemKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -62,7 +62,8 @@ export class Collection {
   constructor(readonly client: Session, readonly key: Uint8Array, readonly type: CollectionType) {}
 
   async get(name: Uint8Array): Promise<SiblingValue | null> {
-    return youngest(await this.#read(name));
+    const { values, winner = 0 } = await this.#read(name);
+    return values[winner] ?? null; // a write of an item wins against a concurrent delete
   }
 
   /** Write an item if the condition `when` holds. Returns the old value. Throws if the key has another Redis type. */
@@ -173,8 +174,8 @@ export class Collection {
     const type = COLLECTION_TYPES[this.type];
     const request = { key: this.key, type, from, to: null, most, timeoutMs: LIMITS.defaultDeadlineMs };
     const listed: ListedItems = unwrap(await server.kv.items(user, request));
-    const items = listed.items.map(({ item: name, values, context }) => (
-      { name, context, ...youngest({ values })! }
+    const items = listed.items.map((listed) => (
+      { name: listed.item, context: listed.context, ...winningValue(listed)! }
     ));
     return { items, next: listed.next };
   }
@@ -226,7 +227,7 @@ export async function firstItem(
 ): Promise<SiblingValue & { readonly type: CollectionType } | null> {
   const request = { key, timeoutMs: LIMITS.defaultDeadlineMs };
   const { item } = unwrap(await server.kv.firstItem(user, request));
-  return item && { ...youngest(item)!, type: typeOf(item.type) };
+  return item && { ...winningValue(item)!, type: typeOf(item.type) };
 }
 
 export function typeOf(itemType: number): CollectionType {

@@ -4,7 +4,7 @@
  */
 
 import { equalBytes } from "../../storage/util/bytes.ts";
-import { type AtomicChange, expiryOf } from "../../actors/messages/change.ts";
+import { type AtomicChange, expiryOf } from "../../actors/dynamo/atomic/change.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { Collection, type CollectionItem, type CollectionType, firstItem, TYPE_NAMES } from "./collection.ts";
 import { gather } from "./gather.ts";

@@ -1,6 +1,6 @@
 /** Commands that ask when a key expires, or change it. */
 
-import type { ExpiryCondition } from "../../actors/messages/change.ts";
+import type { ExpiryCondition } from "../../actors/dynamo/atomic/change.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   type Arguments,

@@ -1,7 +1,7 @@
 /** A command of the Redis port, and functions that read its arguments. */
 
 import { MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
-import { parseInt64 } from "../../actors/dynamo/object/decimal.ts";
+import { parseInt64 } from "../../actors/dynamo/atomic/decimal.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { latin1 } from "./command_reader.ts";

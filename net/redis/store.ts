@@ -1,8 +1,8 @@
-/** How commands read and write keys. If concurrent writes have left several values, clients get the youngest. */
+/** How commands read and write keys. If concurrent writes have left several values, clients get the winner. */
 
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
-import type { AtomicChange, Expiry } from "../../actors/messages/change.ts";
-import { youngest } from "../../actors/dynamo/object/conflicts.ts";
+import type { AtomicChange, Expiry } from "../../actors/dynamo/atomic/change.ts";
+import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { ReplyError } from "./reply.ts";
@@ -59,7 +59,7 @@ export function readAs<T>(
     client.server.kv.get(client.user, storedKeyOf(key), undefined, {
       ignoresContext: true,
       answer(outcome) {
-        if (outcome.ok) resolve(shown(youngest(outcome)));
+        if (outcome.ok) resolve(shown(winningValue(outcome)));
         else reject(new RequestFailed(outcome));
       },
     });
@@ -97,16 +97,13 @@ export function replace(
 
 /** Delete the value of a key. Returns whether it existed. */
 export async function remove(client: Session, key: Uint8Array): Promise<boolean> {
-  const { server, user } = client;
-  const found = unwrap(await server.kv.getAsync(user, storedKeyOf(key)));
-  const current = youngest(found);
-  if (current === null) return false;
-  const options = { context: found.context, afterMs: current.writtenMs };
-  await written(client, server.kv.putAsync(user, storedKeyOf(key), null, options));
-  return true;
+  return (await change(client, key, { kind: "delete" })).answer !== null;
 }
 
-/** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/coordinator/lead.ts`. */
+/** Make an atomic change, such as an increment or a conditional write; see `actors/dynamo/atomic/change.ts`. */
 export function change(client: Session, key: Uint8Array, change: AtomicChange) {
-  return written(client, client.server.kv.change(client.user, storedKeyOf(key), change));
+  return written(
+    client,
+    client.server.kv.change(client.user, storedKeyOf(key), change, { ignoresContext: true }),
+  );
 }

@@ -1,7 +1,7 @@
 /** The Redis commands for string values, including those that treat the string as a number, such as INCR. */
 
-import type { Expiry } from "../../actors/messages/change.ts";
-import { parseInt64, parseUnits } from "../../actors/dynamo/object/decimal.ts";
+import type { Expiry } from "../../actors/dynamo/atomic/change.ts";
+import { parseInt64, parseUnits } from "../../actors/dynamo/atomic/decimal.ts";
 import {
   ALL_KEYS,
   type Arguments,

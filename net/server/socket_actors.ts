@@ -127,7 +127,7 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
           }
         },
         onAbandoned: () => {
-          for (const name of ["lead" as const, ...others.map(({ name }) => name)]) {
+          for (const { name } of others) {
             system.ref(name).tell("abandoned", {});
           }
         },

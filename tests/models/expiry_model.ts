@@ -6,7 +6,7 @@
  * which give the write times, are skewed.
  */
 
-import { decideEffect } from "../../actors/messages/change.ts";
+import { decideEffect } from "../../actors/dynamo/atomic/change.ts";
 import { canExpire, expiresAt } from "../../actors/dynamo/object/conflicts.ts";
 import { type CausalContext, decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts";
 import {

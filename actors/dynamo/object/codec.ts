@@ -14,19 +14,20 @@
 
 import { assert } from "../../../storage/util/assert.ts";
 import { ByteReader } from "../../../storage/util/byte_reader.ts";
-import { putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
+import { fromHex, putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
 import {
-  AGED,
+  BALLOT,
   EXPIRES,
   ID_BYTES,
+  INHERITS,
   OVERWRITE,
   putId,
   putWriterId,
+  REWRITE,
   SIBLING_BYTES,
   SIBLING_FLAGS,
-  TALLIED,
   TOMBSTONE,
   TYPED,
   VERSION,
@@ -35,7 +36,7 @@ import {
 import { type Dot, isCounter, type VersionVector } from "./version_vector.ts";
 import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import type { EncodedObject, WriterId } from "./ids.ts";
-import { isTally } from "./tally_codec.ts";
+import { TERM_BYTES } from "./winner.ts";
 
 const slab = new Slab(64 * 1024, 4 * 1024);
 
@@ -92,28 +93,32 @@ function putSibling(
   return at + sibling.value.length;
 }
 
-function flagsOf({ tombstone, isOverwrite, expiresMs, contentType, writtenAtMs, tally }: Sibling): number {
+function flagsOf(sibling: Sibling): number {
+  const { tombstone, isOverwrite, expiresMs, contentType, inherited, ballot, rewriteOf } = sibling;
   return (tombstone ? TOMBSTONE : 0) | (isOverwrite ? OVERWRITE : 0) |
     (expiresMs === undefined ? 0 : EXPIRES) | (contentType === undefined ? 0 : TYPED) |
-    (writtenAtMs === undefined ? 0 : AGED) | (tally === undefined ? 0 : TALLIED);
+    (inherited ? INHERITS : 0) | (ballot ? BALLOT : 0) | (rewriteOf ? REWRITE : 0);
 }
 
 /** Writes the optional fields of a sibling. */
 function putOptions(bytes: Uint8Array, start: number, sibling: Sibling): number {
-  const { expiresMs, contentType, writtenAtMs, tally } = sibling;
+  const { expiresMs, contentType, inherited, ballot, rewriteOf } = sibling;
   let at = start;
   if (expiresMs !== undefined) at = putU64(bytes, at, expiresMs);
   if (contentType !== undefined) {
     bytes[at++] = contentType.length;
     for (let i = 0; i < contentType.length; i++) bytes[at++] = contentType.charCodeAt(i);
   }
-  if (writtenAtMs !== undefined) at = putU64(bytes, at, writtenAtMs);
-  if (tally !== undefined) {
-    at = putU32(bytes, at, tally.length);
-    bytes.set(tally, at);
-    at += tally.length;
+  if (inherited !== undefined) at = putDot(bytes, putU64(bytes, at, inherited.wallMs), inherited.dot);
+  if (ballot !== undefined) {
+    bytes.set(fromHex(ballot.term)!, at);
+    at = putU64(bytes, at + TERM_BYTES, ballot.serial);
   }
-  return at;
+  return rewriteOf === undefined ? at : putDot(bytes, at, rewriteOf);
+}
+
+function putDot(bytes: Uint8Array, at: number, { writerId, counter }: Dot): number {
+  return putU64(bytes, putWriterId(bytes, at, writerId), counter);
 }
 
 /**
@@ -192,17 +197,12 @@ function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: n
     ...(flags & OVERWRITE && { isOverwrite: true as const }),
     ...(flags & EXPIRES && { expiresMs: reader.u64() }),
     ...(flags & TYPED && { contentType: reader.contentType() }),
-    ...(flags & AGED && { writtenAtMs: reader.u64() }),
-    ...(flags & TALLIED && { tally: reader.view(reader.u32()) }),
+    ...(flags & INHERITS && { inherited: { wallMs: reader.u64(), dot: reader.dot() } }),
+    ...(flags & BALLOT && { ballot: { term: reader.hex(TERM_BYTES), serial: reader.u64() } }),
+    ...(flags & REWRITE && { rewriteOf: reader.dot() }),
   };
-  const { writtenAtMs = -1, tally } = options;
-  if (writtenAtMs >= wallMs) {
-    throw new ObjectFormatError(
-      "a sibling has invalid times: writtenAtMs (first write) is not before wallMs (last change)",
-    );
-  }
-  if (tally !== undefined && !isTally(tally)) {
-    throw new ObjectFormatError("a counter has invalid increments: they cannot be decoded");
+  if (flags & BALLOT ? !(flags & INHERITS) : flags & REWRITE) {
+    throw new ObjectFormatError("a change has no inherited write time, or a rewrite has no ballot");
   }
   return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
 }
@@ -226,6 +226,10 @@ class ObjectReader extends ByteReader {
 
   writerId(): WriterId {
     return writerIdAt(this.source, this.advance(ID_BYTES));
+  }
+
+  dot(): Dot {
+    return { writerId: this.writerId(), counter: this.counter() };
   }
 
   contentType(): string {

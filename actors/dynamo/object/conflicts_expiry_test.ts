@@ -38,7 +38,7 @@ const [SOON, LATER, LATEST] = [1e9, 2e9, 3e9];
 
 /** Changes when the value expires, as EXPIRE does. Without a time, it does what PERSIST does. */
 function changeExpiry(read: StoredObject, expiresMs?: number): StoredObject {
-  const { value, writtenMs } = youngest(shownValues("siblings", read, () => 0))!;
+  const { value, writtenMs } = winningValue(shownValues("siblings", read, () => 0))!;
   return write(read, decodeUtf8(value), { writtenAtMs: writtenMs, expiresMs });
 }
 
@@ -53,7 +53,7 @@ function expire(read: StoredObject): StoredObject {
 /** The values that a native client gets. Checks that a reader of a single value agrees on whether the key exists. */
 function shown(policy: ConflictPolicy, object: StoredObject, nowMs: number): string[] {
   const found = shownValues(policy, object, () => nowMs);
-  assertEquals(youngest(found) !== null, found.values.length > 0, "the ports disagree");
+  assertEquals(winningValue(found) !== null, found.values.length > 0, "the ports disagree");
   return found.values.map(({ value }) => decodeUtf8(value));
 }
 
@@ -138,7 +138,7 @@ for (const policy of CONFLICT_POLICIES) {
   Deno.test(`${policy}: a counter keeps its count if a PERSIST arrives after the expirer's tombstone`, () => {
     const counter = write(write(null, "5", { expiresMs: SOON }), "2", { adds: true, nowMs: 0 });
     const { vector: context, tally } = causalContextOf(counter);
-    const { writtenMs: writtenAtMs } = youngest(shownValues(policy, counter, () => 0))!;
+    const { writtenMs: writtenAtMs } = winningValue(shownValues(policy, counter, () => 0))!;
     const persisted = write(expire(counter), "7", { context, tally, writtenAtMs, nowMs: LATER });
     for (const other of [counter, expire(counter), changeExpiry(counter), changeExpiry(counter, LATEST)]) {
       const both = merge(persisted, other);

@@ -54,7 +54,7 @@ Deno.test("conflicts: with last-write-wins, a write replaces all siblings; those
 
 /** The value that a reader gets if it expects only one. */
 function single(...siblings: ReturnType<typeof sibling>[]) {
-  const found = youngest(shownValues("siblings", { vector: [], siblings }, () => 0));
+  const found = winningValue(shownValues("siblings", { vector: [], siblings }, () => 0));
   return new TextDecoder().decode(found?.value);
 }
 

@@ -5,8 +5,8 @@
  * A client that has read a key has seen a whole object, and the object's vector describes that. A client that has
  * written a key has seen what its previous context covers, and its own write. A vector cannot always describe that: the
  * entry (s, 5) also covers the version (s, 4), which may be a sibling that the client has never read. So a context may
- * name one single write in addition to its vector. The context of a counter also has the increments that the client has
- * seen, so that a replica can tell them from later ones (`tally.ts`).
+ * name one single write in addition to its vector. A context also says whether the client has seen no value, because a
+ * value may expire without a new version. Only a compare-and-set needs that (`actors/dynamo/atomic/batch.ts`).
  *
  * A write with a damaged context, or with the context of another key, would silently replace values that the client
  * never saw. So a context ends with a checksum over the cluster, the key and the other fields, and a context with a
@@ -14,10 +14,9 @@
  *
  * | size | field |
  * | --- | --- |
- * | 4 | number of vector entries, at most `LIMITS.vectorEntries`. Plus 2^31 if there is a tally |
+ * | 4 | number of vector entries, at most `LIMITS.vectorEntries`. Plus 2^31 if the client has seen no value |
  * | 32 each | writer id (16), counter (16), ascending by writer id, counters 1 to 2^53-1 |
  * | 32 or 0 | the same fields for the one write that was seen in addition to the vector |
- * | T + 4 or 0 | the increments of a counter (a tally: see `storage/FORMAT.md`), and their size T |
  * | 4 | CRC-32C of the cluster id in UTF-8, a zero byte, the key, and everything above |
  *
  * Numbers are big-endian. A client that has seen nothing has an empty context of no bytes. The CRC accepts the
@@ -31,13 +30,12 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
 import { type Dot, EMPTY_VECTOR, isCounter, type VersionVector } from "./version_vector.ts";
 import { ID_BYTES, putWriterId, writerIdAt } from "./layout.ts";
-import { isTally } from "./tally_codec.ts";
 
 const COUNT_BYTES = 4;
 const ENTRY_BYTES = 32;
 const CHECKSUM_BYTES = 4;
-/** A flag in the entry count of an encoded context. It is set if the context also lists a counter's increments. */
-const TALLIED = 2 ** 31;
+/** A flag in the entry count of an encoded context. It is set if the client has seen no value. */
+const ABSENT = 2 ** 31;
 const SEPARATOR = Uint8Array.of(0);
 const slab = new Slab(4 * 1024, 1024);
 
@@ -58,27 +56,22 @@ export interface CausalContext {
   readonly vector: VersionVector;
   /** The client's own last write to the key. The client has seen it, although `vector` may not include it. */
   readonly own?: Dot;
-  /** If the key is a counter: the increments that the client has seen. See {@link seenTally}. */
-  readonly tally?: Uint8Array;
+  /** Whether the client has seen no value: the key was absent, deleted or expired. Default: true without any dot. */
+  readonly isAbsent?: boolean;
 }
 
 export function encodeContext(
-  { vector, own, tally }: CausalContext,
+  { vector, own, isAbsent }: CausalContext,
   key: Uint8Array,
   clusterId: string,
 ): Uint8Array {
   const dots = own === undefined ? vector : [...vector, own];
-  if (dots.length === 0) return new Uint8Array(0);
-  const tallyBytes = tally === undefined ? 0 : tally.length + COUNT_BYTES;
-  const bytes = slab.take(COUNT_BYTES + ENTRY_BYTES * dots.length + tallyBytes + CHECKSUM_BYTES);
-  let at = putU32(bytes, 0, vector.length + (tally === undefined ? 0 : TALLIED));
+  if (dots.length === 0 && isAbsent !== false) return new Uint8Array(0);
+  const bytes = slab.take(COUNT_BYTES + ENTRY_BYTES * dots.length + CHECKSUM_BYTES);
+  let at = putU32(bytes, 0, vector.length + (isAbsent ? ABSENT : 0));
   for (const { writerId, counter } of dots) {
     at = putWriterId(bytes, at, writerId);
     at = putU64(bytes, at + 8, counter);
-  }
-  if (tally !== undefined) {
-    bytes.set(tally, at);
-    at = putU32(bytes, at + tally.length, tally.length);
   }
   putU32(bytes, at, checksum(bytes, key, clusterId));
   return bytes;
@@ -86,21 +79,14 @@ export function encodeContext(
 
 /** Decodes a context. Returns null if the context is damaged, or belongs to another key or cluster. */
 export function decodeSeen(bytes: Uint8Array, key: Uint8Array, clusterId: string): CausalContext | null {
-  if (bytes.length === 0) return { vector: EMPTY_VECTOR };
-  if (bytes.length < COUNT_BYTES + ENTRY_BYTES + CHECKSUM_BYTES) return null;
+  if (bytes.length === 0) return { vector: EMPTY_VECTOR, isAbsent: true };
+  if (bytes.length < COUNT_BYTES + CHECKSUM_BYTES) return null;
   if (u32At(bytes, bytes.length - CHECKSUM_BYTES) !== checksum(bytes, key, clusterId)) return null;
   const first = u32At(bytes, 0);
-  const count = first % TALLIED;
+  const count = first % ABSENT;
   if (count > LIMITS.vectorEntries) return null;
-  if (first !== count) return withTally(bytes, count);
-  return decodeVector(bytes, count, bytes.length - CHECKSUM_BYTES);
-}
-
-function withTally(bytes: Uint8Array, count: number): CausalContext | null {
-  const end = bytes.length - CHECKSUM_BYTES - COUNT_BYTES;
-  const tally = bytes.subarray(Math.max(0, end - u32At(bytes, end)), end);
-  const seen = decodeVector(bytes, count, end - tally.length);
-  return seen !== null && isTally(tally) ? { ...seen, tally } : null;
+  const seen = decodeVector(bytes, count, bytes.length - CHECKSUM_BYTES);
+  return seen !== null && first !== count ? { ...seen, isAbsent: true } : seen;
 }
 
 /**

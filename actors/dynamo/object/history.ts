@@ -15,7 +15,6 @@ import { counterOf } from "./version_vector.ts";
 import type { WriterId } from "./ids.ts";
 import type { StoredObject } from "./object.ts";
 import { VECTOR_ENTRY_BYTES } from "./layout.ts";
-import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
 /** The minimum number of obsolete metadata entries for which it is worth rewriting an object to remove them. */
 export const LONG = 8;
@@ -34,29 +33,23 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 
 /**
  * Whether an object has enough obsolete metadata to be worth a rewrite: at least `least` entries, which are not tiny
- * compared to the values. Entries are unused version vector entries, and the increments of a counter.
- * Always false for a deleted key.
+ * compared to the values. Entries are unused version vector entries. Always false for a deleted key.
  */
 export function hasLongHistory(object: StoredObject, least: number = LONG): boolean {
   const { vector, siblings } = object;
-  const increments = siblings.length === 1 ? tallyEntries(siblings[0]!) : 0;
-  if (increments + vector.length < least || isDeleted(object)) return false;
+  if (vector.length < least || isDeleted(object)) return false;
   const vectorEntries = vector.length - writersOf(object).size;
-  if (increments + vectorEntries < least) return false;
-  const historyBytes = VECTOR_ENTRY_BYTES * (increments + vectorEntries);
+  if (vectorEntries < least) return false;
+  const historyBytes = VECTOR_ENTRY_BYTES * vectorEntries;
   const valueBytes = siblings.reduce((sum, { value }) => sum + value.length, 0);
   return valueBytes <= MOST_TIMES * historyBytes || vectorEntries >= MANY_VECTOR_ENTRIES;
 }
 
-/**
- * Returns the object without unused version vector entries. Also compacts a counter's list of increments.
- * Returns null if the object has only tombstones.
- */
+/** Returns the object without unused version vector entries; null if the object has only tombstones. */
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;
   const writers = writersOf(object);
-  const { vector, siblings: [first, ...others] } = object;
-  const siblings = others.length === 0 && hasTally(first!) ? [shortened(first!)] : object.siblings;
+  const { vector, siblings } = object;
   return { vector: vector.filter(({ writerId }) => writers.has(writerId)), siblings };
 }
 

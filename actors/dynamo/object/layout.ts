@@ -3,11 +3,11 @@
  * "Object", explains it.
  */
 
-import { u32At } from "../../../storage/util/bytes.ts";
 import type { RequestId, WriterId } from "./ids.ts";
+import { TERM_BYTES } from "./winner.ts";
 
 /** The version of the encoding. It is the first byte of an object. */
-export const VERSION = 3;
+export const VERSION = 4;
 
 export const ID_BYTES = 16;
 const ID_DIGITS = 2 * ID_BYTES;
@@ -39,19 +39,24 @@ export const OVERWRITE = 2;
 export const EXPIRES = 4;
 /** Flag of a sibling: an optional field holds the content type, after its length (one byte). */
 export const TYPED = 8;
-/** Flag of a sibling: an optional field holds the time at which the value was written. */
-export const AGED = 16;
-/** Flag of a sibling: an optional field holds the increments of a counter, after their length (four bytes). */
-export const TALLIED = 32;
+/** Flag of a sibling: an optional field holds the inherited write time: milliseconds, writer id and counter. */
+export const INHERITS = 16;
+/** Flag of a sibling: an optional field holds the ballot: term and serial number. */
+export const BALLOT = 32;
+/** Flag of a sibling: an optional field holds the dot of the version that this one repeats. */
+export const REWRITE = 64;
 export const TIME_BYTES = 8;
-export const SIBLING_FLAGS: number = TOMBSTONE | OVERWRITE | EXPIRES | TYPED | AGED | TALLIED;
+export const WRITE_TIME_BYTES: number = TIME_BYTES + VECTOR_ENTRY_BYTES;
+export const BALLOT_BYTES: number = TERM_BYTES + 8;
+export const SIBLING_FLAGS: number = TOMBSTONE | OVERWRITE | EXPIRES | TYPED | INHERITS | BALLOT | REWRITE;
 
 /** Returns the position of a sibling's value. `at` is the position of its optional fields. */
 export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
   if (flags & EXPIRES) at += TIME_BYTES;
   if (flags & TYPED) at += 1 + bytes[at]!;
-  if (flags & AGED) at += TIME_BYTES;
-  if (flags & TALLIED) at += 4 + u32At(bytes, at);
+  if (flags & INHERITS) at += WRITE_TIME_BYTES;
+  if (flags & BALLOT) at += BALLOT_BYTES;
+  if (flags & REWRITE) at += VECTOR_ENTRY_BYTES;
   return at;
 }
 

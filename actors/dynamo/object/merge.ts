@@ -7,7 +7,6 @@
 import { assert } from "../../../storage/util/assert.ts";
 import { compareDots, covers, descends, join } from "./version_vector.ts";
 import { isAbandoned, type Sibling, type StoredObject } from "./object.ts";
-import { longerCopy } from "./tally.ts";
 
 /** Merges two objects of the same key. A merge never fails, even if the result exceeds the size or sibling limits. */
 export function merge(a: StoredObject, b: StoredObject): StoredObject {
@@ -17,9 +16,8 @@ export function merge(a: StoredObject, b: StoredObject): StoredObject {
   // A sibling stays if both sides hold it, or if the other side has never heard of it.
   const siblings: Sibling[] = b.siblings.filter(({ dot }) => !covers(a.vector, dot));
   for (const mine of a.siblings) {
-    const theirs = b.siblings.find(({ dot }) => compareDots(dot, mine.dot) === 0);
-    if (theirs !== undefined) siblings.push(longerCopy(mine, theirs));
-    else if (!covers(b.vector, mine.dot)) siblings.push(mine);
+    const isShared = b.siblings.some(({ dot }) => compareDots(dot, mine.dot) === 0);
+    if (isShared || !covers(b.vector, mine.dot)) siblings.push(mine);
   }
   siblings.sort((x, y) => compareDots(x.dot, y.dot));
   return { vector, siblings: siblings.filter((sibling) => !isAbandoned(vector, sibling)) };

@@ -59,9 +59,15 @@ import {
 } from "./version_vector.ts";
 import type { CausalContext } from "./context.ts";
 import type { RequestId } from "./ids.ts";
-import { OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES, VECTOR_ENTRY_BYTES } from "./layout.ts";
-import { buildCountedVersion, buildVersion, isCounting, seenTally, tallyAfter } from "./tally.ts";
-import { writeTimeOf } from "./age.ts";
+import {
+  BALLOT_BYTES,
+  OBJECT_BYTES,
+  SIBLING_BYTES,
+  TIME_BYTES,
+  VECTOR_ENTRY_BYTES,
+  WRITE_TIME_BYTES,
+} from "./layout.ts";
+import { type Ballot, chooseWinner, type WriteTime, writeTimeOf } from "./winner.ts";
 
 /** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {
@@ -85,15 +91,17 @@ export interface Sibling {
   readonly expiresMs?: number;
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
-  /** When the value was first written. Only set if this version just changed the expiry or deleted an expired value. */
-  readonly writtenAtMs?: number;
   /**
-   * Set if the write was to replace all values of the key, and a quorum had told it which there
-   * are. It wins against a concurrent change of an older value's expiry time (`conflicts.ts`).
+   * Set if the write was to replace all values of the key, and a quorum had told it which there are. A change keeps
+   * the mark of the value that it has read. Such a version hides the changes that lose to it (`winner.ts`).
    */
   readonly isOverwrite?: true;
-  /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
-  readonly tally?: Uint8Array;
+  /** The write time of the value that was changed. Only atomic changes and tombstones of expired values have it. */
+  readonly inherited?: WriteTime;
+  /** The place of an atomic change among the changes of its partition. Plain writes have no ballot. */
+  readonly ballot?: Ballot;
+  /** Set if a lead has only written a value again under its term: the id of the version that first had the value. */
+  readonly rewriteOf?: Dot;
 }
 
 /** Everything that a replica knows about one key. */
@@ -113,31 +121,18 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
   /**
-   * Only set for an overwrite ({@link Sibling.isOverwrite}): the latest write time that its read has found, or 0. The
-   * new version gets a later one.
+   * Only set for an overwrite ({@link Sibling.isOverwrite}): the latest creation time that its read has found, or 0.
+   * The new version gets a later one.
    */
   readonly afterMs?: number | undefined;
-  /** For a counter, the encoded increments that the writer had seen. This write removes them from the counter's sum. */
-  readonly tally?: Uint8Array | undefined;
   /** The value, or null to delete the key. The value is not copied. */
   readonly value: Uint8Array | null;
   /** See {@link Sibling.expiresMs}. */
   readonly expiresMs?: number | undefined;
   /** See {@link Sibling.contentType}. */
   readonly contentType?: string | undefined;
-  /**
-   * The original write time of the stored value, in milliseconds since the Unix epoch. Only set if this write changes a
-   * value's expiry time or deletes an expired value. The new version keeps the original time, so it loses against a
-   * concurrent write of a new value. An expiry change of a counter ignores `value`.
-   */
-  readonly writtenAtMs?: number | undefined;
-  /**
-   * Whether this write is an increment: `value` is the amount to add, as decimal text. An increment ignores `context`,
-   * and replaces exactly the versions that the replica holds.
-   */
-  readonly adds?: boolean | undefined;
-  /** For an increment: the cluster's time when its sender read the counter. Expiry is judged at this time. */
-  readonly nowMs?: number | undefined;
+  /** Whether this delete removes values that have expired. The context must cover all stored siblings. */
+  readonly isExpiry?: boolean | undefined;
   /** Whether the write imports a sibling. The object may then become as large as merges can make it. */
   readonly isImport?: boolean | undefined;
 }
@@ -147,13 +142,13 @@ export type VersionOutcome =
   | { readonly ok: true; readonly object: StoredObject; readonly dot: Dot }
   | {
     readonly ok: false;
-    readonly code: "too-many-siblings" | "too-large" | "future-dot" | "not-a-number" | "superseded";
+    readonly code: "too-many-siblings" | "too-large" | "future-dot" | "superseded";
     readonly message: string;
   };
 
 const NO_BYTES = new Uint8Array(0);
 /** The object of a key that does not exist. */
-const NOTHING: StoredObject = { vector: EMPTY_VECTOR, siblings: [] };
+export const NOTHING: StoredObject = { vector: EMPTY_VECTOR, siblings: [] };
 
 /**
  * Creates a version from a client write and adds it to `local`, the object that the replica holds (null if it holds
@@ -200,42 +195,31 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   }
   const named = nameAttempt(write, known);
   // The version comes after the values that its writer has read, even if this replica lacks them and its clock is slow.
-  const readMs = write.writtenAtMs ?? write.afterMs ?? -1;
+  const readMs = write.afterMs ?? -1;
   const wallMs = Math.min(
     Number.MAX_SAFE_INTEGER,
     Math.max(0, Math.trunc(write.wallMs), 1 + newestWriteMs(siblings), 1 + readMs),
   );
-  // A counter's new version copies the increments of the versions that it replaces. So it may replace only versions
-  // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.
-  // A replica that lacks versions of the context changes a counter's expiry time by writing the sum as a plain value.
-  const isCount = write.adds ||
-    write.writtenAtMs !== undefined && write.value !== null && isCounting(siblings) &&
-      descends(held.vector, write.context);
-  const count = isCount ? buildCountedVersion(siblings, named, wallMs) : null;
-  if (count === "not-a-number") {
-    const message = "the value is not a number, or the sum would be too large";
-    return { ok: false, code: count, message };
-  }
   const { dot } = named;
-  const vector = withDot(count === null ? known : held.vector, dot);
+  const vector = withDot(known, dot);
   assert(!covers(held.vector, dot), "a new version has a dot that the object already knows");
   assert(descends(vector, held.vector), "a write makes the object forget versions");
   const seen: CausalContext = write.own === undefined
     ? { vector: write.context }
     : { vector: write.context, own: write.own };
   const gone = siblings.filter((one) =>
-    count !== null || hasSeen(seen, one) || one.dot.writerId === write.requestId ||
+    hasSeen(seen, one) || one.dot.writerId === write.requestId ||
     isAbandoned(vector, one)
   );
-  const version = count ??
-    buildVersion(named, tallyAfter(gone, write, wallMs), wallMs, isOverwrite(write, gone));
+  const plain = buildVersion(named, wallMs, write.afterMs !== undefined);
+  const version = write.isExpiry ? inPlaceOf(chooseWinner(gone), plain) : plain;
   const object: StoredObject = {
     vector,
     siblings: gone.length === siblings.length
       ? [version]
       : [...siblings.filter((one) => !gone.includes(one)), version].sort((a, b) => compareDots(a.dot, b.dot)),
   };
-  return limitExceeded(held, object, write) ?? { ok: true, object, dot };
+  return checkLimits(held, object, write.value === null, write.isImport) ?? { ok: true, object, dot };
 }
 
 /**
@@ -266,26 +250,60 @@ function nameAttempt(write: Write, known: VersionVector): Write {
   return { ...write, dot: { writerId: requestId, counter: attempt } };
 }
 
-/** Whether a write makes an overwrite. A change of the expiry time does. An expiry keeps what its value was. */
-function isOverwrite({ value, writtenAtMs, afterMs }: Write, gone: readonly Sibling[]): boolean {
-  if (writtenAtMs === undefined) return afterMs !== undefined;
-  return value !== null || gone.some((one) => one.isOverwrite && writeTimeOf(one) === writtenAtMs);
+/** Returns the version that a plain write creates at `wallMs`. Fields that are undefined are left out. */
+export function buildVersion(
+  { dot, requestId, value, crc32c, expiresMs, contentType }: Omit<Write, "context" | "wallMs">,
+  wallMs: number,
+  isOverwrite: boolean,
+): Sibling {
+  const version: { -readonly [Field in keyof Sibling]: Sibling[Field] } = {
+    dot,
+    requestId,
+    tombstone: value === null,
+    value: value ?? NO_BYTES,
+    crc32c,
+    wallMs,
+  };
+  if (expiresMs !== undefined) version.expiresMs = Math.max(0, Math.trunc(expiresMs));
+  if (contentType !== undefined) version.contentType = contentType;
+  if (isOverwrite) version.isOverwrite = true;
+  return version;
 }
 
-/** Whether a client has seen this sibling. */
-export function hasSeen({ vector, own }: CausalContext, { dot }: Sibling): boolean {
+/**
+ * Gives the tombstone of an expired value the write time and the ballot of that value. So the tombstone wins exactly
+ * where the value would have won, and never hides a later change, such as a longer time to live.
+ */
+export function inPlaceOf(expired: Sibling | undefined, tombstone: Sibling): Sibling {
+  if (expired === undefined) return tombstone;
+  const { ballot, isOverwrite } = expired;
+  const { wallMs, dot } = writeTimeOf(expired);
+  return {
+    ...tombstone,
+    inherited: { wallMs, dot },
+    ...(ballot && { ballot }),
+    ...(isOverwrite && { isOverwrite }),
+  };
+}
+
+/** Whether a client has seen this sibling, or the version of which it is a rewrite. */
+export function hasSeen(seen: CausalContext, { dot, rewriteOf }: Sibling): boolean {
+  return includesDot(seen, dot) || rewriteOf !== undefined && includesDot(seen, rewriteOf);
+}
+
+function includesDot({ vector, own }: CausalContext, dot: Dot): boolean {
   return covers(vector, dot) || own !== undefined && compareDots(dot, own) === 0;
 }
 
-/** Returns the versions that a client has seen after it has read this object. */
-export function causalContextOf({ vector, siblings }: StoredObject): CausalContext {
-  const tally = seenTally(siblings, 0);
-  return tally === undefined ? { vector } : { vector, tally };
-}
-
 /** Returns what a client has seen after its write: the versions in `before`, and the new version `own`. */
-export function seenAfter(object: StoredObject, before: CausalContext, own: Dot): CausalContext {
-  return object.siblings.length === 1 ? causalContextOf(object) : { ...before, own };
+export function seenAfter(
+  object: StoredObject,
+  before: CausalContext,
+  own: Dot,
+  isDelete = false,
+): CausalContext {
+  const seen = object.siblings.length === 1 ? { vector: object.vector } : { vector: before.vector, own };
+  return isDelete ? { ...seen, isAbsent: true } : seen;
 }
 
 /** Returns the object with a tombstone in place of each value, for readers that need only the versions. */
@@ -295,7 +313,7 @@ export function withoutValues(object: StoredObject): StoredObject {
 }
 
 /** The creation time of the newest sibling; -1 if there is none. */
-function newestWriteMs(siblings: readonly Sibling[]): number {
+export function newestWriteMs(siblings: readonly Sibling[]): number {
   let newest = -1;
   for (const { wallMs } of siblings) newest = Math.max(newest, wallMs);
   return newest;
@@ -305,9 +323,14 @@ function newestWriteMs(siblings: readonly Sibling[]): number {
  * Returns an error if a write grows the object beyond a limit, else null. A delete may exceed the limit on bytes, so
  * that a client can always remove a value.
  */
-function limitExceeded(before: StoredObject, after: StoredObject, write: Write): VersionOutcome | null {
-  const mostSiblings = write.isImport ? LIMITS.importedSiblings : LIMITS.siblings;
-  const mostBytes = write.isImport ? LIMITS.importedObjectBytes : LIMITS.objectBytes;
+export function checkLimits(
+  before: StoredObject,
+  after: StoredObject,
+  isDelete: boolean,
+  isImport = false,
+): VersionOutcome | null {
+  const mostSiblings = isImport ? LIMITS.importedSiblings : LIMITS.siblings;
+  const mostBytes = isImport ? LIMITS.importedObjectBytes : LIMITS.objectBytes;
   const siblings = after.siblings.length;
   if (siblings > mostSiblings && siblings > before.siblings.length) {
     const message = `the key has its limit of ${mostSiblings} siblings: read it, and write with its context`;
@@ -319,7 +342,7 @@ function limitExceeded(before: StoredObject, after: StoredObject, write: Write):
     return { ok: false, code: "too-large", message };
   }
   const size = sizeBytes(after);
-  if (write.value !== null && size > mostBytes && size > sizeBytes(before)) {
+  if (!isDelete && size > mostBytes && size > sizeBytes(before)) {
     const message = `the key's siblings would take ${size} bytes together, over ${mostBytes}`;
     return { ok: false, code: "too-large", message };
   }
@@ -332,10 +355,7 @@ export interface SiblingValue {
   readonly value: Uint8Array;
   /** See {@link Sibling.crc32c}. */
   readonly crc32c: number;
-  /**
-   * When the value was written, in milliseconds since the Unix epoch, by the wall clock of its coordinator. It stays
-   * the same if a client later changes only the time at which the value expires.
-   */
+  /** When the value was written or last changed, in milliseconds since the Unix epoch, by its coordinator's clock. */
   readonly writtenMs: number;
   /** See {@link Sibling.expiresMs}. */
   readonly expiresMs?: number;
@@ -349,7 +369,7 @@ export function valueOf(sibling: Sibling): SiblingValue {
   return {
     value,
     crc32c,
-    writtenMs: writeTimeOf(sibling),
+    writtenMs: sibling.wallMs,
     ...(expiresMs !== undefined && { expiresMs }),
     ...(contentType !== undefined && { contentType }),
   };
@@ -369,12 +389,13 @@ export function verifyValues(object: StoredObject): boolean {
 /** The size of the object's encoding (`codec.ts`) in bytes. */
 export function sizeBytes(object: StoredObject): number {
   let size = OBJECT_BYTES + VECTOR_ENTRY_BYTES * object.vector.length;
-  for (const { value, expiresMs, contentType, writtenAtMs, tally } of object.siblings) {
+  for (const { value, expiresMs, contentType, inherited, ballot, rewriteOf } of object.siblings) {
     size += SIBLING_BYTES + value.length;
     if (expiresMs !== undefined) size += TIME_BYTES;
     if (contentType !== undefined) size += 1 + contentType.length;
-    if (writtenAtMs !== undefined) size += TIME_BYTES;
-    if (tally !== undefined) size += 4 + tally.length;
+    if (inherited !== undefined) size += WRITE_TIME_BYTES;
+    if (ballot !== undefined) size += BALLOT_BYTES;
+    if (rewriteOf !== undefined) size += VECTOR_ENTRY_BYTES;
   }
   return size;
 }

@@ -7,6 +7,8 @@
  *
  * The key of an item begins with the bytes ff 01, and no other key does: if a client's key begins with ff 00 or ff 01,
  * a byte 00 is inserted after the ff. `storage/FORMAT.md`, "Keys", has the layout.
+ *
+ * Each partition has one more key, which no client can name: the key of its term (`actors/dynamo/atomic/term.ts`).
  */
 
 import { concatBytes } from "../../../storage/util/bytes.ts";
@@ -29,6 +31,8 @@ export type ItemType = keyof typeof ITEM_TYPES;
 const SPECIAL = 0xff;
 const ESCAPE = 0;
 const ITEM = 1;
+/** After ff 00, the escaped key of a client has a byte 00 or 01. This byte marks the key of a term instead. */
+const TERM = 2;
 /** In the key of an item, 00 01 marks the end of the parent's key. A byte 00 in the parent's key becomes 00 ff. */
 const END = 1;
 
@@ -99,6 +103,16 @@ export function readStoredKey(stored: Uint8Array): ReadKey | null {
     key.push(byte);
   }
   return null;
+}
+
+/** Returns the key under which the term of a partition is stored. {@link readStoredKey} refuses it. */
+export function termKeyOf(partition: number): Uint8Array {
+  return Uint8Array.of(SPECIAL, ESCAPE, TERM, partition >> 8, partition);
+}
+
+/** Whether a stored key holds the term of a partition. Its last two bytes are then the partition. */
+export function isTermKey(stored: Uint8Array): boolean {
+  return stored[0] === SPECIAL && stored[1] === ESCAPE && stored[2] === TERM && stored.length === 5;
 }
 
 /** Whether a stored key belongs to an item, such as a hash field. */

@@ -3,6 +3,7 @@
 import {
   constant,
   flag,
+  hex,
   type LaidOut,
   type Layout,
   optional,
@@ -12,6 +13,7 @@ import {
   u8,
   variants,
 } from "../../../storage/util/binary.ts";
+import { TERM_BYTES } from "../object/winner.ts";
 
 /** The round of tombstone collection in which the sender read or created an object. */
 export const gcRound = u64;
@@ -33,10 +35,16 @@ const incomplete = { ok: constant(false), code: constant("incomplete") };
 /** The replica's ring epoch. Only sent with the error `wrong-epoch`: the partition's owners have changed. */
 const epoch = optional(2, u64);
 
+/**
+ * The partition's term at the replica. Only an answer to an atomic call has it, and only if the replica has lost no
+ * data (`actors/dynamo/atomic/reading.ts`).
+ */
+const termed = { flags: u8, term: optional(1, hex(TERM_BYTES)) };
+
 /** A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now. */
 export const readAnswer = variants(
-  struct({ ok: constant(true), ...found }),
-  struct({ ok: constant(true), ...missing }),
+  struct({ ok: constant(true), ...termed, ...found }),
+  struct({ ok: constant(true), ...termed, ...missing }),
   struct({ ...incomplete, ...found }),
   struct({ ...incomplete, ...missing }),
   ...(["unreadable", "wrong-epoch", "overloaded", "unavailable"] as const).map((code) =>
@@ -59,6 +67,8 @@ export const WRITE_REFUSALS = [
   "hints-full",
   /** The object may hold a deleted value whose tombstone is already gone. The sender must read the key again. */
   "collected",
+  /** Never sent. A coordinator records this for an acknowledgement that does not count for a lead. */
+  "other-term",
 ] as const;
 
 export type WriteRefusal = typeof WRITE_REFUSALS[number];
@@ -68,7 +78,7 @@ export type WriteRefusal = typeof WRITE_REFUSALS[number];
  * `definite` is true, the write was certainly not stored.
  */
 export const writeAnswer = variants(
-  struct({ ok: constant(true) }),
+  struct({ ok: constant(true), ...termed }),
   ...WRITE_REFUSALS.map((code) =>
     struct({ ok: constant(false), code: constant(code), flags: u8, definite: flag(1), epoch })
   ),

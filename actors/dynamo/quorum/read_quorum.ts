@@ -166,6 +166,18 @@ export class ReadQuorum {
     return this.#merged?.object ?? null;
   }
 
+  /** Whether the answer of a node has arrived, and is a part of the merged object or says that the key is missing. */
+  hasMerged(node: NodeId): boolean {
+    const finding = this.#findings[this.#asked.indexOf(node)];
+    return typeof finding === "object" || finding === "nothing";
+  }
+
+  /** Whether all nodes that have sent an object, or have said that they have none, hold the same. */
+  get isUnanimous(): boolean {
+    const merged = this.#merged ?? "nothing";
+    return this.#findings.every((one) => one === merged || one === undefined || one === "silent");
+  }
+
   /** The replicas that answered and are stale, each with the object to send. A damaged copy counts as stale. */
   repairs(): readonly Repair[] {
     if (!this.#isMixed) return NO_REPAIRS;

@@ -5,8 +5,8 @@
  */
 
 import type { NodeId } from "../object/ids.ts";
-import { clientKeyOf } from "../object/stored_key.ts";
-import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { clientKeyOf, isTermKey } from "../object/stored_key.ts";
+import { encodeUtf8, u16At } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { murmur3 } from "../../../storage/util/murmur3.ts";
 
@@ -95,6 +95,7 @@ export function createRing({ clusterId, cluster, n, partitions, member }: RingSe
 
 /** Returns the partition of a key. All fields of one Redis hash map to the same partition. */
 export function partitionOf(key: Uint8Array, partitions: number): number {
+  if (isTermKey(key)) return u16At(key, 3) % partitions;
   return Math.floor(murmur3(clientKeyOf(key)) * partitions / 0x1_0000_0000);
 }
 

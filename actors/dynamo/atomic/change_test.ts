@@ -1,7 +1,7 @@
 import fc from "fast-check";
-import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
-import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import {
   type AtomicChange,
   type Current,

@@ -1,0 +1,198 @@
+/**
+ * Finds the lead of a key, and sends it a change. The lead is the first owner that can be reached and is able to lead.
+ *
+ * A wrong choice is safe, because terms decide (`actors/dynamo/atomic/lead.ts`). But two leads take the term from each
+ * other, and their changes time out. So all nodes should choose the same owner. If one link is cut, a node cannot reach
+ * the first owner, although the others can. It then sends its changes through one of them.
+ *
+ * A change that is in doubt is never sent again. So a change goes only to a node that has just answered.
+ */
+
+import { sleep } from "../../storage/env/sleep.ts";
+import { toHex } from "../../storage/util/bytes.ts";
+import { needsNoSpace } from "../dynamo/atomic/change.ts";
+import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { partitionOf, preferenceList } from "../dynamo/ring/ring.ts";
+import { Questions } from "../kv/pending_requests.ts";
+import type { NodeContext } from "../messages/directory.ts";
+import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
+import { AskError } from "../runtime/messages.ts";
+import type { LeadOptions } from "./lead.ts";
+
+/** For this long, the answer to the question whether a node can be reached is used again. */
+const FRESH_MS = 100;
+/** How long that question may take. The coordinator needs a second to find a node silent, more for a busy one. */
+const PROBE = { timeoutMs: 4_000 };
+/** How many other members are asked whether they reach an owner. */
+const RELAYS = 3;
+/** If no owner is able to lead, a change asks them again after this pause, for at most `RETRY_FOR_MS`. */
+const RETRY_MS = 100;
+const RETRY_FOR_MS = 1_000;
+/** The lead's answer may arrive this long after the deadline of the change. */
+const GRACE_MS = 500;
+
+type Declined = AtomicOutcome & { readonly ok: false };
+
+const UNREACHABLE: Declined = {
+  ok: false,
+  code: "unavailable",
+  message: "no owner of the key can be reached",
+  definite: true,
+  declined: "unable",
+};
+const LATE: Declined = {
+  ok: false,
+  code: "timeout",
+  message: "no owner of the key took the change in time",
+  definite: true,
+};
+
+/** A recent answer, or one that is still awaited. */
+interface Remembered<T> {
+  readonly answer: Promise<T>;
+  untilMs: number;
+}
+
+export class LeadRouter {
+  readonly #questions = new Questions();
+  readonly #reached = new Map<NodeId, Remembered<boolean>>();
+  readonly #hops = new Map<NodeId, Remembered<NodeId | null>>();
+  /** How many answers each node owes. */
+  readonly #owed = new Map<NodeId, number>();
+
+  /** @param make makes a change at this node */
+  constructor(
+    readonly options: LeadOptions,
+    readonly context: NodeContext<LeadProtocol>,
+    readonly make: (change: RoutedChange) => Promise<AtomicOutcome>,
+  ) {}
+
+  /** Lets the first able owner make a change. */
+  async route(request: LeadProtocol["change"][0]): Promise<AtomicOutcome> {
+    const deadline = this.#now() + request.timeoutMs;
+    const retryUntil = request.patient ? deadline : Math.min(deadline, this.#now() + RETRY_FOR_MS);
+    for (let mayUseReserve = false;;) {
+      const outcome = await this.#askOwners(request, deadline, mayUseReserve);
+      if (outcome.ok || outcome.declined === undefined) return outcome;
+      const { declined, ...failure } = outcome;
+      if (declined === "full") {
+        if (mayUseReserve || !needsNoSpace(request.change)) return failure;
+        mayUseReserve = true;
+        continue;
+      }
+      // A node that has just started, or a new ring, is a matter of moments. A missing majority is not.
+      if (failure.code === "quorum-unmet" || this.#now() + RETRY_MS >= retryUntil) return failure;
+      await sleep(this.context.environment.clock, RETRY_MS);
+    }
+  }
+
+  /** Asks one owner after the other, until one does not decline. If all do, returns the most telling reason. */
+  async #askOwners(
+    request: LeadProtocol["change"][0],
+    deadline: number,
+    mayUseReserve: boolean,
+  ): Promise<AtomicOutcome> {
+    const ring = this.options.ring();
+    const owners = preferenceList(ring, partitionOf(request.key, ring.partitions)).map(({ id }) => id);
+    let reason = UNREACHABLE;
+    for (const lead of owners) {
+      const hop = lead === this.options.node
+        ? lead
+        : await this.#remember(this.#hops, lead, () => this.findHop(lead, owners));
+      if (hop === null) continue;
+      const timeoutMs = Math.floor(deadline - this.#now());
+      if (timeoutMs <= 0) return LATE;
+      const requestId = toHex(this.context.environment.random.bytes(16));
+      const outcome = await this.deliver(hop, { ...request, timeoutMs, lead, mayUseReserve, requestId });
+      if (outcome.ok || outcome.declined === undefined) return outcome;
+      if (
+        reason === UNREACHABLE ||
+        reason.declined !== "full" && (outcome.declined === "full" || outcome.code === "quorum-unmet")
+      ) reason = outcome;
+    }
+    return reason;
+  }
+
+  /** Sends a change to `node`, which is its lead or reaches its lead. */
+  async deliver(node: NodeId, change: RoutedChange): Promise<AtomicOutcome> {
+    if (node === this.options.node) return await this.make(change);
+    this.#owed.set(node, (this.#owed.get(node) ?? 0) + 1);
+    try {
+      const patience = { timeoutMs: change.timeoutMs + GRACE_MS, signal: this.#questions.signalOf(node) };
+      return await this.context.ref({ node, actor: "lead" }).ask("apply", change, patience);
+    } catch (error) {
+      if (!(error instanceof AskError)) throw error;
+      // A read changes nothing, so another owner may repeat it.
+      if (error.definite || error.code === "unreachable" || change.change.kind === "read") return UNREACHABLE;
+      return {
+        ok: false,
+        code: "timeout",
+        message: "the node that orders the changes of this key did not answer",
+        definite: false,
+      };
+    } finally {
+      const owed = this.#owed.get(node)! - 1;
+      if (owed > 0) this.#owed.set(node, owed);
+      else this.#owed.delete(node);
+    }
+  }
+
+  /** Returns `lead` if this node reaches it, or else a member that does; null if there is none. */
+  async findHop(lead: NodeId, owners: readonly NodeId[]): Promise<NodeId | null> {
+    if (await this.reaches(lead)) return lead;
+    const others = new Set([...owners, ...this.options.ring().members.map(({ id }) => id)]);
+    const relays = [...others].filter((id) => id !== lead && id !== this.options.node).slice(0, RELAYS);
+    const ask = async (node: NodeId) => {
+      const patience = { ...PROBE, signal: this.#questions.signalOf(node) };
+      const relay = this.context.ref({ node, actor: "lead" });
+      return await this.reaches(node) && await relay.ask("reaches", { node: lead }, patience).catch(asFalse);
+    };
+    const answers = relays.map(ask);
+    for (const [index, answer] of answers.entries()) if (await answer) return relays[index]!;
+    return null;
+  }
+
+  /** Whether this node gets answers from `node`. */
+  reaches(node: NodeId): Promise<boolean> {
+    if (!this.options.ring().members.some(({ id }) => id === node)) return Promise.resolve(false);
+    return this.#remember(
+      this.#reached,
+      node,
+      () => this.context.ref("coordinator").ask("reaches", { node }, PROBE).catch(asFalse),
+    );
+  }
+
+  /** Stops waiting for nodes that have hung since they got a change. */
+  watch(): void {
+    for (const node of this.#owed.keys()) {
+      this.reaches(node).then((answers) => answers || this.onPeerLost(node), this.context.crash);
+    }
+  }
+
+  onPeerLost(node: NodeId): void {
+    this.#questions.onPeerLost(node);
+    this.#reached.delete(node);
+    this.#hops.clear();
+  }
+
+  #remember<T>(known: Map<NodeId, Remembered<T>>, node: NodeId, find: () => Promise<T>): Promise<T> {
+    const last = known.get(node);
+    if (last !== undefined && this.#now() < last.untilMs) return last.answer;
+    const next: Remembered<T> = {
+      answer: find().finally(() => next.untilMs = this.#now() + FRESH_MS),
+      untilMs: Infinity,
+    };
+    known.set(node, next);
+    return next.answer;
+  }
+
+  #now(): number {
+    return this.context.environment.clock.now();
+  }
+}
+
+function asFalse(error: unknown): false {
+  if (error instanceof AskError) return false;
+  throw error;
+}

@@ -1,0 +1,182 @@
+/**
+ * Applies all waiting changes of one key, one after the other, to the value that a majority has shown. However many
+ * changes write, the batch creates one version. So a hot key pays for one read, one write and one sync per batch.
+ */
+
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { type ConflictPolicy, type Shown, shownValues, winningValue } from "../object/conflicts.ts";
+import { type CausalContext, decodeSeen, encodeContext } from "../object/context.ts";
+import { hasSeen, NOTHING, type SiblingValue, type StoredObject } from "../object/object.ts";
+import { compareDots, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
+import { isLosingBallot } from "../object/winner.ts";
+import type { Failure } from "../quorum/failure.ts";
+import {
+  type AtomicChange,
+  type ChangeEffect,
+  decideEffect,
+  ImpossibleChange,
+  type KeyValue,
+} from "./change.ts";
+import type { ChangeDraft } from "./draft.ts";
+
+/**
+ * The answer to an atomic change. `values` is empty, except for a read and for a compare-and-set that did not match.
+ */
+export interface ChangeSuccess extends Shown {
+  /** Distinguishes a success from a failure. */
+  readonly ok: true;
+  /** Whether the change has written. False if its condition did not hold. */
+  readonly isWritten: boolean;
+  /** The old value for `set`, `delete` and `expire`, the sum for `increment`, otherwise null. */
+  readonly answer: Uint8Array | null;
+  /** The size of the value after the change; 0 if the key does not exist. */
+  readonly sizeBytes: number;
+  /** What the caller has seen of the key, for its next write or compare-and-set. */
+  readonly context: Uint8Array;
+  /**
+   * The cluster's time when the key was read, in milliseconds since the Unix epoch; null if the lead did not know it.
+   */
+  readonly nowMs: number | null;
+}
+
+/** The key of a batch, and what is needed to read and write its contexts. */
+export interface BatchKey {
+  readonly key: Uint8Array;
+  readonly clusterId: string;
+  readonly conflicts: ConflictPolicy;
+}
+
+/** A version that the lead's store has created, and the object that holds it. */
+export interface CreatedChange {
+  readonly object: StoredObject;
+  readonly dot: Dot;
+}
+
+/** The key after one change of the batch. */
+interface BatchState {
+  readonly current: KeyValue | null;
+  /** The values of the siblings that have not won. */
+  readonly others: readonly SiblingValue[];
+  /** How many changes of the batch have written so far. */
+  readonly writes: number;
+}
+
+export class ChangeBatch {
+  readonly #read: StoredObject;
+  readonly #shown: Shown;
+  /** For each change: its effect or why it is impossible, and the key afterwards. */
+  readonly #steps: (readonly [ChangeEffect | ImpossibleChange, BatchState])[] = [];
+  #state: BatchState;
+  #replacesAll = false;
+  #seen: CausalContext | null = null;
+
+  /** @param nowMs the cluster's time when the read began; null if it is unknown, and nothing can expire */
+  constructor(
+    readonly of: BatchKey,
+    read: StoredObject | null,
+    readonly nowMs: number | null,
+    changes: readonly AtomicChange[],
+  ) {
+    this.#read = read ?? NOTHING;
+    this.#shown = shownValues(of.conflicts, this.#read, () => nowMs);
+    const current = winningValue(this.#shown);
+    this.#state = { current, others: this.#shown.values.filter((one) => one !== current), writes: 0 };
+    for (const change of changes) this.#steps.push([this.#apply(change), this.#state]);
+  }
+
+  /** The version that the batch needs; null if no change has written. */
+  get write(): Pick<ChangeDraft, "next" | "replacesAll" | "seen"> | null {
+    const { current, writes } = this.#state;
+    return writes === 0 ? null : { next: current, replacesAll: this.#replacesAll, seen: this.#seen };
+  }
+
+  /** Whether the change at `index` has written. */
+  hasWritten(index: number): boolean {
+    const [effect] = this.#steps[index]!;
+    return !(effect instanceof ImpossibleChange) && effect.next !== undefined;
+  }
+
+  #apply(change: AtomicChange): ChangeEffect | ImpossibleChange {
+    const { current, others, writes } = this.#state;
+    const nowMs = this.nowMs ?? -Infinity;
+    const matches = (context: Uint8Array) => this.#matches(context);
+    try {
+      const effect = decideEffect(change, { current, hasSiblings: others.length > 0, nowMs, matches });
+      const { next, replacesAll = false } = effect;
+      if (next === undefined) return effect;
+      this.#replacesAll ||= replacesAll;
+      const isLive = next !== null && (next.expiresMs ?? Infinity) > nowMs;
+      this.#state = { current: isLive ? next : null, others: replacesAll ? [] : others, writes: writes + 1 };
+      return effect;
+    } catch (error) {
+      if (error instanceof ImpossibleChange) return error;
+      throw error;
+    }
+  }
+
+  #matches(context: Uint8Array): boolean {
+    const seen = decodeSeen(context, this.of.key, this.of.clusterId);
+    if (seen === null) {
+      throw new ImpossibleChange(
+        "bad-context",
+        "the context is damaged, or belongs to another key or cluster",
+      );
+    }
+    const { current, others, writes } = this.#state;
+    const isAbsent = current === null && others.length === 0;
+    const isMatch = seen.isAbsent ? isAbsent : !isAbsent && writes === 0 && hasSeenAll(seen, this.#read);
+    if (isMatch && writes === 0) this.#seen = seen;
+    return isMatch;
+  }
+
+  /** The answer to the change at `index`. `created` is the version of the batch; null if no change has written. */
+  outcome(index: number, created: CreatedChange | null): ChangeSuccess | Failure {
+    const [effect, state] = this.#steps[index]!;
+    if (effect instanceof ImpossibleChange) {
+      return { ok: false, code: effect.code, message: effect.message, definite: true };
+    }
+    const { answer, showsValues = false } = effect;
+    const { key, clusterId } = this.of;
+    return {
+      ok: true,
+      ...(showsValues ? this.#show(state, created) : { values: [] }),
+      isWritten: effect.next !== undefined,
+      answer,
+      sizeBytes: state.current?.value.length ?? 0,
+      context: encodeContext(this.#seenAt(state, showsValues, created), key, clusterId),
+      nowMs: this.nowMs,
+    };
+  }
+
+  #show({ current, others, writes }: BatchState, created: CreatedChange | null): Shown {
+    if (writes === 0) return this.#shown;
+    if (current === null) return others.length === 0 ? { values: [] } : { values: others, isDeleted: true };
+    const version = created!.object.siblings.find(({ dot }) => compareDots(dot, created!.dot) === 0)!;
+    const checksum = current.value === version.value ? version.crc32c : crc32c(current.value);
+    return { values: [{ ...current, crc32c: checksum, writtenMs: version.wallMs }, ...others] };
+  }
+
+  /**
+   * What a caller has seen. It has not seen the siblings that it was not shown, nor the result of later changes of the
+   * batch. Its context must not cover those, or its next write would destroy them.
+   */
+  #seenAt(
+    { current, others, writes }: BatchState,
+    showsValues: boolean,
+    created: CreatedChange | null,
+  ): CausalContext {
+    const hasSeenOthers = showsValues || others.length === 0;
+    const vector = hasSeenOthers ? this.#read.vector : EMPTY_VECTOR;
+    const isAbsent = current === null && (others.length === 0 || !showsValues);
+    if (writes === 0 || writes < this.#state.writes) return { vector, isAbsent };
+    const { object, dot } = created!;
+    return object.siblings.length === 1
+      ? { vector: object.vector, isAbsent }
+      : { vector, own: dot, isAbsent };
+  }
+}
+
+/** Whether a client has seen every version of an object that counts. */
+export function hasSeenAll(seen: CausalContext, { siblings }: StoredObject): boolean {
+  return siblings.every((one) => hasSeen(seen, one) || isLosingBallot(one, siblings));
+}

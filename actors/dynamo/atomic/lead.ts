@@ -1,0 +1,228 @@
+/**
+ * Atomic changes: how the lead of a partition makes the changes of a key linearizable. Dynamo has nothing of this kind.
+ *
+ * The problem: two clients take the same user name. Each reads "absent" and writes its own value. Dynamo keeps both
+ * values as siblings, but both clients believe that they have won.
+ *
+ * The naive attempt: let one node make all such changes of a key, one after the other. This node is the lead: the first
+ * owner that can be reached. But nodes disagree about who can be reached. Then the key has two leads, and two winners.
+ *
+ * The idea: Paxos's promise (Lamport, "Paxos Made Simple", 2001). A lead first writes a new term to a majority of the
+ * owners (`term.ts`). Then, for each batch of changes:
+ *
+ *  1. It reads a majority that includes itself. Only replicas that hold its term count.
+ *  2. It applies the changes (`batch.ts`), and creates one version with a ballot of its term (`draft.ts`).
+ *  3. It sends the version to all owners. Only replicas that know no later term count, and a majority must count.
+ *
+ * Any two majorities share a replica. That replica either got the version before the later term, and shows it to the
+ * later lead. Or it got the term first, and the earlier lead does not count its acknowledgement. A version that reached
+ * no majority may still spread by repair. But the next change has a higher ballot, and wins (`object/winner.ts`).
+ *
+ * Until the version exists, the lead may begin again. Afterwards it never does, because another lead may have built on
+ * the version: the change would take effect twice. The caller gets a timeout instead.
+ *
+ * An answer without a write, such as "the name is taken", needs the same care. The value on which it rests may be at a
+ * minority, and may lose later. So the lead first makes it final (`reading.ts`; compare CASSANDRA-12126).
+ *
+ * The functions here are generators without I/O. The actor `lead` and the model in `tests/models/` both drive them.
+ */
+
+import { canExpire } from "../object/conflicts.ts";
+import type { StoredObject } from "../object/object.ts";
+import { chooseWinner, NO_TERM, type Term } from "../object/winner.ts";
+import type { Failure } from "../quorum/failure.ts";
+import { type BatchKey, ChangeBatch, type ChangeSuccess, type CreatedChange } from "./batch.ts";
+import { type AtomicChange, needsTime } from "./change.ts";
+import type { ChangeDraft } from "./draft.ts";
+import { isFinal, type MajorityReading } from "./reading.ts";
+import { laterTerm } from "./term.ts";
+
+/** Work that waits for other actors. It yields whatever its driver understands, and returns `T`. */
+export type Steps<T> = Generator<unknown, T, unknown>;
+
+/** Why a step of the lead has failed. */
+export interface Setback extends Failure {
+  /** Set if replicas hold other terms than the lead: the highest one. The lead then takes its term again. */
+  readonly otherTerm?: Term;
+  /** Set if another owner may be able to lead. `full`: this node declines only because its disk is full. */
+  readonly declined?: "unable" | "full";
+}
+
+export type AtomicOutcome = ChangeSuccess | Omit<Setback, "otherTerm">;
+
+/** An object to send to the owners, and the round of tombstone collection in which it was read or created. */
+export interface Replicable {
+  readonly object: StoredObject;
+  readonly gcRound: number;
+}
+
+/** The result of one step of the lead. */
+export type StepResult<T> = T & { readonly ok: true } | Setback;
+
+type Result<T> = Steps<StepResult<T>>;
+
+/** Everything that the lead of one key can do. A step ends with a failure at the deadline of its batch. */
+export interface LeadHost extends BatchKey {
+  /** The time on the monotonic clock, in milliseconds. */
+  now(): number;
+  /** The cluster's time, in milliseconds since the Unix epoch; null while it is unknown. */
+  wallMs(): number | null;
+  /**
+   * Returns the term of this node's store, if it is the store's own and not earlier than `least`. Otherwise the store
+   * creates a later one.
+   */
+  claimTerm(least: Term): Result<Replicable & { readonly term: Term }>;
+  /** Reads the key from a majority that includes this node, and counts answers by `countsForRead`. */
+  read(term: Term): Result<MajorityReading>;
+  /** Runs `createChange` in this node's store, if the term of the draft is still the store's own. */
+  create(draft: ChangeDraft): Result<Replicable & CreatedChange>;
+  /** Sends the key's object, or the term's, to all owners. Each list of owners needs a majority by `countsForWrite`. */
+  write(what: "key" | "term", sent: Replicable, term: Term): Result<object>;
+  /** Waits for a random time that grows with `attempt`, so that one of two rival leads gets ahead. */
+  pause(attempt: number): Steps<void>;
+}
+
+/** What a node knows about the terms of one partition. It may forget this at any time. */
+export class Leadership {
+  /** This node's term, once majorities have acknowledged it; null before that. */
+  term: Term | null = null;
+  /** The latest term that this node has heard of. */
+  latest: Term = NO_TERM;
+}
+
+/** A change that waits for its answer. */
+export interface WaitingChange {
+  readonly change: AtomicChange;
+  /** When the caller stops waiting, on the monotonic clock. */
+  readonly deadline: number;
+  /** Called exactly once. */
+  done(outcome: AtomicOutcome): void;
+}
+
+/** A batch fails after it has met another term this many times. */
+const MOST_ATTEMPTS = 8;
+
+const LATE: Setback = {
+  ok: false,
+  code: "overloaded",
+  message: "the change waited too long for its turn; try again",
+  definite: true,
+};
+const NO_TIME: Setback = {
+  ok: false,
+  code: "unavailable",
+  message: "this node does not know the cluster's time yet",
+  definite: true,
+  declined: "unable",
+};
+const CONTESTED: Setback = {
+  ok: false,
+  code: "overloaded",
+  message: "two nodes compete to order the changes of this key; try again",
+  definite: true,
+};
+
+/** Makes a batch of changes, and answers each of them. A node must run only one batch of a key at a time. */
+export function* decideBatch(
+  host: LeadHost,
+  leadership: Leadership,
+  batch: readonly WaitingChange[],
+): Steps<void> {
+  const open = new Set(batch);
+  let failure = CONTESTED;
+  for (let attempt = 0; attempt < MOST_ATTEMPTS; attempt++) {
+    const before = leadership.term;
+    const setback = yield* attemptBatch(host, leadership, open);
+    if (setback === null) return;
+    if (setback.otherTerm === undefined) {
+      failure = setback;
+      break;
+    }
+    leadership.latest = laterTerm(leadership.latest, setback.otherTerm);
+    if (before === null || leadership.term === before) leadership.term = null; // unless another key has renewed it
+    if (open.size === 0) return;
+    if (attempt > 0) yield* host.pause(attempt);
+  }
+  // The changes that are still open have created no version.
+  for (const { done } of open) done({ ...failure, definite: true });
+}
+
+/** One attempt. It answers changes and removes them from `open`. Returns null if all are answered. */
+function* attemptBatch(
+  host: LeadHost,
+  leadership: Leadership,
+  open: Set<WaitingChange>,
+): Steps<Setback | null> {
+  const answer = (waiting: WaitingChange, outcome: AtomicOutcome) =>
+    open.delete(waiting) && waiting.done(outcome);
+  const term = leadership.term ?? (yield* takeTerm(host, leadership));
+  if (typeof term !== "string") return term;
+  const nowMs = host.wallMs(); // before the read: a value may be extended between the answers and now
+  const reading = yield* readBase(host, term);
+  if (!reading.ok) return reading;
+  const { object: read } = reading;
+  for (const waiting of open) {
+    if (host.now() >= waiting.deadline) answer(waiting, LATE);
+    else if (nowMs === null && (needsTime(waiting.change) || read?.siblings.some(canExpire))) {
+      answer(waiting, NO_TIME);
+    }
+  }
+  const changes = [...open];
+  if (changes.length === 0) return null;
+  const batch = new ChangeBatch(host, read, nowMs, changes.map(({ change }) => change));
+  const write = batch.write ??
+    (isFinal(reading) ? null : { next: "same", replacesAll: false, seen: null } as const);
+  const result = write === null
+    ? yield* confirmTerm(host, term)
+    : yield* commit(host, { ...write, term, read }, reading.gcRound);
+  if (result.ok) {
+    changes.forEach((waiting, index) => answer(waiting, batch.outcome(index, result.created)));
+    return null;
+  }
+  if (result.definite) return result;
+  // The version may exist. Only the changes that wrote nothing may be tried again.
+  const inDoubt: AtomicOutcome = { ok: false, code: "timeout", message: result.message, definite: false };
+  changes.forEach((waiting, index) => batch.hasWritten(index) && answer(waiting, inDoubt));
+  return result;
+}
+
+/** Takes a term, or sends this node's term to the owners again. */
+export function* takeTerm(host: LeadHost, leadership: Leadership): Steps<Term | Setback> {
+  const claimed = yield* host.claimTerm(leadership.latest);
+  if (!claimed.ok) return claimed;
+  const written = yield* host.write("term", claimed, claimed.term);
+  return written.ok ? leadership.term = claimed.term : written;
+}
+
+/** Reads the value on which a batch builds. A plain value is first written to a majority, so that it cannot vanish. */
+export function* readBase(host: LeadHost, term: Term): Result<MajorityReading> {
+  const reading = yield* host.read(term);
+  if (!reading.ok || reading.object === null) return reading;
+  const { object, gcRound, isEqual } = reading;
+  // A change of a later term proves that the owners have lost that term, for example in a restore.
+  const latest = object.siblings.reduce((found, { ballot }) => laterTerm(found, ballot?.term ?? found), term);
+  if (latest !== term) return { ...CONTESTED, otherTerm: latest };
+  if (isEqual || chooseWinner(object.siblings)?.ballot !== undefined) return reading;
+  const written = yield* host.write("key", { object, gcRound }, term);
+  return written.ok ? { ...reading, isEqual: true } : written;
+}
+
+/** Checks that this node's store has lost no version of this term, which the read would have missed. */
+function* confirmTerm(host: LeadHost, term: Term): Result<{ created: null }> {
+  const claimed = yield* host.claimTerm(term);
+  if (!claimed.ok) return { ...claimed, definite: true };
+  return claimed.term === term ? { ok: true, created: null } : { ...CONTESTED, otherTerm: claimed.term };
+}
+
+/** Creates the version and replicates it. A failure is `definite` only if no version exists. */
+export function* commit(
+  host: LeadHost,
+  draft: ChangeDraft,
+  readRound: number,
+): Result<{ created: CreatedChange }> {
+  const created = yield* host.create(draft);
+  if (!created.ok) return created;
+  const sent = { object: created.object, gcRound: Math.min(readRound, created.gcRound) };
+  const written = yield* host.write("key", sent, draft.term);
+  return written.ok ? { ok: true, created } : { ...written, definite: false };
+}

@@ -1,0 +1,50 @@
+/**
+ * Terms: Paxos's promise, kept once for a whole partition (Lamport, "Paxos Made Simple", 2001, section 3).
+ *
+ * The term of a partition is an ordinary object under a reserved key (`termKeyOf`). So repair, refills, moves and
+ * backups carry it, and nothing else has to know of it. Its values are terms, and the highest one counts. It is never
+ * deleted, so it is never collected.
+ *
+ * A term names the writer id of the lead's store. A store takes a new writer id whenever it may have lost versions that
+ * it created. So while a store can call the term its own, it holds every version that was made under this term.
+ */
+
+import { fromHex, toHex } from "../../../storage/util/bytes.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import type { WriterId } from "../object/ids.ts";
+import { createVersion, type StoredObject, type VersionOutcome } from "../object/object.ts";
+import type { Dot } from "../object/version_vector.ts";
+import { NO_TERM, type Term, TERM_BYTES } from "../object/winner.ts";
+
+const NUMBER_DIGITS = 16;
+
+/** The highest term in the object under a term key. `null` stands for a partition without this object. */
+export function termOf(object: StoredObject | null): Term {
+  let highest = NO_TERM;
+  for (const { value } of object?.siblings ?? []) {
+    if (value.length === TERM_BYTES) highest = laterTerm(highest, toHex(value));
+  }
+  return highest;
+}
+
+/** The later one of two terms. */
+export function laterTerm(a: Term, b: Term): Term {
+  return a > b ? a : b;
+}
+
+/** Whether the store with this writer id has made the term. */
+export function isTermOf(term: Term, writerId: WriterId): boolean {
+  return term.slice(NUMBER_DIGITS) === writerId;
+}
+
+/**
+ * Creates the next term in a store's term object. The term is later than `above` and than all terms in `held`.
+ *
+ * @param dot the store's next unused dot
+ */
+export function createTerm(held: StoredObject | null, above: Term, dot: Dot, wallMs: number): VersionOutcome {
+  const number = BigInt(`0x${laterTerm(termOf(held), above).slice(0, NUMBER_DIGITS)}`) + 1n;
+  const value = fromHex(BigInt.asUintN(64, number).toString(16).padStart(NUMBER_DIGITS, "0") + dot.writerId)!;
+  const context = held?.vector ?? [];
+  return createVersion(held, { context, value, crc32c: crc32c(value), dot, requestId: dot.writerId, wallMs });
+}

@@ -1,0 +1,182 @@
+/**
+ * The replica store's part in atomic changes (`actors/dynamo/atomic/lead.ts`). As a replica, it names its term in its
+ * answers. As the store of a lead, it creates terms and the versions of changes.
+ */
+
+import type { CreatedChange } from "../dynamo/atomic/batch.ts";
+import { createChange } from "../dynamo/atomic/draft.ts";
+import type { Replicable, Setback, StepResult } from "../dynamo/atomic/lead.ts";
+import { createTerm, isTermOf, laterTerm, termOf } from "../dynamo/atomic/term.ts";
+import { encodeObject } from "../dynamo/object/codec.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import type { StoredObject, VersionOutcome } from "../dynamo/object/object.ts";
+import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
+import type { Term } from "../dynamo/object/winner.ts";
+import type { ReadAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
+import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
+import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
+import type { Incoming } from "./merger.ts";
+import type { ObjectStore } from "./object_store.ts";
+import type { ReplicaStoreOptions } from "./options.ts";
+import type { Partitions } from "./partitions.ts";
+import type { CreatedVersion } from "./version_creator.ts";
+
+/** A key in its partition. */
+interface StoredKey {
+  readonly partition: number;
+  readonly key: Uint8Array;
+}
+
+/** What the store holds under a key. Both fields are null if it holds nothing. */
+interface HeldRecord {
+  readonly record: EncodedObject | null;
+  readonly object: StoredObject | null;
+}
+
+const UNREADABLE = decline("this node cannot read its copy of the key now");
+const FULL: Setback = { ...decline("the disk is full"), declined: "full" };
+
+export class Terms {
+  readonly #objects: ObjectStore;
+
+  /** @param write stores a version. Returns null, or why the store refuses it. */
+  constructor(
+    readonly options: ReplicaStoreOptions,
+    readonly partitions: Partitions,
+    readonly write: (at: StoredKey, version: CreatedVersion) => WriteRefusal | null,
+  ) {
+    this.#objects = partitions.objects;
+  }
+
+  /** Adds the term to the answer to an atomic read, and sends it when the record and the term are durable. */
+  answerRead(read: ReplicaRead, answer: ReadAnswer & { readonly ok: true }): void {
+    const term = this.#termOf(read.partition);
+    if (term === undefined) return this.#objects.answerRead(read, { ok: false, code: "unavailable" });
+    this.#objects.groups.afterSync(read.partition, (isDurable) => {
+      this.#objects.answerRead(read, isDurable ? { ...answer, term } : { ok: false, code: "unavailable" });
+    });
+  }
+
+  /** Adds to a lead's write the term that its acknowledgement must name: the term after this write. */
+  withTerm(write: ReplicaWrite): Incoming {
+    const held = this.remembersTerm(write.partition) ? this.#termOf(write.partition) : undefined;
+    const term = held && isTermKey(write.key)
+      ? laterTerm(held, termOf(this.#objects.decode(write.object)))
+      : held;
+    return { ...write, term };
+  }
+
+  /**
+   * False if this store may have forgotten a term of the partition. A future owner that is still copying has promised
+   * nothing yet: until it has its copy, every write also needs a majority of the present owners.
+   */
+  remembersTerm(partition: number): boolean {
+    const { incomplete, ownership } = this.partitions;
+    return !incomplete.has(partition) || ownership.incoming.has(partition);
+  }
+
+  claim(
+    { partition, least, mayUseReserve }: ReplicaStoreProtocol["claimTerm"][0],
+  ): StepResult<Replicable & { term: Term }> {
+    const refusal = this.#refusalOf(partition);
+    if (refusal !== null) return refusal;
+    const at = { partition, key: termKeyOf(partition) };
+    const held = this.#read(at);
+    if (held === null) return UNREADABLE;
+    const { dots } = this.#objects;
+    const term = termOf(held.object);
+    if (isTermOf(term, dots.writerId) && term >= least) {
+      return { ok: true, term, object: held.object!, gcRound: this.options.gcRounds.announced };
+    }
+    // A node with a full disk could make few changes. So it leaves the term to another owner, if there is one.
+    if (this.#objects.refusing !== null && !mayUseReserve) return FULL;
+    const created = this.#store(at, held, createTerm(held.object, least, dots.next(), this.#wallMs()));
+    return created.ok ? { ...created, term: termOf(created.object) } : created;
+  }
+
+  createChange(request: ReplicaStoreProtocol["createChange"][0]): StepResult<Replicable & CreatedChange> {
+    const { partition, draft, createBy } = request;
+    const { dots, context } = this.#objects;
+    if (context.environment.clock.now() >= createBy) {
+      return {
+        ok: false,
+        code: "overloaded",
+        message: "the change waited too long at this node",
+        definite: true,
+      };
+    }
+    const refusal = this.#refusalOf(partition);
+    if (refusal !== null) return refusal;
+    if (draft.seen !== null && dots.isAhead(draft.seen.vector)) {
+      const message = "the context names a version that this node never issued";
+      return { ok: false, code: "bad-context", message, definite: true };
+    }
+    const [term, held] = [this.#termOf(partition), this.#read(request)];
+    if (term === undefined || held === null) return UNREADABLE;
+    if (draft.read !== null) this.#objects.renewIfAhead(draft.read.vector);
+    if (term !== draft.term || !isTermOf(term, dots.writerId)) {
+      return { ...decline("another term has begun"), otherTerm: term };
+    }
+    return this.#store(request, held, createChange(held.object, draft, dots.next(), this.#wallMs()));
+  }
+
+  /** Returns why this store cannot serve a lead now; null if it can. */
+  #refusalOf(partition: number): Setback | null {
+    const { partitions } = this;
+    if (partitions.writesBlocked || partitions.positionIn(partition) < 0) {
+      return { ...decline("the ring is being changed; try again"), code: "ring-changing" };
+    }
+    const reason = this.options.refusing?.() ?? null;
+    if (reason !== null) return decline(reason);
+    if (partitions.may("read", partition) && partitions.may("write", partition)) return null;
+    return decline("this node's copy of the key may be incomplete");
+  }
+
+  #store(at: StoredKey, held: HeldRecord, created: VersionOutcome): StepResult<Replicable & CreatedChange> {
+    if (!created.ok) {
+      const { code, message } = created;
+      if (code === "too-large" || code === "too-many-siblings") {
+        return { ok: false, code, message, definite: true };
+      }
+      this.#objects.renewIfAhead(held.object?.vector ?? []);
+      return decline(message);
+    }
+    const { object, dot } = created;
+    this.#objects.dots.issued++;
+    const refusal = this.write(at, { object, record: encodeObject(object), before: held.record });
+    if (refusal === null) return { ok: true, object, dot, gcRound: this.options.gcRounds.announced };
+    if (refusal !== "overloaded") {
+      return this.options.space?.refusal ? FULL : decline("the local store takes no writes now");
+    }
+    return {
+      ok: false,
+      code: "overloaded",
+      message: "too many writes wait for the disk; try again",
+      definite: true,
+    };
+  }
+
+  /** The term of a partition; undefined if it cannot be read. */
+  #termOf(partition: number): Term | undefined {
+    const held = this.#read({ partition, key: termKeyOf(partition) });
+    return held === null ? undefined : termOf(held.object);
+  }
+
+  /** Returns null if the record cannot be read. A damaged record makes the partition incomplete. */
+  #read({ partition, key }: StoredKey): HeldRecord | null {
+    const record = this.#objects.read(partition, key);
+    if (typeof record === "string") return null;
+    const object = record === null ? null : this.#objects.decode(record);
+    if (record === null || object !== null) return { record, object };
+    void this.partitions.onDamaged(partition);
+    return null;
+  }
+
+  #wallMs(): number {
+    return this.options.wallMs() ?? this.#objects.context.environment.clock.wall();
+  }
+}
+
+function decline(message: string): Setback {
+  return { ok: false, code: "unavailable", message, definite: true, declined: "unable" };
+}
