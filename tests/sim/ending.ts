@@ -3,6 +3,7 @@
  * node, and all nodes are asked for their state.
  */
 
+import { isTermKey } from "../../actors/dynamo/object/stored_key.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { Cluster } from "../../net/cluster/cluster.ts";
@@ -175,6 +176,7 @@ async function viewOf(client: Client, store: Engine | undefined): Promise<NodeVi
   return { status: { ...status, store: { ...status.store, engine } }, state, ring };
 }
 
+/** Counts the keys of clients. A partition may also hold the key of its term. */
 async function keysIn(store: Engine): Promise<number> {
   let keys = 0;
   for (const partition of store.partitions()) {
@@ -182,7 +184,7 @@ async function keysIn(store: Engine): Promise<number> {
     for (let done = false; !done;) {
       const bounds = { partition, limit: 100, limitBytes: 1 << 20, ...(after && { after }) };
       const page = await store.scan({ ...bounds, onDamaged: () => {} }); // unreadable records do not count
-      keys += page.entries.length;
+      keys += page.entries.filter(({ key }) => !isTermKey(key)).length;
       after = page.entries.at(-1)?.key;
       done = page.done || after === undefined;
     }

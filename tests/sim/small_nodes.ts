@@ -12,7 +12,7 @@ import type { Plan } from "./plans/plan.ts";
 import { openEngine } from "../../storage/open.ts";
 import { watchVersions } from "./engines.ts";
 import type { StoreKind } from "../../actors/node/stores.ts";
-import type { WriterId } from "../../actors/dynamo/object/ids.ts";
+import { STORE_PREFIX, type WriterId } from "../../actors/dynamo/object/ids.ts";
 
 /**
  * The time between rounds of tombstone collection. Each round waits for the timeout of clients and {@link
@@ -73,7 +73,8 @@ export function smallNodes(
     let ownIds = 0;
     if (store === "hints") onHintActor();
     return watchVersions(engine, store, ({ dot, requestId, tombstone, value }) => {
-      const attempt = dot.writerId === requestId ? dot.counter : 0;
+      // Atomic changes and terms have their store's id as their request id. They are never re-sent.
+      const attempt = dot.writerId === requestId && !requestId.startsWith(STORE_PREFIX) ? dot.counter : 0;
       onCreated({ requestId, attempt, value: tombstone ? null : value });
       if (attempt > 0 || writers.has(dot.writerId)) return;
       writers.add(dot.writerId);
