@@ -12,8 +12,14 @@
 import { fromHex, toHex } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { WriterId } from "../object/ids.ts";
-import { createVersion, type StoredObject, type VersionOutcome } from "../object/object.ts";
-import type { Dot } from "../object/version_vector.ts";
+import {
+  buildVersion,
+  checkLimits,
+  NOTHING,
+  type StoredObject,
+  type VersionOutcome,
+} from "../object/object.ts";
+import { covers, type Dot, withDot } from "../object/version_vector.ts";
 import { NO_TERM, type Term, TERM_BYTES } from "../object/winner.ts";
 
 const NUMBER_DIGITS = 16;
@@ -43,8 +49,17 @@ export function isTermOf(term: Term, writerId: WriterId): boolean {
  * @param dot the store's next unused dot
  */
 export function createTerm(held: StoredObject | null, above: Term, dot: Dot, wallMs: number): VersionOutcome {
+  const { vector } = held ?? NOTHING;
+  if (covers(vector, dot)) {
+    return { ok: false, code: "future-dot", message: "the store has used this version number before" };
+  }
   const number = BigInt(`0x${laterTerm(termOf(held), above).slice(0, NUMBER_DIGITS)}`) + 1n;
   const value = fromHex(BigInt.asUintN(64, number).toString(16).padStart(NUMBER_DIGITS, "0") + dot.writerId)!;
-  const context = held?.vector ?? [];
-  return createVersion(held, { context, value, crc32c: crc32c(value), dot, requestId: dot.writerId, wallMs });
+  const version = buildVersion(
+    { value, crc32c: crc32c(value), dot, requestId: dot.writerId },
+    Math.max(0, Math.trunc(wallMs)),
+    false,
+  );
+  const object = { vector: withDot(vector, dot), siblings: [version] };
+  return checkLimits(held ?? NOTHING, object, false) ?? { ok: true, object, dot };
 }
