@@ -50,8 +50,6 @@ import { validateChecksum, validateKey, validateValue } from "./validate.ts";
 import { ContextSeal } from "./context_seal.ts";
 import type { Ticket } from "./pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
-import { decodeUtf8 } from "../../storage/util/bytes.ts";
-import { crc32c } from "../../storage/util/crc32c.ts";
 
 export type { PutRequestOptions };
 
@@ -89,8 +87,8 @@ const NO_OPTIONS = {};
 const LINEARIZABLE = { isLinearizable: true };
 /** How long after the deadline of a change its answer may still arrive. */
 const LEAD_GRACE_MS = 750;
-const NO_BYTES = new Uint8Array(0);
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
+const NO_QUORUM_OPTIONS = definitely("bad-request", "a linearizable read takes neither r nor sloppy");
 const STOPPING = definitely("stopping", "this node is stopping");
 const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or does not come from this cluster");
 
@@ -154,11 +152,12 @@ export class Kv {
     const refusal = this.#refusalOf(user, "read", key);
     if (refusal !== null) request.answer(refusal);
     else if (options === undefined) this.#queueGet(key, request);
-    else if (options.isLinearizable) this.#readFinal(key, options, request);
-    else this.#coordinator.submitGet(key, options, request);
+    else if (!options.isLinearizable) this.#coordinator.submitGet(key, options, request);
+    else if (options.r || options.sloppy) request.answer(NO_QUORUM_OPTIONS);
+    else this.#readFinal(key, options, request);
   }
 
-  /** Write a key, or delete it if `value` is null. With `adds`, the outcome has the sum as its value. */
+  /** Write a key, or delete it if `value` is null. */
   put(
     user: User | null,
     key: Uint8Array,
@@ -171,7 +170,6 @@ export class Kv {
     const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
       validateChecksum(value, options.crc32c) ?? (options.context && context === null ? BAD_CONTEXT : null);
     if (refusal !== null) request.answer(refusal);
-    else if (options.adds) this.#increment(key, value ?? NO_BYTES, request).catch(this.context.crash);
     else if (options.replace && !this.options.clientsManageWrites) {
       this.#queuePut(key, value, options, request);
     } else this.#coordinator.submitPut(key, value, context, options, request);
@@ -292,17 +290,6 @@ export class Kv {
       else this.#coordinator.submitPut(key, value, null, options, { deadline, isWrite: true, answer });
     };
     this.#writes.run(key, send, ignoresContext, (outcome) => request.answer(outcome));
-  }
-
-  /** Add the decimal number `amount` to a key. The request is answered like a read of the sum. */
-  async #increment(key: Uint8Array, amount: Uint8Array, request: KvRequest): Promise<void> {
-    const { clock } = this.context.environment;
-    const change = { kind: "increment", amount: decodeUtf8(amount), isWhole: false } as const;
-    const outcome = await this.#askLead(key, change, request.deadline, request);
-    if (!outcome.ok) return request.answer(outcome);
-    const value = outcome.answer!;
-    const sum = { value, crc32c: crc32c(value), writtenMs: Math.trunc(clock.wall()) };
-    request.answer({ ok: true, values: [sum], context: outcome.context });
   }
 
   /** Send an atomic change to the actor `lead`. */

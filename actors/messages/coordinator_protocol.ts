@@ -68,8 +68,8 @@ export interface PutSuccess {
 }
 
 export type GetOutcome = GetSuccess | Failure;
-/** The outcome of a write or delete. An increment is answered like a read: with the new number. */
-export type PutOutcome = PutSuccess | GetSuccess | Failure;
+/** The outcome of a write or delete. */
+export type PutOutcome = PutSuccess | Failure;
 
 /** The sender of a request, which gets the outcome. */
 export interface Origin {
@@ -89,13 +89,7 @@ interface Received extends Origin, Traced {
   readonly client?: string | undefined;
 }
 
-export type GetRequest = Received & LaidOut<typeof getBody> & {
-  /**
-   * Whether to read a majority of the owners, and to answer only with a value that is final
-   * (`actors/dynamo/atomic/reading.ts`). Otherwise the outcome is {@link NOT_FINAL}. Never on the wire.
-   */
-  readonly isLinearizable?: boolean | undefined;
-};
+export type GetRequest = Received & LaidOut<typeof getBody>;
 
 /** The outcome of a linearizable read whose value is not final yet. The sender must ask the lead. */
 export const NOT_FINAL: Failure = definitely("unavailable", "the value of the key is not final yet");
@@ -117,6 +111,11 @@ const sloppy = option(16, 8);
 export const getBody = struct({
   flags: u8,
   sloppy,
+  /**
+   * Whether to read a majority of the owners, and to answer only with a value that is final
+   * (`actors/dynamo/atomic/reading.ts`). Otherwise the coordinator's outcome is {@link NOT_FINAL}.
+   */
+  isLinearizable: option(1),
   /** How many replicas must answer; 0 means the configured R. */
   r: u8,
   key: rest,
@@ -127,6 +126,13 @@ const contentType = checked(
   text(u8),
   (type) => type === "" || isContentType(type),
   "a content type that is not valid",
+);
+
+/** A time to live, in milliseconds. */
+export const timeToLive = checked(
+  u64,
+  (ms) => ms >= 1 && ms <= LIMITS.ttlMs,
+  `a time to live that is not 1 to ${LIMITS.ttlMs} ms`,
 );
 
 export const putBody = struct({
@@ -142,11 +148,6 @@ export const putBody = struct({
    * acknowledged writes only if R + W > N and quorums are strict. A sloppy write goes on even if fewer than R answer.
    */
   replace: option(256),
-  /**
-   * If true, `value` is a decimal number, and the write adds it to the present value.
-   * Such a write is made at most once: if its outcome is unknown, no other node is asked to make it.
-   */
-  adds: option(1024),
   /** Whether the write imports a sibling. `LIMITS.importedSiblings` and `LIMITS.importedObjectBytes` then apply. */
   isImport: option(65536),
   /** How many replicas must acknowledge the write; 0 means the configured W. */
@@ -166,10 +167,7 @@ export const putBody = struct({
   /** The CRC-32C of `value`; 0 for a delete. */
   crc32c: u32,
   /** The value expires after this many milliseconds. If absent, the value expires at `expiresMs`, or never. */
-  ttlMs: optional(
-    64,
-    checked(u64, (ms) => ms >= 1 && ms <= LIMITS.ttlMs, `a time to live that is not 1 to ${LIMITS.ttlMs} ms`),
-  ),
+  ttlMs: optional(64, timeToLive),
   /** When the value expires, in milliseconds since the Unix epoch. If this and `ttlMs` are absent, it never expires. */
   expiresMs: optional(128, u64),
   /** The media type of the value, as the client gave it. */
@@ -329,7 +327,6 @@ type Chosen =
   | "expiresMs"
   | "contentType"
   | "isExpiry"
-  | "adds"
   | "afterMs";
 
 export interface PutRequestOptions

@@ -41,20 +41,25 @@
 export type {
   Bytes,
   CallOptions,
+  CompareAndSetOptions,
   ConnectOptions,
   DeleteOptions,
   GetOptions,
+  IncrementOptions,
   KeysOptions,
+  LockOptions,
   PutOptions,
   RangeOptions,
   SetOptions,
+  UpdateAtomicallyOptions,
   UpdateOptions,
 } from "../client/client_options.ts";
 export { Client } from "../client/client.ts";
 export type { ClientEnvironment } from "../client/client_settings.ts";
 export { type ClientErrorCode, type ClientFailure, DenamoError } from "../client/errors.ts";
-export { GetResult, type Written } from "../client/found.ts";
+export { type CompareAndSetResult, GetResult, type Written } from "../client/found.ts";
 export { Item, Items } from "../client/items.ts";
+export type { Lock } from "../client/lock.ts";
 export type { Merge } from "../client/retrier.ts";
 export type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 export type { FailureCode } from "../../actors/dynamo/quorum/failure.ts";

@@ -10,31 +10,37 @@ import { RealRandom } from "../../storage/env/real/random.ts";
 import { Router } from "./router.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import { DenamoError, type OnOutcome, unwrap } from "./errors.ts";
-import { GetResult, type Written, written } from "./found.ts";
+import { type CompareAndSetResult, compared, GetResult, type Written, written } from "./found.ts";
 import {
   type Bytes,
   type CallOptions,
+  type CompareAndSetOptions,
   type ConnectOptions,
   type DeleteOptions,
   type GetOptions,
+  type IncrementOptions,
   type KeysOptions,
+  type LockOptions,
   type PutOptions,
   type SetOptions,
   toBytes,
+  type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
 import { type ItemType, storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Home } from "./home.ts";
 import { readAdminBody, readOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";
+import { type Lock, Locks } from "./lock.ts";
 import { RequestBuilder, type WriteOptions } from "./request_builder.ts";
-import { type Merge, Retrier } from "./retrier.ts";
+import { compareAndSetOf, type Merge, Retrier } from "./retrier.ts";
 import { secured } from "../wire/secured.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 
 /**
- * A client of a denamo cluster. Several calls may run at the same time; those on the same key run in order. A failed
- * call rejects with a {@link DenamoError}. Its `definite` is true if the call certainly changed nothing.
+ * A client of a denamo cluster. Several calls may run at the same time; those on the same key run in order, except
+ * that increments may overtake each other. A failed call rejects with a {@link DenamoError}. Its `definite` is true if
+ * the call certainly changed nothing.
  */
 export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
@@ -45,6 +51,7 @@ export class Client implements AsyncDisposable {
   readonly #operator: Router;
   readonly #requests: RequestBuilder;
   readonly #verbs: Retrier;
+  readonly #locks: Locks;
 
   /** @ignore */
   private constructor(addresses: readonly string[], calls: Router, settings: ClientSettings) {
@@ -56,6 +63,7 @@ export class Client implements AsyncDisposable {
     this.#operator = isOnlyNode ? calls : new Router([address], { ...settings, discover: false });
     this.#requests = new RequestBuilder(calls, this.#operator, environment);
     this.#verbs = new Retrier(this.#requests, environment);
+    this.#locks = new Locks(this.#requests);
   }
 
   /**
@@ -108,7 +116,7 @@ export class Client implements AsyncDisposable {
     return this.#home.clusterId ?? undefined;
   }
 
-  /** Read a key. */
+  /** Read a key. With `linearizable: true`, the read is ordered with the atomic changes of the key. */
   async get(key: Bytes, options: GetOptions = {}): Promise<GetResult> {
     options = readOptions("get", options);
     return new GetResult(unwrap(await this.#verbs.get(keyOf(key), options)));
@@ -157,17 +165,71 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Add a finite number to a key, and return the sum. A missing key counts as 0. No concurrent increment is lost. But
-   * while nodes cannot reach each other, two calls may return the same sum. If the call fails and its `definite` is
+   * Write a key only if it is unchanged since the read or write that gave the `context`. Without a context, write it
+   * only if it is absent. A null `value` deletes the key. Of several clients that race, at most one writes, and the
+   * others get the key's `current` values. The new value replaces all siblings, so the context must cover all of them.
+   *
+   * This is an atomic change: it needs a majority of the key's owners, and rejects with `quorum-unmet` or `unavailable`
+   * without one. If it fails and `definite` is false, it takes effect once or never.
+   *
+   * @example
+   * ```ts
+   * import { Cluster } from "../api/testing_mod.ts"; // @denamo/denamo/testing
+   * import { assertEquals } from "@std/assert";
+   *
+   * await using cluster = await Cluster.inProcess({ nodes: 3 });
+   * await using client = await cluster.connect();
+   * assertEquals((await client.compareAndSet("name:ann", "user 1")).isWritten, true);
+   * const second = await client.compareAndSet("name:ann", "user 2");
+   * assertEquals(second.isWritten || second.current.text(), "user 1");
+   * ```
+   */
+  async compareAndSet(
+    key: Bytes,
+    value: Bytes | null,
+    options: CompareAndSetOptions = {},
+  ): Promise<CompareAndSetResult> {
+    options = readOptions("compareAndSet", options);
+    if (value === null && (options.ttlMs ?? options.expiresAtMs ?? options.contentType) !== undefined) {
+      refuse("compareAndSet: a delete has no expiry and no content type");
+    }
+    return compared(await this.#verbs.change(keyOf(key), compareAndSetOf(value, options), options));
+  }
+
+  /**
+   * Like {@link Client.update}, but no concurrent change is lost, and no siblings arise. The call repeats a
+   * linearizable read, `change` and {@link Client.compareAndSet} until no other write comes in between. So `change`
+   * may run several times, but at most one of its results is written. It gets several values only if plain writes have
+   * left siblings, and its result replaces them all. If it returns undefined, `isWritten` is false.
+   *
+   * Rejects with `overloaded` if other clients win until the timeout. If the call fails and `definite` is false, the
+   * last result of `change` takes effect once or never.
+   */
+  async updateAtomically(
+    key: Bytes,
+    change: Merge,
+    options: UpdateAtomicallyOptions = {},
+  ): Promise<CompareAndSetResult> {
+    options = readOptions("updateAtomically", options);
+    if (typeof change !== "function") {
+      refuse(`updateAtomically needs a function that changes the value, not ${typeof change}`);
+    }
+    return compared(await this.#verbs.updateAtomically(keyOf(key), change, options));
+  }
+
+  /**
+   * Add a finite number to a key, and return the sum. A missing key counts as 0. This is an atomic change: it needs a
+   * majority of the key's owners, and calls that add 1 get unique numbers. If the call fails and its `definite` is
    * false, the amount may have been added: repeat the call only if adding it twice does no harm.
    */
-  async increment(key: Bytes, amount = 1, options: CallOptions = {}): Promise<number> {
+  async increment(key: Bytes, amount = 1, options: IncrementOptions = {}): Promise<number> {
     options = readOptions("increment", options);
     if (!Number.isFinite(amount)) {
       refuse(`increment needs a finite number, not ${typeof amount === "number" ? amount : typeof amount}`);
     }
     const bytes = toBytes(key);
-    const outcome = await this.#verbs.increment(storedKeyOf(bytes), toBytes(`${amount}`), options);
+    const change = { kind: "increment", amount: `${amount}`, isWhole: false, ttlMs: options.ttlMs } as const;
+    const outcome = await this.#verbs.change(storedKeyOf(bytes), change, options);
     if (!outcome.ok && outcome.code === "not-a-number") {
       const name = JSON.stringify(decodeUtf8(bytes));
       throw new DenamoError({
@@ -175,7 +237,32 @@ export class Client implements AsyncDisposable {
         message: `cannot add ${amount} to the key ${name}: ${outcome.message}`,
       });
     }
-    return Number(new GetResult(unwrap(outcome)).text());
+    return Number(decodeUtf8(unwrap(outcome).answer!));
+  }
+
+  /**
+   * Wait for a lock, and take it. The lock renews its lease until it is released. It lives in the key `name`: never
+   * write or delete that key. A lock is not reentrant, and waiters are served in no particular order.
+   *
+   * Rejects with `timeout` if the lock is still held after `timeoutMs`, and with `not-a-lock` if the key holds another
+   * value. If the cluster fails for 5 seconds, the call rejects with that failure.
+   *
+   * @example
+   * ```ts
+   * import { Cluster } from "../api/testing_mod.ts"; // @denamo/denamo/testing
+   * import { assertEquals } from "@std/assert";
+   *
+   * await using cluster = await Cluster.inProcess({ nodes: 3 });
+   * await using client = await cluster.connect();
+   * for (const expected of [1, 2]) {
+   *   await using lock = await client.lock("lock:report", { ttlMs: 10_000 });
+   *   assertEquals([lock.token, lock.signal.aborted], [expected, false]);
+   * }
+   * ```
+   */
+  async lock(name: Bytes, options: LockOptions = {}): Promise<Lock> {
+    options = readOptions("lock", options);
+    return await this.#locks.acquire(toBytes(name), options);
   }
 
   /**
@@ -232,8 +319,12 @@ export class Client implements AsyncDisposable {
     return unwrap(await this.#requests.admin(kind, body, options)).reply as Reply<OperatorProtocol, K>;
   }
 
-  /** Close all connections. Calls that are under way reject with code `closed`. */
+  /**
+   * Close all connections. Calls that are under way reject with code `closed`. The signals of the client's locks fire,
+   * and others can take these locks when their leases have ended.
+   */
   close(): Promise<void> {
+    this.#locks.close();
     this.#calls.close();
     this.#operator.close();
     return Promise.resolve();

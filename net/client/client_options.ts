@@ -59,6 +59,11 @@ export interface GetOptions extends CallOptions {
   readonly r?: number;
   /** Whether stand-ins for unreachable replicas count towards `r`. Default: the cluster's setting. */
   readonly sloppy?: boolean;
+  /**
+   * Whether the read is linearizable: it sees every atomic change that ended before, and no later such read sees an
+   * older value. It needs a majority of the key's owners, and cannot be combined with `r` or `sloppy`. Default false.
+   */
+  readonly linearizable?: boolean;
 }
 
 /** Options of `set`. */
@@ -101,6 +106,40 @@ export interface UpdateOptions extends Omit<SetOptions, "ttlMs" | "expiresAtMs" 
   readonly r?: number;
   /** The new value expires after this many milliseconds; null: never. Default: when the old value would expire. */
   readonly ttlMs?: number | null;
+}
+
+/** Options of `compareAndSet`. The result of a read may stand in their place, and gives its context. */
+export interface CompareAndSetOptions extends Omit<SetOptions, "w" | "sloppy"> {
+  /** The context of an earlier read or write. The key must be unchanged since then. Default: the key must be absent. */
+  readonly context?: Uint8Array | null;
+}
+
+/** Options of `updateAtomically`. `timeoutMs` applies to all attempts together. */
+export interface UpdateAtomicallyOptions extends CallOptions {
+  /** The new value expires after this many milliseconds; null: never. Default: when the old value would expire. */
+  readonly ttlMs?: number | null;
+}
+
+/** Options of `increment`. */
+export interface IncrementOptions extends CallOptions {
+  /** If the increment creates the key, the key expires after this many milliseconds. Default: never. */
+  readonly ttlMs?: number;
+}
+
+/** Options of `lock`. */
+export interface LockOptions extends CallOptions {
+  /**
+   * The length of the lease, in milliseconds, from 100 to a day. Default 15,000. If the holder dies, others wait this
+   * long. A lease of less than 10 seconds may not outlast the failure of a node.
+   */
+  readonly ttlMs?: number;
+  /**
+   * How many milliseconds to wait for the lock; 0 asks only once. Default: no limit. Each request to the cluster gets
+   * at least a second, so the call may take longer while nodes hang.
+   */
+  readonly timeoutMs?: number;
+  /** Ends the waiting, with code `aborted`. It has no effect once the lock is held. */
+  readonly signal?: AbortSignal;
 }
 
 /** Options of `keys`. */

@@ -18,6 +18,10 @@ export type ClientErrorCode =
   | "aborted"
   /** A value does not match its checksum (CRC-32C). */
   | "corrupt"
+  /** The key of a lock holds a value that is no lock. */
+  | "not-a-lock"
+  /** The reason of a lock's signal: the lock is released, lost, or may be lost. */
+  | "lock-lost"
   /** The client was closed. */
   | "closed";
 

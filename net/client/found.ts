@@ -64,6 +64,28 @@ export interface Written {
   readonly sloppy: boolean;
 }
 
+/** The result of a conditional write. */
+export type CompareAndSetResult =
+  | {
+    /** The value was written. */
+    readonly isWritten: true;
+    /** Pass this context to the next `compareAndSet` of the key. */
+    readonly context: Uint8Array;
+  }
+  | {
+    /** Nothing was written. */
+    readonly isWritten: false;
+    /** The values of the key, as a linearizable read shows them. */
+    readonly current: GetResult;
+  };
+
+export function compared(
+  outcome: Outcome<{ readonly ok: true; readonly isWritten: boolean; readonly got: GetSuccess }>,
+): CompareAndSetResult {
+  const { isWritten, got } = unwrap(outcome);
+  return isWritten ? { isWritten, context: got.context } : { isWritten, current: new GetResult(got) };
+}
+
 export function written(outcome: Outcome<PutSuccess>): Written {
   const { context, sloppy = false } = unwrap(outcome);
   return { context, sloppy };

@@ -47,11 +47,11 @@ export class NodeChooser {
   /**
    * Choose a node for a call, among the nodes that have not received this call yet. The criteria are, in this order:
    * the best health rank ({@link FITNESS}), room for more calls, ownership of the key, and the fewest calls in flight.
-   * Ties are broken by round robin.
+   * Ties are broken by round robin. An atomic change goes to the first of the owners, which is the lead of the key.
    */
   choose(pending: Pending): Link | null {
     const { open } = this.#links;
-    const { key } = pending.call;
+    const { key, kind } = pending.call;
     const owners = key === null ? undefined : this.#ownersOf?.(key);
     let best: Link | null = null;
     let least = Infinity;
@@ -62,15 +62,17 @@ export class NodeChooser {
       if (link.isRetired || pending.wasSentTo(link)) continue;
       const fitness = this.fitnessOf(link);
       if (fitness === FITNESS.refusing && pending.call.key !== null) continue;
-      const isStranger = owners !== undefined && !owners.includes(link.node.address);
-      const drawbacks = 4 * fitness + 2 * Number(link.isFull) + Number(isStranger);
+      const place = owners?.indexOf(link.node.address) ?? 0;
+      const distance = place < 0 ? LIMITS.replicas : kind === "change" ? place : 0;
+      const drawbacks = (2 * fitness + Number(link.isFull)) * (LIMITS.replicas + 1) + distance;
       const burden = drawbacks * LIMITS.requestsInFlight + link.inFlight;
       if (burden >= least) continue;
       best = link;
       least = burden;
       this.#chosen = at;
     }
-    if (best && owners && !owners.includes(best.node.address)) this.#links.missedOwners = owners;
+    const wanted = kind === "change" ? owners?.slice(0, 1) : owners;
+    if (best && wanted && !wanted.includes(best.node.address)) this.#links.missedOwners = wanted;
     return best;
   }
 

@@ -16,9 +16,10 @@ import type { Link } from "./link.ts";
  *
  * - `read`: another node may get the call, too.
  * - `write`: another node may get the call after the last attempt is over (`actors/dynamo/quorum/attempts.ts`).
- * - `once`: a change that no second node may get.
+ * - `change`: an atomic change. Another node may get it only after a failure that has certainly changed nothing.
+ * - `once`: an administrative command that no second node may get.
  */
-type CallKind = "read" | "write" | "once";
+type CallKind = "read" | "write" | "change" | "once";
 
 /** A request of the client: how it is sent, and how its answer is read. */
 export interface ClientCall<T extends { readonly ok: true }> {
@@ -84,6 +85,11 @@ export class Pending {
     readonly deadline: number,
     readonly done: OnOutcome<{ readonly ok: true }>,
   ) {}
+
+  /** Whether the call must not go to a second node while the first one may execute it. */
+  get isAtMostOnce(): boolean {
+    return this.call.kind === "change" || this.call.kind === "once";
+  }
 
   /** Whether the call was already sent to the node of `link`: its answer is outstanding, or was a failure. */
   wasSentTo(link: Link): boolean {

@@ -12,14 +12,18 @@ import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import {
   type Bytes,
   type CallOptions,
+  type CompareAndSetOptions,
   type ConnectOptions,
   type DeleteOptions,
   type GetOptions,
+  type IncrementOptions,
   type KeysOptions,
+  type LockOptions,
   type PutOptions,
   type RangeOptions,
   type SetOptions,
   toBytes,
+  type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
 import { DenamoError } from "./errors.ts";
@@ -90,7 +94,7 @@ const KNOWN = {
     ),
     protocolVersion: satisfying("a protocol version", hasMembers("major", "minor")),
   } satisfies Schemas<ConnectOptions>,
-  get: { ...CALL, r: number, sloppy: flag } satisfies Schemas<GetOptions>,
+  get: { ...CALL, r: number, sloppy: flag, linearizable: flag } satisfies Schemas<GetOptions>,
   set: SET,
   delete: { ...CALL, w: number, sloppy: flag, context, isImport: flag } satisfies Schemas<DeleteOptions>,
   put: { ...SET, context, isImport: flag } satisfies Schemas<PutOptions>,
@@ -105,7 +109,20 @@ const KNOWN = {
     prefix: bytes,
     limit: (value, path) => value === Infinity ? value : integer(0)(value, path),
   } satisfies Schemas<RangeOptions>,
-  increment: CALL,
+  compareAndSet: {
+    ...CALL,
+    ttlMs: number,
+    expiresAtMs: number,
+    contentType: text,
+    context,
+  } satisfies Schemas<CompareAndSetOptions>,
+  updateAtomically: { ...CALL, ttlMs: nullable(number) } satisfies Schemas<UpdateAtomicallyOptions>,
+  increment: { ...CALL, ttlMs: number } satisfies Schemas<IncrementOptions>,
+  lock: {
+    ...CALL,
+    ttlMs: integer(100, 24 * 3_600_000),
+    timeoutMs: satisfying("a number of at least 0", (value) => typeof value === "number" && value >= 0),
+  } satisfies Schemas<LockOptions>,
   ping: CALL,
   admin: CALL,
 };
@@ -128,9 +145,12 @@ export function readOptions<T extends object>(verb: keyof typeof KNOWN, options:
 }
 
 /** Returns why one of these options would be ignored because of the others; null if none would. */
-function findConflict(options: SetOptions & ConnectOptions): string | null {
+function findConflict(options: SetOptions & GetOptions & ConnectOptions): string | null {
   const { ttlMs, expiresAtMs, user, password, authority, secrets = [] } = options;
   if (ttlMs !== undefined && expiresAtMs !== undefined) return "give ttlMs or expiresAtMs, not both";
+  if (options.linearizable && (options.r ?? options.sloppy) !== undefined) {
+    return "a linearizable read asks a majority of the owners, so it takes neither r nor sloppy";
+  }
   if (user !== undefined) return secrets.length > 0 ? "give secrets or a user, not both" : null;
   return (password ?? authority) === undefined ? null : "password and authority need a user";
 }

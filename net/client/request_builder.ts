@@ -35,7 +35,17 @@ import {
 } from "../../actors/kv/validate.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
+import {
+  CHANGE,
+  type ChangeAnswer,
+  CHANGED,
+  type ClientChange,
+  DONE,
+  FAILED,
+  GET,
+  GOT,
+  PUT,
+} from "../wire/messages/key_messages.ts";
 
 export interface WriteOptions extends PutOptions {
   /** Overwrite all acknowledged values of the key, without reading them first. Cannot be combined with `context`. */
@@ -53,8 +63,8 @@ export class RequestBuilder {
   get(key: Uint8Array, options: GetOptions, done: OnOutcome<GetSuccess>): void {
     const failure = validateKey(key) ?? validateCount("r", options.r, LIMITS.replicas);
     if (failure) return done(failure);
-    const { r = 0, sloppy } = options;
-    const body = { key, r, ...(sloppy !== undefined && { sloppy }) };
+    const { r = 0, sloppy, linearizable } = options;
+    const body = { key, r, sloppy, isLinearizable: linearizable };
     return this.#submit(this.calls, options, done, {
       kind: "read",
       key,
@@ -67,9 +77,8 @@ export class RequestBuilder {
   bodyOf(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): PutBody | ClientFailure {
     const { context, w = 0, sloppy, ttlMs, expiresAtMs, replace, contentType, isImport } = options;
     const failure = validateKey(key) ?? validateValue(value) ??
-      validateCount("w", options.w, LIMITS.replicas) ?? validateCount("ttlMs", ttlMs, LIMITS.ttlMs) ??
-      validateCount("expiresAtMs", expiresAtMs, Number.MAX_SAFE_INTEGER - 1) ??
-      validateContentType(contentType);
+      validateCount("w", options.w, LIMITS.replicas) ??
+      validateAttributes(ttlMs, expiresAtMs, contentType);
     if (failure) return failure;
     return {
       key,
@@ -109,13 +118,15 @@ export class RequestBuilder {
     });
   }
 
-  increment(body: PutBody | ClientFailure, options: CallOptions): Promise<Outcome<GetSuccess>> {
-    if ("code" in body) return Promise.resolve(body);
+  /** Send an atomic change. Only the kind `read` may reach several nodes. */
+  change(key: Uint8Array, change: ClientChange, options: CallOptions): Promise<Outcome<ChangeAnswer>> {
+    const failure = validateKey(key) ?? validateChange(change);
+    if (failure) return Promise.resolve(failure);
     return this.#ask(this.calls, options, {
-      kind: "once",
-      key: body.key,
-      send: (channel, header) => channel.send(PUT, withTrace(header, options), { ...body, adds: true }),
-      read: readGot,
+      kind: change.kind === "read" ? "read" : "change",
+      key,
+      send: (channel, header) => channel.send(CHANGE, withTrace(header, options), { key, change }),
+      read: readChanged,
     });
   }
 
@@ -184,6 +195,18 @@ export function timeoutOf({ timeoutMs }: CallOptions): number {
   return Math.min(timeoutMs ?? LIMITS.defaultDeadlineMs, LIMITS.deadlineMs);
 }
 
+function validateAttributes(ttlMs?: number, expiresMs?: number, contentType?: string): ClientFailure | null {
+  return validateCount("ttlMs", ttlMs, LIMITS.ttlMs) ??
+    validateCount("expiresAtMs", expiresMs, Number.MAX_SAFE_INTEGER - 1) ?? validateContentType(contentType);
+}
+
+function validateChange(change: ClientChange): ClientFailure | null {
+  if (change.kind === "read") return null;
+  if (change.kind === "increment") return validateAttributes(change.ttlMs);
+  return validateValue(change.value) ??
+    validateAttributes(change.ttlMs, change.expiresMs, change.contentType);
+}
+
 function validateTrace(trace: string | undefined): ClientFailure | null {
   if (trace === undefined || parseTraceparent(trace) !== null) return null;
   return definitely("bad-request", `trace: ${trace} is no W3C traceparent`);
@@ -197,6 +220,12 @@ function readGot(frame: Frame): GetSuccess | ClientFailure {
   if (frame.message === FAILED.number) return readMessage(FAILED, frame);
   const got = readMessage(GOT, frame);
   return isIntact(got) ? got : CORRUPT;
+}
+
+function readChanged(frame: Frame): ChangeAnswer | ClientFailure {
+  if (frame.message === FAILED.number) return readMessage(FAILED, frame);
+  const changed = readMessage(CHANGED, frame);
+  return isIntact(changed.got) ? changed : CORRUPT; // only a change that has written nothing shows values
 }
 
 const CORRUPT = definitely("corrupt", "a value does not match its CRC-32C");

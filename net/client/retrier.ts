@@ -20,14 +20,18 @@ import { GetResult } from "./found.ts";
 import {
   type Bytes,
   type CallOptions,
+  type CompareAndSetOptions,
   type GetOptions,
   toBytes,
+  type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
 import { type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { KeyQueue, type Turn, type TurnKind } from "../../storage/util/key_queue.ts";
+import type { ChangeAnswer, ClientChange } from "../wire/messages/key_messages.ts";
+import { waitFor } from "./wait_for.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 
 /** A function that merges the current values of a key into one new value; see `Client.update`. */
@@ -42,6 +46,7 @@ const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-chang
 const PASSING_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "too-many-siblings"]);
 /** A listing is also retried after `quorum-unmet` and `unavailable`, so that it survives the restart of a node. */
 const PASSING_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "quorum-unmet", "unavailable"]);
+const CONTENDED = definitely("overloaded", "other clients kept changing the key; try again");
 const RETRY_BACKOFF = { minMs: 10, maxMs: 500 };
 
 export class Retrier {
@@ -93,14 +98,44 @@ export class Retrier {
     });
   }
 
-  /** Add a number to a key's value. The call is retried only if the failed attempt has certainly changed nothing. */
-  increment(key: Uint8Array, amount: Uint8Array, options: CallOptions): Promise<Outcome<GetSuccess>> {
-    const body = this.requests.bodyOf(key, amount, {});
+  /**
+   * Make an atomic change. It is retried only if the failed attempt has certainly changed nothing. Increments do not
+   * wait for each other, so the lead can make many of them in one batch.
+   */
+  change(key: Uint8Array, change: ClientChange, options: CallOptions): Promise<Outcome<ChangeAnswer>> {
     const passing = new Set(PASSING);
-    return this.#inTurn(key, "write", options, passing, (deadline) => async () => {
-      const outcome = await this.requests.increment(body, this.#until(deadline, options));
+    const kind = change.kind === "increment" ? "add" : "write";
+    return this.#inTurn(key, kind, options, passing, (deadline) => async () => {
+      const outcome = await this.requests.change(key, change, this.#until(deadline, options));
       if (!outcome.ok && !outcome.definite) passing.clear();
       return outcome;
+    });
+  }
+
+  /**
+   * Repeat a linearizable read, `merge` and a compare-and-set, until no other write comes in between.
+   *
+   * A compare-and-set that is in doubt ends the call. A read cannot settle it: the expected value may be the work of
+   * another client, and another value may be built on ours. Beginning again could then apply `merge` twice.
+   */
+  updateAtomically(
+    key: Uint8Array,
+    merge: Merge,
+    { ttlMs, ...options }: UpdateAtomicallyOptions,
+  ): Promise<Outcome<Pick<ChangeAnswer, "ok" | "isWritten" | "got">>> {
+    const passing = new Set(PASSING);
+    return this.#inTurn(key, "write", options, passing, (deadline) => async () => {
+      const read = await this.#read(key, { ...options, linearizable: true }, deadline);
+      if (!read.ok) return read;
+      const found = new GetResult(read);
+      const merged = merge(found.values, found);
+      refusePromise(merged);
+      if (merged === undefined) return { ok: true, isWritten: false, got: read };
+      const kept = merged === null ? {} : { ...chooseExpiry(found, ttlMs), ...chooseContentType(found) };
+      const change = compareAndSetOf(merged, { ...kept, context: read.context });
+      const outcome = await this.requests.change(key, change, this.#until(deadline, options));
+      if (!outcome.ok && !outcome.definite) passing.clear();
+      return outcome.ok && !outcome.isWritten ? CONTENDED : outcome;
     });
   }
 
@@ -175,7 +210,7 @@ export class Retrier {
     if (failure) return failure;
     const deadline = this.environment.clock.now() + timeoutOf(options);
     let turn!: Turn<() => void>;
-    const end = await this.#wait(deadline, options, (begin) => {
+    const end = await waitFor(this.environment.clock, deadline, options.signal, (begin) => {
       turn = this.#turns.join(key, kind, begin);
       return turn.state === "running" ? null : () => this.#turns.leave(turn);
     });
@@ -206,35 +241,23 @@ export class Retrier {
         neededMs = Math.max(neededMs, this.environment.clock.now() - beganAt);
       }
       if (againAt + neededMs >= deadline) return outcome;
-      if (await this.#wait(againAt, options) === "aborted") return { ...ABORTED, definite: outcome.definite };
+      const end = await waitFor(this.environment.clock, againAt, options.signal);
+      if (end === "aborted") return { ...ABORTED, definite: outcome.definite };
     }
   }
+}
 
-  /**
-   * Wait for an event. Resolves to `done` when the event happens, to `late` at the time `until`, and to `aborted` if
-   * the caller aborts. `start` must register a callback for the event, and return a function that unregisters it.
-   * If `start` returns null instead, the result is `done` at once.
-   */
-  #wait(
-    until: number,
-    { signal }: CallOptions,
-    start: (done: () => void) => (() => void) | null = () => () => {},
-  ): Promise<"done" | "late" | "aborted"> {
-    return new Promise((resolve) => {
-      if (signal?.aborted) return resolve("aborted");
-      const end = (how: "done" | "late" | "aborted") => {
-        timer.cancel();
-        signal?.removeEventListener("abort", onAbort);
-        if (how !== "done") withdraw?.();
-        resolve(how);
-      };
-      const onAbort = () => end("aborted");
-      const withdraw = start(() => end("done"));
-      if (withdraw === null) return resolve("done");
-      const timer = this.environment.clock.after(until - this.environment.clock.now(), () => end("late"));
-      signal?.addEventListener("abort", onAbort);
-    });
-  }
+/** Returns the change that writes `value` if the key holds what `context` has seen. A null `value` deletes the key. */
+export function compareAndSetOf(value: Bytes | null, options: CompareAndSetOptions): ClientChange {
+  const { context, ttlMs, expiresAtMs, contentType } = options;
+  return {
+    kind: "compareAndSet",
+    value: value === null ? null : toBytes(value),
+    context: context ?? new Uint8Array(0),
+    ttlMs,
+    expiresMs: expiresAtMs,
+    contentType,
+  };
 }
 
 /** Throw if `merge` has returned a promise. Also catch its rejection, which would otherwise end the process. */

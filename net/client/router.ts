@@ -5,6 +5,7 @@
  * - A node counts as unresponsive (`silent`) if it answers neither its calls nor a ping. Its calls are resent to
  *   another node. A write is resent only after its lease, and then only the new node's answer counts
  *   (`actors/dynamo/quorum/attempts.ts`).
+ * - An atomic change is never resent while it is in doubt, because it could take effect twice.
  * - A slow read is hedged: it is also sent to a second node, within a budget. Writes are never hedged.
  * - If a node answers that it cannot serve a call, the cause may be a network partition that isolates only this node.
  *   So the client asks a second node before the call fails.
@@ -30,11 +31,11 @@ import { adminCall, type ClientCall, Pending, type Retries } from "./pending.ts"
 import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { driftMs } from "../wire/frames/sent_at.ts";
-import { DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
+import { CHANGED, DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
 import { isAnswer, isDefinite, isOverdue } from "./giving_up.ts";
 
 /** The types of the messages that answer reads and writes. Only these answers count for a connection's flow control. */
-const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
+const COUNTED: ReadonlySet<number> = new Set([GOT.number, CHANGED.number, DONE.number, FAILED.number]);
 
 /** How often the client fetches the ring again, to learn which members own which partitions now. */
 const RING_MS = 30_000;
@@ -82,6 +83,10 @@ export class Router {
     } else {
       const pending = new Pending(++this.#last, call, deadline, done as Pending["done"]);
       this.#pending.set(pending.number, pending);
+      // In a small cluster the client needs the ring only to find the leads of its atomic changes.
+      if (this.#askForRingAt === Infinity && call.kind === "change" && this.#links.knowsOthers) {
+        this.onMembers();
+      }
       if (this.#beat === null) this.#startBeat();
       this.#place(pending);
       return pending;
@@ -252,7 +257,8 @@ export class Router {
     }
     pending.refusals = [...pending.refusals, { link, failure, afterMs }];
     const failures = pending.refusals.map(({ failure }) => failure);
-    if (pending.call.kind === "once" || isAnswer(failures)) return this.#fail(pending, failure);
+    const isLast = pending.call.kind === "once" || pending.isAtMostOnce && pending.inDoubt;
+    if (isLast || isAnswer(failures)) return this.#fail(pending, failure);
     if (!this.#isHopeful(pending)) this.#place(pending);
   }
 
@@ -271,7 +277,7 @@ export class Router {
       if (!pending.release(link)) continue;
       pending.inDoubt = true;
       const failure = definitely("lost", `the connection to ${link.address} broke: ${link.channel.closed}`);
-      if (pending.call.kind === "once") this.#fail(pending, failure);
+      if (pending.isAtMostOnce) this.#fail(pending, failure);
       else if (!this.#isHopeful(pending)) this.#stranded.add(pending);
     }
     this.onChange();
@@ -335,7 +341,7 @@ export class Router {
     if (isOverdue(deadline, isSent, now)) return this.#giveUp(pending, now);
     if (this.#isLeased(pending)) return;
     if (failure !== null) return this.#end(pending, failure);
-    if (!isSent || call.kind === "once") return;
+    if (!isSent || pending.isAtMostOnce) return;
     const isSilent = !this.#isHopeful(pending);
     const isSlow = call.kind === "read" && awaited.length === 1 && now - pending.sentAt > this.#hedges.slowMs;
     if (!isSilent && !isSlow) return;

@@ -9,20 +9,25 @@ import type { Channel } from "../wire/channel.ts";
 import { writeOutcome } from "../wire/wire_codec.ts";
 import type { Connections } from "./connections.ts";
 import { type Frame, WireError } from "../wire/frames/frame.ts";
+import type { FrameWriter } from "../wire/frames/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { askForClient } from "./operator_requests.ts";
 import type { Requester } from "../../actors/kv/kv.ts";
-import { readMessage } from "../wire/messages/message.ts";
-import { GET, PUT } from "../wire/messages/key_messages.ts";
+import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
+import type { AtomicOutcome } from "../../actors/dynamo/atomic/lead.ts";
+import { readMessage, writeMessage } from "../wire/messages/message.ts";
+import { CHANGE, CHANGED, GET, PUT } from "../wire/messages/key_messages.ts";
 import { InFlight, Window } from "../wire/window.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /** While backpressure keeps the node from reading a client's requests, it sends a pong this often as a sign of life. */
 const ALIVE_MS = 50;
 
-/** A read or write of a client that has no answer yet. */
-class SessionRequest implements Requester<GetOutcome | PutOutcome> {
+type KeyOutcome = GetOutcome | PutOutcome | AtomicOutcome;
+
+/** A read, write or atomic change of a client that has no answer yet. */
+class SessionRequest implements Requester<KeyOutcome> {
   /** The number that the client has given the request. */
   readonly number: number;
   readonly deadline: number;
@@ -39,7 +44,7 @@ class SessionRequest implements Requester<GetOutcome | PutOutcome> {
     return this.session.channel.remote;
   }
 
-  answer(outcome: GetOutcome | PutOutcome): void {
+  answer(outcome: KeyOutcome): void {
     this.session.answer(this, outcome);
   }
 }
@@ -50,7 +55,7 @@ export class ClientSession {
   readonly #inFlight = new InFlight();
   readonly #window = new Window();
   /** Maps each recent write's request number to its timeout. A frame that repeats both values is a duplicate. */
-  readonly #puts = new Recent<number, number>(LIMITS.requestsPerConnection);
+  readonly #writes = new Recent<number, number>(LIMITS.requestsPerConnection);
   #wake: (() => void) | null = null;
 
   constructor(
@@ -71,6 +76,8 @@ export class ClientSession {
         return this.#onGet(frame);
       case PUT.number:
         return this.#onPut(frame);
+      case CHANGE.number:
+        return this.#onChange(frame);
       case ADMIN.number:
         return this.#onAdmin(frame);
       case PING.number:
@@ -91,7 +98,7 @@ export class ClientSession {
     this.#wake?.();
   }
 
-  answer({ number, sizeBytes }: SessionRequest, outcome: GetOutcome | PutOutcome): void {
+  answer({ number, sizeBytes }: SessionRequest, outcome: KeyOutcome): void {
     this.#inFlight.end(sizeBytes, bytesOf(outcome));
     this.#reply(number, outcome);
     this.#wake?.();
@@ -128,14 +135,32 @@ export class ClientSession {
   }
 
   #onPut(frame: Frame): void {
-    const { number, remainingMs } = frame;
     const body = readMessage(PUT, frame);
     const { key, value, context } = body;
-    // The same frame has arrived before. Ignore it, because this write is already under way or answered.
-    if (this.#puts.get(number) === remainingMs) return;
-    this.#puts.set(number, remainingMs);
+    if (this.#isRepeated(frame)) return;
     const sizeBytes = key.length + (value?.length ?? 0) + (context?.length ?? 0);
     this.owner.kv.put(this.user, key, value, body, this.#begin(frame, sizeBytes));
+  }
+
+  #onChange(frame: Frame): void {
+    const { key, change } = readMessage(CHANGE, frame);
+    if (this.#isRepeated(frame)) return;
+    const heldBytes = change.kind === "compareAndSet"
+      ? (change.value?.length ?? 0) + change.context.length
+      : 0;
+    const request = this.#begin(frame, key.length + heldBytes);
+    // The decoder leaves absent fields out, although its type allows them to be undefined.
+    this.owner.kv.change(this.user, key, change as AtomicChange, request).then((outcome) =>
+      request.answer(outcome)
+    )
+      .catch(this.context.crash);
+  }
+
+  /** Whether the same frame has arrived before. Its write is then already under way or answered. */
+  #isRepeated({ number, remainingMs }: Frame): boolean {
+    if (this.#writes.get(number) === remainingMs) return true;
+    this.#writes.set(number, remainingMs);
+    return false;
   }
 
   #begin(frame: Frame, sizeBytes: number): SessionRequest {
@@ -143,14 +168,14 @@ export class ClientSession {
     return new SessionRequest(this, frame, sizeBytes);
   }
 
-  #reply(number: number, outcome: GetOutcome | PutOutcome): void {
+  #reply(number: number, outcome: KeyOutcome): void {
     const { writer } = this.channel;
     if (this.channel.closed !== null) return;
-    const reads = outcome.ok && "values" in outcome;
+    const reads = outcome.ok && "values" in outcome && !("isWritten" in outcome && outcome.isWritten);
     if (reads && this.channel.queuedBytes > LIMITS.clientOutputMaxBytes) {
       outcome = definitely("overloaded", "this client does not read its answers");
     }
-    if (!writeOutcome(writer, { ticket: number, outcome })) {
+    if (!writeAnswer(writer, number, outcome)) {
       const message = `the values do not fit a message of ${LIMITS.messageBytes} bytes`;
       writeOutcome(writer, { ticket: number, outcome: definitely("too-large", message) });
     }
@@ -188,7 +213,14 @@ export class ClientSession {
   }
 }
 
-function bytesOf(outcome: GetOutcome | PutOutcome): number {
+/** Writes the message for an outcome. Returns false if the message is too large. */
+function writeAnswer(writer: FrameWriter, number: number, outcome: KeyOutcome): boolean {
+  if (!outcome.ok || !("isWritten" in outcome)) return writeOutcome(writer, { ticket: number, outcome });
+  const { ok, isWritten, nowMs, answer } = outcome;
+  return writeMessage(writer, CHANGED, { number }, { ok, isWritten, nowMs, answer, got: outcome });
+}
+
+function bytesOf(outcome: KeyOutcome): number {
   if (!outcome.ok || !("values" in outcome)) return 0;
   let sizeBytes = 0;
   for (const { value } of outcome.values) sizeBytes += value.length;

@@ -25,11 +25,11 @@ export function checkPeerMessage({ to: { actor }, kind, body }: Envelope, partit
 
 const MISPLACED = "a key is not valid, or does not belong to the partition";
 
-function faultOfPut({ forwarded, key, value, crc32c, adds }: PutRequest): string | null {
+function faultOfPut({ forwarded, key, value, crc32c }: PutRequest): string | null {
   // The coordinator verifies the checksum only of forwarded writes, so every write from a peer must have that mark.
   if (!forwarded) return "a write is not marked as forwarded";
   if (!isKey(key)) return "a key is empty or too long";
-  return value === null && (adds || crc32c !== 0) ? "a delete is an increment or has a checksum" : null;
+  return value === null && crc32c !== 0 ? "a delete has a checksum" : null;
 }
 
 function isKey({ length }: Uint8Array): boolean {

@@ -35,15 +35,14 @@ Deno.test("a request from a peer is refused if its key does not belong to the pa
   assertEquals(isValid("keep", { key: empty, partition: partitionOf(empty, PARTITIONS) }), false);
 });
 
-Deno.test("a put from a peer is refused if it is not marked as forwarded, if its key is too long, or if it is a delete with a checksum or the flag `adds`", () => {
+Deno.test("a put from a peer is refused if it is not marked as forwarded, if its key is too long, or if it is a delete with a checksum", () => {
   const put = (changes: object) =>
     isValid("put", { forwarded: true, key, value: key, crc32c: 7, ...changes });
   const sized = (extra: number) => [{ key: new Uint8Array(LIMITS.storedKeyBytes + extra) }];
-  const valid = [{ adds: true }, { value: null, crc32c: 0 }, ...sized(0)];
+  const valid = [{}, { value: null, crc32c: 0 }, ...sized(0)];
   const invalid = [
     { forwarded: false },
     { value: null },
-    { value: null, crc32c: 0, adds: true },
     ...sized(1),
   ];
   assertEquals([valid.filter((one) => !put(one)), invalid.filter(put)], [[], []]);

@@ -10,8 +10,8 @@ import { equalBytes } from "./bytes.ts";
 import { murmur3 } from "./murmur3.ts";
 import { NumberMap } from "./number_map.ts";
 
-/** Reads of a key may run at the same time. A write runs alone. */
-export type TurnKind = "read" | "write";
+/** Reads of a key may run at the same time, and so may additions, because they commute. A write runs alone. */
+export type TurnKind = "read" | "add" | "write";
 
 /** A place in the queue of one key. */
 export interface Turn<T> {
@@ -117,5 +117,5 @@ export class KeyQueue<T> {
 }
 
 function mayRun<T>(kind: TurnKind, before: LinkedTurn<T> | null): boolean {
-  return before === null || kind === "read" && before.kind === "read" && before.state === "running";
+  return before === null || kind !== "write" && before.kind === kind && before.state === "running";
 }

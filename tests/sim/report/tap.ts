@@ -33,7 +33,7 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../../../net/wire/messages/replicas.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
+import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
 
 /** The fate of a message on its way. */
 export type MessageFate =
@@ -134,6 +134,8 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
     answers: "request",
   })),
   reading(DONE, () => ({ answers: "request" })),
+  reading(CHANGE, ({ key, change }) => ({ key: decodeUtf8(key), text: change.kind, asks: "request" })),
+  reading(CHANGED, ({ isWritten }) => ({ text: isWritten ? "written" : "not written", answers: "request" })),
   reading(FAILED, ({ code, definite, answered, needed }) => ({
     text: `${code}${answered === undefined ? "" : ` (${answered} of ${needed})`}${
       definite ? "" : ", in doubt"

@@ -1,0 +1,307 @@
+/**
+ * Locks, as a recipe on compare-and-set. The nodes know nothing of them.
+ *
+ * The problem: a holder may die, so a lock must end by itself. But a holder that is only paused wakes up later, and
+ * still believes that it holds the lock.
+ *
+ * The naive attempt: create a key with a time to live, and delete it afterwards. Nothing then tells the old holder from
+ * the new one, because the key forgets its past when it expires.
+ *
+ * The idea: the key stays for ever (`lock_value.ts`). Each new holder raises its token by one, so that a resource can
+ * refuse an earlier holder (the sequencers of Chubby: Burrows, OSDI 2006, section 2.4). The value names the end of the
+ * lease in the cluster's time, so the wall clocks of clients do not matter. The holder measures its lease on its own
+ * monotonic clock, from before it sent the request. So its signal fires before another client may take the lock.
+ *
+ * Each call of `lock` has a random holder id. If a write is in doubt, the next read shows whether the value has that id.
+ */
+
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import type { Clock, Timer } from "../../storage/env/environment.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
+import { decodeUtf8, toHex } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { ClientChange } from "../wire/messages/key_messages.ts";
+import type { CallOptions, LockOptions } from "./client_options.ts";
+import { type ClientErrorCode, type ClientFailure, DenamoError, type Outcome } from "./errors.ts";
+import { decodeLock, encodeLock, type LockValue } from "./lock_value.ts";
+import type { RequestBuilder } from "./request_builder.ts";
+import { compareAndSetOf } from "./retrier.ts";
+import { waitFor } from "./wait_for.ts";
+
+/** A lock that this client has taken; see `Client.lock`. Write `await using`, or call `release`. */
+export interface Lock extends AsyncDisposable {
+  /**
+   * The fencing token: a whole number from 1 on, higher than that of every earlier holder. Send it with each request to
+   * the guarded resource, which must refuse a token lower than the highest that it has seen.
+   */
+  readonly token: number;
+  /**
+   * Fires when the lock is lost, may be lost, or is released. Its reason is a `DenamoError` with the code `lock-lost`,
+   * or `closed`. A process may pause right after it has checked the signal; only the token protects against that.
+   */
+  readonly signal: AbortSignal;
+  /** Give the lock up. Never rejects: if the cluster cannot be reached, the lock ends with its lease. */
+  release(): Promise<void>;
+}
+
+const DEFAULT_TTL_MS = 15_000;
+/** The holder renews the lease after this share of it. */
+const RENEW_SHARE = 1 / 3;
+/** The holder relies on this share of the lease. The rest allows for nodes that disagree about the cluster's time. */
+const TRUSTED_SHARE = 0.9;
+/** The least time for one request, however little time the lease or the caller has left. */
+const REQUEST_MIN_MS = 1_000;
+/** The pause before a waiter reads again, and after a failed request. */
+const BACKOFF = { minMs: 10, maxMs: 250 };
+/** A later request may succeed after these failures, because nodes come back or another one leads. */
+const PASSING: ReadonlySet<ClientErrorCode> = new Set([
+  ...["overloaded", "ring-changing", "timeout", "quorum-unmet"] as const,
+  ...["unavailable", "stopping", "lost", "connect"] as const,
+]);
+const CLOSED = definitely("closed", "the client was closed");
+const NO_TIME = definitely("unavailable", "the nodes do not know the cluster's time yet");
+
+/** The locks that one client holds or waits for. */
+export class Locks {
+  readonly #claims = new Set<LockClaim>();
+
+  constructor(readonly requests: RequestBuilder) {}
+
+  /** @throws {DenamoError} */
+  async acquire(name: Uint8Array, options: LockOptions): Promise<Lock> {
+    const claim = new LockClaim(this.requests, name, options, () => this.#claims.delete(claim));
+    this.#claims.add(claim);
+    const failure = await claim.acquire();
+    if (failure !== null) throw new DenamoError(failure);
+    return {
+      token: claim.token,
+      get signal() {
+        return claim.checkedSignal();
+      },
+      release: () => claim.release(),
+      [Symbol.asyncDispose]: () => claim.release(),
+    };
+  }
+
+  close(): void {
+    for (const claim of this.#claims) claim.end(CLOSED);
+  }
+}
+
+/** The key of a lock, as an answer has shown it. */
+interface SeenLock extends LockValue {
+  readonly ok: true;
+  readonly context: Uint8Array;
+  /** Whether the request that got this answer has written the value. */
+  readonly isWritten: boolean;
+  /** The cluster's time when the key was read; null if the lead did not know it. */
+  readonly nowMs: number | null;
+}
+
+/** One call of `Client.lock`, from the waiting to the release. */
+class LockClaim {
+  token = 0;
+  readonly #clock: Clock;
+  readonly #holder: string;
+  readonly #ttlMs: number;
+  readonly #ended = new AbortController();
+  /** Why the claim has ended; null until then. */
+  #reason: ClientFailure | null = null;
+  /** The latest answer. Null if the next step must read, for example because a write is in doubt. */
+  #seen: SeenLock | null = null;
+  /** The cluster's time minus the monotonic clock, or a little more; null until an answer has named the time. */
+  #offsetMs: number | null = null;
+  /** The holder relies on the lock until this time on the monotonic clock. */
+  #trustedUntil = Infinity;
+  #expiry: Timer | null = null;
+  /** Whether a write of this claim may have taken effect. */
+  #mayHaveWritten = false;
+  #released: Promise<void> | null = null;
+
+  constructor(
+    readonly requests: RequestBuilder,
+    readonly name: Uint8Array,
+    readonly options: LockOptions,
+    readonly onEnd: () => void,
+  ) {
+    const { clock, random } = requests.environment;
+    this.#clock = clock;
+    this.#holder = toHex(random.bytes(16));
+    this.#ttlMs = options.ttlMs ?? DEFAULT_TTL_MS;
+  }
+
+  /** Waits for the lock, takes it, and begins to renew it. Returns the failure if it gives up. */
+  async acquire(): Promise<ClientFailure | null> {
+    const { signal } = this.options;
+    const onAbort = () => this.end(definitely("aborted", "the caller gave up"));
+    if (signal?.aborted) onAbort();
+    signal?.addEventListener("abort", onAbort);
+    const failure = await this.#wait();
+    signal?.removeEventListener("abort", onAbort);
+    if (failure === null) {
+      void this.#renew();
+      return null;
+    }
+    this.end(failure);
+    if (this.#mayHaveWritten) void this.release(); // or others would wait for a lease that nobody uses
+    return { ...failure, definite: !this.#mayHaveWritten };
+  }
+
+  async #wait(): Promise<ClientFailure | null> {
+    const { timeoutMs = Infinity, trace } = this.options;
+    const { signal } = this.#ended;
+    const deadline = this.#clock.now() + timeoutMs;
+    let servedAt = this.#clock.now();
+    for (let tries = 0;; tries++) {
+      const call = {
+        signal,
+        timeoutMs: requestMs(deadline - this.#clock.now()),
+        ...(trace !== undefined && { trace }),
+      };
+      const isTaken = await this.#take(call);
+      if (this.#reason !== null) return this.#reason;
+      if (isTaken === true) return null;
+      const now = this.#clock.now();
+      if (isTaken === false) servedAt = now;
+      else if (!PASSING.has(isTaken.code) || now - servedAt >= LIMITS.defaultDeadlineMs) return isTaken;
+      if (now >= deadline) {
+        return isTaken || definitely("timeout", `${this.#title} is held by another caller`);
+      }
+      await this.#pause(tries, deadline, signal);
+    }
+  }
+
+  /** Reads the lock, and takes it if it is free. Returns false if another caller holds it. */
+  async #take(call: CallOptions): Promise<boolean | ClientFailure> {
+    const seen = await this.#ask({ kind: "read" }, call);
+    if (!seen.ok) return seen;
+    if (seen.nowMs === null) return NO_TIME;
+    // If the value names this holder, an earlier write that was in doubt has taken effect.
+    const isOwn = seen.holder === this.#holder;
+    if (!isOwn && seen.holder !== null && seen.nowMs < seen.endsMs) return false;
+    this.token = isOwn ? seen.token : seen.token + 1;
+    const sentAt = this.#clock.now();
+    const after = await this.#writeLease(seen, sentAt, call);
+    if (!after.ok) return after;
+    if (!after.isWritten) return false;
+    return this.#trust(sentAt) || definitely("timeout", `taking ${this.#title} took longer than its lease`);
+  }
+
+  /** Renews the lease until the claim ends. */
+  async #renew(): Promise<void> {
+    const { signal } = this.#ended;
+    const call = { signal, timeoutMs: requestMs(this.#ttlMs / 6) };
+    for (let tries = 0; !signal.aborted;) {
+      const dueAt = this.#trustedUntil - (TRUSTED_SHARE - RENEW_SHARE) * this.#ttlMs;
+      await (tries === 0 ? waitFor(this.#clock, dueAt, signal) : this.#pause(tries, Infinity, signal));
+      if (this.checkedSignal().aborted) return;
+      const seen = this.#seen ?? await this.#ask({ kind: "read" }, call);
+      const sentAt = this.#clock.now();
+      const after = seen.ok && seen.holder === this.#holder
+        ? await this.#writeLease(seen, sentAt, call)
+        : seen;
+      if (after.ok ? after.holder !== this.#holder : after.code === "not-a-lock") {
+        this.#lose("was taken or overwritten by another client");
+      }
+      // A renewal that comes too late does not help: the signal has to fire for the gap.
+      tries = after.ok && after.isWritten && !this.checkedSignal().aborted && this.#trust(sentAt)
+        ? 0
+        : tries + 1;
+    }
+  }
+
+  /** Relies on a lease that was sent at `sentAt`. Returns false if that lease is over already. */
+  #trust(sentAt: number): boolean {
+    const until = sentAt + TRUSTED_SHARE * this.#ttlMs;
+    const leftMs = until - this.#clock.now();
+    if (leftMs <= 0 || this.#ended.signal.aborted) return false;
+    this.#trustedUntil = until;
+    this.#expiry?.cancel();
+    this.#expiry = this.#clock.after(leftMs, () => this.#lose("was not renewed in time"));
+    return true;
+  }
+
+  /** Returns the signal. After a pause of the process, the holder may ask for it before the timer has fired. */
+  checkedSignal(): AbortSignal {
+    if (this.#clock.now() >= this.#trustedUntil) this.#lose("was not renewed in time");
+    return this.#ended.signal;
+  }
+
+  release(): Promise<void> {
+    this.#lose("was released");
+    return this.#released ??= this.#free();
+  }
+
+  /** Marks the lock as free, if its value still names this holder. */
+  async #free(): Promise<void> {
+    const deadline = this.#clock.now() + LIMITS.defaultDeadlineMs;
+    for (let tries = 0; this.#clock.now() < deadline; tries++) {
+      const call = { timeoutMs: requestMs((deadline - this.#clock.now()) / 2) };
+      let seen = this.#seen ?? await this.#ask({ kind: "read" }, call);
+      if (seen.ok && seen.holder === this.#holder) {
+        seen = await this.#write(seen, { token: seen.token, holder: null, endsMs: 0 }, call);
+      }
+      if (seen.ok ? seen.holder !== this.#holder : !PASSING.has(seen.code)) return;
+      if (!seen.ok) await this.#pause(tries, deadline, undefined);
+    }
+  }
+
+  /** Fires the signal, and stops the waiting or the renewals. */
+  end(reason: ClientFailure): void {
+    if (this.#ended.signal.aborted) return;
+    this.#reason = reason;
+    this.#expiry?.cancel();
+    this.onEnd();
+    this.#ended.abort(new DenamoError(reason));
+  }
+
+  #lose(why: string): void {
+    this.end(definitely("lock-lost", `${this.#title} ${why}`));
+  }
+
+  #writeLease(seen: SeenLock, sentAt: number, call: CallOptions): Promise<Outcome<SeenLock>> {
+    const endsMs = Math.ceil(sentAt + this.#offsetMs! + this.#ttlMs);
+    return this.#write(seen, { token: this.token, holder: this.#holder, endsMs }, call);
+  }
+
+  async #write({ context }: SeenLock, value: LockValue, call: CallOptions): Promise<Outcome<SeenLock>> {
+    const after = await this.#ask(compareAndSetOf(encodeLock(value), { context }), call, value);
+    this.#mayHaveWritten ||= after.ok ? after.isWritten : !after.definite;
+    return after;
+  }
+
+  /** Sends a read, or a compare-and-set that writes `sent`. Returns the lock afterwards. */
+  async #ask(
+    change: ClientChange,
+    call: CallOptions,
+    sent?: LockValue,
+  ): Promise<Outcome<SeenLock>> {
+    this.#seen = null;
+    const sentAt = this.#clock.now();
+    const outcome = await this.requests.change(storedKeyOf(this.name), change, call);
+    if (!outcome.ok) return outcome;
+    const { isWritten, nowMs, got: { context, values } } = outcome;
+    // The lead has read its clock after `sentAt`. So a lease never ends earlier in the cluster than at its holder.
+    if (nowMs !== null) this.#offsetMs = nowMs - sentAt;
+    const value = isWritten ? sent! : decodeLock(values.map(({ value }) => value));
+    if (value === null) {
+      return definitely("not-a-lock", `the key of ${this.#title} holds another value; choose another name`);
+    }
+    return this.#seen = { ok: true, ...value, context, isWritten, nowMs };
+  }
+
+  #pause(tries: number, deadline: number, signal: AbortSignal | undefined): Promise<unknown> {
+    const pauseMs = backoffMs(BACKOFF, tries, this.requests.environment.random.next());
+    return waitFor(this.#clock, Math.min(deadline, this.#clock.now() + pauseMs), signal);
+  }
+
+  get #title(): string {
+    return `the lock ${JSON.stringify(decodeUtf8(this.name))}`;
+  }
+}
+
+/** The timeout of one request that should take at most `wantedMs`. */
+function requestMs(wantedMs: number): number {
+  return Math.min(LIMITS.defaultDeadlineMs, Math.max(REQUEST_MIN_MS, wantedMs));
+}
