@@ -3,6 +3,7 @@
 import type { NodeStatus, PartitionsView, Preview } from "../../actors/messages/operator_protocol.ts";
 import { Client } from "../../mod.ts";
 import { denamo, freePorts, joined, Scratch, ServerProcess, sleep, until } from "../outside/harness.ts";
+import { Wires } from "./wires.ts";
 
 /** The number of a node, from 0. A node that returns keeps its number. */
 export type NodeNumber = number;
@@ -12,26 +13,45 @@ const AGAIN_MS = 300;
 /** How often a command is tried while the cluster refuses it. */
 const TRIES = 20;
 
+/** What a fleet has besides its nodes. */
+export interface FleetOptions {
+  /** Whether every node opens a Redis port. */
+  readonly hasRedis?: boolean;
+  /** Whether the nodes reach each other through {@link Fleet.wires}. */
+  readonly hasWires?: boolean;
+}
+
 /** A cluster of real nodes. */
 export class Fleet implements AsyncDisposable {
+  /** The proxies that can cut the links between nodes; null unless the options ask for them. */
+  readonly wires: Wires | null;
   readonly #flags: readonly string[];
   readonly #ports: readonly number[];
+  readonly #redisPorts: readonly number[];
   readonly #servers = new Map<NodeNumber, ServerProcess>();
   readonly #doors = new Map<NodeNumber, Client>();
   readonly #scratch = new Scratch();
 
-  private constructor(most: number, flags: readonly string[]) {
-    this.#ports = freePorts(most);
+  private constructor(most: number, flags: readonly string[], { hasRedis, hasWires }: FleetOptions) {
+    const ports = freePorts(hasRedis ? 2 * most : most);
+    this.#ports = ports.slice(0, most);
+    this.#redisPorts = ports.slice(most);
+    this.wires = hasWires ? new Wires(this.#ports) : null;
     this.#flags = flags;
   }
 
   /** Start `nodes` nodes with these flags, and join them to a cluster. Later it can have up to `most` nodes. */
-  static async start(nodes: number, most: number, flags: readonly string[]): Promise<Fleet> {
-    const fleet = new Fleet(most, flags);
+  static async start(
+    nodes: number,
+    most: number,
+    flags: readonly string[],
+    options: FleetOptions = {},
+  ): Promise<Fleet> {
+    const fleet = new Fleet(most, flags, options);
     try {
       await Promise.all(Array.from({ length: nodes }, (_, place) => fleet.boot(place)));
       for (let place = 1; place < nodes; place++) {
-        await joined(await fleet.door(place), fleet.address(0));
+        await joined(await fleet.door(place), fleet.wires?.addresses[0] ?? fleet.address(0));
       }
       // Writes have to wait until all nodes know the result of the last vote.
       await until("nodes that serve, and know that all live", async () => {
@@ -60,6 +80,11 @@ export class Fleet implements AsyncDisposable {
     return `127.0.0.1:${this.#ports[place]}`;
   }
 
+  /** The Redis port of a node, if the options ask for one. */
+  redisPort(place: NodeNumber): number {
+    return this.#redisPorts[place]!;
+  }
+
   /** The latest process of a node. */
   server(place: NodeNumber): ServerProcess {
     return this.#servers.get(place)!;
@@ -68,6 +93,8 @@ export class Fleet implements AsyncDisposable {
   /** Start a node on its directory. Resolves when the node serves requests. */
   async boot(place: NodeNumber): Promise<void> {
     const where = ["--port", String(this.#ports[place]), "--storage-path", this.#directory(place)];
+    if (this.#redisPorts.length > 0) where.push("--resp-port", String(this.redisPort(place)));
+    if (this.wires) where.push("--advertise", this.wires.addresses[place]!);
     const server = new ServerProcess([...where, "--log-level", "warn", ...this.#flags]);
     this.#servers.set(place, server);
     await server.serving();
@@ -142,6 +169,7 @@ export class Fleet implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     for (const place of [...this.#doors.keys()]) await this.#hangUp(place);
     await Promise.all(this.#servers.values().map((server) => server.kill()));
+    this.wires?.[Symbol.dispose]();
     this.#scratch[Symbol.dispose]();
   }
 }

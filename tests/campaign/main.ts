@@ -11,6 +11,7 @@ import { EXHIBITS } from "./flip_exhibits.ts";
 import { flipAll } from "./flip_run.ts";
 import { NOTICES } from "./flip_verdict.ts";
 import { killCampaign, killsOf, type KillTotals } from "./kill_campaign.ts";
+import { linearizable, LINEARIZABLE_FLAGS } from "./linearizable_main.ts";
 import { FATES } from "./elements.ts";
 import { type SetOutcome, setRun, type SetTrouble, sumFates, TROUBLES } from "./set_campaign.ts";
 import { absence, grow, REAL_FLAGS } from "./real_main.ts";
@@ -31,12 +32,17 @@ const FLAGS = {
   stories: defaulted(kind.integer(1, 1_000_000_000), 10_000, "stories: how many, for each engine"),
   bits: optional(kind.integer(1, 100_000_000), "flip: at most so many bits of each file (default: all)"),
   runs: defaulted(kind.integer(1, 1000), 12, "sets: how many, each with another kind of trouble"),
-  seconds: defaulted(kind.integer(1, 3600), 60, "sets: how long a run's clients are at work"),
-  nodes: optional(kind.integer(2, 9), "sets, absence: how many nodes (default: 5; 3)"),
+  seconds: defaulted(kind.integer(1, 3600), 60, "sets, linearizable: how long a run's clients are at work"),
+  nodes: optional(kind.integer(2, 9), "sets, absence, linearizable: how many nodes (default: 5; 3; 3)"),
   r: optional(kind.integer(1, 9), "sets: R of every read (default: the cluster's)"),
   w: optional(kind.integer(1, 9), "sets: W of every write (default: the cluster's)"),
-  node: defaulted(kind.text("FLAGS"), "", "sets, absence, grow: more flags of every node, spaces between"),
+  node: defaulted(
+    kind.text("FLAGS"),
+    "",
+    "sets, absence, grow, linearizable: more flags of every node, spaces between",
+  ),
   ...REAL_FLAGS,
+  ...LINEARIZABLE_FLAGS,
   workers: defaulted(kind.integer(1, 256), navigator.hardwareConcurrency, "Cores to be used"),
 };
 
@@ -50,6 +56,8 @@ deno task campaign stories  everything befalls simulated stores, in random order
 deno task campaign sets     real nodes are cut off, paused and killed under load; every element is looked for
 deno task campaign absence  a real node is away under load, and returns; then its disk is lost, and it is replaced
 deno task campaign grow     real nodes join and leave a cluster of many keys under load; what moves is measured
+deno task campaign linearizable
+                            clients share keys at the Redis ports of real nodes that fail; Porcupine checks the replies
 `;
 
 const CAMPAIGNS: Readonly<Record<string, (flags: Flagged, terminal: Terminal) => Promise<number>>> = {
@@ -59,6 +67,7 @@ const CAMPAIGNS: Readonly<Record<string, (flags: Flagged, terminal: Terminal) =>
   sets,
   absence: (flags, terminal) => judged(absence, flags, terminal),
   grow: (flags, terminal) => judged(grow, flags, terminal),
+  linearizable: (flags, terminal) => judged(linearizable, flags, terminal),
 };
 
 /** Run a command line. Returns the exit code: 0 when all is well, 1 when something is wrong, 2 for wrong usage. */

@@ -17,6 +17,8 @@ export type WireEnd = number;
 export class Wires implements Disposable {
   /** The address of each node's proxy. */
   readonly addresses: readonly string[];
+  /** How often a cut has held up traffic. */
+  heldUp = 0;
   readonly #listeners: readonly Deno.TcpListener[];
   readonly #targets: readonly number[];
   readonly #cut = new Set<string>();
@@ -85,7 +87,10 @@ export class Wires implements Disposable {
   }
 
   async #passes(from: WireEnd, to: WireEnd): Promise<void> {
-    while (this.#cut.has(`${from}>${to}`)) await this.#healed.promise;
+    while (this.#cut.has(`${from}>${to}`)) {
+      this.heldUp++;
+      await this.#healed.promise;
+    }
   }
 
   #close(connection: Deno.TcpConn): void {

@@ -1,0 +1,211 @@
+/**
+ * The clients of the campaign `linearizable`. They send commands to the Redis ports of all members, and record them.
+ *
+ * The time that a check takes can double with each call in doubt, because such a call never ends. So a key is retired
+ * after a few of them, and from then on it is only read. A few keys are hot at a time, so that calls collide. They
+ * take turns with other keys, so that a value also has to outlast faults during which nobody writes it.
+ */
+
+import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import { sleep, until } from "../outside/harness.ts";
+import type { Fleet, NodeNumber } from "./fleet.ts";
+import { COMMANDS, type RecordedCall } from "./porcupine.ts";
+
+/** How long each of a node's clients waits for a reply. An impatient client leaves late commands in a paused node. */
+const PATIENCES_MS = [1_000, 1_000, 15_000, 15_000];
+/** A client pauses this long after a failure. */
+const AGAIN_MS = 50;
+const HOT_KEYS = 3;
+const RESTING_KEYS = 30;
+/** A hot key rests after about this many calls. */
+const CALLS_PER_TURN = 40;
+/** A key is retired after this many calls, or this many calls in doubt. */
+const MOST_CALLS = 1_000;
+const MOST_DOUBTS = 3;
+/** The share of calls that read one of the keys that were retired last. */
+const RETIRED_SHARE = 0.05;
+/** So many keys measure progress. Every node of a small cluster probably leads one of them. */
+const PROBES = 12;
+const PROBE_EVERY_MS = 200;
+const PROBE_PATIENCE_MS = 1_000;
+
+/** GET shows what the other commands have done, and DEL lets SET NX succeed. So these two come more often. */
+const MIX = [...COMMANDS, "GET", "GET", "DEL"] as const;
+
+const { network } = realEnvironment({ node: "campaign" });
+
+interface UsedKey {
+  readonly name: string;
+  calls: number;
+  doubts: number;
+}
+
+/** Says what a reply means for the history. `answer` is undefined if no reply came. */
+export function interpret(
+  command: RecordedCall["command"],
+  answer: Answer | undefined,
+): Pick<RecordedCall, "reply"> | "failed" {
+  if (answer !== undefined && !String(answer).startsWith("-")) return { reply: String(answer ?? "nil") };
+  if (command === "GET") return "failed";
+  if (answer === undefined || /^-TIMEOUT|may have taken effect/.test(`${answer}`)) return { reply: null };
+  return /^-ERR .*(not an integer|overflow)/.test(`${answer}`) ? { reply: "no integer" } : "failed";
+}
+
+/** Clients that work until they are stopped. */
+export class RecordingClients implements AsyncDisposable {
+  /** The calls that were answered or are in doubt. */
+  readonly calls: RecordedCall[] = [];
+  /** The nodes that get calls. A new node is a cluster of its own until it has joined, so it must get none. */
+  readonly members: Set<NodeNumber>;
+  /** The number of calls that were answered. */
+  answered = 0;
+  /** The number of calls that have certainly had no effect. */
+  failed = 0;
+  /** The longest time for which one of the probed keys could not be changed. */
+  longestStallMs = 0;
+  readonly #fleet: Fleet;
+  readonly #keys: UsedKey[] = [];
+  /** The keys that are written. The first ones are hot. */
+  readonly #active = Array.from({ length: HOT_KEYS + RESTING_KEYS }, () => this.#newKey());
+  readonly #retired: UsedKey[] = [];
+  readonly #loops: Promise<void>[] = [];
+  #written = 0;
+  #isStopping = false;
+
+  /** Starts clients for the nodes with numbers below `most`. The nodes that run now must be members. */
+  constructor(fleet: Fleet, most: number) {
+    this.#fleet = fleet;
+    this.members = new Set(fleet.places);
+    for (let client = 0; client < most * PATIENCES_MS.length; client++) this.#loops.push(this.#work(client));
+    for (let probe = 0; probe < PROBES; probe++) this.#loops.push(this.#probe(probe));
+  }
+
+  /** Stops the clients, and reads every key at every member. Rejects if a key cannot be read. */
+  async finish(): Promise<void> {
+    await this[Symbol.asyncDispose]();
+    await Promise.all([...this.members].map(async (place) => {
+      using line = this.#lineTo(place);
+      const client = place * PATIENCES_MS.length;
+      for (const key of this.#keys) {
+        await until(`a last read of ${key.name}`, () => this.#call(line, client, key, "GET"));
+      }
+    }));
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isStopping = true;
+    await Promise.all(this.#loops);
+  }
+
+  async #work(client: number): Promise<void> {
+    using line = this.#lineTo(Math.floor(client / PATIENCES_MS.length));
+    while (!this.#isStopping) {
+      const isRetired = this.#retired.length > 0 && Math.random() < RETIRED_SHARE;
+      const key = isRetired ? pick(this.#retired.slice(-RESTING_KEYS)) : this.#hotKey();
+      if (!await this.#call(line, client, key, isRetired ? "GET" : pick(MIX))) await sleep(AGAIN_MS);
+    }
+  }
+
+  /** Makes one call and records it. Returns whether it was answered. */
+  async #call(line: Line, client: number, key: UsedKey, command: RecordedCall["command"]): Promise<boolean> {
+    if (!await line.open()) return false;
+    const argument = this.#argumentOf(command);
+    const [name, ...options] = command.split(" ");
+    const words = [name, key.name, argument, ...options].filter((word) => word !== "");
+    const startUs = Math.floor(performance.now() * 1_000);
+    const answer = await line.ask(words.join(" "), PATIENCES_MS[client % PATIENCES_MS.length]!);
+    const endUs = Math.ceil(performance.now() * 1_000);
+    const meaning = interpret(command, answer);
+    if (meaning === "failed") {
+      this.failed++;
+      return false;
+    }
+    this.calls.push({ client, key: key.name, command, argument, startUs, endUs, ...meaning });
+    key.calls++;
+    if (meaning.reply === null) key.doubts++;
+    else this.answered++;
+    return meaning.reply !== null;
+  }
+
+  /** Values are numbers, so that INCR can follow any command. They are far apart, so that a reply names its cause. */
+  #argumentOf(command: RecordedCall["command"]): string {
+    if (command === "APPEND") return `${10 + this.#written++ % 90}`;
+    return command.includes("SET") ? `${++this.#written}000` : "";
+  }
+
+  #hotKey(): UsedKey {
+    const active = this.#active;
+    const hot = Math.floor(Math.random() * HOT_KEYS);
+    if (Math.random() < 1 / CALLS_PER_TURN) {
+      const resting = HOT_KEYS + Math.floor(Math.random() * RESTING_KEYS);
+      [active[hot], active[resting]] = [active[resting]!, active[hot]!];
+    }
+    const key = active[hot]!;
+    if (key.calls < MOST_CALLS && key.doubts < MOST_DOUBTS) return key;
+    this.#retired.push(key);
+    return active[hot] = this.#newKey();
+  }
+
+  #newKey(): UsedKey {
+    const key = { name: `key-${this.#keys.length}`, calls: 0, doubts: 0 };
+    this.#keys.push(key);
+    return key;
+  }
+
+  /** Increments one key outside the history, at another member after each failure, and times the gaps. */
+  async #probe(probe: number): Promise<void> {
+    let changedAt = performance.now();
+    const measure = () => this.longestStallMs = Math.max(this.longestStallMs, performance.now() - changedAt);
+    for (let turn = probe; !this.#isStopping; turn++) {
+      using line = this.#lineTo([...this.members][turn % this.members.size]!);
+      while (!this.#isStopping && await line.open()) {
+        if (typeof await line.ask(`INCR probe-${probe}`, PROBE_PATIENCE_MS) !== "number") break;
+        measure();
+        changedAt = performance.now();
+        await sleep(PROBE_EVERY_MS);
+      }
+      await sleep(AGAIN_MS);
+    }
+    measure();
+  }
+
+  #lineTo(place: NodeNumber): Line {
+    return new Line(this.#fleet.redisPort(place), () => this.members.has(place));
+  }
+}
+
+/** A connection to the Redis port of one node. It never sends a command twice. */
+class Line implements Disposable {
+  #redis: RedisClient | null = null;
+
+  constructor(readonly port: number, readonly isMember: () => boolean) {}
+
+  /** Connects if necessary. Returns whether a command may be sent. */
+  async open(): Promise<boolean> {
+    if (!this.isMember()) return false;
+    this.#redis ??= await RedisClient.connect(network, { host: "127.0.0.1", port: this.port })
+      .catch(() => null);
+    return this.#redis !== null && this.isMember();
+  }
+
+  /** Returns the reply. If none comes in time, it closes the connection and returns undefined. */
+  async ask(command: string, patienceMs: number): Promise<Answer | undefined> {
+    const late = Promise.withResolvers<undefined>();
+    const timer = setTimeout(() => late.resolve(undefined), patienceMs);
+    const answer = await Promise.race([this.#redis!.ask(command).catch(() => undefined), late.promise]);
+    clearTimeout(timer);
+    if (answer === undefined) this[Symbol.dispose]();
+    return answer;
+  }
+
+  [Symbol.dispose](): void {
+    this.#redis?.close();
+    this.#redis = null;
+  }
+}
+
+/** Returns a random element. */
+export function pick<T>(list: readonly T[]): T {
+  return list[Math.floor(Math.random() * list.length)]!;
+}

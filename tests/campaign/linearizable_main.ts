@@ -1,0 +1,72 @@
+/** The flags and the table of the campaign `linearizable`. */
+
+import { defaulted, type Values } from "../../cli/common/flags.ts";
+import * as kind from "../../cli/common/kinds.ts";
+import { counted, duration, paint, table } from "../../cli/common/paint.ts";
+import { Progress } from "../../cli/common/progress.ts";
+import type { Terminal } from "../../cli/common/terminal.ts";
+import { linearizableRun, problemsOfRun, SCENARIOS } from "./linearizable_campaign.ts";
+import { canBuildPorcupine, Porcupine } from "./porcupine.ts";
+
+/** The flags that only this campaign has. */
+export const LINEARIZABLE_FLAGS = {
+  scenarios: defaulted(kind.list(kind.choice(...SCENARIOS)), SCENARIOS, "linearizable: which faults happen"),
+  out: defaulted(
+    kind.name("DIRECTORY"),
+    "dist/linearizable",
+    "linearizable: where wrong histories are saved",
+  ),
+};
+
+type Flagged = Values<typeof LINEARIZABLE_FLAGS> & {
+  readonly seconds: number;
+  readonly node: string;
+  readonly nodes?: number | undefined;
+};
+
+const HEADINGS = [
+  "scenario",
+  ">answered",
+  ">failed",
+  ">in doubt",
+  ">keys",
+  "faults",
+  ">longest stall",
+  "verdict",
+];
+
+/** Runs the scenarios one after the other, and prints a row for each. Returns what is wrong, one line each. */
+export async function linearizable(flagged: Flagged, terminal: Terminal): Promise<string[]> {
+  const { scenarios, seconds, nodes = 3, out } = flagged;
+  if (nodes < 3) return ["--nodes must be at least 3, so that a majority outlives a fault"];
+  if (!canBuildPorcupine()) {
+    return ["the checker cannot be built: it needs Go, and Go must be able to get Porcupine"];
+  }
+  using porcupine = await Porcupine.build();
+  const flags = flagged.node.split(" ").filter((flag) => flag !== "");
+  const progress = new Progress(terminal);
+  const rows: string[][] = [];
+  const problems: string[] = [];
+  for (const [index, scenario] of scenarios.entries()) {
+    progress.show(index / scenarios.length, `scenario ${index + 1} of ${scenarios.length}: ${scenario}`);
+    const run = { scenario, nodes, seconds, flags, directory: `${out}/${scenario}-${Date.now()}` };
+    const outcome = await linearizableRun(run, porcupine).catch((error: Error) => error);
+    if (outcome instanceof Error) {
+      problems.push(`${scenario}: ${outcome.message}`);
+      continue;
+    }
+    const { answered, failed, inDoubt, keys, faults, longestStallMs, wrong } = outcome;
+    const found = problemsOfRun(run, outcome);
+    problems.push(...found);
+    rows.push([
+      scenario,
+      ...[answered, failed, inDoubt, keys].map(String),
+      [...Map.groupBy(faults, String)].map(([noun, all]) => counted(all.length, noun)).join(", ") || "none",
+      duration(longestStallMs),
+      wrong.length > 0 ? "NOT LINEARIZABLE" : found.length > 0 ? "NOT SHOWN" : "linearizable",
+    ]);
+  }
+  progress.clear();
+  terminal.out(table(paint(terminal.coloured), HEADINGS, rows));
+  return problems;
+}

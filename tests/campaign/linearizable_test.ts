@@ -1,0 +1,109 @@
+/** Tests of the campaign `linearizable`: a short run, and wrong histories that it must refuse. */
+
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { CliWorld } from "../../cli/testing/world.ts";
+import { Scratch } from "../outside/harness.ts";
+import { type LinearizableOutcome, problemsOfRun } from "./linearizable_campaign.ts";
+import { interpret } from "./linearizable_clients.ts";
+import { main } from "./main.ts";
+import { canBuildPorcupine, Porcupine, type RecordedCall } from "./porcupine.ts";
+
+const ignore = !canBuildPorcupine();
+
+/** A command, its argument, its reply, and optionally its start and end. Without times it follows the call before. */
+type Row = [RecordedCall["command"], string, string | null, number?, number?];
+
+function historyOf(keys: Readonly<Record<string, readonly Row[]>>): RecordedCall[] {
+  return Object.entries(keys).flatMap(([key, rows]) =>
+    rows.map(([command, argument, reply, start, end], client) => {
+      return {
+        client,
+        key,
+        command,
+        argument,
+        reply,
+        startUs: start ?? 10 * client,
+        endUs: end ?? 10 * client + 5,
+      };
+    })
+  );
+}
+
+const RIGHT: Readonly<Record<string, readonly Row[]>> = {
+  "all-commands": [
+    ["DEL", "", "0"],
+    ["INCR", "", "1"],
+    ["SET NX", "5", "nil"],
+    ["APPEND", "23", "3"],
+    ["INCR", "", "124"],
+    ["GETSET", "9223372036854775807", "124"],
+    ["INCR", "", "no integer"],
+    ["DEL", "", "1"],
+    ["GET", "", "nil"],
+    ["SET NX", "5", "OK"],
+    ["SET", "6", "OK"],
+    ["GET", "", "6"],
+  ],
+  "overlapping": [["INCR", "", "2", 0, 9], ["INCR", "", "1", 1, 8]],
+  "doubt-late": [["SET", "1", null], ["GET", "", "nil"], ["GET", "", "1"]],
+  "doubt-never": [["INCR", "", null], ["GET", "", "nil"]],
+};
+
+const WRONG: Readonly<Record<string, readonly Row[]>> = {
+  "two-winners": [["SET NX", "1", "OK", 0, 9], ["SET NX", "2", "OK", 1, 8]],
+  "two-deletes": [["SET", "1", "OK"], ["DEL", "", "1", 10, 19], ["DEL", "", "1", 11, 18]],
+  "same-number": [["INCR", "", "1", 0, 9], ["INCR", "", "1", 1, 8]],
+  "stale-read": [["SET", "1", "OK"], ["GETSET", "2", "1"], ["GET", "", "1"]],
+  "lost-append": [["APPEND", "1", "1"], ["APPEND", "2", "1"]],
+  "doubt-twice": [["INCR", "", null], ["GET", "", "2"]],
+  "doubt-undone": [["SET", "1", null], ["GET", "", "1"], ["GET", "", "nil"]],
+  "doubt-early": [["GET", "", "1"], ["SET", "1", null]],
+};
+
+Deno.test("Porcupine accepts right histories, and wrong ones are refused and saved", { ignore }, async () => {
+  using porcupine = await Porcupine.build();
+  using scratch = new Scratch();
+  const verdicts = await porcupine.check(historyOf({ ...RIGHT, ...WRONG }), scratch.path);
+  assertEquals(verdicts, { keys: 12, wrong: Object.keys(WRONG), undecided: [] });
+  assertEquals(JSON.parse(Deno.readTextFileSync(`${scratch.path}/history.json`)), historyOf(WRONG));
+  assertEquals([...Deno.readDirSync(scratch.path)].filter(({ name }) => name.endsWith(".html")).length, 3);
+
+  // No order of the appends explains the read, and there are too many orders to try.
+  const appends = Array.from({ length: 30 }, (_, n): Row => ["APPEND", `${n}`, null]);
+  const hard = historyOf({ hard: [...appends, ["GET", "", "x"]] });
+  assertEquals(await porcupine.check(hard, scratch.path, 20), { keys: 1, wrong: [], undecided: ["hard"] });
+});
+
+Deno.test("a write without a certain outcome is in doubt, and a refused call is left out of the history", () => {
+  assertEquals([interpret("GET", null), interpret("INCR", 7)], [{ reply: "nil" }, { reply: "7" }]);
+  assertEquals(interpret("INCR", "-ERR value is not an integer or out of range"), { reply: "no integer" });
+  for (const answer of [undefined, "-TIMEOUT late", "-CLUSTERDOWN few; the command may have taken effect"]) {
+    assertEquals([interpret("SET", answer), interpret("GET", answer)], [{ reply: null }, "failed"]);
+  }
+  assertEquals([interpret("DEL", "-CLUSTERDOWN few"), interpret("DEL", "-TRYAGAIN busy")], [
+    "failed",
+    "failed",
+  ]);
+});
+
+Deno.test("a run fails if it is wrong, undecided, cut short, without faults, or has too few answers", () => {
+  const run = { scenario: "kill", nodes: 3, seconds: 60, flags: [], directory: "saved" } as const;
+  const counts = { answered: 1_200, failed: 0, inDoubt: 0, keys: 9, longestStallMs: 0 };
+  const good: LinearizableOutcome = { ...counts, wrong: [], undecided: [], faults: ["kill"], error: null };
+  assertEquals(problemsOfRun(run, good), []);
+  const flaws = [{ wrong: ["a"] }, { undecided: ["a"] }, { error: "x" }, { faults: [] }, { answered: 1_199 }];
+  for (const flaw of flaws) {
+    assertEquals(problemsOfRun(run, { ...good, ...flaw }).length, 1, JSON.stringify(flaw));
+  }
+});
+
+Deno.test(
+  "real processes: Porcupine finds the Redis port linearizable while a link is cut",
+  { ignore },
+  async () => {
+    const world = new CliWorld();
+    const code = await main(["linearizable", "--scenarios", "cut", "--seconds", "1"], world);
+    assert(code === 0, world.stdout + world.stderr);
+    assertMatch(world.stdout, /\ncut +\d+ +\d+ +\d+ +\d+ +1 cut .* linearizable\n/);
+  },
+);

@@ -1,0 +1,146 @@
+// This program lets Porcupine decide whether a history of Redis commands is linearizable. It supplies only the
+// meaning of the commands on one key. porcupine.ts runs it, and describes the history.
+//
+// Arguments: the time limit for each key, such as 30s, and a directory for pictures. The standard input is the history
+// as JSON. The standard output is one JSON object with the verdict for each key.
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"log"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+)
+
+// Only this many wrong keys get a picture, because a picture can have megabytes.
+const mostPictures = 3
+
+type call struct {
+	Client   int
+	Key      string
+	Command  string
+	Argument string
+	StartUs  int64
+	EndUs    int64
+	// The reply is nil if the call is in doubt.
+	Reply *string
+}
+
+// The state of a key is its value. No command writes an empty value, so the empty text can mean "absent".
+const absent = ""
+
+// execute returns the reply of Redis to a command, and the next value of the key.
+func execute(value string, c call) (reply string, next string) {
+	shown := value
+	if value == absent {
+		shown = "nil"
+	}
+	switch c.Command {
+	case "GET":
+		return shown, value
+	case "SET":
+		return "OK", c.Argument
+	case "GETSET":
+		return shown, c.Argument
+	case "SET NX":
+		if value == absent {
+			return "OK", c.Argument
+		}
+		return "nil", value
+	case "DEL":
+		if value == absent {
+			return "0", absent
+		}
+		return "1", absent
+	case "APPEND":
+		return strconv.Itoa(len(value) + len(c.Argument)), value + c.Argument
+	case "INCR":
+		if value == absent {
+			return "1", "1"
+		}
+		number, err := strconv.ParseInt(value, 10, 64)
+		if err != nil || number == math.MaxInt64 {
+			return "no integer", value
+		}
+		sum := strconv.FormatInt(number+1, 10)
+		return sum, sum
+	}
+	panic("unknown command: " + c.Command)
+}
+
+var model = porcupine.Model{
+	Init: func() any { return absent },
+	Step: func(state, input, _ any) (bool, any) {
+		c := input.(call)
+		reply, next := execute(state.(string), c)
+		return c.Reply == nil || *c.Reply == reply, next
+	},
+	DescribeOperation: func(input, _ any) string {
+		c, reply := input.(call), "?"
+		if c.Reply != nil {
+			reply = *c.Reply
+		}
+		return fmt.Sprintf("%s %s -> %s", c.Command, c.Argument, reply)
+	},
+}
+
+// byKey splits a history. A call in doubt ends after all other calls, so it may take effect at any time after its
+// start. If it takes effect last, nobody sees it: that stands for "never".
+func byKey(calls []call) map[string][]porcupine.Operation {
+	var lastUs int64
+	lanes := 0
+	for _, c := range calls {
+		if c.EndUs > lastUs {
+			lastUs = c.EndUs
+		}
+		if c.Client >= lanes {
+			lanes = c.Client + 1
+		}
+	}
+	keys := map[string][]porcupine.Operation{}
+	doubts := map[string]int{}
+	for _, c := range calls {
+		operation := porcupine.Operation{ClientId: c.Client, Input: c, Call: c.StartUs, Return: c.EndUs}
+		if c.Reply == nil {
+			// The call gets a row of its own in the picture, because it would cover its client's later calls.
+			operation.ClientId, operation.Return = lanes+doubts[c.Key], lastUs+1
+			doubts[c.Key]++
+		}
+		keys[c.Key] = append(keys[c.Key], operation)
+	}
+	return keys
+}
+
+func main() {
+	if len(os.Args) != 3 {
+		log.Fatal("expected two arguments: the time limit for each key, and a directory for pictures")
+	}
+	limit, err := time.ParseDuration(os.Args[1])
+	check(err)
+	var calls []call
+	check(json.NewDecoder(os.Stdin).Decode(&calls))
+	verdicts := map[string]porcupine.CheckResult{}
+	pictures := 0
+	for key, operations := range byKey(calls) {
+		verdicts[key] = porcupine.CheckOperationsTimeout(model, operations, limit)
+		if verdicts[key] == porcupine.Illegal && pictures < mostPictures {
+			pictures++
+			_, info := porcupine.CheckOperationsVerbose(model, operations, limit)
+			check(os.MkdirAll(os.Args[2], 0o755))
+			check(porcupine.VisualizePath(model, info, filepath.Join(os.Args[2], key+".html")))
+		}
+	}
+	check(json.NewEncoder(os.Stdout).Encode(verdicts))
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
