@@ -12,6 +12,7 @@ import { eachLine, freePorts, LocalNode, settled } from "../../cli/common/local_
 import { paint, table } from "../../cli/common/paint.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
 import { duringJoin, steady } from "./endurance.ts";
+import { increments } from "./increments.ts";
 import { type Layer, timeLayers } from "./layers.ts";
 import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts";
 import { largeValues } from "./large_values.ts";
@@ -43,12 +44,18 @@ const FLAGS = {
 };
 
 const OTHER_FLAGS = {
-  rounds: defaulted(kind.integer(1, 100), 3, "redis, etcd, owners: how often each side is measured"),
+  rounds: defaulted(
+    kind.integer(1, 100),
+    3,
+    "redis, etcd, owners, increment: how often each side is measured",
+  ),
   seconds: optional(
     kind.integer(1, 1e6),
-    "steady: how long it runs (600); join: how long each part runs (30); values: the limit of a call (60)",
+    "steady: how long it runs (600); join, increment: how long each part runs (30; 10); " +
+      "values: the limit of a call (60)",
   ),
   rate: defaulted(kind.integer(1, 1e6), 3_000, "steady: writes per second"),
+  checkout: optional(kind.name("DIRECTORY"), "increment: another version of denamo, to be measured in turn"),
 };
 
 /** The measurements that have a name, as in `deno task bench redis`. */
@@ -56,6 +63,7 @@ const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Pro
   redis: ({ rounds }) => besideRedis(rounds),
   etcd: ({ rounds }) => besideEtcd(rounds),
   owners: ({ rounds }) => straightToOwners(rounds),
+  increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),
   steady: ({ seconds = 600, rate }) => steady(seconds, rate),
   join: ({ seconds = 30 }) => duringJoin(seconds),
   values: ({ seconds = 60 }) => largeValues(seconds),
