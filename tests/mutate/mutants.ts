@@ -21,6 +21,7 @@ export const FOLDERS = [
   "actors/dynamo",
   "actors/replica_store",
   "actors/coordinator",
+  "actors/kv/kv",
   "actors/repair",
   "actors/membership",
   "actors/node/trust_keeper",
