@@ -56,6 +56,7 @@ export const atomicOutcome: Schema<AtomicOutcome> = outcome(
     isWritten: flag,
     answer: nullable(bytes(LIMITS.valueBytes)),
     sizeBytes: integer(0),
+    writtenMs: optional(integer(0)),
     context: bytes(LIMITS.frameBytes),
     nowMs: nullable(integer(0)),
     values: list(shownValue, LIMITS.frameBytes),

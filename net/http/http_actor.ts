@@ -54,7 +54,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
     reentrant: true,
     start(context) {
       const operator = context.ref("operator");
-      const { clock, random } = context.environment;
+      const { clock } = context.environment;
       const kv = new Kv(context, { sealKeys, metrics });
       const { delays, stop } = measureDelays(clock);
       context.onStop(stop);
@@ -69,7 +69,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
           onlyCertified: authority !== undefined,
           metrics: async () => await recentMetrics() + metricsText(portMetrics(metrics, delays)),
         }),
-        ...keyRoutes(kv, random),
+        ...keyRoutes(kv, context.environment),
         ...nodeRoutes(operators),
         ...memberRoutes(operators, address),
         listRoute(kv),

@@ -108,17 +108,9 @@ export function refusal(code: string, message: string, headers?: HttpAnswer["hea
 
 const TAG_DIGITS = 24;
 
-/** Returns an ETag: a hash of `content`. For a key, `content` is its causal context, which changes with every write. */
+/** Returns an ETag: a hash of `content`. `conditions.ts` makes the tags of keys. */
 export function tagOf(content: Uint8Array | string): string {
   return `"${createHash("sha256").update(content).digest("hex").slice(0, TAG_DIGITS)}"`;
-}
-
-/** Whether the header lists this entity tag, or is `*`. False if `tag` is null, because the key has no value. */
-export function matches(header: string, tag: string | null): boolean {
-  if (tag === null) return false;
-  return header.split(",").map((one) => one.trim().replace(/^W\//, "")).some((one) =>
-    one === "*" || one === tag
-  );
 }
 
 export function accepts(accept: string | undefined, type: string): boolean {

@@ -4,14 +4,15 @@ import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import type { GetSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import { isContentType, type SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/bytes.ts";
-import type { Random } from "../../storage/env/environment.ts";
+import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import { checkAccess, type Kv, type PutRequestOptions } from "../../actors/kv/kv.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { selectRange } from "./byte_range.ts";
+import { entityTagOf, meetsIfMatch, meetsIfNoneMatch, parsePreconditions, writeIfMet } from "./conditions.ts";
 import type { HttpAnswer, HttpRequest } from "./http_message.ts";
-import { accepts, failed, json, matches, refusal, tagOf } from "./http_message.ts";
+import { accepts, failed, json, refusal } from "./http_message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
 import { type BodyDescription, type Route, route, type RouteCall } from "./route.ts";
 import { describeJson } from "./openapi.ts";
@@ -36,6 +37,11 @@ export const WRITE_OPTIONS = {
   w: whole(1, LIMITS.replicas, "How many replicas must acknowledge the write. Default: the cluster's W."),
   ...OPTIONS,
 };
+
+const LINEARIZABLE = flag(
+  "Whether to read a majority of the key's owners, and never return an older value than an earlier such read or a " +
+    "conditional write has seen. It excludes `r` and `strict=false`. Default false.",
+);
 
 const TTL = whole(1, LIMITS.ttlMs / 1000, "Seconds after which the value expires. Default: never.");
 
@@ -75,11 +81,12 @@ const WRITE_HEADERS = {
     "The context from an earlier answer. The write then replaces exactly the versions that this answer " +
     "contained. Without a context, it replaces every write that was acknowledged before.",
   "if-match":
-    "Write only if the key's value has this entity tag, or with `*` only if there is a value. The store " +
-    "has no leader, so this is not a lock: a write that is made at the same moment is not noticed. Both " +
-    "values are then kept as siblings, and none is lost.",
+    "Write only if the key has one of these entity tags, or with `*` only if it has a value. A weak tag never " +
+    "matches. The check and the write are one atomic change, which needs a majority of the key's owners and " +
+    `replaces all its values. It excludes \`w\`, \`strict=false\` and \`${CONTEXT}\`.`,
   "if-none-match":
-    "With `*`: write only if the key has no value. The promise is the same as that of `If-Match`.",
+    "Write only if the key has none of these entity tags, or with `*` only if it has no value. The write is " +
+    "atomic, as with `If-Match`.",
 };
 
 const WRITTEN: Readonly<Record<number, BodyDescription>> = {
@@ -87,11 +94,18 @@ const WRITTEN: Readonly<Record<number, BodyDescription>> = {
     description: "Enough replicas have the write on stable storage.",
     headers: {
       ...CONTEXT_ANSWER,
+      etag: "The entity tag of the new value. Only the answer to a conditional `PUT` has it.",
       [SLOPPY]: "`true` if too few owners of the key were up, and the write went on without them. A value " +
         "that it should have replaced may show up as a sibling later. With `strict`, such a write fails instead.",
     },
   },
   412: { description: "The condition in `If-Match` or `If-None-Match` is not met. Nothing was written." },
+  504: {
+    description:
+      "The time is up. Unless the error is `definite`, the write may have taken effect, or may still " +
+      "do so. A conditional write takes effect once or never.",
+    content: describeJson("Error"),
+  },
 };
 
 export function parseKey(item: string): Uint8Array {
@@ -119,10 +133,13 @@ function readTraceHeader(
   return trace && trace.at(-1)! & 1 ? { trace } : undefined;
 }
 
+/** The parts of {@link Kv} that the routes use. */
+type KeyStore = Pick<Kv, "getAsync" | "putAsync" | "change">;
+
 /** The routes that read, write and delete a key. `random` generates the separators in `multipart` answers. */
 export function keyRoutes(
-  kv: Pick<Kv, "getAsync" | "putAsync">,
-  random: Pick<Random, "bytes">,
+  kv: KeyStore,
+  { clock, random }: Pick<Environment, "clock" | "random">,
 ): readonly Route[] {
   return [
     route("GET /v1/keys/{key}", {
@@ -133,7 +150,7 @@ export function keyRoutes(
         "them, write one value with the context of this answer. With `Accept: application/json` the answer " +
         "is always JSON.",
       item: ITEM,
-      query: READ_OPTIONS,
+      query: { ...READ_OPTIONS, linearizable: LINEARIZABLE },
       headers: READ_HEADERS,
       answers: {
         200: {
@@ -141,7 +158,7 @@ export function keyRoutes(
           content: { "*/*": BYTES, ...describeJson("Values") },
           headers: {
             ...CONTEXT_ANSWER,
-            etag: "Changes with every write.",
+            etag: "Changes with every write, and only then. An answer in JSON has none.",
             "last-modified": "When it was written.",
           },
         },
@@ -158,10 +175,13 @@ export function keyRoutes(
           headers: CONTEXT_ANSWER,
         },
       },
-      async answer({ request, user, item, query }) {
+      async answer({ request, user, item, query: { linearizable, ...query } }) {
+        if (linearizable) refuseQuorum("a linearizable read", "r", query.r, query.strict === false);
         // Pass no options if the query is empty: only reads without options are combined with concurrent reads.
         const trace = readTraceHeader(request.headers);
-        const options = Object.keys(query).length === 0 ? trace : { ...parseRequestOptions(query), ...trace };
+        const options = Object.keys(query).length === 0 && !linearizable
+          ? trace
+          : { ...parseRequestOptions(query), ...trace, ...(linearizable && { isLinearizable: true }) };
         const found = await kv.getAsync(user, storedKeyOf(parseKey(item)), options);
         return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);
       },
@@ -183,7 +203,7 @@ export function keyRoutes(
           ...contentTypeOf(call.request.headers["content-type"]),
           ...(ttl !== undefined && { ttlMs: ttl * 1000 }),
         };
-        return await write(kv, call, await call.request.body("value", LIMITS.valueBytes), options);
+        return await write(kv, clock, call, await call.request.body("value", LIMITS.valueBytes), options);
       },
     }),
     route("DELETE /v1/keys/{key}", {
@@ -192,61 +212,51 @@ export function keyRoutes(
       query: WRITE_OPTIONS,
       headers: WRITE_HEADERS,
       answers: WRITTEN,
-      answer: (call) => write(kv, call, null, parseRequestOptions(call.query)),
+      answer: (call) => write(kv, clock, call, null, parseRequestOptions(call.query)),
     }),
   ];
 }
 
-/** Write or delete a key, if the conditions in the headers are met. */
+/** Write or delete a key. With a condition in the headers, the write is an atomic change. */
 async function write(
-  kv: Pick<Kv, "getAsync" | "putAsync">,
+  kv: KeyStore,
+  clock: Environment["clock"],
   { request: { headers }, user, item }: Pick<RouteCall<Record<never, never>>, "request" | "user" | "item">,
   value: Uint8Array | null,
   options: PutRequestOptions,
 ): Promise<HttpAnswer> {
   const key = storedKeyOf(parseKey(item));
   const given = headers[CONTEXT];
-  const [wanted, unwanted] = [
-    parseEntityTags(headers, "if-match"),
-    parseEntityTags(headers, "if-none-match"),
-  ];
-  let context = given === undefined ? null : parseContext(given);
-  if (wanted !== undefined || unwanted !== undefined) {
-    const { timeoutMs, sloppy } = options;
-    const found = await kv.getAsync(user, key, {
-      ...(timeoutMs !== undefined && { timeoutMs }),
-      ...(sloppy !== undefined && { sloppy }),
-      ...readTraceHeader(headers),
-    });
-    if (!found.ok) return failed(found);
-    const tag = found.values.length === 0 ? null : tagOf(found.context);
-    const isMet = (wanted === undefined || matches(wanted, tag)) &&
-      (unwanted === undefined || !matches(unwanted, tag));
-    if (!isMet) return conditionFailed(tag, found.context);
-    // Write with the context of the read that checked the conditions, so that values written after that read survive.
-    context ??= found.context;
+  const conditions = parsePreconditions(headers);
+  const trace = readTraceHeader(headers);
+  if (conditions.ifMatch === undefined && conditions.ifNoneMatch === undefined) {
+    const replaced = given === undefined ? { replace: true } : { context: parseContext(given) };
+    const outcome = await kv.putAsync(user, key, value, { ...options, ...replaced, ...trace });
+    if (!outcome.ok) return failed(outcome);
+    const sloppy = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};
+    return { status: 204, headers: { ...versionHeaders(outcome.context), ...sloppy } };
   }
-  const replaced = context === null ? { replace: true } : { context };
-  const outcome = await kv.putAsync(user, key, value, {
-    ...options,
-    ...replaced,
-    ...readTraceHeader(headers),
-  });
-  if (!outcome.ok) return failed(outcome);
-  const tag = value === null ? {} : { etag: tagOf(outcome.context) };
-  const sloppy = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};
-  return { status: 204, headers: { ...versionHeaders(outcome.context), ...tag, ...sloppy } };
+  refuseQuorum("a conditional write", "w", options.w, options.sloppy);
+  if (given !== undefined) {
+    throw refusal("bad-request", `a conditional write replaces all values of the key: leave out ${CONTEXT}`);
+  }
+  // Without this check, a user who may only read would get 412 or 403, depending on the value.
+  const outcome = checkAccess(user, "write", key) ??
+    await writeIfMet(kv, clock, { ...options, ...conditions, ...trace, user, key, value });
+  if (!outcome.ok) {
+    const doubt = outcome.definite ? "" : "; the write may have taken effect nevertheless";
+    return failed({ ...outcome, message: outcome.message + doubt });
+  }
+  const { isWritten, tag, context } = outcome;
+  if (!isWritten) return conditionFailed(tag, context);
+  return { status: 204, headers: { ...versionHeaders(context), ...(tag !== null && { etag: tag }) } };
 }
 
-/** Returns a header with entity tags. Refuses a malformed one: it would match no tag, and so let a write pass. */
-function parseEntityTags(
-  headers: HttpRequest["headers"],
-  name: "if-match" | "if-none-match",
-): string | undefined {
-  const tags = headers[name];
-  const isTag = (text: string) => /^(W\/)?"(?!\*")[^"]*"$/.test(text.trim());
-  if (tags === undefined || tags === "*" || tags.split(",").every(isTag)) return tags;
-  throw refusal("bad-request", `${name}: expected * without quotes, or entity tags with their double quotes`);
+/** Refuses the parameters that choose a quorum, for a request that always needs a majority of the owners. */
+function refuseQuorum(what: string, name: "r" | "w", quorum: number | undefined, isSloppy = false): void {
+  if (quorum === undefined && !isSloppy) return;
+  const parameter = isSloppy ? "strict=false" : name;
+  throw refusal("bad-request", `${what} needs a majority of the key's owners: leave out ${parameter}`);
 }
 
 function conditionFailed(tag: string | null, context: Uint8Array): HttpAnswer {
@@ -296,17 +306,15 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
     return failed({ code: "not-found", message: "the key does not exist", definite: true }, headers);
   }
   const { accept, range, "if-range": rangeTag } = request;
-  const [wanted, known] = [parseEntityTags(request, "if-match"), parseEntityTags(request, "if-none-match")];
-  if (wanted !== undefined && !matches(wanted, tagOf(context))) {
-    return conditionFailed(tagOf(context), context);
-  }
+  const conditions = parsePreconditions(request);
+  const tag = entityTagOf(values)!;
+  if (!meetsIfMatch(conditions, tag)) return conditionFailed(tag, context);
   const isSingle = values.length === 1;
   const wantsParts = accept?.includes("multipart/") ?? false;
   const { contentType = BINARY } = first;
   if (isSingle && (wantsParts || !wantsJson(accept, contentType))) {
-    const tag = tagOf(context);
     const dated = { ...headers, etag: tag, "last-modified": formatDate(first) };
-    if (known !== undefined && matches(known, tag)) return { status: 304, headers: dated };
+    if (!meetsIfNoneMatch(conditions, tag)) return { status: 304, headers: dated };
     const typed = { ...dated, "content-type": contentType, "accept-ranges": "bytes" };
     const isPart = range !== undefined && (rangeTag ?? tag) === tag;
     return isPart

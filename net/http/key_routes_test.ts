@@ -8,7 +8,7 @@ import { FakeStore, percentEncode, sender } from "./testing/api.ts";
 
 function begin() {
   const store = new FakeStore();
-  const send = sender(keyRoutes(store, fake().environment.random));
+  const send = sender(keyRoutes(store, fake().environment));
   return { store, send };
 }
 
@@ -23,7 +23,7 @@ Deno.test("a key is written, read and deleted, and every answer has the new cont
   assertEquals(store.last, { w: 3, timeoutMs: 70, sloppy: false, ttlMs: 2000, replace: true });
   const found = await send("GET", "/v1/keys/a");
   assertEquals([found.status, found.text, found.headers[CONTEXT]], [200, "x", "01"]);
-  assertEquals(found.headers["etag"], written.headers["etag"]);
+  assertEquals([typeof found.headers["etag"], written.headers["etag"]], ["string", undefined]);
   assertEquals(found.headers["last-modified"], "Thu, 01 Jan 1970 00:00:01 GMT");
   assertEquals((await send("DELETE", "/v1/keys/a")).headers[CONTEXT], "02");
   const deleted = await send("GET", "/v1/keys/a");
@@ -128,16 +128,36 @@ Deno.test("If-Match and If-None-Match: a write happens only if the value is the 
   assertEquals((await send("GET", "/v1/keys/a")).text, "second");
 });
 
-Deno.test("if another client writes after If-None-Match was checked and before the write, both values are kept as siblings", async () => {
+Deno.test("if another client writes after a condition was checked, the condition is checked again", async () => {
   const { send, store } = begin();
-  store.onPut = () => void store.putAsync(null, encodeUtf8("a"), encodeUtf8("theirs"));
-  assertEquals(
-    (await send("PUT", "/v1/keys/a", { body: "mine", headers: { "if-none-match": "*" } })).status,
-    204,
+  const put = async (headers: Record<string, string>) => {
+    store.onPut = () => void store.putAsync(null, encodeUtf8("a"), encodeUtf8("theirs"), { replace: true });
+    const { status } = await send("PUT", "/v1/keys/a", { body: "mine", headers });
+    return [status, (await send("GET", "/v1/keys/a")).text];
+  };
+  assertEquals(await put({ "if-none-match": "*" }), [412, "theirs"]);
+  assertEquals(await put({ "if-match": (await send("GET", "/v1/keys/a")).headers["etag"]! }), [
+    412,
+    "theirs",
+  ]);
+  assertEquals(await put({ "if-match": "*" }), [204, "mine"]);
+});
+
+Deno.test("a conditional write that always loses gives up at its deadline, and says that it wrote nothing", async () => {
+  const store = new FakeStore();
+  const { environment } = fake();
+  let nowMs = 0;
+  const send = sender(
+    keyRoutes(store, { ...environment, clock: { ...environment.clock, now: () => nowMs } }),
   );
-  const { status, text } = await send("GET", "/v1/keys/a");
-  assertEquals(status, 300);
-  assertEquals(JSON.parse(text).values.map(({ value }: { value: string }) => value), ["theirs", "mine"]);
+  const interfere = () => {
+    nowMs += 10;
+    void store.putAsync(null, encodeUtf8("a"), encodeUtf8("theirs"), { replace: true });
+    store.onPut = interfere;
+  };
+  interfere();
+  const { status, text } = await send("PUT", "/v1/keys/a?timeout=50", { headers: { "if-match": "*" } });
+  assertEquals([status, JSON.parse(text).error.definite, nowMs], [503, true, 60]);
 });
 
 Deno.test("FAULTS 22: a compressed body is refused before it is read", async () => {
@@ -227,7 +247,8 @@ Deno.test("a request with a body that its route does not read is refused, but an
 
 Deno.test("a read honours Range, If-Range and If-Match, and accepts a date only beside an entity tag", async () => {
   const { send } = begin();
-  const etag = (await send("PUT", "/v1/keys/a", { body: "foobar" })).headers["etag"]!;
+  await send("PUT", "/v1/keys/a", { body: "foobar" });
+  const etag = (await send("GET", "/v1/keys/a")).headers["etag"]!;
   for (
     const [headers, status, body, part] of [
       [{ range: "bytes=3-" }, 206, "bar", "bytes 3-5/6"],

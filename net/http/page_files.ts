@@ -1,4 +1,5 @@
-import { matches, tagOf } from "./http_message.ts";
+import { meetsIfNoneMatch, parsePreconditions } from "./conditions.ts";
+import { tagOf } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
 import * as texts from "./page/texts.ts";
 
@@ -36,8 +37,8 @@ export function pageRoutes(): readonly Route[] {
     return route(`GET ${path as "/"}`, {
       summary: "A file of the dashboard",
       answers: { 200: { description: "The file." } },
-      answer: ({ request: { headers: { "if-none-match": known } } }) =>
-        known !== undefined && matches(known, etag)
+      answer: ({ request }) =>
+        !meetsIfNoneMatch(parsePreconditions(request.headers), etag)
           ? { status: 304, headers }
           : { status: 200, headers, body: text },
     });

@@ -6,7 +6,7 @@
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { type ConflictPolicy, type Shown, shownValues, winningValue } from "../object/conflicts.ts";
 import { type CausalContext, decodeSeen, encodeContext } from "../object/context.ts";
-import { hasSeen, NOTHING, type SiblingValue, type StoredObject } from "../object/object.ts";
+import { hasSeen, NOTHING, type Sibling, type SiblingValue, type StoredObject } from "../object/object.ts";
 import { compareDots, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
 import { isLosingBallot } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
@@ -31,6 +31,8 @@ export interface ChangeSuccess extends Shown {
   readonly answer: Uint8Array | null;
   /** The size of the value after the change; 0 if the key does not exist. */
   readonly sizeBytes: number;
+  /** The `writtenMs` that readers get with the new value. Absent if the change has written no value. */
+  readonly writtenMs?: number;
   /** What the caller has seen of the key, for its next write or compare-and-set. */
   readonly context: Uint8Array;
   /**
@@ -143,6 +145,7 @@ export class ChangeBatch {
       isWritten: effect.next !== undefined,
       answer,
       sizeBytes: state.current?.value.length ?? 0,
+      ...(effect.next && { writtenMs: versionOf(created!).wallMs }),
       context: encodeContext(this.#seenAt(state, showsValues, created), key, clusterId),
       nowMs: this.nowMs,
     };
@@ -151,7 +154,7 @@ export class ChangeBatch {
   #show({ current, others, writes }: BatchState, created: CreatedChange | null): Shown {
     if (writes === 0) return this.#shown;
     if (current === null) return others.length === 0 ? { values: [] } : { values: others, isDeleted: true };
-    const version = created!.object.siblings.find(({ dot }) => compareDots(dot, created!.dot) === 0)!;
+    const version = versionOf(created!);
     const checksum = current.value === version.value ? version.crc32c : crc32c(current.value);
     return { values: [{ ...current, crc32c: checksum, writtenMs: version.wallMs }, ...others] };
   }
@@ -174,6 +177,10 @@ export class ChangeBatch {
       ? { vector: object.vector, isAbsent }
       : { vector, own: dot, isAbsent };
   }
+}
+
+function versionOf({ object, dot }: CreatedChange): Sibling {
+  return object.siblings.find((one) => compareDots(one.dot, dot) === 0)!;
 }
 
 /** Whether a client has seen every version of an object that counts. */

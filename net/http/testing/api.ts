@@ -8,7 +8,9 @@ import {
 } from "../../../actors/messages/coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { fake } from "../../../actors/runtime/testing/fake.ts";
-import { checkAccess, type Kv, type PutRequestOptions } from "../../../actors/kv/kv.ts";
+import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
+import type { AtomicOutcome } from "../../../actors/dynamo/atomic/lead.ts";
+import { type ChangeOptions, checkAccess, type Kv, type PutRequestOptions } from "../../../actors/kv/kv.ts";
 import type { Admission } from "../admission.ts";
 import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
@@ -25,7 +27,7 @@ interface Kept {
  * Imitates a cluster with a single copy of each key. A context is the number of the writes that a client has seen. A
  * write keeps the values that its context does not cover.
  */
-export class FakeStore implements Pick<Kv, "getAsync" | "putAsync"> {
+export class FakeStore implements Pick<Kv, "getAsync" | "putAsync" | "change"> {
   /** The options of the last write. */
   last: PutRequestOptions = {};
   /** Called before each write, for example to write something at the same moment. */
@@ -49,9 +51,7 @@ export class FakeStore implements Pick<Kv, "getAsync" | "putAsync"> {
   ): Promise<PutOutcome> {
     const refused = checkAccess(user, "write", key);
     if (refused !== null) return Promise.resolve(refused);
-    const { onPut } = this;
-    this.onPut = () => {};
-    onPut();
+    this.#beforeWrite();
     this.last = options;
     const { writes, values } = this.#keys.get(toHex(key)) ?? { writes: 0, values: [] };
     const seen = options.replace ? writes : options.context?.[0] ?? 0;
@@ -62,6 +62,32 @@ export class FakeStore implements Pick<Kv, "getAsync" | "putAsync"> {
     const added = value === null ? [] : [{ at, value, ...(contentType !== undefined && { contentType }) }];
     this.#keys.set(toHex(key), { writes: at, values: [...kept, ...added] });
     return Promise.resolve({ ok: true, context: Uint8Array.of(at) });
+  }
+
+  /** Makes a compare-and-set. Other changes are not imitated. */
+  async change(
+    user: User | null,
+    key: Uint8Array,
+    change: AtomicChange,
+    { trace }: ChangeOptions = {},
+  ): Promise<AtomicOutcome> {
+    if (change.kind !== "compareAndSet") {
+      throw new Error(`the fake store cannot make the change ${change.kind}`);
+    }
+    this.#beforeWrite();
+    const { writes = 0, values = [] } = this.#keys.get(toHex(key)) ?? {};
+    const isWritten = change.context.length === 0 ? values.length === 0 : change.context[0] === writes;
+    const outcome =
+      await (isWritten
+        ? this.putAsync(user, key, change.value, { replace: true, ...(trace && { trace }) })
+        : this.getAsync(user, key));
+    return outcome.ok ? { values: [], ...outcome, isWritten, answer: null, sizeBytes: 0, nowMs: 0 } : outcome;
+  }
+
+  #beforeWrite(): void {
+    const { onPut } = this;
+    this.onPut = () => {};
+    onPut();
   }
 }
 

@@ -1,0 +1,125 @@
+/**
+ * Entity tags, and the conditions `If-Match` and `If-None-Match` (RFC 9110, section 13.1).
+ *
+ * A conditional write is atomic. It reads the key, checks the conditions, and makes a compare-and-set with the context
+ * of that read. If another write came between, the compare-and-set writes nothing and returns the new values. The
+ * conditions may hold for those, too, for example `If-Match: *`. The write is then tried again.
+ */
+
+import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+import type { Kv, PutRequestOptions } from "../../actors/kv/kv.ts";
+import { definitely, type GetOutcome } from "../../actors/messages/coordinator_protocol.ts";
+import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
+import type { User } from "../../actors/messages/users.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { type HttpRequest, refusal, tagOf } from "./http_message.ts";
+
+/** `*`, or entity tags with their quotes. A weak tag begins with `W/`. */
+type EntityTags = "*" | readonly string[];
+
+/** The conditions of a request. A field is undefined if the request lacks the header. */
+export interface Preconditions {
+  readonly ifMatch: EntityTags | undefined;
+  readonly ifNoneMatch: EntityTags | undefined;
+}
+
+/** A write with conditions. A `value` of null deletes the key. */
+export interface ConditionalWrite
+  extends Preconditions, Pick<PutRequestOptions, "ttlMs" | "contentType" | "timeoutMs" | "trace"> {
+  readonly user: User | null;
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | null;
+}
+
+/** The result of a conditional write. `tag` is the key's entity tag afterwards; null if the key has no value. */
+export type ConditionalOutcome =
+  | {
+    readonly ok: true;
+    readonly isWritten: boolean;
+    readonly tag: string | null;
+    readonly context: Uint8Array;
+  }
+  | Failure;
+
+const TAG = /(?:W\/)?"(?!\*")[^"]*"/g;
+const ABSENT: GetOutcome = { ok: true, values: [], context: new Uint8Array(0) };
+const TOO_BUSY = definitely(
+  "overloaded",
+  "other writes of the key came first until the time was up; try again",
+);
+
+/**
+ * Returns the entity tag of a key with these values; null if there are none. Every write changes it, because a new
+ * version is younger than the versions that it replaces. The context would not do: it also changes without a write.
+ */
+export function entityTagOf(values: readonly SiblingValue[]): string | null {
+  if (values.length === 0) return null;
+  const parts = values.map(({ writtenMs, crc32c, value, expiresMs = "", contentType = "" }) =>
+    `${writtenMs} ${crc32c} ${value.length} ${expiresMs} ${contentType}`
+  );
+  return tagOf(parts.sort().join("\n")); // a rewrite by the lead may change the order of siblings
+}
+
+/** Reads the conditions of a request. @throws {HttpError} if one is malformed, because it could let a write pass */
+export function parsePreconditions(headers: HttpRequest["headers"]): Preconditions {
+  return { ifMatch: parseTags(headers, "if-match"), ifNoneMatch: parseTags(headers, "if-none-match") };
+}
+
+function parseTags(headers: HttpRequest["headers"], name: string): EntityTags | undefined {
+  const text = headers[name];
+  if (text === undefined || text === "*") return text;
+  // A tag may contain commas, and a list may have empty elements.
+  const elements = text.replace(TAG, '"').split(",").map((one) => one.trim()).filter((one) => one !== "");
+  const tags = text.match(TAG);
+  if (tags?.length === elements.length && elements.every((one) => one === '"')) return tags;
+  throw refusal("bad-request", `${name}: expected * without quotes, or entity tags with their double quotes`);
+}
+
+/** Whether `If-Match` holds for a key with this tag, or is absent. A weak tag never matches. */
+export function meetsIfMatch({ ifMatch }: Preconditions, tag: string | null): boolean {
+  return ifMatch === undefined || tag !== null && (ifMatch === "*" || ifMatch.includes(tag));
+}
+
+/** Whether `If-None-Match` holds for a key with this tag, or is absent. A weak tag matches like a strong one. */
+export function meetsIfNoneMatch({ ifNoneMatch }: Preconditions, tag: string | null): boolean {
+  if (ifNoneMatch === undefined || tag === null) return true;
+  return ifNoneMatch !== "*" && !ifNoneMatch.includes(tag) && !ifNoneMatch.includes(`W/${tag}`);
+}
+
+/** Writes or deletes a key if the conditions hold. If the outcome is in doubt, it has written once or never. */
+export async function writeIfMet(
+  kv: Pick<Kv, "getAsync" | "change">,
+  clock: Pick<Clock, "now">,
+  write: ConditionalWrite,
+): Promise<ConditionalOutcome> {
+  const { user, key, value, ttlMs, contentType, timeoutMs = LIMITS.defaultDeadlineMs, trace } = write;
+  const deadline = clock.now() + timeoutMs;
+  const traced = trace && { trace };
+  const typed = contentType === undefined ? {} : { contentType };
+  const change = { kind: "compareAndSet", value, ...typed, ...(ttlMs !== undefined && { ttlMs }) } as const;
+  // Only an absent key meets `If-None-Match: *`, and the compare-and-set checks that without a read.
+  let found = write.ifNoneMatch === "*" && write.ifMatch === undefined
+    ? ABSENT
+    : await kv.getAsync(user, key, { isLinearizable: true, timeoutMs, ...traced });
+  while (found.ok) {
+    const { values, context } = found;
+    const tag = entityTagOf(values);
+    if (!meetsIfMatch(write, tag) || !meetsIfNoneMatch(write, tag)) {
+      return { ok: true, isWritten: false, tag, context };
+    }
+    if (clock.now() >= deadline) return TOO_BUSY;
+    const outcome = await kv.change(user, key, { ...change, context }, { deadline, ...traced });
+    if (outcome.ok && outcome.isWritten) {
+      const { writtenMs = 0, nowMs, context } = outcome;
+      const expiry = ttlMs === undefined ? {} : { expiresMs: nowMs! + ttlMs };
+      const written = value === null
+        ? []
+        : [{ value, crc32c: crc32c(value), writtenMs, ...expiry, ...typed }];
+      return { ok: true, isWritten: true, tag: entityTagOf(written), context };
+    }
+    found = outcome;
+  }
+  return found;
+}

@@ -1,0 +1,31 @@
+/** A simulated cluster whose nodes run the actor `http`. The sockets of its port are real, so tests go around them. */
+
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import { Cluster, type ClusterOptions } from "../../cluster/cluster.ts";
+import { HttpPort } from "../http_port.ts";
+import { type Asked, requestWith, type TextAnswer } from "./api.ts";
+
+/** Sends a request to the node with this index. */
+export type SendToNode = (node: number, method: string, target: string, more?: Asked) => Promise<TextAnswer>;
+
+/** Runs a task with a simulated cluster of three nodes. The task must not start further nodes. */
+export async function simulatedHttp<T>(
+  options: ClusterOptions,
+  task: (send: SendToNode, cluster: Cluster) => Promise<T>,
+): Promise<T> {
+  const ports: HttpPort[] = [];
+  const { open } = HttpPort;
+  HttpPort.open = (options) => {
+    const port = { options, publicUrl: null, certificates: [], waiting: 0, detach() {}, close() {} };
+    ports.push(port as unknown as HttpPort);
+    return Promise.resolve(ports.at(-1)!);
+  };
+  const node = { ...options.node, http: { port: 8080 } };
+  await using cluster = await Cluster.inProcess({ ...options, node }).finally(() => HttpPort.open = open);
+  const send: SendToNode = async (node, method, target, more = {}) => {
+    const answer = await ports[node]!.answer(requestWith({ ...more, method, target }));
+    const { body = "", headers = {} } = answer;
+    return { ...answer, headers, text: typeof body === "string" ? body : decodeUtf8(body) };
+  };
+  return await cluster.run(() => task(send, cluster));
+}
