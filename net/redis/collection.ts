@@ -117,7 +117,7 @@ export class Collection {
     await written(this.client, server.kv.putAsync(user, this.#storedOf(name), null, { context }));
   }
 
-  /** Delete an item. Among concurrent calls for one item, only one returns true, except during a network partition. */
+  /** Delete an item. Among concurrent calls for one item, only one returns true. */
   async take(name: Uint8Array): Promise<boolean> {
     return (await this.#change(name, { kind: "delete" })).isWritten;
   }

@@ -17,6 +17,7 @@ import { matches } from "./glob.ts";
 import { TaskOrder } from "./task_order.ts";
 import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
+import { inSteps } from "./store.ts";
 
 /** A command whose first argument is the key of a collection. */
 export interface CollectionCommand extends Pick<RedisCommand, "arity" | "isWrite" | "summary"> {
@@ -34,13 +35,12 @@ const MOST_RANDOM = 1_000_000;
 /** Make the table of commands for one type of collections. */
 export function commandsFor(type: CollectionType, commands: Record<string, CollectionCommand>): Commands {
   return Object.fromEntries(
-    Object.entries(commands).map(([name, { readsAll, run, ...command }]) => [name, {
-      ...command,
-      keys: KEY,
-      keyCount: ({ length }: Arguments) => readsAll ? ALL_ITEMS : length - 1,
-      run: (client: Session, [key, ...parameters]: Arguments) =>
-        run(new Collection(client, key!, type), parameters, client),
-    }]),
+    Object.entries(commands).map(([name, { readsAll, run, ...command }]) => {
+      const start = (client: Session, [key, ...parameters]: Arguments) =>
+        run(new Collection(client, key!, type), parameters, client);
+      const keyCount = ({ length }: Arguments) => readsAll ? ALL_ITEMS : length - 1;
+      return [name, { ...command, keys: KEY, keyCount, run: command.isWrite ? inSteps(start) : start }];
+    }),
   );
 }
 

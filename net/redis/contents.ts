@@ -6,10 +6,16 @@
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { type AtomicChange, expiryOf } from "../../actors/dynamo/atomic/change.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Collection, type CollectionItem, type CollectionType, firstItem, TYPE_NAMES } from "./collection.ts";
 import { gather } from "./gather.ts";
+import { ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { change, read, remove } from "./store.ts";
+import { change, read, remove, unwrap } from "./store.ts";
+
+const CHANGED_MEANWHILE =
+  "ERR the key changed during the rename; its earlier value was copied, and it was not deleted";
 
 /** The type of a key, as the command TYPE names it, and when the key expires. */
 export interface KeyDescription extends Pick<SiblingValue, "expiresMs"> {
@@ -61,18 +67,32 @@ export async function expireKey(
   return isString ? isWritten : await someItem(client, key, ({ name }, items) => items.expire(name, expire));
 }
 
-/** Copy a key with its expiry. Returns null if `from` is missing, and false if `to` exists and `replaces` is false. */
+/**
+ * Copy a key with its expiry, and with `moves` delete it afterwards. Returns null if `from` is missing, and false if
+ * `to` exists and `replaces` is false.
+ *
+ * @throws {ReplyError} if another client has changed the string `from` before it could be deleted
+ */
 export async function copyKey(
   client: Session,
   from: Uint8Array,
   to: Uint8Array,
-  replaces: boolean,
+  { replaces, moves }: { readonly replaces: boolean; readonly moves: boolean },
 ): Promise<boolean | null> {
-  const string = await read(client, from);
+  const { server: { kv }, user } = client;
+  const found = unwrap(await kv.getAsync(user, storedKeyOf(from)));
+  const string = winningValue(found);
   if (string === null && await firstItem(client, from) === null) return null;
   if (!replaces && await find(client, to) !== null) return false;
   if (equalBytes(from, to)) return true;
-  if (string !== null) {
+  if (string === null) {
+    await removeKey(client, to);
+    const isCopied = await someItem(client, from, async (item, { type }) => {
+      await new Collection(client, to, type).write(item.name, item.value, expiryOf(item));
+      return true;
+    });
+    if (!isCopied) return false;
+  } else {
     const { isWritten } = await change(client, to, {
       kind: "set",
       value: string.value,
@@ -81,12 +101,12 @@ export async function copyKey(
       ...expiryOf(string),
       ...(string.contentType !== undefined && { contentType: string.contentType }),
     });
-    if (isWritten) await removeItems(client, to);
-    return isWritten;
+    if (!isWritten) return false;
+    await removeItems(client, to);
+    // Delete only the version that was copied. A write that has come since would otherwise be lost.
+    const remove = { kind: "compareAndSet", value: null, context: found.context } as const;
+    if (moves && !(await change(client, from, remove)).isWritten) throw new ReplyError(CHANGED_MEANWHILE);
   }
-  await removeKey(client, to);
-  return await someItem(client, from, async (item, { type }) => {
-    await new Collection(client, to, type).write(item.name, item.value, expiryOf(item));
-    return true;
-  });
+  if (moves) await removeItems(client, from);
+  return true;
 }

@@ -15,6 +15,7 @@ import { expireKey, find } from "./contents.ts";
 import { latin1 } from "./command_reader.ts";
 import { ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
+import { inSteps } from "./store.ts";
 
 /** The answers of TTL and similar commands for a key that does not exist, or never expires. */
 const MISSING = -2, NEVER = -1;
@@ -33,7 +34,10 @@ export function isTimeOption(option: string): option is TimeOption {
   return Object.hasOwn(TIMES, option);
 }
 
-/** Convert an option such as `EX 60` to an expiry time in ms since 1970. Throws if the argument is below `least`. */
+/**
+ * Convert an option such as `EX 60` to an expiry time in ms since 1970. Throws if the argument is below `least`. A time
+ * that has passed becomes 0. So it has also passed for a lead whose clock is a little slower.
+ */
 export function parseExpiry(
   { server }: Session,
   command: string,
@@ -47,7 +51,8 @@ export function parseExpiry(
   if (number < least || !Number.isSafeInteger(timeMs) || !isDate && timeMs > LIMITS.ttlMs) {
     throw new ReplyError(`ERR invalid expire time in '${command}' command`);
   }
-  return Math.max(0, Math.trunc(isDate ? timeMs : server.wallMs() + timeMs));
+  if (isDate) return timeMs > (server.options.wallMs() ?? 0) ? timeMs : 0;
+  return timeMs > 0 ? Math.trunc(server.wallMs() + timeMs) : 0;
 }
 
 const CONDITIONS: Record<string, ExpiryCondition> = { nx: "none", xx: "some", gt: "later", lt: "sooner" };
@@ -69,11 +74,15 @@ function parseConditions(options: Arguments): readonly ExpiryCondition[] {
 
 /** Returns the command that changes when a key expires. A date in the past deletes the key. */
 function expire(name: string, option: TimeOption, summary: string): RedisCommand {
-  return writes(-3, summary, async (client, [key, time, ...options]) => {
-    const only = parseConditions(options);
-    const expiresMs = parseExpiry(client, name, option, time, -Infinity);
-    return Number(await expireKey(client, key!, { kind: "expire", only, expiresMs }));
-  });
+  return writes(
+    -3,
+    summary,
+    inSteps(async (client, [key, time, ...options]) => {
+      const only = parseConditions(options);
+      const expiresMs = parseExpiry(client, name, option, time, -Infinity);
+      return Number(await expireKey(client, key!, { kind: "expire", only, expiresMs }));
+    }),
+  );
 }
 
 /** Returns the command that asks when a key expires. `shown` turns the time of expiry into the reply. */
@@ -100,7 +109,11 @@ export const EXPIRY: Commands = {
   pexpire: expire("pexpire", "px", "Like EXPIRE, in milliseconds."),
   expireat: expire("expireat", "exat", "Lets a key expire at a time in seconds since 1970."),
   pexpireat: expire("pexpireat", "pxat", "Lets a key expire at a time in milliseconds since 1970."),
-  persist: writes(2, "Lets a key never expire.", async (client, [key]) => {
-    return Number(await expireKey(client, key!, { kind: "expire", only: ["some"] }));
-  }),
+  persist: writes(
+    2,
+    "Lets a key never expire.",
+    inSteps(async (client, [key]) => {
+      return Number(await expireKey(client, key!, { kind: "expire", only: ["some"] }));
+    }),
+  ),
 };

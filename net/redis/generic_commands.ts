@@ -15,6 +15,7 @@ import { copyKey, find, removeKey } from "./contents.ts";
 import { gather } from "./gather.ts";
 import { type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
+import { inSteps } from "./store.ts";
 
 const TWO_KEYS = [1, 2, 1] as const;
 
@@ -22,18 +23,17 @@ async function countIf(keys: Arguments, task: (key: Uint8Array) => Promise<boole
   return (await gather(keys, task)).filter(Boolean).length;
 }
 
-const removeAll = (client: Session, keys: Arguments) => {
+const removeAll = inSteps((client, keys) => {
   const different = new Map(keys.map((key) => [latin1(key), key])); // a key that is given twice counts once
   return countIf([...different.values()], (key) => removeKey(client, key));
-};
+});
 const countAll = (client: Session, keys: Arguments) =>
   countIf(keys, async (key) => await find(client, key) !== null);
 
 /** Renames a key in two steps: writes the new key, then deletes the old one. */
 async function rename(client: Session, [from, to]: Arguments, replaces: boolean): Promise<boolean> {
-  const isCopied = await copyKey(client, from!, to!, replaces);
+  const isCopied = await copyKey(client, from!, to!, { replaces, moves: true });
   if (isCopied === null) throw new ReplyError("ERR no such key");
-  if (isCopied && !equalBytes(from!, to!)) await removeKey(client, from!);
   return isCopied;
 }
 
@@ -43,7 +43,7 @@ async function copyCommand(client: Session, [from, to, ...options]: Arguments): 
   const rest = words.filter((option) => option !== "replace").join(" ");
   if (rest !== "" && rest !== "db 0") throw new ReplyError(SYNTAX_ERROR);
   if (equalBytes(from!, to!)) throw new ReplyError("ERR source and destination objects are the same");
-  return Number(await copyKey(client, from!, to!, replaces) === true);
+  return Number(await copyKey(client, from!, to!, { replaces, moves: false }) === true);
 }
 
 export const GENERIC: Commands = {
@@ -59,14 +59,14 @@ export const GENERIC: Commands = {
   rename: writes(
     3,
     "Gives a value another key. If it fails, both keys may exist, but never neither.",
-    (client, names) => rename(client, names, true).then(() => "OK"),
+    inSteps((client, names) => rename(client, names, true).then(() => "OK")),
     TWO_KEYS,
   ),
   renamenx: writes(
     3,
     "Like RENAME, if the new key does not exist.",
-    (client, names) => rename(client, names, false).then(Number),
+    inSteps((client, names) => rename(client, names, false).then(Number)),
     TWO_KEYS,
   ),
-  copy: writes(-3, "Copies a value to another key.", copyCommand, TWO_KEYS),
+  copy: writes(-3, "Copies a value to another key.", inSteps(copyCommand), TWO_KEYS),
 };

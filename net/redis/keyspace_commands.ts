@@ -22,7 +22,7 @@ import { gather } from "./gather.ts";
 import { matches, prefixOf } from "./glob.ts";
 import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { remove, unwrap } from "./store.ts";
+import { inSteps, remove, unwrap } from "./store.ts";
 
 /** DBSIZE stops counting after about this many keys, and extrapolates the total. The error is about one percent. */
 const ENOUGH = 10_000;
@@ -133,6 +133,6 @@ export const KEYSPACE: Commands = {
   keys: alone(2, "Returns all keys that match a pattern.", keys),
   dbsize: alone(1, "Returns the number of keys. If there are very many, it is an estimate.", size),
   randomkey: keyless(1, "Returns a random key.", randomKey),
-  flushdb: { ...alone(-1, "Deletes all keys that it finds.", removeAll), isWrite: true },
-  flushall: { ...alone(-1, "The same as FLUSHDB.", removeAll), isWrite: true },
+  flushdb: { ...alone(-1, "Deletes all keys that it finds.", inSteps(removeAll)), isWrite: true },
+  flushall: { ...alone(-1, "The same as FLUSHDB.", inSteps(removeAll)), isWrite: true },
 };

@@ -62,7 +62,7 @@ Deno.test("strings behave as in Redis, whichever node is asked", async () => {
       client = client === a ? b : a;
     }
     assertEquals(await a.ask("INCRBYFLOAT f 1e999"), "-ERR value is not a valid float");
-    assertMatch(await a.ask("LPUSH q x") as string, /^-ERR LPUSH is not supported: while nodes cannot reach/);
+    assertMatch(await a.ask("LPUSH q x") as string, /^-ERR LPUSH is not supported: denamo has no lists/);
   });
 });
 

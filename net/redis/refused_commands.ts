@@ -5,24 +5,23 @@ const words = (text: string) => text.trim().split(/\s+/);
 /** Each reason is the end of the error reply, after "NAME is not supported: ". */
 export const REFUSALS: readonly { readonly reason: string; readonly commands: readonly string[] }[] = [
   {
-    reason: "use DENAMO.GET and DENAMO.PUT key value CONTEXT c, which notices concurrent writes",
+    reason: "use GET, and then SET or DELEX with IFEQ",
     commands: ["watch"],
   },
   {
-    reason: "no node can decide this alone for several keys; write the keys one by one",
+    reason: "a change is atomic only for one key; write the keys one by one",
     commands: words(
       "msetnx smove sinterstore sunionstore sdiffstore zinterstore zunionstore zdiffstore",
     ),
   },
   {
-    reason:
-      "while nodes cannot reach each other, a list could hand out one element twice; use a queue that has a leader",
+    reason: "denamo has no lists, and no commands that block",
     commands: words(`
       lpush rpush lpushx rpushx lpop rpop llen lrange lindex lset lrem linsert ltrim lpos lmove rpoplpush lmpop
       blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop zmpop`),
   },
   {
-    reason: "streams need one order of all entries, which a store without a leader does not have",
+    reason: "denamo has no streams",
     commands: words(
       "xadd xread xreadgroup xrange xrevrange xlen xdel xack xgroup xinfo xpending xclaim xautoclaim xtrim",
     ),
@@ -35,11 +34,11 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
   {
     reason: "read the values, and compute it in the client",
     commands: words(`
-      bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfmerge lcs sort sort_ro
+      bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfmerge lcs sort sort_ro digest
       geoadd geodist geohash geopos geosearch geosearchstore zdiff zinter zintercard zunion zrangestore sintercard`),
   },
   {
-    reason: "a write is on the disks of W replicas when its reply arrives",
+    reason: "a write is on the disks of a majority of the key's owners when its reply arrives",
     commands: ["wait", "waitaof", "save", "bgsave", "bgrewriteaof", "lastsave"],
   },
   {

@@ -20,7 +20,6 @@ import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { type RedisReply, ReplyError, ReplyWriter } from "./reply.ts";
-import { RequestFailed } from "./store.ts";
 import { type CommandCall, findCommand } from "./command_table.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
@@ -59,7 +58,7 @@ export class Session {
   transaction: Transaction | null = null;
   /** Whether to close the connection as soon as the commands that have begun are answered. */
   isQuitting = false;
-  /** How often commands of this connection have changed a key, or an item of a collection. */
+  /** How often commands of this connection may have changed a key, or an item of a collection. */
   writes = 0;
   readonly #reader = new CommandReader();
   #writer = new ReplyWriter();
@@ -178,9 +177,8 @@ export class Session {
     const order = new TaskOrder();
     return await gather(calls, (call) => {
       const { command, keys } = call;
-      const { writes } = this;
       const reply = this.#start(call, order, command.runsAlone || keys.length > 1 ? null : keys);
-      return reply instanceof Promise ? reply.catch((error) => this.#errorReplyOf(error, writes)) : reply;
+      return reply instanceof Promise ? reply.catch((error) => this.#errorReplyOf(error)) : reply;
     });
   }
 
@@ -232,10 +230,7 @@ export class Session {
     }
   }
 
-  /** Turns a command's error into a reply. `writes` is the connection's count of writes before the command began. */
-  #errorReplyOf(error: unknown, writes = this.writes): ReplyError {
-    // The command has changed something before it failed. So the error must say that the command may have taken effect.
-    if (error instanceof RequestFailed && this.writes > writes) return new RequestFailed(error.failure, true);
+  #errorReplyOf(error: unknown): ReplyError {
     if (error instanceof ReplyError) return error;
     this.server.log.error("a Redis command failed because of a bug", { error });
     return new ReplyError("ERR internal error; the log of the node has the details");
@@ -260,8 +255,7 @@ export class Session {
       }
       this.#wake();
     };
-    const { writes } = this;
-    if (reply instanceof Promise) reply.then(fill, (error) => fill(this.#errorReplyOf(error, writes)));
+    if (reply instanceof Promise) reply.then(fill, (error) => fill(this.#errorReplyOf(error)));
     else fill(reply);
   }
 

@@ -115,14 +115,28 @@ Deno.test("a client that closes only its sending side of the connection still ge
 // Found by seed 7610000.
 Deno.test("if DEL fails after it has deleted some of a key's data, the error says that the command may have taken effect", async () => {
   const failure = { ok: false, code: "quorum-unmet", message: "too few replicas", definite: true };
-  const { replies, answer } = served(["DEL key"], {
-    putAsync: () => Promise.resolve({ ok: true, context: new Uint8Array() }),
+  const { replies } = served(["DEL key"], {
+    change: () => Promise.resolve({ ok: true, isWritten: true, answer: new Uint8Array() }),
     firstItem: () => Promise.resolve(failure),
   });
-  await macrotask();
-  answer("key");
   assertEquals(
     await replies,
-    "-CLUSTERDOWN too few replicas; the command may have taken effect nevertheless\r\n",
+    "-TIMEOUT too few replicas; the command may have taken effect nevertheless\r\n",
+  );
+});
+
+Deno.test("if one write of MSET is refused and another is in doubt, the error is TIMEOUT", async () => {
+  const { replies } = served(["MSET a 1 b 2"], {
+    put: (_: null, key: Uint8Array, _value: unknown, _options: unknown, { answer }: Requester<GetOutcome>) =>
+      answer({
+        ok: false,
+        code: "quorum-unmet",
+        message: "too few replicas",
+        definite: decodeUtf8(key) === "a",
+      }),
+  });
+  assertEquals(
+    await replies,
+    "-TIMEOUT too few replicas; the command may have taken effect nevertheless\r\n",
   );
 });

@@ -79,8 +79,7 @@ export const SETS: Commands = {
       arity: -2,
       isWrite: true,
       readsAll: true,
-      summary:
-        "Removes random members, and returns them. While nodes cannot reach each other, two clients may get the same.",
+      summary: "Removes random members, and returns them. No two clients get the same member.",
       run: pop,
     },
     srandmember: choosing("Returns random members. Option: a number of members."),

@@ -1,4 +1,7 @@
-/** How commands read and write keys. If concurrent writes have left several values, clients get the winner. */
+/**
+ * How commands read and write keys. Each function here is linearizable: it is one linearizable read, one write with
+ * majorities, or one atomic change. A command whose write depends on the present value must use {@link change}.
+ */
 
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { AtomicChange, Expiry } from "../../actors/dynamo/atomic/change.ts";
@@ -6,6 +9,7 @@ import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { ReplyError } from "./reply.ts";
+import type { RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 
 /** Maps a failure code to the first word of its error reply, which clients check. Codes not listed here get `ERR`. */
@@ -23,9 +27,29 @@ const CODES: Partial<Record<Failure["code"], string>> = {
 export class RequestFailed extends ReplyError {
   /** @param mayHaveWritten whether the command may have changed a key */
   constructor(readonly failure: Failure, mayHaveWritten = !failure.definite) {
+    const code = CODES[failure.code] ?? "ERR";
+    // Cluster clients repeat a command after CLUSTERDOWN and TRYAGAIN, so these must mean that nothing has changed.
+    const isInDoubt = !failure.definite || mayHaveWritten && (code === "CLUSTERDOWN" || code === "TRYAGAIN");
     const unsure = mayHaveWritten ? "; the command may have taken effect nevertheless" : "";
-    super(`${CODES[failure.code] ?? "ERR"} ${failure.message}${unsure}`);
+    super(`${isInDoubt ? "TIMEOUT" : code} ${failure.message}${unsure}`);
   }
+}
+
+/**
+ * Wraps a command that makes several requests. If one fails after another has written, the error says that the command
+ * may have taken effect. A write of another command of the connection at the same time counts, too.
+ */
+export function inSteps(run: RedisCommand["run"]): RedisCommand["run"] {
+  return async (client, parameters) => {
+    const { writes } = client;
+    try {
+      return await run(client, parameters);
+    } catch (error) {
+      throw error instanceof RequestFailed && client.writes > writes
+        ? new RequestFailed(error.failure, true)
+        : error;
+    }
+  };
 }
 
 /** Returns the outcome of a request if the request succeeded. @throws {RequestFailed} if it failed */
@@ -37,11 +61,11 @@ export function unwrap<T extends { readonly ok: true }>(outcome: T | Failure): T
 /** Returns the answer to a request that changes a key, and counts it in `client.writes`. @throws {RequestFailed} */
 export async function written<T extends { readonly ok: true } | Failure>(
   client: Session,
-  outcome: Promise<T>,
+  pending: Promise<T>,
 ): Promise<T & { readonly ok: true }> {
-  const result = unwrap(await outcome as T & { readonly ok: true } | Failure);
-  client.writes++;
-  return result;
+  const outcome: { readonly ok: true; readonly isWritten?: boolean } | Failure = await pending;
+  if (outcome.ok ? outcome.isWritten !== false : !outcome.definite) client.writes++;
+  return unwrap(outcome) as T & { readonly ok: true };
 }
 
 /** Read the value of a key; null if it does not exist. */
@@ -87,9 +111,9 @@ export function replace(
     client.server.kv.put(client.user, stored, value, { replace: true, expiresMs: expiry.expiresMs }, {
       ignoresContext: true,
       answer(outcome) {
-        if (!outcome.ok) return reject(new RequestFailed(outcome));
-        client.writes++;
-        resolve("OK");
+        if (outcome.ok || !outcome.definite) client.writes++;
+        if (outcome.ok) resolve("OK");
+        else reject(new RequestFailed(outcome));
       },
     });
   });

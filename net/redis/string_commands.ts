@@ -15,14 +15,17 @@ import {
   writes,
 } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
+import { removeKey } from "./contents.ts";
 import { isTimeOption, parseExpiry } from "./expiry_commands.ts";
 import { gather } from "./gather.ts";
 import { type RedisReply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { change, read, readAs, write } from "./store.ts";
+import { change, inSteps, read, readAs, write } from "./store.ts";
 
 interface RedisSetOptions {
   readonly when: "always" | "absent" | "present";
+  /** The value that the key must have. `when` is then `present`. */
+  readonly ifEqual?: Uint8Array;
   readonly wantsOld: boolean;
   readonly keepsExpiry: boolean;
   readonly expiry: Expiry;
@@ -30,14 +33,26 @@ interface RedisSetOptions {
 
 const PLAIN: RedisSetOptions = { when: "always", wantsOld: false, keepsExpiry: false, expiry: {} };
 
+/** Refuses the conditions that Redis 8.4 has besides IFEQ. */
+function refuseOtherCondition(option: string): void {
+  if (!["ifne", "ifdeq", "ifdne"].includes(option)) return;
+  throw new ReplyError(
+    `ERR ${option.toUpperCase()} is not supported: use GET, and then IFEQ with that value`,
+  );
+}
+
 function parseSetOptions(client: Session, options: Arguments): RedisSetOptions {
   let when: RedisSetOptions["when"] = "always";
+  let ifEqual: Uint8Array | undefined;
   let wantsOld = false;
   let keepsExpiry = false;
   let expiry: Expiry | null = null;
   for (let at = 0; at < options.length; at++) {
     const option = word(options[at]);
-    if ((option === "nx" || option === "xx") && when === "always") {
+    refuseOtherCondition(option);
+    if (option === "ifeq" && when === "always" && at + 1 < options.length) {
+      [when, ifEqual] = ["present", options[++at]];
+    } else if ((option === "nx" || option === "xx") && when === "always") {
       when = option === "nx" ? "absent" : "present";
     } else if (option === "get" && !wantsOld) wantsOld = true;
     else if (option === "keepttl" && !keepsExpiry && expiry === null) keepsExpiry = true;
@@ -45,17 +60,24 @@ function parseSetOptions(client: Session, options: Arguments): RedisSetOptions {
       expiry = { expiresMs: parseExpiry(client, "set", option, options[++at]) };
     } else throw new ReplyError(SYNTAX_ERROR);
   }
-  return { when, wantsOld, keepsExpiry, expiry: expiry ?? {} };
+  return { when, ...(ifEqual && { ifEqual }), wantsOld, keepsExpiry, expiry: expiry ?? {} };
 }
 
 function set(client: Session, parameters: Arguments): Promise<RedisReply> {
   const key = parameters[0]!;
   const value = parameters[1]!;
-  const { when, wantsOld, keepsExpiry, expiry } = parameters.length === 2
+  const { when, ifEqual, wantsOld, keepsExpiry, expiry } = parameters.length === 2
     ? PLAIN
     : parseSetOptions(client, parameters.slice(2));
   if (when === "always" && !wantsOld && !keepsExpiry) return write(client, key, value, expiry);
-  return change(client, key, { kind: "set", value, when, keepsExpiry, ...expiry })
+  return change(client, key, {
+    kind: "set",
+    value,
+    when,
+    ...(ifEqual && { ifEqual }),
+    keepsExpiry,
+    ...expiry,
+  })
     .then(({ isWritten, answer }) => wantsOld ? answer : isWritten ? "OK" : null);
 }
 
@@ -97,6 +119,17 @@ async function getEx(client: Session, [key, ...options]: Arguments): Promise<Red
   return (await change(client, key!, { kind: "expire", only: [], expiresMs })).answer;
 }
 
+const deleteKey = inSteps(async (client, [key]) => Number(await removeKey(client, key!)));
+
+async function delEx(client: Session, parameters: Arguments): Promise<RedisReply> {
+  if (parameters.length === 1) return await deleteKey(client, parameters);
+  if (parameters.length !== 3) throw new ReplyError("ERR wrong number of arguments for 'delex' command");
+  const [key, condition, value] = parameters;
+  refuseOtherCondition(word(condition));
+  if (word(condition) !== "ifeq") throw new ReplyError(SYNTAX_ERROR);
+  return Number((await change(client, key!, { kind: "delete", ifEqual: value! })).isWritten);
+}
+
 const SMALLEST = -(2n ** 63n);
 
 /** Make a command like INCRBY. `amountIn` returns the integer to add, given the argument after the key. */
@@ -104,11 +137,7 @@ function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) =
   return writes(arity, summary, async (client, [key, given]) => {
     const amount = String(amountIn(given));
     const { answer } = await change(client, key!, { kind: "increment", amount, isWhole: true });
-    const sum = latin1(answer!);
-    const whole = parseInt64(sum);
-    if (whole !== null) return whole;
-    // The sum is not a 64-bit integer, because another client has concurrently added a fraction or a huge number.
-    throw new ReplyError(`ERR the number was incremented, but the result is not a 64-bit integer: ${sum}`);
+    return parseInt64(latin1(answer!))!;
   });
 }
 
@@ -125,7 +154,7 @@ export const STRINGS: Commands = {
   }),
   getrange: reads(4, "Returns a part of a value.", getRange),
   substr: reads(4, "The same as GETRANGE.", getRange),
-  set: writes(-3, "Sets the value of a key. It replaces every write that was acknowledged before.", set),
+  set: writes(-3, "Sets the value of a key. Options: NX, XX, IFEQ, GET, EX, PX, EXAT, PXAT, KEEPTTL.", set),
   setex: writes(4, "Sets a value that expires after some seconds.", (client, [key, time, value]) => {
     return write(client, key!, value!, { expiresMs: parseExpiry(client, "setex", "ex", time) });
   }),
@@ -135,7 +164,7 @@ export const STRINGS: Commands = {
   mset: writes(
     -3,
     "Sets several keys. It is several SETs: some may succeed although others fail.",
-    setAll,
+    inSteps(setAll),
     [1, -1, 2],
   ),
   setnx: writes(3, "Sets a key if it does not exist.", async (client, [key, value]) => {
@@ -149,6 +178,7 @@ export const STRINGS: Commands = {
   getdel: writes(2, "Deletes a key, and returns its value.", async (client, [key]) => {
     return (await change(client, key!, { kind: "delete" })).answer;
   }),
+  delex: writes(-2, "Deletes a key. With IFEQ, it does so only if the key has the given value.", delEx),
   append: writes(
     3,
     "Adds bytes at the end of a value. Returns its new size.",

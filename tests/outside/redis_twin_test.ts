@@ -5,12 +5,19 @@ import { RealNetwork } from "../../net/sockets/network.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { WRONG_TYPE } from "../../net/redis/collection.ts";
 import { COLLECTIONS, COLLECTIONS_3 } from "../../net/redis/testing/collections_dialogue.ts";
-import { DIALOGUE } from "../../net/redis/testing/dialogue.ts";
+import { DIALOGUE, IFEQ_DIALOGUE } from "../../net/redis/testing/dialogue.ts";
 import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { simulated } from "../../net/redis/testing/simulated.ts";
 import { freePorts, isInstalled, Running, until } from "./harness.ts";
 
 const ignore = !isInstalled("redis-server");
+
+/** Whether the installed Redis has version 8.4 or a later one. */
+function knowsIfEq(): boolean {
+  const { stdout } = new Deno.Command("redis-server", { args: ["--version"] }).outputSync();
+  const [, major, minor] = /^Redis server v=(\d+)\.(\d+)/.exec(new TextDecoder().decode(stdout)) ?? [];
+  return 100 * Number(major) + Number(minor) >= 804;
+}
 
 /** Start Redis, and run a task with a connection to it. */
 async function withRedis(task: (client: RedisClient) => Promise<void>): Promise<void> {
@@ -35,6 +42,17 @@ Deno.test({
         for (const [command, reply] of dialogue) {
           assertEquals([command, await client.ask(command)], [command, reply]);
         }
+      }
+    }),
+});
+
+Deno.test({
+  name: "the replies that the tests expect for IFEQ are those of Redis 8.4",
+  ignore: ignore || !knowsIfEq(),
+  fn: () =>
+    withRedis(async (client) => {
+      for (const [command, reply] of IFEQ_DIALOGUE) {
+        assertEquals([command, await client.ask(command)], [command, reply]);
       }
     }),
 });

@@ -114,6 +114,7 @@ export class ImpossibleChange extends Error {
 /** Whether a change writes no new value, so that a node with a full disk may still make it. */
 export function needsNoSpace(change: AtomicChange): boolean {
   if (change.kind === "compareAndSet") return change.value === null;
+  if (change.kind === "expire") return change.expiresMs === 0; // the Redis port sends 0 for a time that has passed
   return change.kind === "read" || change.kind === "delete";
 }
 

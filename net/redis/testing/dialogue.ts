@@ -166,3 +166,30 @@ export const DIALOGUE: readonly (readonly [command: string, reply: Answer])[] = 
   ["EXPIRE gone 0", 1],
   ["SCARD gone", 0],
 ];
+
+/** Like {@link DIALOGUE}, for the commands that Redis has since version 8.4. */
+export const IFEQ_DIALOGUE: typeof DIALOGUE = [
+  ["SET lock a IFEQ a", null],
+  ["SET lock a IFEQ a GET", null],
+  ["DELEX lock IFEQ a", 0],
+  ["SET lock a NX", "OK"],
+  ["SET lock b IFEQ A", null],
+  ["SET lock b IFEQ other GET", "a"],
+  ["SET lock b ifeq a EX 100", "OK"],
+  ["SET lock nx GET IFEQ b KEEPTTL", "b"],
+  ["TTL lock", 100],
+  ["SET lock  IFEQ nx", "OK"], // two spaces enclose an empty value
+  ["TTL lock", -1],
+  ["SET lock c IFEQ ", "OK"],
+  ["SET lock d IFEQ ", null],
+  ["SET lock d IFEQ", "-ERR syntax error"],
+  ["SET lock d NX IFEQ c", "-ERR syntax error"],
+  ["DELEX lock IFEQ", "-ERR wrong number of arguments for 'delex' command"],
+  ["DELEX lock IFEQ b", 0],
+  ["GET lock", "c"],
+  ["DELEX lock IFEQ c", 1],
+  ["DELEX lock", 0],
+  ["SADD lock a", 1],
+  ["DELEX lock", 1],
+  ["EXISTS lock", 0],
+];
