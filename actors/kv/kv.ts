@@ -92,6 +92,13 @@ const NO_QUORUM_OPTIONS = definitely("bad-request", "a linearizable read takes n
 const STOPPING = definitely("stopping", "this node is stopping");
 const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or does not come from this cluster");
 
+/** Turns the lead's answer into that of a read. The native port tells the two apart by their fields. */
+function asRead(outcome: AtomicOutcome): GetOutcome {
+  if (!outcome.ok) return { ...outcome, definite: true };
+  const { isWritten: _isWritten, answer: _answer, sizeBytes: _sizeBytes, nowMs: _nowMs, ...read } = outcome;
+  return read;
+}
+
 /** A read or write under way. It counts its outcome, seals the context, and answers the requester. */
 class KvRequest implements Ticket {
   constructor(
@@ -277,7 +284,7 @@ export class Kv {
     const answer = (outcome: GetOutcome) => {
       if (outcome !== NOT_FINAL) return ticket.answer(outcome);
       this.#askLead(key, { kind: "read" }, deadline, ticket)
-        .then((final) => ticket.answer(final.ok ? final : { ...final, definite: true }), this.context.crash);
+        .then((final) => ticket.answer(asRead(final)), this.context.crash);
     };
     this.#coordinator.submitGet(key, options, { deadline, trace, client, isWrite: false, answer });
   }
