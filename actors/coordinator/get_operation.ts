@@ -5,7 +5,7 @@
 
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { canExpire, shownValues } from "../dynamo/object/conflicts.ts";
+import { canExpire, seenByReader, shownValues } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
 import type { CoordinatorOptions, OperationHost } from "./coordinator.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
@@ -128,7 +128,7 @@ export class GetOperation {
     if (object === null) return this.#answer(NOTHING);
     const shown = shownValues(this.options.conflicts, object, () => this.#begunWallMs());
     const { values } = shown;
-    const seen = { vector: object.vector, isAbsent: values.length === 0 };
+    const seen = seenByReader(object, shown);
     const context = encodeContext(seen, this.request.key, this.#read.place.ring.clusterId);
     this.#answer(
       object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context },

@@ -6,9 +6,16 @@
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { type ConflictPolicy, type Shown, shownValues, winningValue } from "../object/conflicts.ts";
 import { type CausalContext, decodeSeen, encodeContext } from "../object/context.ts";
-import { hasSeen, NOTHING, type Sibling, type SiblingValue, type StoredObject } from "../object/object.ts";
+import {
+  hasSeen,
+  NOTHING,
+  originOf,
+  type Sibling,
+  type SiblingValue,
+  type StoredObject,
+} from "../object/object.ts";
 import { compareDots, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
-import { isLosingBallot } from "../object/winner.ts";
+import { chooseWinner, isLosingBallot } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
 import {
   type AtomicChange,
@@ -183,7 +190,12 @@ function versionOf({ object, dot }: CreatedChange): Sibling {
   return object.siblings.find((one) => compareDots(one.dot, dot) === 0)!;
 }
 
-/** Whether a client has seen every version of an object that counts. */
+/**
+ * Whether a client has seen every version of an object that counts. If its context names one version, that version
+ * must still be the winner (`seenByReader` explains why).
+ */
 export function hasSeenAll(seen: CausalContext, { siblings }: StoredObject): boolean {
+  const winner = chooseWinner(siblings);
+  if (seen.own && winner && compareDots(seen.own, originOf(winner)) !== 0) return false;
   return siblings.every((one) => hasSeen(seen, one) || isLosingBallot(one, siblings));
 }

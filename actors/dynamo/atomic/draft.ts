@@ -9,6 +9,7 @@ import {
   hasSeen,
   newestWriteMs,
   NOTHING,
+  originOf,
   type Sibling,
   type StoredObject,
   type VersionOutcome,
@@ -17,7 +18,7 @@ import { compareDots, covers, type Dot, join, withDot } from "../object/version_
 import {
   chooseWinner,
   isLosingBallot,
-  NO_WRITE_TIME,
+  noWriteTimeAt,
   type Term,
   type WriteTime,
   writeTimeOf,
@@ -77,8 +78,8 @@ export function chooseReplaced({ read, replacesAll }: ChangeDraft): readonly Sib
 }
 
 /** The write time that a change inherits from the value that it has read (`actors/dynamo/object/winner.ts`). */
-export function inheritWriteTime(base: Sibling | undefined): WriteTime {
-  const { wallMs, dot } = base === undefined ? NO_WRITE_TIME : writeTimeOf(base);
+export function inheritWriteTime(base: Sibling): WriteTime {
+  const { wallMs, dot } = writeTimeOf(base);
   return { wallMs, dot };
 }
 
@@ -89,10 +90,10 @@ function buildChange({ term, read, next, replacesAll }: ChangeDraft, dot: Dot, w
     dot,
     requestId: dot.writerId,
     ballot: { term, serial: dot.counter },
-    inherited: inheritWriteTime(base),
+    inherited: base === undefined ? noWriteTimeAt(wallMs) : inheritWriteTime(base),
   };
   // A rewrite remembers the version that it repeats, so that the contexts of clients stay valid.
-  if (next === "same") return { ...base!, ...ordered, rewriteOf: base!.rewriteOf ?? base!.dot };
+  if (next === "same") return { ...base!, ...ordered, rewriteOf: originOf(base!) };
   const content = next === null ? { value: null, crc32c: 0 } : { ...next, crc32c: crc32c(next.value) };
   const isOverwrite = replacesAll || base === undefined || base.isOverwrite === true;
   return { ...buildVersion({ ...content, ...ordered }, wallMs, isOverwrite), ...ordered };

@@ -17,7 +17,7 @@
 import { join, type VersionVector } from "./version_vector.ts";
 import type { CausalContext } from "./context.ts";
 import { isDeleted } from "./history.ts";
-import { hasSeen, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
+import { hasSeen, originOf, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
 import { chooseWinner, isLosingBallot } from "./winner.ts";
 
 /** The policy for concurrent writes. All nodes of a cluster use the same policy. */
@@ -77,6 +77,19 @@ export function shownValues(
     ...(position > 0 && { winner: position }),
     ...(isDeleted && { isDeleted }),
   };
+}
+
+/**
+ * What a reader has seen, if it gets `shown` of this object.
+ *
+ * The vector also covers versions that the winner has replaced or hides. If the winner is a change that has reached no
+ * majority, one of those versions may still become the value of the key. A compare-and-set must not match that value,
+ * which its caller never got. So the context also names the winner, if that is a change.
+ */
+export function seenByReader({ vector, siblings }: StoredObject, { values }: Shown): CausalContext {
+  if (values.length === 0) return { vector, isAbsent: true };
+  const winner = chooseWinner(siblings)!;
+  return winner.ballot === undefined ? { vector } : { vector, own: originOf(winner) };
 }
 
 function isLive({ tombstone, expiresMs = Infinity }: Sibling, nowMs: number): boolean {

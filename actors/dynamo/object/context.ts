@@ -5,8 +5,8 @@
  * A client that has read a key has seen a whole object, and the object's vector describes that. A client that has
  * written a key has seen what its previous context covers, and its own write. A vector cannot always describe that: the
  * entry (s, 5) also covers the version (s, 4), which may be a sibling that the client has never read. So a context may
- * name one single write in addition to its vector. A context also says whether the client has seen no value, because a
- * value may expire without a new version. Only a compare-and-set needs that (`actors/dynamo/atomic/batch.ts`).
+ * name one single version in addition to its vector. A context also says whether the client has seen no value, because
+ * a value may expire without a new version. Only a compare-and-set needs that (`actors/dynamo/atomic/batch.ts`).
  *
  * A write with a damaged context, or with the context of another key, would silently replace values that the client
  * never saw. So a context ends with a checksum over the cluster, the key and the other fields, and a context with a
@@ -54,7 +54,10 @@ function checksum(bytes: Uint8Array, key: Uint8Array, clusterId: string): number
 export interface CausalContext {
   /** The client has seen all versions that this vector includes. */
   readonly vector: VersionVector;
-  /** The client's own last write to the key. The client has seen it, although `vector` may not include it. */
+  /**
+   * The client's own last write to the key, or the atomic change whose value it has read. The client has seen this
+   * version, although `vector` may not include it.
+   */
   readonly own?: Dot;
   /** Whether the client has seen no value: the key was absent, deleted or expired. Default: true without any dot. */
   readonly isAbsent?: boolean;

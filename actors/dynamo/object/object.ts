@@ -291,6 +291,11 @@ export function hasSeen(seen: CausalContext, { dot, rewriteOf }: Sibling): boole
   return includesDot(seen, dot) || rewriteOf !== undefined && includesDot(seen, rewriteOf);
 }
 
+/** The id of the version that first had this sibling's value. It differs from the sibling's own id for a rewrite. */
+export function originOf({ dot, rewriteOf }: Sibling): Dot {
+  return rewriteOf ?? dot;
+}
+
 function includesDot({ vector, own }: CausalContext, dot: Dot): boolean {
   return covers(vector, dot) || own !== undefined && compareDots(dot, own) === 0;
 }

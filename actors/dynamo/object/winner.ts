@@ -48,8 +48,16 @@ export interface WriteTime {
 export const NO_WRITE_TIME: WriteTime = { wallMs: 0, dot: { writerId: "0".repeat(32), counter: 1 } };
 
 /**
- * A plain tombstone that is this much older than a change is a leftover. A request lives for a shorter time, and the
- * collector waits for a longer time before it removes a tombstone.
+ * {@link NO_WRITE_TIME} for a change that is made at `wallMs`. The dot names no version, so its counter is free to keep
+ * that time. All later changes of the value inherit it, and {@link isLeftover} reads it.
+ */
+export function noWriteTimeAt(wallMs: number): WriteTime {
+  return { ...NO_WRITE_TIME, dot: { ...NO_WRITE_TIME.dot, counter: Math.max(1, wallMs) } };
+}
+
+/**
+ * A plain tombstone is a leftover if it is this much older than a change that found no object. A request lives for a
+ * shorter time, and the collector waits for a longer time before it removes a tombstone.
  */
 export const LEFTOVER_MS = 120_000;
 
@@ -88,10 +96,14 @@ export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined 
 
 /**
  * Whether a plain tombstone was collected at some owners, and not at others, before a change found the key absent. The
- * change then has no write time, and the tombstone must not beat it.
+ * change then has no write time, and the tombstone must not beat it, nor the later changes of its value.
+ *
+ * Only the time of that first change counts. Otherwise a delete that has long been at a minority would beat one change
+ * of a value and lose to the next one, and the value would return after a read has found it deleted.
  */
 export function isLeftover(plain: Sibling, change: Sibling): boolean {
-  return plain.tombstone && change.wallMs - plain.wallMs > LEFTOVER_MS;
+  const { writerId, counter: beganMs } = writeTimeOf(change).dot;
+  return plain.tombstone && writerId === NO_WRITE_TIME.dot.writerId && beganMs - plain.wallMs > LEFTOVER_MS;
 }
 
 /**

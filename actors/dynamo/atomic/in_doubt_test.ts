@@ -1,0 +1,64 @@
+/** Versions that have reached no majority, and appear later. The model in `tests/models/` has found these cases. */
+
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { seenByReader, shownValues } from "../object/conflicts.ts";
+import { encodeContext } from "../object/context.ts";
+import { merge } from "../object/merge.ts";
+import { createVersion, type StoredObject } from "../object/object.ts";
+import { chooseWinner, LEFTOVER_MS } from "../object/winner.ts";
+import { ChangeBatch } from "./batch.ts";
+import { createChange } from "./draft.ts";
+
+const KEY = { key: Uint8Array.of(1), clusterId: "c".repeat(32), conflicts: "siblings" } as const;
+const dotOf = (store: number) => ({ writerId: `ff${store}`.padEnd(32, "0"), counter: 1 });
+
+/** Returns the object after the lead with this term has changed `read`. Without a text, the lead makes a rewrite. */
+function change(read: StoredObject | null, term: number, text: string | null, wallMs = 1_000): StoredObject {
+  const next = text === null ? "same" : { value: encodeUtf8(text) };
+  const draft = { term: `${term}`.padStart(48, "0"), read, next, replacesAll: false, seen: null } as const;
+  const created = createChange(read, draft, dotOf(term), wallMs);
+  assert(created.ok);
+  return created.object;
+}
+
+/** Returns the object after a plain delete that has read `read`. */
+function erase(read: StoredObject | null, wallMs: number): StoredObject {
+  const write = { value: null, crc32c: 0, dot: dotOf(9), requestId: "1".repeat(32), wallMs, afterMs: 0 };
+  const created = createVersion(read, { ...write, context: read?.vector ?? [] });
+  assert(created.ok);
+  return created.object;
+}
+
+/** Whether a compare-and-set writes if its client has read `read`, and the lead finds `found`. */
+function matches(read: StoredObject, found: StoredObject): boolean {
+  const seen = seenByReader(read, shownValues("siblings", read, () => 0));
+  const context = encodeContext(seen, KEY.key, KEY.clusterId);
+  return new ChangeBatch(KEY, found, 0, [{ kind: "compareAndSet", value: null, context }]).hasWritten(0);
+}
+
+Deno.test("a compare-and-set does not match a change that was hidden from its client's plain read", () => {
+  const base = change(null, 1, "10");
+  const [hidden, shown] = [change(base, 2, "15"), change(base, 3, "11")];
+  const read = merge(hidden, shown);
+  const chosen = change(hidden, 4, null); // this lead has missed "11", so "15" becomes final
+  assertEquals([base, hidden, chosen, merge(chosen, read)].filter((found) => matches(read, found)), []);
+  assert(matches(read, shown) && matches(read, change(read, 4, null)));
+  assert(matches(chosen, change(chosen, 5, null)));
+});
+
+Deno.test("a delete that has long been at a minority beats all changes of its value, however late they are", () => {
+  const first = change(null, 1, "1");
+  const tombstone = erase(first, 2_000);
+  const second = change(first, 2, "2", 3_000);
+  const third = change(second, 3, "3", 2 * LEFTOVER_MS);
+  for (const changed of [second, third]) assert(chooseWinner(merge(changed, tombstone).siblings)!.tombstone);
+});
+
+Deno.test("a half-collected tombstone beats neither a change that found no object, nor the changes after it", () => {
+  const tombstone = erase(null, 2_000);
+  const first = change(null, 1, "1", 2 * LEFTOVER_MS);
+  for (const changed of [first, change(first, 2, "2", 3 * LEFTOVER_MS), change(first, 2, null)]) {
+    assert(!chooseWinner(merge(changed, tombstone).siblings)!.tombstone);
+  }
+});
