@@ -70,8 +70,8 @@ async function admitCandidate(self: Operator, candidate: Candidate): Promise<Adm
   }
   const isGone = replaces !== null && await isAway(self, replaces);
   // If this node holds data, the cluster is not empty: no need to ask whether other members hold data.
-  const { partitions } = await self.replicaStore.ask("weigh", {}, ASK);
-  let mayBeEmpty = replaces === null && partitions.length === 0;
+  const holdsData = await self.replicaStore.ask("holdsData", {}, ASK);
+  let mayBeEmpty = replaces === null && !holdsData;
   const wish = asPlanned(candidate, (ring) => {
     const change: MembershipChange = replaces === null
       ? { kind: "join", member }

@@ -318,8 +318,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
 async function previewAt(self: Operator, known: string, request: PreviewRequest): Promise<Preview> {
   const { member, directory, others } = self.options;
   const ring = await currentRing(self);
-  const { partitions } = await self.replicaStore.ask("weigh", {}, ASK);
-  if (ring.members.length === 1 && partitions.length > 0) {
+  if (ring.members.length === 1 && await self.replicaStore.ask("holdsData", {}, ASK)) {
     return refusal("has-data", notEmpty(member.address, "data", directory, known));
   }
   const asked = { ...request, known: null, member: request.member ?? member };

@@ -187,6 +187,7 @@ export async function partitionsView(self: Operator) {
   const { context, replicaStore } = self;
   const { epoch } = await currentRing(self);
   const health = await context.ref("anti_entropy").ask("partitions", {}, ASK);
+  const terms = new Set(await replicaStore.ask("listTerms", {}, ASK).catch(() => []));
   const partitions: PartitionState[] = [];
   for (let first = 0; first < health.length; first += TREE_ITEMS) {
     const some = health.slice(first, first + TREE_ITEMS);
@@ -194,7 +195,8 @@ export async function partitionsView(self: Operator) {
     const { digests } = await replicaStore.ask("treeRoots", asked, ASK).catch(() => NO_DIGESTS);
     partitions.push(...some.map((one, i) => {
       const root = digests[i] ?? null;
-      return { ...one, keys: root && decodeDigest(root).keys, digest: root && toHex(root) };
+      const keys = root && Math.max(0, decodeDigest(root).keys - Number(terms.has(one.partition)));
+      return { ...one, keys, digest: root && toHex(root) };
     }));
   }
   return { epoch, partitions };

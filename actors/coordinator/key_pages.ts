@@ -5,13 +5,7 @@ import { type ConflictPolicy, type Shown, shownValues } from "../dynamo/object/c
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
-import {
-  clientKeyOf,
-  isItemKey,
-  isTermKey,
-  readStoredKey,
-  storedKeyOf,
-} from "../dynamo/object/stored_key.ts";
+import { clientKeyOf, isItemKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { decodeDigest } from "../dynamo/merkle/digest.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { Objects } from "../messages/tree_protocol.ts";
@@ -90,10 +84,7 @@ export function first<K extends { readonly key: Uint8Array }>(
   return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
 }
 
-/**
- * Drops terms, and deleted and expired keys, from `part`. Cuts `part` off at the first key that an owner has left
- * unanswered.
- */
+/** Drops deleted and expired keys from `part`. Cuts `part` off at the first key that an owner has left unanswered. */
 export function keepExisting(
   part: KeyBatch<KeyToFetch>,
   answers: readonly OwnerObjects[],
@@ -112,7 +103,7 @@ export function keepExisting(
   const keys = part.keys.flatMap((candidate) => {
     const { key } = candidate;
     const object = next === null || compareBytes(key, next) <= 0 ? objects.get(toHex(key)) : undefined;
-    if (object === undefined || isTermKey(key)) return [];
+    if (object === undefined) return [];
     const shown = shownValues(policy, object, wallMs);
     return shown.values.length === 0 ? [] : [{ ...candidate, object, ...shown }];
   });

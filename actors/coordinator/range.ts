@@ -1,6 +1,12 @@
 /** Computes ranges of stored keys (`actors/dynamo/object/stored_key.ts`). */
 
-import { itemKeyOf, itemsPrefixOf, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import {
+  itemKeyOf,
+  itemsPrefixOf,
+  readStoredKey,
+  storedKeyOf,
+  termKeyOf,
+} from "../dynamo/object/stored_key.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -13,11 +19,14 @@ export interface KeyRange {
 
 const ALL: KeyRange = { after: null, upTo: null };
 const ITEMS: KeyRange = rangeOf(itemsPrefixOf(new Uint8Array(0)));
+/** Only the keys of terms lie between this key and the items. */
+const BEFORE_TERMS: Cut = keyBefore(termKeyOf(0));
 
 /**
  * Returns the key ranges that remain to be scanned for keys that begin with `prefix`. The scan has reached `after`.
  * The engine also stores the items of a key, such as hash fields, and the ranges include them. If `after` is a plain
  * key, its items are skipped. If `after` is an item, the scan continues with the next item of the same key.
+ * No range contains the key of a term. So a term is never listed, and never becomes a cursor.
  */
 export function rangesAfter(prefix: Uint8Array, after: Cut): readonly KeyRange[] {
   const last = after && (readStoredKey(after) ?? { key: after });
@@ -25,7 +34,7 @@ export function rangesAfter(prefix: Uint8Array, after: Cut): readonly KeyRange[]
   const lastItem = last?.item === undefined ? afterItems : after;
   const keys = both(rangeOf(storedKeyOf(prefix)), { after: last && storedKeyOf(last.key), upTo: null });
   return [
-    both(keys, { after: null, upTo: ITEMS.after }),
+    both(keys, { after: null, upTo: BEFORE_TERMS }),
     both(rangeOf(itemsPrefixOf(prefix)), { after: lastItem, upTo: null }),
     both(keys, { after: ITEMS.upTo, upTo: null }),
   ].filter(({ after, upTo }) => after === null || upTo === null || compareBytes(after, upTo) < 0);

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { itemKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import { itemKeyOf, storedKeyOf, termKeyOf } from "../dynamo/object/stored_key.ts";
 import { allItems, itemRange, rangeOf, rangesAfter } from "./range.ts";
 
 /** Bytes near both ends, so that many keys begin with the prefix or are close to it. */
@@ -40,6 +40,7 @@ Deno.test("rangesAfter: the ranges cover exactly the keys with a prefix that com
       assertEquals(countOf(storedKeyOf(key)), isWanted && order > 0 ? 1 : 0);
       const isLater = order > 0 || order === 0 && place!.item !== null && compareBytes(item, place!.item) > 0;
       assertEquals(countOf(itemKeyOf(key, 1, item)), isWanted && isLater ? 1 : 0);
+      for (const partition of [0, 1, 256, 65_535]) assertEquals(countOf(termKeyOf(partition)), 0);
     }),
     { numRuns: 5_000 },
   );

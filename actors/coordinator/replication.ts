@@ -4,10 +4,11 @@
  *
  * If an owner seems to be down or does not answer, the next healthy node keeps the object for it as a hint
  * (`actors/repair/handoff.ts`). A sloppy write can count this stand-in in place of the owner. A strict write also
- * leaves hints, but never counts them.
+ * leaves hints, but never counts them. A term leaves no hints: its lead sends it again to an owner that it needs.
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
+import { isTermKey } from "../dynamo/object/stored_key.ts";
 import type { ReplicaWrite } from "../messages/key_requests.ts";
 import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
@@ -136,6 +137,7 @@ export class Replication {
   #findStandIns(impatient = false): void {
     const { nodes } = this;
     for (const replica of this.quorum.wanting(impatient)) {
+      if (isTermKey(this.#write.key)) return;
       while (true) {
         const standIn = this.place.nextStandIn((id) => this.#isAway(id), replica, this.quorum.standIns());
         if (standIn === undefined) return;

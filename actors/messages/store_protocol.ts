@@ -163,7 +163,7 @@ export const REPLICA_STORE_MESSAGES = {
       runId: optional(text(64)),
     }),
   },
-  /** Report how many keys and about how many bytes this node holds of each partition. */
+  /** Report how many keys and about how many bytes this node holds of each partition. A term weighs nothing. */
   weigh: { body: record({}), reply: record({ partitions: FIELD.partitions, keys: counts, bytes: counts }) },
 };
 export type MoveProgress = Infer<typeof REPLICA_STORE_MESSAGES.progress.reply>;
@@ -203,6 +203,10 @@ export type ReplicaStoreProtocol = ControlProtocol & {
    * this message. Returns whether the store holds data. Never sent to a peer.
    */
   fence: [{ raised: boolean; ifEmpty: boolean }, { holdsData: boolean }];
+  /** Whether the store holds data of clients. Terms are no data. Never sent to a peer. */
+  holdsData: [Record<never, never>, boolean];
+  /** List the partitions of which the store holds a term. Never sent to a peer. */
+  listTerms: [Record<never, never>, readonly number[]];
   /**
    * Copy the store to a directory. `copied` resolves when the copy is finished, with the statistics that the storage
    * engine had when the copy began. Never sent to a peer.

@@ -14,6 +14,7 @@ import type { Fact, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
 import { reserveDisk } from "../../storage/env/reserve.ts";
 import type { NodeServices } from "./parts.ts";
+import { holdsClientData } from "../replica_store/client_data.ts";
 import { trustInStore } from "../dynamo/recovery/trust.ts";
 
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
@@ -161,7 +162,7 @@ async function refuseOtherStores(path: string, engine: EngineName, environment: 
     if (other === engine || !environment.disk.exists(directory)) continue;
     const store = await lookInto(other, { ...environment, directory, sync: "always" });
     const isDamaged = store.damageAtOpen.some(({ kind }) => kind === "corrupt");
-    const isEmpty = store.partitions().length === 0 && !isDamaged;
+    const isEmpty = !isDamaged && !await holdsClientData(store);
     await store.close();
     if (isEmpty) continue;
     throw new Error(

@@ -22,6 +22,7 @@ import { sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
+import { findTerms, holdsClientData, statsWithoutTerms } from "./client_data.ts";
 import type { UpkeepKeys } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
@@ -135,10 +136,28 @@ export class Partitions implements CopyStates {
   weigh(): StoreWeights {
     const { engine } = this.objects;
     if (this.objects.isClosed) return { partitions: [], keys: [], bytes: [] };
-    const { keys: all, liveBytes } = engine.stats();
+    const terms = findTerms(engine);
+    const { keys: all, liveBytes } = statsWithoutTerms(engine, terms);
     const partitions = engine.partitions();
-    const keys = partitions.map((partition) => engine.count(partition));
+    const keys = partitions.map((partition) => engine.count(partition) - Number(terms.has(partition)));
     return { partitions, keys, bytes: keys.map((count) => Math.round(count * liveBytes / Math.max(1, all))) };
+  }
+
+  async holdsData(): Promise<boolean> {
+    return !this.objects.isClosed && await holdsClientData(this.objects.engine);
+  }
+
+  /** Handles the message `fence`. The store takes no other message until this resolves. */
+  async fence(raised: boolean, ifEmpty: boolean): Promise<{ holdsData: boolean }> {
+    if (!ifEmpty) this.writesBlocked = raised;
+    const holdsData = await this.holdsData();
+    if (!ifEmpty || holdsData) return { holdsData };
+    this.writesBlocked = raised;
+    // An empty cluster gives its partitions to new owners without a move, so the terms stay behind. A lead that has
+    // read under such a term must not write afterwards. A new writer id ends all terms of this store.
+    const { engine, dots, isClosed } = this.objects;
+    if (!isClosed && engine.partitions().length > 0) dots.renew();
+    return { holdsData };
   }
 
   describeRun(): StoreRun {

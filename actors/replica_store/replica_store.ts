@@ -30,6 +30,7 @@ import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import { isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { findTerms, statsWithoutTerms } from "./client_data.ts";
 import { Terms } from "./terms.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { isTermKey } from "../dynamo/object/stored_key.ts";
@@ -127,13 +128,11 @@ class ReplicaStore {
       listIncomplete: () => partitions.losses(),
       // Do not await `onRefilled`, so that the store can answer clients meanwhile.
       refilled: (loss) => void partitions.onRefilled(loss),
-      fence: ({ raised, ifEmpty }) => {
-        const holdsData = !this.#objects.isClosed && engine.partitions().length > 0;
-        if (!ifEmpty || !holdsData) partitions.writesBlocked = raised;
-        return { holdsData };
-      },
+      fence: ({ raised, ifEmpty }) => partitions.fence(raised, ifEmpty),
+      holdsData: () => partitions.holdsData(),
+      listTerms: () => [...findTerms(engine).keys()],
       copyStore: ({ directory, onProgress }) => {
-        const stats = engine.stats();
+        const stats = statsWithoutTerms(engine);
         const copied = engine.copyTo(directory, onProgress).then(() => stats);
         copied.catch(() => {}); // avoids an unhandled rejection if the caller has stopped
         return { copied };
@@ -199,7 +198,7 @@ class ReplicaStore {
     const { incomplete, outdated, damaged } = this.#partitions;
     const { tombstones, trees } = this.#index;
     return {
-      engine: { ...engine.stats(), refusing },
+      engine: { ...statsWithoutTerms(engine), refusing },
       writerId: dots.writerId,
       incomplete: incomplete.size,
       awaited: incomplete.awaited,

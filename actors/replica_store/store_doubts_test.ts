@@ -4,6 +4,7 @@ import { createRing, type RingChange } from "../dynamo/ring/ring.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { createVersion } from "../dynamo/object/object.ts";
+import { NO_TERM } from "../dynamo/object/winner.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { KEY, NODE, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
 
@@ -104,6 +105,28 @@ Deno.test("replica store: a request to block client writes with `ifEmpty` takes 
   await full.createVersion(full.now() + 1, 2);
   assertEquals(full.heard.slice(0, 2), ["1 wrote ok", "2 created ok"]);
   await full.stop();
+});
+
+Deno.test("replica store: a store with only a term counts as empty, and a block of client writes ends the term", async () => {
+  const { store, stop } = await storeStage({ others: OTHERS });
+  const createUnder = (term: string) => {
+    const draft = { term, read: null, next: null, replacesAll: true, seen: null };
+    return store.ask("createChange", { partition: 0, key: KEY, draft, createBy: Infinity }, ASK);
+  };
+  const claim = async () => {
+    const claimed = await store.ask("claimTerm", { partition: 0, least: NO_TERM, mayUseReserve: false }, ASK);
+    assert(claimed.ok);
+    return claimed.term;
+  };
+  const old = await claim();
+  assertEquals(await store.ask("weigh", {}, ASK), { partitions: [0], keys: [0], bytes: [0] });
+  assertEquals(await store.ask("fence", { raised: true, ifEmpty: true }, ASK), { holdsData: false });
+  await store.ask("fence", { raised: false, ifEmpty: false }, ASK);
+  // Meanwhile the partition may have got owners that have never heard of the old term.
+  assertEquals((await createUnder(old)).ok, false);
+  assertEquals((await createUnder(await claim())).ok, true);
+  assertEquals(await store.ask("holdsData", {}, ASK), true);
+  await stop();
 });
 
 Deno.test("replica store: an outdated copy of a partition is dropped only after the node has durably noted that the partition will lack data", async () => {

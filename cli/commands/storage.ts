@@ -174,9 +174,9 @@ function formatKey(dumped: DumpedKey): Record<string, unknown> {
   return { ...named, clock: object.vector, siblings: object.siblings.map(formatSibling) };
 }
 
-function formatSibling({ dot, requestId, tombstone, value, crc32c, wallMs }: Sibling) {
+function formatSibling({ dot, requestId, tombstone, value, crc32c, wallMs, ballot }: Sibling) {
   const content = tombstone ? { tombstone } : { ...shownBytes("value", value), crc32c };
-  return { dot, request: requestId, wallMs, ...content };
+  return { dot, request: requestId, wallMs, ...(ballot && { ballot }), ...content };
 }
 
 function showKey(dumped: DumpedKey, paint: Paint): string {

@@ -2,6 +2,7 @@
 
 import { decodeObject } from "../../dynamo/object/codec.ts";
 import { type StoredObject, verifyValues } from "../../dynamo/object/object.ts";
+import { isTermKey } from "../../dynamo/object/stored_key.ts";
 import { type Damage, type Engine, EngineError } from "../../../storage/engine/engine.ts";
 import { findStores, holding, type Tools, withStore } from "./directory.ts";
 
@@ -15,7 +16,8 @@ export interface DumpedKey {
 const PAGE = { limit: 256, limitBytes: 1 << 20 };
 
 /**
- * Pass every key in a data directory, or in one partition of it, to `onPage`, until `onPage` returns `enough`.
+ * Pass every key in a data directory, or in one partition of it, to `onPage`, until `onPage` returns `enough`. The
+ * term of a partition is left out, unless it is damaged.
  *
  * @throws {Refused} when `path` is not a data directory, or is in use
  * @throws {EngineError} after the last page, when some data could not be read
@@ -58,9 +60,9 @@ async function* readPages(
     let after: Uint8Array | undefined;
     do {
       const { entries, done } = await store.scan({ partition, ...PAGE, ...(after && { after }), onDamaged });
-      if (entries.length > 0) {
-        yield entries.map(({ key, record }) => ({ partition, key, object: decoded(record) }));
-      }
+      const keys = entries.map(({ key, record }) => ({ partition, key, object: decoded(record) }))
+        .filter(({ key, object }) => !isTermKey(key) || "damaged" in object);
+      if (keys.length > 0) yield keys;
       after = done ? undefined : entries.at(-1)?.key;
     } while (after !== undefined);
   }

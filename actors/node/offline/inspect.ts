@@ -3,6 +3,7 @@
 import type { Damage, EngineStats, OnProgress } from "../../../storage/engine/engine.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
+import { statsWithoutTerms } from "../../replica_store/client_data.ts";
 import { loadVote } from "../data_directory.ts";
 import { missingFrom } from "../backup_manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
@@ -34,7 +35,7 @@ export async function describeDirectory(tools: Tools, path: string): Promise<Dir
   await withJournal(tools, path, unread, async (journal) => {
     node = journal && summarizeJournal(journal);
     for (const engine of findStores(tools.disk, path)) {
-      await withStore(tools, path, engine, unread, (store) => void stores.push(store.stats()));
+      await withStore(tools, path, engine, unread, (store) => void stores.push(statsWithoutTerms(store)));
     }
   });
   return { node, stores };
@@ -79,7 +80,7 @@ export async function verifyDirectory(
       await withStore(tools, path, engine, damage, async (store) => {
         damage.push(...store.damageAtOpen);
         damage.push(...await store.verify((fraction) => onProgress((index + fraction) / engines.length)));
-        stores.push(store.stats());
+        stores.push(statsWithoutTerms(store));
       });
     }
   });
@@ -130,9 +131,9 @@ export async function compactDirectory(
         throw asRefusal(path, error);
       });
       try {
-        const before = store.stats();
+        const before = statsWithoutTerms(store);
         await store.compact((fraction) => onProgress((index + fraction) / engines.length));
-        stores.push({ before, after: store.stats() });
+        stores.push({ before, after: statsWithoutTerms(store) });
       } finally {
         await store.close();
       }
