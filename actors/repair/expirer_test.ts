@@ -8,7 +8,12 @@
 import { encodeContext } from "../dynamo/object/context.ts";
 import type { VersionVector } from "../dynamo/object/version_vector.ts";
 import type { ExpiryStep } from "../messages/store_protocol.ts";
-import type { CoordinatorProtocol, GetOutcome, OriginProtocol } from "../messages/coordinator_protocol.ts";
+import {
+  type CoordinatorProtocol,
+  type GetOutcome,
+  MAJORITY,
+  type OriginProtocol,
+} from "../messages/coordinator_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
@@ -26,7 +31,7 @@ type Put = CoordinatorProtocol["put"][0];
 type Store = { expired: [{ nowMs: number }, ExpiryStep | null] };
 
 const stepOf = (...keys: string[]): ExpiryStep => ({
-  due: keys.map((key) => ({ key: encodeUtf8(key), vector: CLOCK, writtenAtMs: 5, expiresMs: 6 })),
+  due: keys.map((key) => ({ key: encodeUtf8(key), vector: CLOCK })),
   readBytes: 10 * (1 + keys.length),
 });
 
@@ -37,8 +42,6 @@ const expired = (key: Uint8Array, vector: VersionVector = CLOCK) =>
 interface World {
   wallMs: number | null;
   isPaid: boolean;
-  n: number;
-  members: number;
   /** The coordinator's answer to a read; null if it gives none. */
   read: (key: Uint8Array) => GetOutcome | null;
 }
@@ -48,7 +51,7 @@ async function begin(
   steps: ExpiryStep[],
   given: Partial<World> = {},
 ) {
-  const world: World = { wallMs: 7, isPaid: true, n: 3, members: 5, read: expired, ...given };
+  const world: World = { wallMs: 7, isPaid: true, read: expired, ...given };
   const done: string[] = [];
   const gets: Get[] = [];
   const puts: Put[] = [];
@@ -84,7 +87,7 @@ async function begin(
     },
   };
   const actor = expirer({
-    ring: () => ({ clusterId: CLUSTER, n: world.n, members: { length: world.members } }) as Ring,
+    ring: () => ({ clusterId: CLUSTER }) as Ring,
     wallMs: () => world.wallMs,
     budget,
   });
@@ -121,9 +124,9 @@ Deno.test("expirer: it deletes only the versions that have expired, and no newer
   const { look, puts, now, system } = await begin([stepOf("a", "b")]);
   await look();
   const [a, b] = puts as [Put, Put];
-  assertEquals([a.value, a.w, a.forwarded], [null, 0, false]);
+  assertEquals([a.value, a.w, a.forwarded], [null, MAJORITY, false]);
   assertEquals(a.context, encodeContext({ vector: CLOCK }, encodeUtf8("a"), CLUSTER));
-  assertEquals([a.writtenAtMs, a.expiresMs, a.sloppy, a.ticket === b.ticket], [5, 6, false, false]);
+  assertEquals([a.isExpiry, a.sloppy, a.ticket === b.ticket], [true, false, false]);
   assertEquals([a.requestId.length, a.requestId === b.requestId, a.deadline > now()], [32, false, true]);
   await system.stop();
 });
@@ -143,12 +146,10 @@ Deno.test("expirer: it deletes nothing before the budget for background work all
 });
 
 Deno.test("expirer: before it deletes a key, it reads a majority of the owners, and no stand-ins", async () => {
-  for (const [n, members, r] of [[3, 5, 2], [4, 5, 3], [5, 5, 3], [3, 2, 2], [3, 1, 1]] as const) {
-    const { look, gets, system } = await begin([stepOf("a")], { n, members });
-    await look();
-    assertEquals(gets.map((get) => [decodeUtf8(get.key), get.r, get.sloppy]), [["a", r, false]]);
-    await system.stop();
-  }
+  const { look, gets, system } = await begin([stepOf("a")]);
+  await look();
+  assertEquals(gets.map((get) => [decodeUtf8(get.key), get.r, get.sloppy]), [["a", MAJORITY, false]]);
+  await system.stop();
 });
 
 const OTHER = { writerId: "cd".repeat(16), counter: 1 };

@@ -12,8 +12,6 @@ import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.t
 import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { KEY, objectOf, settled, storeStage } from "./testing/store_stage.ts";
-import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
-import * as objectModule from "../dynamo/object/object.ts";
 
 /** The dot of the version that `objectOf` creates. */
 const DOT: Dot = { writerId: "cd".repeat(16), counter: 1 };
@@ -174,34 +172,26 @@ Deno.test("version creator: a re-sent write replaces its first attempt, and no o
   assertEquals(object!.siblings.map(({ dot }) => dot), [marker, { writerId: "ab".repeat(16), counter: 1 }]);
 });
 
-Deno.test("version creator: under last-write-wins, expiry and PERSIST replace no unseen write", async () => {
-  const keepsHeld = async (write: Partial<VersionRequest>) => {
+Deno.test("version creator: under last-write-wins, a client's put and delete replace unseen writes", async () => {
+  for (const write of [{}, { value: null, crc32c: 0 }]) {
     const { written: [object] } = await createAt(objectOf("held"), write, { conflicts: "last-write-wins" });
-    return object!.siblings.some(({ dot }) => dot.writerId === DOT.writerId);
-  };
-  const deletes = { value: null, crc32c: 0 };
-  assertEquals(await keepsHeld({ ...deletes, writtenAtMs: 0, expiresMs: 5 }), true, "the expirer's delete");
-  assertEquals(await keepsHeld({ writtenAtMs: 0 }), true, "PERSIST");
-  assertEquals([await keepsHeld(deletes), await keepsHeld({})], [false, false], "a client's delete and put");
+    assertEquals(object!.siblings.map(({ dot }) => dot.writerId), ["ab".repeat(16)]);
+  }
 });
 
-Deno.test("version creator: a stale copy of a counter that can expire takes no increment", async () => {
-  const one = encodeUtf8("1");
-  const increment = { value: one, crc32c: crc32c(one), adds: true, readMs: 1, caughtUp: true };
-  const { written: [counter] } = await createAt(null, {
-    ...increment,
-    adds: false,
-    requestId: "01".repeat(16),
-    expiresMs: 5,
-  });
-  const outcomeOf = async (context: Uint8Array | null) => {
-    const { answer } = await createAt(encodeObject(counter!), { ...increment, context }, {}, 1);
-    return answer.ok || answer.code;
-  };
-  assertEquals([await outcomeOf(null), await outcomeOf(encodeContext({ vector: [DOT] }, KEY, CLUSTER))], [
-    true,
-    "unavailable",
-  ]);
+Deno.test("version creator: the expirer's delete is refused unless this copy is what the expirer has read", async () => {
+  for (const conflicts of ["siblings", "last-write-wins"] as const) {
+    const expire = (...vector: Dot[]) => {
+      const context = encodeContext({ vector }, KEY, CLUSTER);
+      const write = { value: null, crc32c: 0, context, isExpiry: true, caughtUp: true };
+      return createAt(objectOf("held"), write, { conflicts });
+    };
+    for (const { answer, written } of [await expire(), await expire({ ...DOT, counter: 2 })]) {
+      assertEquals([answer.ok || answer.code, written], ["superseded", []]);
+    }
+    const { siblings } = (await expire(DOT)).written[0]!;
+    assertEquals(siblings.map((one) => [one.tombstone, one.inherited]), [[true, { wallMs: 1, dot: DOT }]]);
+  }
 });
 
 Deno.test("version creator: expiry times use the common clock of the members, and tombstones never expire", async () => {
@@ -219,20 +209,3 @@ Deno.test("version creator: an overwrite replaces all values of the key, and als
     assertEquals(object!.siblings.map(({ value }) => value), [VALUE]);
   }
 });
-
-testWithSubstitutes(
-  "version creator: an increment judges expiry at the time of its sender's read, and not when it arrives",
-  async () => {
-    const times: (number | undefined)[] = [];
-    substitute(objectModule, (honest) => ({
-      createVersion(local, write) {
-        times.push(write.nowMs);
-        return honest.createVersion(local, write);
-      },
-    }));
-    for (const write of [{ adds: true, readMs: 1_500 }, {}]) {
-      await createAt(null, write);
-    }
-    assertEquals(times, [1_500, undefined]);
-  },
-);

@@ -75,9 +75,18 @@ const epoch = fc.option(fc.record({ epoch: fc.maxSafeNat() }), { nil: {} });
 const plain = fc.dictionary(fc.string({ minLength: 1, maxLength: 5, unit: "grapheme-ascii" }), fc.nat());
 const asked = fc.constantFrom("timeout", "dead", "crashed");
 
+const term = fc.record({ term: hex(24) }, { requiredKeys: [] });
+const isAtomic = fc.constantFrom({}, { isAtomic: true });
+
+/** Adds the fields of `more` to each body. */
+function extended(bodies: fc.Arbitrary<object>, more: fc.Arbitrary<object>): fc.Arbitrary<object> {
+  return fc.tuple(bodies, more).map(([body, fields]) => ({ ...body, ...fields }));
+}
+
 const readAnswer: fc.Arbitrary<ReadAnswer> = fc.oneof(
-  fc.constantFrom({ ok: true, object: null }, { ok: false, code: "incomplete" as const, object: null }),
-  fc.record({ ok: fc.constant(true), object: blob(), gcRound: fc.maxSafeNat() }),
+  fc.constant({ ok: false, code: "incomplete" as const, object: null }),
+  extended(fc.constant({ ok: true, object: null }), term),
+  extended(fc.record({ ok: fc.constant(true), object: blob(), gcRound: fc.maxSafeNat() }), term),
   fc.record({
     ok: fc.constant(false),
     code: fc.constant("incomplete" as const),
@@ -88,7 +97,7 @@ const readAnswer: fc.Arbitrary<ReadAnswer> = fc.oneof(
     .map(([code, epoch]) => ({ ok: false, code, ...epoch })),
 ) as fc.Arbitrary<ReadAnswer>;
 const writeAnswer: fc.Arbitrary<WriteAnswer> = fc.oneof(
-  fc.constant({ ok: true }),
+  extended(fc.constant({ ok: true }), term),
   fc.tuple(fc.constantFrom("wrong-epoch", "corrupt", "future-dot", "ring-changing"), fc.boolean(), epoch)
     .map(([code, definite, epoch]) => ({ ok: false, code, definite, ...epoch })),
 ) as fc.Arbitrary<WriteAnswer>;
@@ -134,7 +143,8 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
         adds: true,
       }, {
         contentType: "text/html",
-        writtenAtMs: 5,
+        isExpiry: true,
+        afterMs: 5,
       }),
     ).map(([body, said, asStandIn]) => ({ ...body, ...said, ...asStandIn })),
   ],
@@ -149,7 +159,9 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
         }, { requiredKeys: ["value", "crc32c", "writtenMs"] }),
       ),
       context: blob(),
-    }),
+      winner: u32,
+      isDeleted: fc.constant(true),
+    }, { requiredKeys: ["ok", "values", "context"] }),
   ],
   [
     DONE,
@@ -170,12 +182,18 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
   ],
   [
     READ,
-    fc.record({ ...placement, key: blob(), ...HEADER, deadline: fc.constant(LIMITS.defaultDeadlineMs) }),
+    extended(
+      fc.record({ ...placement, key: blob(), ...HEADER, deadline: fc.constant(LIMITS.defaultDeadlineMs) }),
+      isAtomic,
+    ),
   ],
   [READ_ANSWER, readAnswer],
   [
     WRITE,
-    fc.record({ ...placement, ...HEADER, gcRound: fc.maxSafeNat(), key: blob(), object: blob(100_000) }),
+    extended(
+      fc.record({ ...placement, ...HEADER, gcRound: fc.maxSafeNat(), key: blob(), object: blob(100_000) }),
+      isAtomic,
+    ),
   ],
   [WRITE_ANSWER, writeAnswer],
   [
@@ -289,8 +307,8 @@ Deno.test("planted bug: a decoder does not read all bytes of a message; the code
 });
 
 Deno.test("a message that announces more items than its body can hold is refused before memory is allocated for them", () => {
-  const body = new Uint8Array(16);
-  new DataView(body.buffer).setUint32(12, 0xffff_ffff);
+  const body = new Uint8Array(9);
+  new DataView(body.buffer).setUint32(5, 0xffff_ffff);
   assertThrows(() => readMessage(GOT, raw(GOT.number, body)), WireError, "cut short");
 });
 

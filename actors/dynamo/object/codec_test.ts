@@ -12,13 +12,15 @@ import { createVersion, type Sibling, sizeBytes, type StoredObject } from "./obj
 import { merge } from "./merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "./codec.ts";
 import { objectHash } from "./hash.ts";
-import { decodeTally, encodeTally } from "./tally_codec.ts";
 import { clockOf } from "./testing/objects.ts";
 
 const A = "a1".repeat(16);
 const B = "b2".repeat(16);
 const R = "0f".repeat(16);
 const utf8 = new TextEncoder();
+
+const INHERITED = { wallMs: 1, dot: { writerId: B, counter: 3 } };
+const BALLOT = { term: `0000000000000004${A}`, serial: 2 ** 53 - 1 };
 
 /** An object with one sibling: the second write of writer A. `over` changes fields of the sibling. */
 function object(over: Partial<Sibling> = {}, vector = clockOf({ writerId: A, counter: 2 })): StoredObject {
@@ -109,14 +111,14 @@ Deno.test("object codec: the encoding keeps the time at which a sibling expires"
   }
 });
 
-Deno.test("object codec: every combination of optional fields decodes correctly, and each combination has a different hash", () => {
-  const entry = { writerId: A, counter: 2, total: "1.5", seenCounter: 1, seenTotal: "-3" };
+Deno.test("object codec: every valid combination of optional fields decodes correctly, and each has a different hash", () => {
   const options: Partial<Sibling> = {
     isOverwrite: true,
     expiresMs: 5,
     contentType: "text/plain; charset=utf-8",
-    writtenAtMs: 1,
-    tally: encodeTally({ changedMs: 4, entries: [entry] }),
+    inherited: INHERITED,
+    ballot: BALLOT,
+    rewriteOf: { writerId: B, counter: 6 },
   };
   const names = Object.keys(options) as (keyof Sibling)[];
   const vector = clockOf({ writerId: A, counter: 2 }, { writerId: B, counter: 7 });
@@ -125,8 +127,10 @@ Deno.test("object codec: every combination of optional fields decodes correctly,
     const chosen = names.filter((_, at) => choice & 1 << at).map((name) => [name, options[name]]);
     const one = object(Object.fromEntries(chosen), vector);
     const encoded = encodeObject(one);
-    assertEquals(decodeObject(encoded), one);
     assertEquals(encoded.length, sizeBytes(one));
+    const { inherited, ballot, rewriteOf } = one.siblings[0]!;
+    if (ballot && !inherited || rewriteOf && !ballot) refused(encoded, "has no");
+    else assertEquals(decodeObject(encoded), one);
     const changed = encoded.slice();
     changed[encoded.length - 1]! ^= 1; // the last byte of the value
     const hash = objectHash(utf8.encode("foo"), encoded);
@@ -137,35 +141,28 @@ Deno.test("object codec: every combination of optional fields decodes correctly,
 });
 
 Deno.test("object codec: an optional field with a wrong value is refused", () => {
-  const { wallMs } = object().siblings[0]!;
-  refused(encodeObject(object({ writtenAtMs: wallMs })), "has invalid times");
   for (const contentType of ["", "text/\nplain"]) {
     refused(encodeObject(object({ contentType })), "content type");
   }
-  const entry = { writerId: A, counter: 2, total: "1", seenCounter: 0, seenTotal: "0" };
-  const wrong = [{ total: "01" }, { total: "1.0" }, { total: "-0" }, { total: "" }, { seenCounter: 3 }, {
-    counter: 0,
-  }];
-  for (const over of wrong) {
-    const tally = encodeTally({ changedMs: 0, entries: [{ ...entry, ...over }] });
-    refused(encodeObject(object({ tally })), "invalid increments");
+  const noDot = { writerId: B, counter: 0 };
+  const change = { inherited: INHERITED, ballot: BALLOT };
+  refused(encodeObject(object({ inherited: { wallMs: 1, dot: noDot } })), "a counter of 0");
+  refused(encodeObject(object({ ...change, rewriteOf: noDot })), "a counter of 0");
+  const whole = encodeObject(object({ ...change, rewriteOf: INHERITED.dot }));
+  for (let length = 0; length < whole.length; length++) {
+    assertThrows(() => decodeObject(whole.subarray(0, length)), ObjectFormatError);
   }
-  refused(
-    encodeObject(object({ tally: encodeTally({ changedMs: 0, entries: [entry, entry] }) })),
-    "invalid increments",
-  );
-  refused(encodeObject(object({ tally: encodeTally({ changedMs: 0, entries: [] }) })), "invalid increments");
 });
 
 Deno.test("object codec: if bytes break a rule of the layout, they are refused with the right error", () => {
   refused(new Uint8Array(0), "cut short");
-  for (const format of [1, 2, 4]) refused(patched(0, [format]), `the object has format ${format}`);
+  for (const format of [1, 2, 3, 5]) refused(patched(0, [format]), `the object has format ${format}`);
   refused(patched(AT.counter, [0, 0, 0, 0, 0, 0, 0, 0]), "a counter of 0");
   refused(patched(AT.counter, [0, 0x20, 0, 0, 0, 0, 0, 0]), "past 2^53-1");
   refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 0]), "a counter of 0");
   refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 3]), "missing in the version vector");
   refused(patched(AT.index, [0, 1]), "missing in the version vector");
-  refused(patched(AT.flags, [64]), "unknown flags");
+  refused(patched(AT.flags, [128]), "unknown flags");
   refused(patched(AT.flags, [1]), "the object has a tombstone that contains a value");
   refused(patched(AT.wall, [0xff]), "past 2^53-1");
   refused(patched(AT.length, [0xff, 0xff, 0xff, 0xff]), "cut short");
@@ -239,13 +236,4 @@ Deno.test("object codec: the example in storage/FORMAT.md is correct", () => {
   const both = merge(deleted.object, bar2.object);
   assertEquals(decodeObject(bytes), both);
   assertEquals(encodeObject(both).toHex(), bytes.toHex());
-});
-
-Deno.test("counter codec: the example in storage/FORMAT.md is correct", () => {
-  const page = Deno.readTextFileSync(new URL("../../../storage/FORMAT.md", import.meta.url));
-  const lines = /```tally\n([^`]*)```/.exec(page)![1]!.split("\n");
-  const bytes = fromHex(lines.map((line) => line.slice(0, 42).replaceAll(" ", "")).join(""))!;
-  const entry = { writerId: A, counter: 5, total: "5.5", seenCounter: 2, seenTotal: "1.5" };
-  assertEquals(decodeTally(bytes), { changedMs: 1_700_000_000_002, entries: [entry] });
-  assertEquals(encodeTally(decodeTally(bytes)), bytes);
 });

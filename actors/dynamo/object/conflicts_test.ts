@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { replacedBy, shownValues, unseen, youngest } from "./conflicts.ts";
+import { replacedBy, shownValues, unseen, winningValue } from "./conflicts.ts";
 
 /** A sibling that this writer wrote at this time. Its value is the writer's name. */
 const sibling = (writerId: string, wallMs: number, expiresMs?: number) => ({
@@ -63,9 +63,16 @@ Deno.test("conflicts: a reader that expects one value gets the newest, even if a
   assertEquals([single(older, newer), single(newer, older)], ["b", "b"]);
 });
 
-Deno.test("conflicts: among equally new values, a reader gets the value that expires last, or else the first", () => {
-  for (const later of [sibling("b", 1, 60), sibling("b", 1)]) {
-    assertEquals([single(sibling("a", 1, 50), later), single(later, sibling("c", 1, 50))], ["b", "b"]);
+Deno.test("conflicts: among equally new values, a reader gets the one with the greater dot, whenever it expires", () => {
+  for (const expiresMs of [40, 60, undefined]) {
+    const [a, b] = [sibling("a", 1, 50), sibling("b", 1, expiresMs)];
+    assertEquals([single(a, b), single(b, a)], ["b", "b"]);
   }
-  assertEquals(single(sibling("a", 1, 50), sibling("b", 1, 50)), "a");
+});
+
+Deno.test("conflicts: if a delete wins, a reader that expects one value gets none, and others get the siblings", () => {
+  const siblings = [sibling("a", 1), sibling("b", 2), { ...sibling("c", 3), tombstone: true }];
+  const found = shownValues("siblings", { vector: [], siblings }, () => 0);
+  assertEquals([found.values.length, found.winner, found.isDeleted, winningValue(found)], [2, 1, true, null]);
+  assertEquals(shown("last-write-wins", siblings, 0), []);
 });

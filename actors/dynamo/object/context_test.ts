@@ -116,10 +116,20 @@ Deno.test("causal context: besides a version vector, it can carry the version (d
   assertEquals(decodeSeen(sealed(u32(0), entry(A, 0n)), FOO, CLUSTER), null, "counter 0");
 });
 
+Deno.test("context: it says whether the client has seen no value, with any vector and own write", () => {
+  const vectors = fc.oneof(vector, fc.constant(EMPTY_VECTOR));
+  fc.assert(fc.property(vectors, fc.option(dot), fc.boolean(), (vector, own, isAbsent) => {
+    const seen = { vector, ...(own && { own }) };
+    const decoded = decodeSeen(encodeContext({ ...seen, isAbsent }, FOO, CLUSTER), FOO, CLUSTER);
+    assertEquals(decoded, isAbsent ? { ...seen, isAbsent } : seen);
+  }));
+  const absent = encodeContext({ vector: [{ writerId: A, counter: 1 }], isAbsent: true }, FOO, CLUSTER);
+  assertEquals(toHex(absent), toHex(sealed(u32(2 ** 31 + 1), entry(A, 1n))));
+});
+
 Deno.test("context: invalid entries are refused even if the checksum is right", () => {
   const taken = (...parts: Uint8Array[]) => decodeClock(sealed(...parts), FOO, CLUSTER);
   assertEquals(taken(u32(1), entry(A, 1n)), [{ writerId: A, counter: 1 }]);
-  assertEquals(taken(u32(0)), null);
   assertEquals(taken(u32(1), entry(A, 0n)), null, "counter 0");
   assertEquals(taken(u32(1), entry(A, 2n ** 53n)), null, "counter past 2^53-1");
   assertEquals(taken(u32(1), entry(A, 2n ** 64n + 1n)), null, "counter past 64 bits");

@@ -1,6 +1,7 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8, u32At } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
+import { change, rewrite } from "../atomic/testing/versions.ts";
 import { createVersion, type StoredObject } from "./object.ts";
 import { merge } from "./merge.ts";
 import { encodeObject } from "./codec.ts";
@@ -32,7 +33,13 @@ Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a v
   const [first] = objectOf().siblings;
   const resent = { ...first!, dot: { writerId: first!.requestId, counter: 256 }, isOverwrite: true as const };
   const marked = merge(objectOf(), { vector: [resent.dot], siblings: [resent] });
-  for (const object of [objectOf(), objectOf(4), marked, { ...marked, siblings: [] }]) {
+  const changed = change(objectOf(), "changed", { expiresMs: 9 });
+  for (
+    const object of [objectOf(), objectOf(4), changed, rewrite(changed, 2), marked, {
+      ...marked,
+      siblings: [],
+    }]
+  ) {
     const record = encodeObject(object).slice();
     const hashOf = (key: Uint8Array) => encodeHash(objectHash(key, record)).toHex();
     const hash = hashOf(KEY);
@@ -52,7 +59,7 @@ Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a v
 
 Deno.test("object hash: all releases with this object format compute the same hash for the same object", () => {
   const hash = objectHash(KEY, encodeObject(objectOf()));
-  assertEquals(hash, { low: 3712945780, high: 2700016668 });
+  assertEquals(hash, { low: 242069739, high: 3405298900 });
 });
 
 Deno.test("object hash: if two keys exchange their objects, the sum of the hashes changes", () => {
@@ -119,5 +126,5 @@ Deno.test("object hash: all releases with this format compute the same hash for 
     object = outcome.object;
   }
   // If the hash changed, replicas with different versions of denamo would find a difference in each such key.
-  assertEquals(objectHash(KEY, encodeObject(object!)), { low: 1563819365, high: 3573162529 });
+  assertEquals(objectHash(KEY, encodeObject(object!)), { low: 492957644, high: 4123159330 });
 });

@@ -179,10 +179,7 @@ Deno.test("an object without siblings counts as deleted, and the key can be writ
     assertEquals(shownValues(policy, empty, () => 0), { values: [] });
   }
   assertEquals(textsOf(mergedInAnyOrder(empty, first)), []);
-  assertEquals([put(X, empty, "B"), put(X, empty, "5", { adds: true })].map((one) => one.siblings.length), [
-    1,
-    1,
-  ]);
+  assertEquals(put(X, empty, "B").siblings.length, 1);
 });
 
 Deno.test("retry marker: the collection forgets a marker once its write is replaced, and not before", () => {

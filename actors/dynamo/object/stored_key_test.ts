@@ -2,7 +2,16 @@ import fc from "fast-check";
 import { compareBytes, equalBytes } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { clientKeyOf, itemKeyOf, itemsPrefixOf, readStoredKey, storedKeyOf } from "./stored_key.ts";
+import { partitionOf } from "../ring/ring.ts";
+import {
+  clientKeyOf,
+  isTermKey,
+  itemKeyOf,
+  itemsPrefixOf,
+  readStoredKey,
+  storedKeyOf,
+  termKeyOf,
+} from "./stored_key.ts";
 
 /** Bytes with a special meaning, and their neighbours. */
 const bytesOf = (minLength: number) =>
@@ -45,6 +54,24 @@ Deno.test("stored key: a scan by prefix finds exactly the items of those Redis c
     const begins = (bytes: Uint8Array, by: Uint8Array) => equalBytes(bytes.subarray(0, by.length), by);
     assertEquals(begins(storedItem(one), itemsPrefixOf(prefix)), begins(one.parent, prefix));
   }));
+});
+
+Deno.test("stored key: the key of a term belongs to its partition, and no client can name it", () => {
+  for (const partition of [0, 1, 255, 256, 1023]) {
+    const stored = termKeyOf(partition);
+    assertEquals([isTermKey(stored), partitionOf(stored, 1024), readStoredKey(stored)], [
+      true,
+      partition,
+      null,
+    ]);
+    assert(!isTermKey(storedKeyOf(stored)) && !isTermKey(storedKeyOf(stored.subarray(0, 4))));
+  }
+  assertEquals(
+    partitionOf(termKeyOf(65535), 64),
+    63,
+    "a faulty peer cannot name a partition that does not exist",
+  );
+  fc.assert(fc.property(key, item, (a, one) => !isTermKey(storedKeyOf(a)) && !isTermKey(storedItem(one))));
 });
 
 Deno.test("stored key: the longest keys and the longest items of collections fit the limit", () => {
