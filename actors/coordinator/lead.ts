@@ -26,7 +26,8 @@ import type { NodeId, RequestId } from "../dynamo/object/ids.ts";
 import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
-import type { LeadRequest } from "../messages/coordinator_protocol.ts";
+import { validateKey } from "../kv/validate.ts";
+import { definitely, type LeadRequest } from "../messages/coordinator_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
 import { AskError } from "../runtime/messages.ts";
@@ -55,16 +56,36 @@ export function lead(options: LeadOptions): NodeActor<LeadProtocol> {
     name: "lead",
     reentrant: true,
     start(context) {
+      const begun = new Recent<RequestId, true>(LIMITS.recentRequests);
       const batches = new Batches(options, context);
       const router = new LeadRouter(options, context, (change) => batches.add(change));
       return {
         change: (change) => router.route(change),
-        apply: (change) => router.deliver(change.lead, change),
+        apply: (change) => refusalOf(change, options.ring(), begun) ?? router.deliver(change.lead, change),
         reaches: ({ node }) => router.reaches(node),
         peerLost: ({ node }) => router.onPeerLost(node),
         tick: periodic(context, "tick", () => router.watch(), () => TICK_MS),
       };
     },
+  };
+}
+
+/**
+ * Returns why this node neither makes nor passes on a change that another node has sent; null if it may.
+ *
+ * @param begun the request ids of the changes that have arrived recently. This change is added.
+ */
+function refusalOf(change: RoutedChange, ring: Ring, begun: Recent<RequestId, true>): AtomicOutcome | null {
+  // Reject a duplicate message. The client may have been told that the first attempt changed nothing, and applying the
+  // duplicate would make that answer false (found with simulator seed 9107195).
+  if (begun.get(change.requestId)) {
+    return { ok: false, code: "timeout", message: "this change was tried before", definite: false };
+  }
+  begun.set(change.requestId, true);
+  if (ring.members.some(({ id }) => id === change.lead)) return validateKey(change.key);
+  return {
+    ...definitely("ring-changing", "the lead is not a member of this node's ring"),
+    declined: "unable",
   };
 }
 
@@ -75,19 +96,11 @@ class Batches {
   /** The waiting changes of each key for which a batch is under way, by the key's hex digits. */
   readonly #queues = new Map<string, QueuedChange[]>();
   readonly #leaderships = new Map<number, Leadership>();
-  /** The request ids of the changes that this node began recently, to detect duplicate messages. */
-  readonly #begun = new Recent<RequestId, true>(LIMITS.recentRequests);
 
   constructor(readonly options: LeadOptions, readonly context: NodeContext<LeadProtocol>) {}
 
   add(change: RoutedChange): Promise<AtomicOutcome> {
     return new Promise((done) => {
-      // Reject a duplicate message. The client may have been told that the first attempt changed nothing, and applying
-      // the duplicate would make that answer false (found with simulator seed 9107195).
-      if (this.#begun.get(change.requestId)) {
-        return done({ ok: false, code: "timeout", message: "this change was tried before", definite: false });
-      }
-      this.#begun.set(change.requestId, true);
       const queued = { ...change, deadline: this.context.environment.clock.now() + change.timeoutMs, done };
       const name = toHex(change.key);
       const queue = this.#queues.get(name);

@@ -32,7 +32,11 @@ const RETRY_FOR_MS = 1_000;
 /** The lead's answer may arrive this long after the deadline of the change. */
 const GRACE_MS = 500;
 
-type Declined = AtomicOutcome & { readonly ok: false };
+type Declined = AtomicOutcome & {
+  readonly ok: false;
+  readonly definite: true;
+  readonly declined: "unable" | "full";
+};
 
 const UNREACHABLE: Declined = {
   ok: false,
@@ -41,7 +45,7 @@ const UNREACHABLE: Declined = {
   definite: true,
   declined: "unable",
 };
-const LATE: Declined = {
+const LATE: AtomicOutcome = {
   ok: false,
   code: "timeout",
   message: "no owner of the key took the change in time",
@@ -74,7 +78,7 @@ export class LeadRouter {
     const retryUntil = request.patient ? deadline : Math.min(deadline, this.#now() + RETRY_FOR_MS);
     for (let mayUseReserve = false;;) {
       const outcome = await this.#askOwners(request, deadline, mayUseReserve);
-      if (outcome.ok || outcome.declined === undefined) return outcome;
+      if (!isDeclined(outcome)) return outcome;
       const { declined, ...failure } = outcome;
       if (declined === "full") {
         if (mayUseReserve || !needsNoSpace(request.change)) return failure;
@@ -105,7 +109,7 @@ export class LeadRouter {
       if (timeoutMs <= 0) return LATE;
       const requestId = toHex(this.context.environment.random.bytes(16));
       const outcome = await this.deliver(hop, { ...request, timeoutMs, lead, mayUseReserve, requestId });
-      if (outcome.ok || outcome.declined === undefined) return outcome;
+      if (!isDeclined(outcome)) return outcome;
       if (
         reason === UNREACHABLE ||
         reason.declined !== "full" && (outcome.declined === "full" || outcome.code === "quorum-unmet")
@@ -190,6 +194,11 @@ export class LeadRouter {
   #now(): number {
     return this.context.environment.clock.now();
   }
+}
+
+/** Whether another owner may be asked: the node has declined, and has certainly changed nothing. */
+function isDeclined(outcome: AtomicOutcome): outcome is Declined {
+  return !outcome.ok && outcome.definite && outcome.declined !== undefined;
 }
 
 function asFalse(error: unknown): false {

@@ -1,55 +1,89 @@
-import type { GetRequest, OriginProtocol } from "../messages/coordinator_protocol.ts";
-import type { Ring } from "../dynamo/ring/ring.ts";
-import type { ActorSpec } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { oneForOne, stage } from "../runtime/testing/stage.ts";
-import { lead } from "./lead.ts";
-import type { LeadProtocol } from "../messages/lead_protocol.ts";
+import type { Setback } from "../dynamo/atomic/lead.ts";
+import { termKeyOf } from "../dynamo/object/stored_key.ts";
+import { boom } from "../runtime/testing/stage.ts";
+import { leadStage, OWNERS } from "./testing/lead_stage.ts";
 
-Deno.test("an increment that was reported as definitely failed is not applied when a duplicate of its request arrives (seed 9107195)", async () => {
-  let reads = 0;
-  const coordinator: ActorSpec<{ get: [GetRequest, void] }> = {
-    name: "coordinator",
-    start: (context) => ({
-      get({ origin, ticket }) {
-        reads++;
-        const outcome = { ok: false, code: "quorum-unmet", message: "", definite: true } as const;
-        context.ref<OriginProtocol>(origin).tell("answer", { ticket, outcome });
-      },
-    }),
-  };
-  const { system } = await stage(
-    oneForOne(coordinator, lead({ node: "a", ring: () => ({}) as Ring, wallMs: () => 0 })),
-    "a",
-  );
-  const change = { kind: "increment", amount: "1", isWhole: true } as const;
-  const isDefinite = async (requestId: string) => {
-    const body = { key: Uint8Array.of(1), change, timeoutMs: 1_000, requestId };
-    const outcome = await system.ref<LeadProtocol>("lead").ask("apply", body, { timeoutMs: 1_000 });
-    return !outcome.ok && outcome.definite;
-  };
-  assertEquals(await Promise.all([isDefinite("1"), isDefinite("1")]), [true, false]);
-  assertEquals([await isDefinite("1"), reads], [false, 1]);
-  assertEquals([await isDefinite("2"), reads], [true, 2]);
+const [A, B] = OWNERS;
+const BUSY: Setback = { ok: false, code: "overloaded", message: "", definite: true };
+const NEVER = () => new Promise<undefined>(() => {});
+
+Deno.test("lead: changes that arrive during a read form the next batch of their key, and other keys do not wait", async () => {
+  const firstRead = Promise.withResolvers<undefined>();
+  const { change, steps, world, clock, system } = await leadStage(A, { read: () => firstRead.promise });
+  const first = change();
+  await clock.advance(0);
+  world.read = () => undefined;
+  const later = [change(), change(), change()];
+  assertEquals([await change({ key: Uint8Array.of(2) }), steps], ["1", ["read 1", "read 2"]]);
+  firstRead.resolve(undefined);
+  assertEquals(await Promise.all([first, ...later]), ["1", "2", "3", "4"]);
+  assertEquals(steps, ["read 1", "read 2", "read 1"]);
   await system.stop();
 });
 
-Deno.test("a node that does not know the cluster's time yet refuses to increment a value that may have expired", async () => {
-  const value = { value: Uint8Array.of(49), crc32c: 0, writtenMs: 1, expiresMs: 5 };
-  const coordinator: ActorSpec<{ get: [GetRequest, void] }> = {
-    name: "coordinator",
-    start: (context) => ({
-      get({ origin, ticket }) {
-        const outcome = { ok: true, values: [value], context: new Uint8Array(0) } as const;
-        context.ref<OriginProtocol>(origin).tell("answer", { ticket, outcome });
-      },
-    }),
-  };
-  const actor = lead({ node: "a", ring: () => ({}) as Ring, wallMs: () => null });
-  const { system } = await stage(oneForOne(coordinator, actor), "a");
-  const change = { kind: "increment", amount: "1", isWhole: true } as const;
-  const body = { key: Uint8Array.of(1), change, timeoutMs: 1_000, requestId: "1" };
-  const outcome = await system.ref<LeadProtocol>("lead").ask("apply", body, { timeoutMs: 1_000 });
-  assertEquals(!outcome.ok && [outcome.code, outcome.definite], ["unavailable", true]);
+Deno.test("an increment that was reported as definitely failed is not applied when a duplicate of its request arrives (seed 9107195)", async () => {
+  const { apply, world, steps, system } = await leadStage(A, { read: () => BUSY });
+  assertEquals(await Promise.all([apply("1"), apply("1")]), ["overloaded", "timeout, in doubt"]);
+  world.read = () => undefined;
+  assertEquals([await apply("1"), steps.length], ["timeout, in doubt", 1]);
+  assertEquals(await apply("2"), "1");
+  await system.stop();
+});
+
+Deno.test("lead: a node passes a change on to its lead once, even if the first message could not be sent", async () => {
+  const { apply, steps, system } = await leadStage(A, { apply: () => BUSY });
+  assertEquals([await apply("1", { lead: B }), steps], ["overloaded", ["to b2"]]);
+  let sent = 0;
+  system.setTransport({ send: () => sent++ > 0 });
+  assertEquals([await apply("2", { lead: B }), await apply("2", { lead: B })], [
+    "unavailable",
+    "timeout, in doubt",
+  ]);
+  assertEquals(sent, 1);
+  await system.stop();
+});
+
+Deno.test("lead: it refuses a peer's change of a term, and a change whose lead is no member", async () => {
+  const { apply, ref, steps, system } = await leadStage(A);
+  const stranger = "99".repeat(16);
+  assertEquals(await apply("1", { key: termKeyOf(0) }), "bad-request");
+  assertEquals(await apply("2", { lead: stranger }), "ring-changing");
+  assertEquals([await ref.ask("reaches", { node: stranger }, { timeoutMs: 1 }), steps], [false, []]);
+  await system.stop();
+});
+
+Deno.test("lead: a change is in doubt if the store crashes while it creates the version, and is not repeated", async () => {
+  const { change, world, steps, clock, system } = await leadStage(A, { create: boom });
+  assertEquals([await change(), steps], ["timeout, in doubt", ["read 1"]]);
+  world.create = () => {};
+  await clock.advance(1_000);
+  assertEquals(await change(), "1");
+  await system.stop();
+});
+
+Deno.test("lead: if the coordinator crashes or never answers a read, the change fails and the key goes on", async () => {
+  const { apply, world, clock, system } = await leadStage(A, { read: NEVER });
+  const crashed = apply("1");
+  await clock.advance(0);
+  system.crash("coordinator", new Error("the test says so"));
+  await clock.advance(1_000);
+  const [unanswered, queued] = [apply("2"), apply("3", { timeoutMs: 1_000 })];
+  await clock.advance(6_000);
+  assertEquals(await Promise.all([crashed, unanswered, queued]), ["unavailable", "timeout", "overloaded"]);
+  world.read = () => undefined;
+  assertEquals(await apply("4"), "1");
+  await system.stop();
+});
+
+Deno.test("lead: after a crash of the actor, its old queue makes no change beside the new one", async () => {
+  const read = Promise.withResolvers<undefined>();
+  const { change, clock, system } = await leadStage(A, { read: () => read.promise });
+  const old = [change(), change()];
+  await clock.advance(0);
+  system.crash("lead", new Error("the test says so"));
+  read.resolve(undefined);
+  await clock.advance(1_000);
+  assertEquals(await Promise.all([...old, change()]), ["!crashed", "!crashed", "1"]);
   await system.stop();
 });

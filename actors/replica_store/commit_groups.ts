@@ -37,6 +37,10 @@ export interface Space {
 
 /** A record takes at most this many bytes of a log, in addition to itself and its key. */
 const OVERHEAD_BYTES = 96;
+/** The reads that wait for one sync may keep this much memory. Otherwise a disk that hangs would exhaust it. */
+const READERS_BYTES = 64 * 1024 * 1024;
+/** The memory that a waiting read keeps, in addition to its record. */
+const READER_BYTES = 1024;
 const NO_DELETE = () => false;
 
 export interface CommitGroup {
@@ -46,6 +50,8 @@ export interface CommitGroup {
   readonly waiting: Waiter[];
   /** The reads that wait for this group: see {@link CommitGroups.afterSync}. */
   readonly readers: ((isDurable: boolean) => void)[];
+  /** The memory that these reads keep. */
+  readersBytes: number;
   /** Whether the writes of this group have become durable or have failed. */
   isSettled: boolean;
 }
@@ -115,12 +121,15 @@ export class CommitGroups {
 
   /**
    * Calls `then` when all present records of a partition are durable, or with false if they may not be. An atomic call
-   * must not rest on a record that a power cut can still take away.
+   * must not rest on a record that a power cut can still take away. If too many reads wait already, `then` gets false
+   * at once. `sizeBytes` is the size of the record that `then` keeps.
    */
-  afterSync(partition: number, then: (isDurable: boolean) => void): void {
+  afterSync(partition: number, then: (isDurable: boolean) => void, sizeBytes = 0): void {
     const group = this.#latest[partition];
-    if (group !== undefined && !group.isSettled) group.readers.push(then);
-    else then(!this.#isInDoubt);
+    if (group === undefined || group.isSettled) return then(!this.#isInDoubt);
+    if (group.readersBytes >= READERS_BYTES) return then(false);
+    group.readersBytes += READER_BYTES + sizeBytes;
+    group.readers.push(then);
   }
 
   #wait(waiter: Waiter, { waiting }: CommitGroup): void {
@@ -130,7 +139,14 @@ export class CommitGroups {
   }
 
   #open(durable: Promise<void>): CommitGroup {
-    const group: CommitGroup = { durable, sizeBytes: 0, waiting: [], readers: [], isSettled: false };
+    const group: CommitGroup = {
+      durable,
+      sizeBytes: 0,
+      waiting: [],
+      readers: [],
+      readersBytes: 0,
+      isSettled: false,
+    };
     this.newest = group;
     const settle = (answer: WriteAnswer) => {
       group.isSettled = true;

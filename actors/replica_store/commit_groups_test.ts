@@ -58,6 +58,45 @@ Deno.test("commit groups: after a group of writes has failed, no write is acknow
   assert(groups.isPoisoned && !join(6));
 });
 
+Deno.test("commit groups: an atomic read waits for the sync of its own partition, and fails with that sync", async () => {
+  const { heard, groups, write, settle } = open();
+  const read = (partition: number) =>
+    groups.afterSync(partition, (isDurable) => heard.push(`${partition} ${isDurable}`));
+  write(0);
+  [0, 1].forEach(read);
+  assertEquals(heard.splice(0), ["1 true"]);
+  await settle();
+  read(0);
+  assertEquals(heard.splice(0), ["0 true", "0 true"]);
+  write(0);
+  read(0);
+  await settle(new EngineError("full", "no space"));
+  read(0);
+  assertEquals(
+    heard.splice(0),
+    ["0 false", "0 false"],
+    "the engine still returns the record that it has not synced",
+  );
+  write(0);
+  await settle();
+  read(0);
+  assertEquals(heard, ["0 true"]);
+});
+
+Deno.test("commit groups: the reads that wait for a disk that hangs keep a limited amount of memory", async () => {
+  for (const [sizeBytes, waiting] of [[0, 65_536], [8 * 1024 * 1024, 8]] as const) {
+    const { groups, write, settle } = open();
+    const outcomes: boolean[] = [];
+    write(0);
+    for (let n = 0; n <= waiting; n++) {
+      groups.afterSync(0, (isDurable) => outcomes.push(isDurable), sizeBytes);
+    }
+    assertEquals(outcomes.splice(0), [false]);
+    await settle();
+    assertEquals(outcomes.filter((isDurable) => isDurable).length, waiting);
+  }
+});
+
 Deno.test("group commit: if the storage engine refuses a write, that is logged, unless the engine is only overloaded", () => {
   const refusing = (code: "overloaded" | "full") => {
     const write = () => {

@@ -54,7 +54,7 @@ export class Terms {
     if (term === undefined) return this.#objects.answerRead(read, { ok: false, code: "unavailable" });
     this.#objects.groups.afterSync(read.partition, (isDurable) => {
       this.#objects.answerRead(read, isDurable ? { ...answer, term } : { ok: false, code: "unavailable" });
-    });
+    }, answer.object?.length);
   }
 
   /** Adds to a lead's write the term that its acknowledgement must name: the term after this write. */

@@ -3,7 +3,9 @@
  * changes write, the batch creates one version. So a hot key pays for one read, one write and one sync per batch.
  */
 
+import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { type ConflictPolicy, type Shown, shownValues, winningValue } from "../object/conflicts.ts";
 import { type CausalContext, decodeSeen, encodeContext } from "../object/context.ts";
 import {
@@ -70,6 +72,12 @@ interface BatchState {
   readonly writes: number;
 }
 
+/**
+ * A batch takes no further change when its new values have this size together. Each append copies the whole value, and
+ * the batch keeps every copy until it has answered.
+ */
+const BATCH_BYTES = 4 * LIMITS.valueBytes;
+
 export class ChangeBatch {
   readonly #read: StoredObject;
   readonly #shown: Shown;
@@ -77,6 +85,7 @@ export class ChangeBatch {
   readonly #steps: (readonly [ChangeEffect | ImpossibleChange, BatchState])[] = [];
   #state: BatchState;
   #replacesAll = false;
+  #writtenBytes = 0;
   #seen: CausalContext | null = null;
 
   /** @param nowMs the cluster's time when the read began; null if it is unknown, and nothing can expire */
@@ -90,7 +99,15 @@ export class ChangeBatch {
     this.#shown = shownValues(of.conflicts, this.#read, () => nowMs);
     const current = winningValue(this.#shown);
     this.#state = { current, others: this.#shown.values.filter((one) => one !== current), writes: 0 };
-    for (const change of changes) this.#steps.push([this.#apply(change), this.#state]);
+    for (const change of changes) {
+      if (this.#writtenBytes >= BATCH_BYTES) break;
+      this.#steps.push([this.#apply(change), this.#state]);
+    }
+  }
+
+  /** How many of the changes the batch has applied, from the first on. The others need another batch. */
+  get size(): number {
+    return this.#steps.length;
   }
 
   /** The version that the batch needs; null if no change has written. */
@@ -114,6 +131,7 @@ export class ChangeBatch {
       const { next, replacesAll = false } = effect;
       if (next === undefined) return effect;
       this.#replacesAll ||= replacesAll;
+      this.#writtenBytes += next?.value.length ?? 0;
       const isLive = next !== null && (next.expiresMs ?? Infinity) > nowMs;
       this.#state = { current: isLive ? next : null, others: replacesAll ? [] : others, writes: writes + 1 };
       return effect;
@@ -144,6 +162,7 @@ export class ChangeBatch {
     if (effect instanceof ImpossibleChange) {
       return { ok: false, code: effect.code, message: effect.message, definite: true };
     }
+    assert(state.writes === 0 || created !== null, "a change is answered, but its version does not exist");
     const { answer, showsValues = false } = effect;
     const { key, clusterId } = this.of;
     return {

@@ -17,6 +17,7 @@ import {
   tagged,
   text,
 } from "../../../storage/util/schema.ts";
+import { isContentType } from "../object/object.ts";
 import { formatDecimal, isTooLarge, parseInt64, parseUnits } from "./decimal.ts";
 
 /** The time when a value expires, in milliseconds since the Unix epoch. Without this time, the value never expires. */
@@ -103,10 +104,13 @@ export interface ChangeEffect {
   readonly showsValues?: boolean;
 }
 
-/** Thrown if a change is impossible: the value is not a number or would be too large, or the context is damaged. */
+/**
+ * Thrown if a change is impossible: the value is not a number or would be too large, or the context or the content type
+ * is not valid.
+ */
 export class ImpossibleChange extends Error {
   override readonly name = "ImpossibleChange";
-  constructor(readonly code: "not-a-number" | "too-large" | "bad-context", message: string) {
+  constructor(readonly code: "not-a-number" | "too-large" | "bad-context" | "bad-request", message: string) {
     super(message);
   }
 }
@@ -125,6 +129,10 @@ export function needsTime(change: AtomicChange): boolean {
 
 /** Returns what a change writes and answers. @throws {ImpossibleChange} */
 export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEffect {
+  // No replica could decode a version with such a content type.
+  if ("contentType" in change && change.contentType !== undefined && !isContentType(change.contentType)) {
+    throw new ImpossibleChange("bad-request", "a content type has 1 to 255 printable characters of ASCII");
+  }
   const { current, nowMs } = input;
   const answer = current?.value ?? null;
   const held = answer ?? NO_BYTES;

@@ -58,6 +58,15 @@ Deno.test("a value keeps its content type when a part of it is changed, and lose
   assertEquals(typeAfter({ ...set, contentType: "image/png" }), "image/png");
 });
 
+Deno.test("a change is refused if no replica could decode its content type", () => {
+  const swap = { kind: "compareAndSet", value: set.value, context: NO_CONTEXT } as const;
+  for (const change of [set, swap]) {
+    for (const contentType of ["", "text/\nplain", "téxt", "a".repeat(256)]) {
+      assertThrows(() => decide({ ...change, contentType }, OLD), ImpossibleChange, "content type");
+    }
+  }
+});
+
 Deno.test("a delete of a missing key writes nothing", () => {
   assertEquals(written({ kind: "delete" }, OLD), { write: null, answer: "old" });
   assertEquals(written({ kind: "delete" }, null), { answer: null });

@@ -1,5 +1,6 @@
 /** Turns the result of a batch of changes into one ordinary version, in the lead's own store. */
 
+import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { CausalContext } from "../object/context.ts";
 import { merge } from "../object/merge.ts";
@@ -7,6 +8,7 @@ import {
   buildVersion,
   checkLimits,
   hasSeen,
+  isAbandoned,
   newestWriteMs,
   NOTHING,
   originOf,
@@ -57,15 +59,29 @@ export function createChange(
   if (covers(known, dot)) {
     return { ok: false, code: "future-dot", message: "the store has used this version number before" };
   }
+  assert(!hasMissedOwnChange(before, draft, dot), "a lead builds on a read that lacks its own last change");
   const replaced = chooseReplaced(draft);
   const kept = before.siblings.filter((one) =>
-    !replaced.some((gone) => compareDots(gone.dot, one.dot) === 0) && !(seen && hasSeen(seen, one))
+    !replaced.some((gone) => compareDots(gone.dot, one.dot) === 0) && !(seen && hasSeen(seen, one)) &&
+    !isAbandoned(known, one)
   );
-  const version = buildChange(draft, dot, Math.max(Math.trunc(wallMs), 1 + newestWriteMs(before.siblings)));
+  const laterMs = Math.max(Math.trunc(wallMs), 1 + newestWriteMs(before.siblings));
+  const version = buildChange(draft, dot, Math.min(Number.MAX_SAFE_INTEGER, laterMs));
   const siblings = [...kept, version].sort((a, b) => compareDots(a.dot, b.dot));
   const object = { vector: withDot(known, dot), siblings };
   // A rewrite makes no value larger. It must succeed, or nobody could read the key atomically.
   return draft.next !== "same" && checkLimits(before, object, version.tombstone) || { ok: true, object, dot };
+}
+
+/**
+ * Whether the store holds a value that it has made under this term, and that the lead's read has not seen. Tombstones
+ * do not count: repair may bring one back that this store has already collected.
+ */
+function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDraft, next: Dot): boolean {
+  return siblings.some(({ dot, ballot, tombstone }) =>
+    !tombstone && dot.writerId === next.writerId && ballot?.term === term &&
+    !covers((read ?? NOTHING).vector, dot)
+  );
 }
 
 /**
@@ -93,7 +109,10 @@ function buildChange({ term, read, next, replacesAll }: ChangeDraft, dot: Dot, w
     inherited: base === undefined ? noWriteTimeAt(wallMs) : inheritWriteTime(base),
   };
   // A rewrite remembers the version that it repeats, so that the contexts of clients stay valid.
-  if (next === "same") return { ...base!, ...ordered, rewriteOf: originOf(base!) };
+  if (next === "same") {
+    assert(base !== undefined, "a lead rewrites a key that has no version");
+    return { ...base, ...ordered, rewriteOf: originOf(base) };
+  }
   const content = next === null ? { value: null, crc32c: 0 } : { ...next, crc32c: crc32c(next.value) };
   const isOverwrite = replacesAll || base === undefined || base.isOverwrite === true;
   return { ...buildVersion({ ...content, ...ordered }, wallMs, isOverwrite), ...ordered };

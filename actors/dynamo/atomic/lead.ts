@@ -130,24 +130,34 @@ export function* decideBatch(
 ): Steps<void> {
   const open = new Set(batch);
   let failure = CONTESTED;
-  for (let attempt = 0; attempt < MOST_ATTEMPTS; attempt++) {
+  for (let attempt = 0; attempt < MOST_ATTEMPTS;) {
+    answerLate(host, open); // so that nobody takes a term for callers that have gone
+    if (open.size === 0) return;
     const before = leadership.term;
     const setback = yield* attemptBatch(host, leadership, open);
-    if (setback === null) return;
+    if (setback === null) continue;
     if (setback.otherTerm === undefined) {
       failure = setback;
       break;
     }
     leadership.latest = laterTerm(leadership.latest, setback.otherTerm);
     if (before === null || leadership.term === before) leadership.term = null; // unless another key has renewed it
-    if (open.size === 0) return;
-    if (attempt > 0) yield* host.pause(attempt);
+    if (attempt > 0 && open.size > 0) yield* host.pause(attempt);
+    attempt++;
   }
   // The changes that are still open have created no version.
   for (const { done } of open) done({ ...failure, definite: true });
 }
 
-/** One attempt. It answers changes and removes them from `open`. Returns null if all are answered. */
+function answerLate(host: LeadHost, open: Set<WaitingChange>): void {
+  const now = host.now();
+  for (const waiting of open) if (now >= waiting.deadline && open.delete(waiting)) waiting.done(LATE);
+}
+
+/**
+ * One attempt. It answers changes and removes them from `open`. Returns the setback of the remaining changes, or null
+ * if it has answered at least one change, and the others may go on at once.
+ */
 function* attemptBatch(
   host: LeadHost,
   leadership: Leadership,
@@ -161,15 +171,13 @@ function* attemptBatch(
   const reading = yield* readBase(host, term);
   if (!reading.ok) return reading;
   const { object: read } = reading;
-  for (const waiting of open) {
-    if (host.now() >= waiting.deadline) answer(waiting, LATE);
-    else if (nowMs === null && (needsTime(waiting.change) || read?.siblings.some(canExpire))) {
-      answer(waiting, NO_TIME);
-    }
+  answerLate(host, open);
+  for (const waiting of nowMs === null ? open : []) {
+    if (needsTime(waiting.change) || read?.siblings.some(canExpire)) answer(waiting, NO_TIME);
   }
-  const changes = [...open];
-  if (changes.length === 0) return null;
-  const batch = new ChangeBatch(host, read, nowMs, changes.map(({ change }) => change));
+  if (open.size === 0) return null;
+  const batch = new ChangeBatch(host, read, nowMs, [...open].map(({ change }) => change));
+  const changes = [...open].slice(0, batch.size);
   const write = batch.write ??
     (isFinal(reading) ? null : { next: "same", replacesAll: false, seen: null } as const);
   const result = write === null
@@ -179,11 +187,13 @@ function* attemptBatch(
     changes.forEach((waiting, index) => answer(waiting, batch.outcome(index, result.created)));
     return null;
   }
-  if (result.definite) return result;
-  // The version may exist. Only the changes that wrote nothing may be tried again.
+  if (result.definite && (result.otherTerm !== undefined || batch.write === null)) return result;
+  // The store has refused the new value, or the version may exist. Only changes that wrote nothing are tried again.
   const inDoubt: AtomicOutcome = { ok: false, code: "timeout", message: result.message, definite: false };
-  changes.forEach((waiting, index) => batch.hasWritten(index) && answer(waiting, inDoubt));
-  return result;
+  changes.forEach((waiting, index) =>
+    batch.hasWritten(index) && answer(waiting, result.definite ? result : inDoubt)
+  );
+  return result.definite ? null : result;
 }
 
 /** Takes a term, or sends this node's term to the owners again. */

@@ -22,6 +22,7 @@ import type { ReplicaStoreProtocol, VersionAnswer } from "../../messages/store_p
 import type { ReplicaRead } from "../../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { EncodedObject } from "../../dynamo/object/ids.ts";
+import type { Space } from "../commit_groups.ts";
 import { replicaStore } from "../replica_store.ts";
 import type { Ref } from "../../runtime/messages.ts";
 import type { TrustKeeper } from "../../dynamo/recovery/trust.ts";
@@ -63,6 +64,8 @@ export interface StageOptions {
   readonly ring?: Partial<Ring>;
   /** The records that the engine holds at every start. */
   readonly held?: readonly Change[];
+  /** Decides which writes the disk has space for. Default: all. */
+  readonly space?: Space;
   /** Methods that replace those of the engine in memory. */
   readonly engine?: Partial<Engine>;
 }
@@ -147,6 +150,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     node: NODE,
     trust,
     gcRounds,
+    ...(options.space && { space: options.space }),
     current: () => ({ ring, writesBlocked: false }),
     async open() {
       engine = await openMemoryEngine({
@@ -236,7 +240,10 @@ function ears(heard: string[], answers: ReadAnswer[]): ActorSpec<Ears> {
     name: "coordinator",
     start: () => ({
       stored: ({ tickets }) => void heard.push(...tickets.map((ticket) => `${ticket} wrote ok`)),
-      replicaWrote: ({ ticket, answer }) => void heard.push(`${ticket} wrote ${say(answer)}${doubt(answer)}`),
+      replicaWrote({ ticket, answer }) {
+        const term = answer.ok && answer.term !== undefined ? `, term ${answer.term}` : "";
+        heard.push(`${ticket} wrote ${say(answer)}${doubt(answer)}${term}`);
+      },
       replicaRead({ ticket, answer }) {
         answers.push(answer);
         heard.push(`${ticket} read ${say(answer)}`);

@@ -1,0 +1,89 @@
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import type { AtomicOutcome, Setback } from "../dynamo/atomic/lead.ts";
+import { leadStage, OWNERS } from "./testing/lead_stage.ts";
+
+const [A, B, C] = OWNERS;
+const DONE: AtomicOutcome = {
+  ...{ ok: true, isWritten: true, answer: encodeUtf8("done"), sizeBytes: 4 },
+  ...{ values: [], context: new Uint8Array(0), nowMs: 0 },
+};
+const UNABLE: Setback = { ok: false, code: "unavailable", message: "", definite: true, declined: "unable" };
+const FULL: Setback = { ...UNABLE, declined: "full" };
+
+Deno.test("router: a change goes to the first owner that this node or another member reaches", async () => {
+  const cases = [
+    [[], false, "to a1"],
+    [[A], true, "to a1 via b2"],
+    [[A], false, "to b2"],
+    [[A, B], true, "read 1"],
+  ] as const;
+  for (const [cut, othersReach, step] of cases) {
+    const { change, steps, system } = await leadStage(C, { cut, othersReach, apply: () => DONE });
+    assertEquals([await change(), steps], [step === "read 1" ? "1" : "done", [step]]);
+    await system.stop();
+  }
+});
+
+Deno.test("router: a change goes to the next owner only if the first has declined and has certainly not made it", async () => {
+  const cases: [AtomicOutcome, string][] = [
+    [UNABLE, "done"],
+    [{ ok: false, code: "overloaded", message: "", definite: true }, "overloaded"],
+    [{ ...UNABLE, definite: false }, "unavailable, in doubt"],
+  ];
+  for (const [first, expected] of cases) {
+    const { change, steps, system } = await leadStage(C, { apply: (node) => node === A ? first : DONE });
+    assertEquals([await change(), steps.length], [expected, expected === "done" ? 2 : 1]);
+    await system.stop();
+  }
+});
+
+Deno.test("router: if the lead hangs or its connection breaks, a change is in doubt, and only a read goes on", async () => {
+  for (const isBroken of [true, false]) {
+    const stage = await leadStage(C, { apply: (node) => node === A ? undefined : DONE });
+    const answers: string[] = [];
+    for (const more of [{}, { change: { kind: "read" } } as const]) {
+      stage.change(more).then((one) => answers.push(one));
+    }
+    await stage.clock.advance(0);
+    stage.world.cut = [A];
+    if (isBroken) stage.ref.tell("peerLost", { node: A });
+    await stage.clock.advance(isBroken ? 0 : 1_000);
+    assertEquals([answers, stage.steps], [["timeout, in doubt", "done"], ["to a1", "to a1", "to b2"]]);
+    await stage.system.stop();
+  }
+});
+
+Deno.test("router: a change is in doubt if a lead that can be reached has not answered by the deadline", async () => {
+  const { change, steps, clock, system } = await leadStage(C);
+  const answer = change({ timeoutMs: 1_000 });
+  await clock.advance(2_000);
+  assertEquals([await answer, steps], ["timeout, in doubt", ["to a1"]]);
+  await system.stop();
+});
+
+Deno.test("router: if all owners decline, it asks again for a while, but not if the majority is missing", async () => {
+  for (const code of ["unavailable", "quorum-unmet"] as const) {
+    const declined = { ...UNABLE, code };
+    const { change, steps, clock, system } = await leadStage(C, {
+      apply: () => declined,
+      read: () => declined,
+    });
+    const answers: string[] = [];
+    change().then((one) => answers.push(one));
+    await clock.advance(code === "unavailable" ? 2_000 : 0);
+    assertEquals(answers, [code]);
+    assert(code === "unavailable" ? steps.length > 3 && steps.length < 60 : steps.length === 3, `${steps}`);
+    await system.stop();
+  }
+});
+
+Deno.test("router: if the disks of all owners are full, only a change without a new value may use the reserve", async () => {
+  const { change, steps, system } = await leadStage(C, {
+    apply: (_, { mayUseReserve }) => mayUseReserve ? DONE : FULL,
+    read: () => FULL,
+  });
+  assertEquals([await change(), steps.splice(0)], ["unavailable", ["to a1", "to b2", "read 1"]]);
+  assertEquals([await change({ change: { kind: "delete" } }), steps.at(-1)], ["done", "to a1 with reserve"]);
+  await system.stop();
+});

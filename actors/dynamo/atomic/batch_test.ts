@@ -1,0 +1,174 @@
+import fc from "fast-check";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
+import { decodeSeen } from "../object/context.ts";
+import { merge } from "../object/merge.ts";
+import type { StoredObject } from "../object/object.ts";
+import { type BatchKey, ChangeBatch, type ChangeSuccess } from "./batch.ts";
+import type { AtomicChange } from "./change.ts";
+import { createChange } from "./draft.ts";
+import { change, expire, newDot, put, rewrite, termNumber, textsOf } from "./testing/versions.ts";
+
+const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings" };
+const READ = { kind: "read" } as const;
+const ADD = { kind: "increment", amount: "1", isWhole: true } as const;
+const NOW_MS = 100;
+
+function swap(text: string | null, context: Uint8Array = new Uint8Array(0)): AtomicChange {
+  return { kind: "compareAndSet", value: text === null ? null : encodeUtf8(text), context };
+}
+
+/** Applies the changes as one batch, and creates its version. */
+function run(read: StoredObject | null, ...changes: AtomicChange[]) {
+  const batch = new ChangeBatch(OF, read, NOW_MS, changes);
+  const made = batch.write &&
+    createChange(read, { ...batch.write, read, term: termNumber(9) }, newDot(), 0);
+  const created = made?.ok ? made : null;
+  assertEquals(created, made);
+  const outcomes = changes.map((_, index) => batch.outcome(index, created));
+  return {
+    object: created?.object ?? read,
+    outcomes,
+    successes: outcomes as ChangeSuccess[],
+    wrote: outcomes.map((outcome) => outcome.ok && outcome.isWritten),
+  };
+}
+
+const contextOf = (read: StoredObject | null) => run(read, READ).successes[0]!.context;
+const matches = (read: StoredObject | null, context: Uint8Array) => run(read, swap("new", context)).wrote[0];
+
+Deno.test("batch: its replies and its one version are those of the same changes made one by one", () => {
+  const value = fc.constantFrom("", "1", "x").map(encodeUtf8);
+  const changes = fc.array(
+    fc.oneof(
+      fc.constantFrom<AtomicChange>(
+        READ,
+        ADD,
+        { ...ADD, ttlMs: 5 },
+        { kind: "delete" },
+        swap("2"),
+        swap(null),
+      ),
+      fc.record({ kind: fc.constant("append" as const), value }),
+      fc.record({
+        ...{ kind: fc.constant("set" as const), value, keepsExpiry: fc.boolean() },
+        when: fc.constantFrom("always" as const, "absent" as const, "present" as const),
+      }),
+      fc.constantFrom(NOW_MS, NOW_MS + 1).map((expiresMs) => ({
+        kind: "expire" as const,
+        expiresMs,
+        only: [],
+      })),
+    ),
+    { maxLength: 8 },
+  );
+  const starts = [
+    null,
+    put(null, "7"),
+    merge(put(null, "a"), put(null, "7")),
+    merge(put(null, "a"), put(null, null)),
+  ];
+  const visible = (outcome: ReturnType<typeof run>["outcomes"][number]) => {
+    if (!outcome.ok) return outcome.code;
+    const { isWritten, answer, sizeBytes, values, isDeleted = false, winner = 0 } = outcome;
+    assert(values.every((one) => one.crc32c === crc32c(one.value)));
+    const won = isDeleted ? undefined : values[winner];
+    return [isWritten, answer, sizeBytes, textsOf(values), won?.value, won?.expiresMs];
+  };
+  fc.assert(
+    fc.property(fc.constantFrom(...starts), changes, (start, changes) => {
+      const together = run(start, ...changes);
+      let object = start;
+      for (const [index, one] of changes.entries()) {
+        const alone = run(object, one);
+        object = alone.object;
+        assertEquals(visible(together.outcomes[index]!), visible(alone.outcomes[0]!));
+      }
+      assertEquals(visible(run(together.object, READ).outcomes[0]!), visible(run(object, READ).outcomes[0]!));
+    }),
+    { numRuns: 400 },
+  );
+});
+
+Deno.test("batch: increments get unique numbers, and an impossible change fails alone", () => {
+  const { outcomes, object } = run(
+    put(null, "5"),
+    ADD,
+    { ...ADD, amount: "x" },
+    swap("v", Uint8Array.of(1)),
+    ADD,
+  );
+  const replies = outcomes.map((one) => one.ok ? decodeUtf8(one.answer!) : [one.code, one.definite]);
+  assertEquals(replies, ["6", ["not-a-number", true], ["bad-context", true], "7"]);
+  assertEquals(textsOf(object!.siblings), ["7"]);
+});
+
+Deno.test("batch: of two compare-and-sets with one context the first wins, and the second gets its value", () => {
+  for (const read of [null, put(null, "old"), put(null, null)]) {
+    const { wrote, successes, object } = run(read, swap("a", contextOf(read)), swap("b", contextOf(read)));
+    assertEquals([wrote, textsOf(successes[1]!.values)], [[true, false], ["a"]]);
+    assertEquals(successes.map(({ context }) => matches(object, context)), [true, true]);
+    assert(!matches(object, contextOf(read)));
+  }
+});
+
+Deno.test("batch: a compare-and-set fails if the key has more than its context covers, or the same value again", () => {
+  const [one, other] = [put(null, "v"), put(null, "other")];
+  const both = merge(one, other);
+  assertEquals([matches(both, contextOf(one)), matches(put(one, "v"), contextOf(one))], [false, false]);
+  assertEquals(textsOf(run(both, swap("new", contextOf(both))).object!.siblings), ["new"]);
+});
+
+Deno.test("batch: a context stays valid after a rewrite, and beside a losing ballot that its client never saw", () => {
+  const value = put(null, "v");
+  const [lost, won] = [change(value, "lost"), change(value, "won")];
+  assertEquals([rewrite(won, 2), merge(lost, won)].map((read) => matches(read, contextOf(won))), [
+    true,
+    true,
+  ]);
+});
+
+Deno.test("batch: an expired, deleted or collected key matches every context that saw no value, and no other", () => {
+  const expired = put(null, "v", { expiresMs: NOW_MS });
+  const sawValue = new ChangeBatch(OF, expired, NOW_MS - 1, [READ]).outcome(0, null) as ChangeSuccess;
+  const gone = [null, expired, expire(expired), put(expired, null)];
+  for (const read of gone) {
+    assertEquals(gone.map((seen) => matches(read, contextOf(seen))), [true, true, true, true]);
+    assert(!matches(read, sawValue.context));
+  }
+  assert(
+    !matches(merge(put(null, "older"), put(null, null)), contextOf(null)),
+    "a sibling is beside the delete",
+  );
+});
+
+Deno.test("batch: a caller's context covers neither later changes of the batch nor siblings that it never got", () => {
+  const overwrite = (object: StoredObject | null, { context }: ChangeSuccess) => {
+    const { vector, own } = decodeSeen(context, OF.key, OF.clusterId)!;
+    return textsOf(put(object, "put", { context: vector, own }).siblings);
+  };
+  const single = run(put(null, "5"), READ, ADD, ADD);
+  assertEquals(single.successes.map((one) => overwrite(single.object, one)), [["7", "put"], ["7", "put"], [
+    "put",
+  ]]);
+  assertEquals(single.successes.map(({ context }) => matches(single.object, context)), [false, false, true]);
+  const { object, successes } = run(merge(put(null, "other"), put(null, "5")), ADD, READ);
+  assertEquals(successes.map((one) => overwrite(object, one)), [["other", "put"], ["put"]]);
+});
+
+Deno.test("batch: under last-write-wins a change sees only the winner", () => {
+  const read = merge(put(null, "older"), put(null, null));
+  assert(new ChangeBatch({ ...OF, conflicts: "last-write-wins" }, read, NOW_MS, [swap("new")]).hasWritten(0));
+});
+
+Deno.test("batch: it leaves further changes to the next batch before the copies of a large value fill the memory", () => {
+  const appends = new Array<AtomicChange>(256).fill({ kind: "append", value: Uint8Array.of(1) });
+  const large = put(null, "", { value: new Uint8Array(LIMITS.valueBytes - 256) });
+  assertEquals([large, null].map((read) => new ChangeBatch(OF, read, NOW_MS, appends).size), [5, 256]);
+});
+
+Deno.test("batch: an assertion stops a lead that answers a change without having created its version", () => {
+  assertThrows(() => new ChangeBatch(OF, null, NOW_MS, [ADD, ADD]).outcome(0, null), Error, "does not exist");
+});

@@ -1,0 +1,248 @@
+/**
+ * Tests the steps of a lead one by one, with a host that follows a script. `tests/models/` runs rival leads.
+ *
+ * @module
+ */
+
+import fc from "fast-check";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { NOTHING, type StoredObject } from "../object/object.ts";
+import type { AtomicChange } from "./change.ts";
+import { createChange } from "./draft.ts";
+import { decideBatch, Leadership, type LeadHost, type Setback, type Steps } from "./lead.ts";
+import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
+
+const READ = { kind: "read" } as const;
+const ADD = { kind: "increment", amount: "1", isWhole: true } as const;
+const DEADLINE = 1_000;
+const NO_MAJORITY: Setback = {
+  ok: false,
+  code: "quorum-unmet",
+  message: "",
+  definite: true,
+  declined: "unable",
+};
+const RIVAL: Setback = { ...NO_MAJORITY, otherTerm: termNumber(5) };
+const SILENT: Setback = { ok: false, code: "timeout", message: "", definite: false };
+
+type Step = "claim" | "term" | "read" | "create" | "key" | "pause";
+
+/** For each kind of step, what happens when the lead takes it: a setback, or a function that runs before a success. */
+type Script = Partial<Record<Step, (Setback | (() => unknown) | undefined)[]>>;
+
+/** A lead that has the term 1, and whose majority holds `held`. */
+class ScriptedHost implements LeadHost {
+  readonly key = encodeUtf8("k");
+  readonly clusterId = "c";
+  readonly conflicts = "siblings";
+  readonly leadership = Object.assign(new Leadership(), { term: termNumber(1) as string | null });
+  term = termNumber(1);
+  nowMs = 0;
+  clusterMs: number | null = 100;
+  isEqual = true;
+  /** The round of tombstone collection of the last object that was sent. */
+  sentRound = NaN;
+  steps: Step[] = [];
+
+  constructor(public held: StoredObject | null, readonly script: Script = {}) {}
+
+  now = () => this.nowMs;
+  wallMs = () => this.clusterMs;
+
+  claimTerm: LeadHost["claimTerm"] = (least) =>
+    this.#step("claim", () => {
+      if (least > this.term) this.term = termNumber(parseInt(least.slice(0, 16), 16) + 1);
+      return { ok: true, term: this.term, object: NOTHING, gcRound: 0 } as const;
+    });
+
+  read: LeadHost["read"] = (term) =>
+    this.#step(
+      "read",
+      () => ({ ok: true, object: this.held, gcRound: 3, term, isEqual: this.isEqual } as const),
+    );
+
+  create: LeadHost["create"] = (draft) =>
+    this.#step("create", () => {
+      const created = createChange(this.held, draft, newDot(), 0);
+      assert(created.ok);
+      this.held = created.object;
+      return { ...created, gcRound: 4 };
+    });
+
+  write: LeadHost["write"] = (what, { gcRound }) =>
+    this.#step(what, () => {
+      this.sentRound = gcRound;
+      return { ok: true } as const;
+    });
+
+  *pause(): Steps<void> {
+    yield this.steps.push("pause");
+  }
+
+  *#step<T>(step: Step, succeed: () => T): Steps<T | Setback> {
+    yield this.steps.push(step);
+    const scripted = this.script[step]?.shift();
+    if (typeof scripted === "object") return scripted;
+    scripted?.();
+    return succeed();
+  }
+
+  /** Makes one batch. Returns its steps, and the answer to each change. */
+  run(...changes: (AtomicChange & { readonly deadline?: number })[]): [steps: string, ...answers: string[]] {
+    const answers = changes.map((): string[] => []);
+    this.steps = [];
+    Array.from(decideBatch(
+      this,
+      this.leadership,
+      changes.map((change, index) => ({
+        change,
+        deadline: change.deadline ?? DEADLINE,
+        done(outcome) {
+          const text = outcome.ok
+            ? outcome.answer ? decodeUtf8(outcome.answer) : textsOf(outcome.values).join()
+            : `${outcome.code}${outcome.definite ? "" : ", in doubt"}${outcome.declined ? ", declined" : ""}`;
+          answers[index]!.push(text);
+        },
+      })),
+    ));
+    assert(answers.every(({ length }) => length === 1), "a change is not answered exactly once");
+    return [this.steps.join(" "), ...answers.flat()];
+  }
+}
+
+Deno.test("lead: it takes a term once, and then each batch costs one read and one write", () => {
+  const host = new ScriptedHost(null);
+  host.leadership.term = null;
+  assertEquals(host.run(ADD, ADD), ["claim term read create key", "1", "2"]);
+  assertEquals(host.run(ADD, READ, ADD), ["read create key", "3", "3", "4"]);
+  assertEquals(host.sentRound, 3, "the object is as old as its oldest part");
+});
+
+Deno.test("lead: it does not use a term that no majority has acknowledged", () => {
+  const host = new ScriptedHost(null, { term: [NO_MAJORITY] });
+  host.leadership.term = null;
+  assertEquals(host.run(ADD), ["claim term", "quorum-unmet, declined"]);
+  assertEquals(host.run(ADD), ["claim term read create key", "1"]);
+});
+
+Deno.test("lead: if it meets a later term before its version exists, it takes a higher one and begins again", () => {
+  for (const [step, before] of [["read", "read"], ["create", "read create"]] as const) {
+    const host = new ScriptedHost(null, { [step]: [RIVAL] });
+    assertEquals(host.run(ADD), [`${before} claim term read create key`, "1"]);
+    assertEquals(host.held!.siblings[0]!.ballot!.term, termNumber(6));
+  }
+});
+
+Deno.test("lead: it takes a higher term than every ballot that it reads", () => {
+  const host = new ScriptedHost(change(null, "1", { term: termNumber(5) }));
+  assertEquals([...host.run(ADD), host.term], ["read claim term read create key", "2", termNumber(6)]);
+});
+
+Deno.test("lead: once a version may exist, its changes are in doubt and never repeated, but reads go on", () => {
+  assertEquals(new ScriptedHost(null, { key: [RIVAL] }).run(ADD, READ), [
+    "read create key claim term read create key",
+    "timeout, in doubt",
+    "1",
+  ]);
+  assertEquals(new ScriptedHost(null, { key: [NO_MAJORITY] }).run(ADD, READ), [
+    "read create key",
+    "timeout, in doubt",
+    "quorum-unmet, declined",
+  ]);
+  assertEquals(new ScriptedHost(null, { create: [SILENT] }).run(ADD, READ), [
+    "read create",
+    "timeout, in doubt",
+    "timeout",
+  ]);
+});
+
+Deno.test("lead: if its store refuses the new value, the reads of the batch are still answered", () => {
+  const host = new ScriptedHost(put(null, "5"), {
+    create: [{ ok: false, code: "too-many-siblings", message: "", definite: true }],
+  });
+  assertEquals(host.run(ADD, READ), ["read create read claim", "too-many-siblings", "5"]);
+});
+
+Deno.test("lead: it writes a plain value back to a majority before it builds on it or shows it", () => {
+  const unequal = (script: Script = {}) =>
+    Object.assign(new ScriptedHost(put(null, "5"), script), { isEqual: false });
+  assertEquals(unequal().run(ADD), ["read key create key", "6"]);
+  assertEquals(unequal().run(READ), ["read key claim", "5"]);
+  assertEquals(unequal({ key: [SILENT] }).run(ADD), ["read key", "timeout"]);
+});
+
+Deno.test("lead: before an answer without a write, it rewrites a change of an older term or of a minority", () => {
+  const taken = { kind: "set", value: encodeUtf8("mine"), when: "absent", keepsExpiry: false } as const;
+  for (const one of [READ, taken]) {
+    const host = new ScriptedHost(change(null, "old", { term: termNumber(0) }));
+    assertEquals([host.run(one), host.run(one)], [["read create key", "old"], ["read claim", "old"]]);
+    host.isEqual = false;
+    assertEquals(host.run(one), ["read create key", "old"]);
+    host.script.key = [NO_MAJORITY];
+    assertEquals(host.run(one), ["read create key", "quorum-unmet, declined"]);
+  }
+});
+
+Deno.test("lead: it answers from no read that its store has answered after a loss of versions", () => {
+  const host: ScriptedHost = new ScriptedHost(null, { claim: [() => host.term = termNumber(2)] });
+  assertEquals(host.run(READ), ["read claim claim term read claim", ""]);
+});
+
+Deno.test("lead: it judges expiry at the time when its read began", () => {
+  const counter = put(null, "5", { expiresMs: 101 });
+  const host: ScriptedHost = new ScriptedHost(counter, { read: [() => host.clusterMs = 101] });
+  assertEquals([host.run(ADD)[1], host.run(ADD)[1]], ["6", "1"]);
+});
+
+Deno.test("lead: without the cluster's time it declines the changes that depend on the time", () => {
+  const run = (held: StoredObject | null) =>
+    Object.assign(new ScriptedHost(held), { clusterMs: null }).run(ADD, { ...ADD, ttlMs: 5 });
+  const declined = "unavailable, declined";
+  assertEquals(run(null), ["read create key", "1", declined]);
+  assertEquals(run(put(null, "5", { expiresMs: 1 })), ["read", declined, declined]);
+});
+
+Deno.test("lead: it makes no change whose caller has stopped waiting, and takes no term for it", () => {
+  const host: ScriptedHost = new ScriptedHost(null, { read: [() => host.nowMs = 10] });
+  assertEquals(host.run({ ...ADD, deadline: 10 }, ADD), ["read create key", "overloaded", "1"]);
+  host.leadership.term = null;
+  assertEquals(host.run({ ...ADD, deadline: 10 }), ["", "overloaded"]);
+});
+
+Deno.test("lead: against a rival that always wins, it pauses between its attempts and then gives up", () => {
+  const [steps, answer] = new ScriptedHost(null, { read: new Array(99).fill(RIVAL) }).run(ADD);
+  assertEquals([steps, answer], [`read${" claim term read pause".repeat(7)}`, "overloaded"]);
+});
+
+Deno.test("lead: changes that are too large for one batch go into the next, in their order", () => {
+  const host = new ScriptedHost(put(null, "", { value: new Uint8Array(LIMITS.valueBytes - 8) }));
+  const [steps] = host.run(
+    ...[..."1234567"].map((text) => ({ kind: "append", value: encodeUtf8(text) } as const)),
+  );
+  assertEquals(steps, "read create key read create key");
+  assertEquals(decodeUtf8(host.held!.siblings[0]!.value.subarray(-7)), "1234567");
+});
+
+Deno.test("lead: after any setbacks a change has one answer, and was made once, never, or is in doubt", () => {
+  const setbacks = fc.array(fc.constantFrom(undefined, undefined, RIVAL, RIVAL, NO_MAJORITY, SILENT), {
+    maxLength: 4,
+  });
+  const script = fc.record({
+    claim: setbacks,
+    term: setbacks,
+    read: setbacks,
+    create: setbacks,
+    key: setbacks,
+  });
+  fc.assert(
+    fc.property(script, fc.boolean(), (script, isEqual) => {
+      const host = Object.assign(new ScriptedHost(put(null, "0"), structuredClone(script)), { isEqual });
+      const [, , answer] = host.run(READ, ADD, READ);
+      const allowed = answer === "1" ? ["1"] : answer === "timeout, in doubt" ? ["0", "1"] : ["0"];
+      assert(allowed.includes(winnerOf(host.held!)), answer);
+    }),
+    { numRuns: 500 },
+  );
+});
