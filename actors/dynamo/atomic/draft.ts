@@ -19,6 +19,7 @@ import {
 import { compareDots, covers, type Dot, join, withDot } from "../object/version_vector.ts";
 import {
   chooseWinner,
+  isLeftover,
   isLosingBallot,
   noWriteTimeAt,
   type Term,
@@ -86,11 +87,14 @@ function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDr
 
 /**
  * The siblings of the lead's read that the new version replaces. A change never destroys a value that it has not seen.
+ * It also removes leftover tombstones, because they could beat the write time that it inherits.
  */
 export function chooseReplaced({ read, replacesAll }: ChangeDraft): readonly Sibling[] {
   const { siblings } = read ?? NOTHING;
   const winner = chooseWinner(siblings);
-  return replacesAll ? siblings : siblings.filter((one) => one === winner || isLosingBallot(one, siblings));
+  const isVoid = (one: Sibling) =>
+    one.ballot ? isLosingBallot(one, siblings) : siblings.some((other) => isLeftover(one, other));
+  return replacesAll ? siblings : siblings.filter((one) => one === winner || isVoid(one));
 }
 
 /** The write time that a change inherits from the value that it has read (`actors/dynamo/object/winner.ts`). */

@@ -5,7 +5,7 @@ import { decodeObject, encodeObject } from "../object/codec.ts";
 import { shownValues } from "../object/conflicts.ts";
 import { merge } from "../object/merge.ts";
 import { hasSeen, type StoredObject } from "../object/object.ts";
-import { LEFTOVER_MS, NO_WRITE_TIME } from "../object/winner.ts";
+import { LEFTOVER_MS, noWriteTimeAt } from "../object/winner.ts";
 import { type ChangeDraft, createChange } from "./draft.ts";
 import { change, newDot, put, rewrite, set, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
 
@@ -25,7 +25,7 @@ Deno.test("draft: a change inherits the write time of its base, and carries the 
   const [second] = change(change(value, "1"), "2", { term: termNumber(7) }).siblings;
   assertEquals(second!.inherited, { wallMs, dot });
   assertEquals(second!.ballot, { term: termNumber(7), serial: second!.dot.counter });
-  assertEquals(change(null, "1").siblings[0]!.inherited, NO_WRITE_TIME);
+  assertEquals(change(null, "1", { wallMs: 7 }).siblings[0]!.inherited, noWriteTimeAt(7));
 });
 
 Deno.test("draft: a change replaces the winner and the losing ballots, and an overwrite all that was read", () => {
@@ -33,6 +33,12 @@ Deno.test("draft: a change replaces the winner and the losing ballots, and an ov
   const read = [other, change(value, "lost"), change(value, "won")].reduce(merge);
   assertEquals(textsOf(change(read, "new").siblings), ["new", "other"]);
   assertEquals(textsOf(change(read, "new", { replacesAll: true }).siblings), ["new"]);
+});
+
+Deno.test("draft: a change removes a leftover tombstone, which would beat the write time that it inherits", () => {
+  const [late, leftover] = [put(null, "late", { wallMs: 1 }), set(null, null, { wallMs: 2 })];
+  const read = [late, leftover, change(null, "1", { wallMs: 2 * LEFTOVER_MS })].reduce(merge);
+  assertEquals([winnerOf(read), winnerOf(change(read, "new"))], ["late", "new"]);
 });
 
 Deno.test("draft: a version that has reached the lead's store since the read stays, even beside an overwrite", () => {
@@ -104,7 +110,12 @@ Deno.test("draft: whatever a lead has read, its change wins, and takes no value 
   });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 20, size: "max" }), (steps) => {
-      const objects = [put(null, "a", { wallMs: 1 }), put(null, "b", { wallMs: 1 }), change(null, "c")];
+      const objects = [
+        put(null, "a", { wallMs: 1 }),
+        put(null, "b", { wallMs: 1 }),
+        change(null, "c"),
+        change(null, "d", { wallMs: 2 * LEFTOVER_MS }),
+      ];
       for (const { is, from, other, isDelete, wallMs } of steps) {
         const read = objects[from % objects.length]!;
         const text = isDelete ? null : `${objects.length}`;

@@ -4,7 +4,7 @@ import { change, put, rewrite, set, termNumber, textsOf, winnerOf } from "../ato
 import { shownValues } from "./conflicts.ts";
 import { merge } from "./merge.ts";
 import type { Sibling, StoredObject } from "./object.ts";
-import { chooseWinner, isLosingBallot, LEFTOVER_MS } from "./winner.ts";
+import { chooseWinner, isLosingBallot, LEFTOVER_MS, noWriteTimeAt } from "./winner.ts";
 
 const LATER_TERM = { term: termNumber(2) };
 
@@ -77,7 +77,9 @@ const siblings = fc.array(
     ...(isOverwrite && { isOverwrite }),
     ...(change && {
       ballot: { term: termNumber(change.term), serial: 10 * change.serial + at },
-      inherited: { wallMs: change.wallMs, dot: dotOf(change.base + 1) },
+      inherited: change.base < 2
+        ? noWriteTimeAt(change.wallMs)
+        : { wallMs: change.wallMs, dot: dotOf(change.base - 1) },
     }),
   }))
 );
@@ -91,8 +93,9 @@ function sortedWinner(all: readonly Sibling[]): Sibling | undefined {
     all.filter(({ ballot }) => ballot),
     ({ ballot }) => ballot!.term + pad(ballot!.serial),
   );
+  const beganMs = highest?.inherited!.wallMs === 0 ? highest.inherited!.dot.counter : 0;
   const rivals = all.filter((one) =>
-    one.ballot ? one === highest : !(highest && one.tombstone && one.wallMs + LEFTOVER_MS < highest.wallMs)
+    one.ballot ? one === highest : !(one.tombstone && one.wallMs + LEFTOVER_MS < beganMs)
   );
   return last(
     rivals,
