@@ -30,6 +30,7 @@ type RequestFlags = Values<typeof REQUEST> & {
   readonly w?: number | undefined;
   readonly ttl?: number | undefined;
   readonly context?: Uint8Array | undefined;
+  readonly linearizable?: boolean;
 };
 
 /** Send a request with the options from the flags. If the flags ask for the request's trace, print it afterwards. */
@@ -46,38 +47,64 @@ async function request<T>(
     context: flags.context,
     ttlMs: ttl && ttl * 1000,
     sloppy: strict ? false : sloppy || undefined, // by default the cluster's setting applies
+    linearizable: flags.linearizable || undefined,
     timeoutMs: timeout,
   });
   await using client = await connectTo(flags, context);
   return await traced(flags, context, client, name, (trace) => send(client, { ...options, ...trace }));
 }
 
+const CONDITIONS = ["if-absent", "if-context"];
+
 export const put = command({
   name: "put",
   summary: "Write a key",
   details:
     "With the context of a get, the value replaces the values that this get returned. With --replace it replaces\n" +
-    "all values of the key. With neither, it becomes a sibling of the present values.",
+    "all values of the key. With neither, it becomes a sibling of the present values.\n" +
+    "--if-absent and --if-context are atomic: they need a majority of the key's owners, and of several such writes\n" +
+    "at most one succeeds. If the condition does not hold, put prints the key as get does, and exits 7.",
   examples: [
     "put -p 3001 -k foo -v bar",
     "put -k foo -v bar --replace",
     "put -k foo -v resolved -c CONTEXT",
+    "put -k name:ann -v user7 --if-absent",
     "put -k photo -v - < photo.jpg",
   ],
   flags: {
     ...REQUEST,
     value: required(kind.text("VALUE"), "The value; - reads it from standard input", "v"),
     replace: toggled("Replace every value of the key"),
+    "if-absent": toggled("Write only if the key has no value"),
+    "if-context": optional(kind.context, "Write only if the key is unchanged since this context was printed"),
     ttl: optional(kind.integer(1, LIMITS.ttlMs / 1000, "SECONDS"), "Seconds to live (default never)"),
     ...WRITE,
   },
-  rivals: [["strict", "sloppy"], ["context", "replace"]],
+  rivals: [
+    ["strict", "sloppy"],
+    ["context", "replace", ...CONDITIONS],
+    ...["w", "strict", "sloppy"].map((flag) => [...CONDITIONS, flag]),
+  ],
   async run(flags, context) {
     const value = flags.value === "-" ? await context.terminal.readInput() : flags.value;
-    const verb = flags.replace ? "set" : "put";
-    await request("put", flags, context, async (client, how) => {
-      answer(context, shownWritten(flags, await client[verb](flags.key, value, how)));
+    const expected = flags["if-absent"] ? null : flags["if-context"];
+    const isWritten = await request("put", flags, context, async (client, how) => {
+      if (expected === undefined) {
+        answer(
+          context,
+          shownWritten(flags, await client[flags.replace ? "set" : "put"](flags.key, value, how)),
+        );
+        return true;
+      }
+      const result = await client.compareAndSet(flags.key, value, { ...how, context: expected });
+      answer(context, result.isWritten ? shownWritten(flags, result) : shownFound(result.current));
+      return result.isWritten;
     });
+    if (isWritten) return;
+    const reason = expected === null
+      ? "the key has a value"
+      : "the key has changed since the context was printed";
+    throw new CommandError(`${reason}, so nothing was written`, EXIT.condition);
   },
 });
 
@@ -85,7 +112,10 @@ export const put = command({
  * The result that `put` and `del` print. It says if the write went on without a quorum of the key's owners. With
  * `--json`, it includes the key's new causal context in hex.
  */
-function shownWritten({ json }: { readonly json: boolean }, { context, sloppy }: Written): object {
+function shownWritten(
+  { json }: { readonly json: boolean },
+  { context, sloppy }: Pick<Written, "context"> & Partial<Written>,
+): object {
   return { message: "Ok", ...(sloppy && { sloppy }), ...(json && { context: context.toHex() }) };
 }
 
@@ -99,9 +129,10 @@ export const get = command({
   flags: {
     ...REQUEST,
     r: optional(kind.integer(1, 16), "Replicas that must answer (default the cluster's R)", "r"),
+    linearizable: toggled("Read a majority of the owners, and see every atomic change that has ended"),
     raw: toggled("Print the bytes of the single value"),
   },
-  rivals: [["strict", "sloppy"]],
+  rivals: [["strict", "sloppy", "linearizable"], ["r", "linearizable"]],
   async run(flags, context) {
     const values = await request("get", flags, context, async (client, how) => {
       const found = await client.get(flags.key, how);

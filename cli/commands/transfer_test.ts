@@ -96,8 +96,19 @@ async function thereAndBack(scratch: string): Promise<void> {
   assertEquals(Deno.readTextFileSync(second), text);
 }
 
-/** Import the lines into an empty node, and check that the node exports the same lines. */
-async function assertRoundTrip(lines: readonly object[]): Promise<void> {
+Deno.test("export puts the winner last, also if a sibling was written later", () => {
+  const values = ["put", "change", "later put"].map((text, at) => ({
+    value: encodeUtf8(text),
+    crc32c: 0,
+    writtenMs: at,
+  }));
+  const found = new GetResult({ values, winner: 1, context: new Uint8Array(0) });
+  const line = JSON.parse(formatLine({ key: encodeUtf8("k") }, found));
+  assertEquals(line.values, [{ value: "put" }, { value: "later put" }, { value: "change" }]);
+});
+
+/** Import the lines into an empty node, and check that the node exports the `expected` lines. */
+async function assertRoundTrip(lines: readonly object[], expected = lines): Promise<void> {
   const scratch = await temporaryDirectory("denamo-export-");
   try {
     const storage = { path: `${scratch}/data`, reserveBytes: 0 };
@@ -108,7 +119,8 @@ async function assertRoundTrip(lines: readonly object[]): Promise<void> {
     const imported = await denamo(["import", `${scratch}/keys`, ...port]);
     assertEquals([imported.code, imported.stderr], [0, ""]);
     const exported = (await denamo(["export", ...port])).stdout.trimEnd().split("\n");
-    assert(exported.sort().join() === texts.sort().join(), "the export has the imported lines");
+    const wanted = expected.map((line) => JSON.stringify(line));
+    assert(exported.sort().join() === wanted.sort().join(), "the export has the imported lines");
   } finally {
     await removeDirectory(scratch);
   }
@@ -147,7 +159,9 @@ Deno.test("import and export keep a delete that was concurrent with a value, so 
     const { stdout } = await denamo(["export", "-p", String(node.endpoint.port)]);
     assertEquals(JSON.parse(stdout), { key: "key", values: [{ value: "not seen" }, { deleted: true }] });
     const between = { key: "between", values: [{ value: "a" }, { deleted: true }, { value: "b" }] };
-    await assertRoundTrip([JSON.parse(stdout), between]);
+    // A delete that has lost hides nothing, so an export leaves it out.
+    const without = { ...between, values: [{ value: "a" }, { value: "b" }] };
+    await assertRoundTrip([JSON.parse(stdout), between], [JSON.parse(stdout), without]);
   } finally {
     await removeDirectory(scratch);
   }

@@ -18,6 +18,8 @@ export const EXIT = {
   /** Too few replicas answered, or they did not answer in time. */
   quorum: 5,
   connect: 6,
+  /** The condition of a write did not hold, so nothing was written. */
+  condition: 7,
 } as const;
 
 export type RunningNode = Pick<Node, "endpoint" | "terminated" | "stop" | "renew">;

@@ -7,8 +7,8 @@
  *
  * A key, item or value that is not UTF-8 is in `key_base64`, `item_base64` or `value_base64`. `expiresMs` is the time
  * at which a value expires, in milliseconds since 1970. A key can have items, which are named values: each item has a
- * line of its own, with its type. The values are in the order in which they were written, so that the youngest one is
- * still the youngest after an import. `{"deleted":true}` among the values is a delete that did not know the values
+ * line of its own, with its type. The values are in the order in which they were written, but the winner comes last,
+ * so that it still wins after an import. `{"deleted":true}` among the values is a delete that did not know the values
  * before it. They still exist, but Redis clients do not see them.
  */
 

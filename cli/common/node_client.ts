@@ -8,7 +8,7 @@ export type NodeClient =
   & Pick<
     Client,
     | ("get" | "put" | "set" | "delete" | "items" | "listed" | "ping" | "admin" | typeof Symbol.asyncDispose)
-    | ("submitGet" | "submitPut")
+    | ("compareAndSet" | "submitGet" | "submitPut")
   >
   & Partial<Pick<Client, "clusterId">>;
 

@@ -199,6 +199,9 @@ export class CliWorld implements Context, Terminal {
         this.store.set(text(key), [bytes(value)]);
         return Promise.resolve(WRITTEN);
       },
+      compareAndSet: () => {
+        throw new Error("this world makes no atomic changes");
+      },
       delete: (key, options = {}) => {
         this.asked.push(["delete", text(key), options]);
         this.store.delete(text(key));

@@ -1,0 +1,50 @@
+/** Tests of the atomic flags of `denamo put` and `denamo get`, with a simulated cluster. */
+
+import { Cluster } from "../../net/cluster/cluster.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { run } from "../run.ts";
+import { CliWorld } from "../testing/world.ts";
+
+async function denamo(line: string, cluster?: Cluster) {
+  const world = Object.assign(new CliWorld(), cluster && { connect: () => cluster.connect() });
+  const code = await run(line.split(" "), world);
+  return { code, out: world.stdout === "" ? null : JSON.parse(world.stdout), err: world.stderr };
+}
+
+Deno.test("put --if-absent and --if-context write once; then they print the key and exit with 7", async () => {
+  await using cluster = await Cluster.inProcess({ seed: 1, node: { partitions: 8 } });
+  await cluster.run(async () => {
+    const racers = await Promise.all(
+      ["a", "b"].map((value) => denamo(`put -k k -v ${value} --if-absent`, cluster)),
+    );
+    const [winner, loser] = racers.toSorted((a, b) => a.code - b.code);
+    assertEquals([winner, loser!.code], [{ code: 0, out: { message: "Ok" }, err: "" }, 7]);
+    assertEquals(loser!.err, "denamo put: the key has a value, so nothing was written\n");
+    assertEquals(loser!.out, (await denamo("get -k k --linearizable", cluster)).out);
+
+    const line = `put -k k -v c --ttl 60 --json --if-context ${loser!.out.context}`;
+    const [first, again] = [await denamo(line, cluster), await denamo(line, cluster)];
+    assertEquals([first.code, again.code, again.out.values[0].value], [0, 7, "c"]);
+    assertMatch(again.err, /the key has changed/);
+    assertEquals((await denamo(`put -k k -v d --if-context ${first.out.context}`, cluster)).code, 0);
+
+    for (const index of [1, 2]) cluster.kill(index);
+    await cluster.sleep(100);
+    assertEquals((await denamo("put -k new -v a --if-absent", cluster)).code, 5);
+    assertEquals((await denamo("get -k k --linearizable", cluster)).code, 5);
+  });
+});
+
+Deno.test("the atomic flags cannot be combined with each other, or with the flags of plain requests", async () => {
+  const lines = [
+    ...["--if-context 00", "--replace", "-c 00", "-w 1", "--strict"].map((flag) =>
+      `put -v v --if-absent ${flag}`
+    ),
+    "put -v v --if-context 00 --sloppy",
+    ...["-r 1", "--sloppy", "--strict"].map((flag) => `get --linearizable ${flag}`),
+  ];
+  for (const line of lines) {
+    const { code, err } = await denamo(`${line} -k k`);
+    assertEquals([code, err.includes("cannot be used together")], [2, true], line);
+  }
+});
