@@ -1,6 +1,5 @@
 /**
- * denamo: a replicated key-value store without a leader, which accepts writes even while replicas are down. It
- * follows Amazon's Dynamo (DeCandia et al., SOSP 2007).
+ * denamo: a replicated key-value store that takes writes while replicas are down, after Amazon's Dynamo (SOSP 2007).
  *
  * {@link Client} talks to a cluster, {@link Node} runs a node, and {@link Cluster} runs a whole cluster in a test.
  * The types of their options and results are exported by `./client`, `./node` and `./testing`.

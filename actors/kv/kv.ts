@@ -89,6 +89,8 @@ const LINEARIZABLE = { isLinearizable: true };
 const LEAD_GRACE_MS = 750;
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
 const NO_QUORUM_OPTIONS = definitely("bad-request", "a linearizable read takes neither r nor sloppy");
+/** The tombstone of an expiry takes over the ballot of a change, so a client could disturb the order of changes. */
+const NO_EXPIRY = definitely("bad-request", "only a node may mark a write as an expiry");
 const STOPPING = definitely("stopping", "this node is stopping");
 const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or does not come from this cluster");
 
@@ -177,6 +179,7 @@ export class Kv {
     const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
       validateChecksum(value, options.crc32c) ?? (options.context && context === null ? BAD_CONTEXT : null);
     if (refusal !== null) request.answer(refusal);
+    else if (options.isExpiry) request.answer(NO_EXPIRY);
     else if (options.replace && !this.options.clientsManageWrites) {
       this.#queuePut(key, value, options, request);
     } else this.#coordinator.submitPut(key, value, context, options, request);

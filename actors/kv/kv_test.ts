@@ -95,6 +95,20 @@ Deno.test("the write of a client that manages its writes is sent at once, with t
   assertEquals([deadline, forwarded, asStandIn], [99, false, undefined]);
 });
 
+Deno.test("a linearizable read with r or a sloppy quorum is refused, and not sent", async () => {
+  const { kv, sent, metrics } = created();
+  for (const more of [{ r: 1 }, { sloppy: true }]) {
+    await kv.getAsync(null, KEY, { isLinearizable: true, ...more });
+  }
+  assertEquals([sent, metrics.reads], [[], { ok: 0, "bad-request": 2 }]);
+});
+
+Deno.test("a client's write that claims to be an expiry is refused, and not sent", () => {
+  const { kv, sent, metrics } = created();
+  kv.put(null, KEY, null, { isExpiry: true }, { answer() {} });
+  assertEquals([sent, metrics.writes], [[], { ok: 0, "bad-request": 1 }]);
+});
+
 Deno.test("a context is sealed for the client and opened for the coordinator; refused writes are counted and not sent", async () => {
   const { kv, sent, metrics } = created({ sealKeys: () => [KEY] });
   const first = kv.putAsync(null, KEY, KEY);

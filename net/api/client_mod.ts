@@ -59,7 +59,7 @@ export type { ClientEnvironment } from "../client/client_settings.ts";
 export { type ClientErrorCode, type ClientFailure, DenamoError } from "../client/errors.ts";
 export { type CompareAndSetResult, GetResult, type Written } from "../client/found.ts";
 export { Item, Items } from "../client/items.ts";
-export type { Lock } from "../client/lock.ts";
+export type { HeldLock } from "../client/lock.ts";
 export type { Merge } from "../client/retrier.ts";
 export type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 export type { FailureCode } from "../../actors/dynamo/quorum/failure.ts";

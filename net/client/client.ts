@@ -31,16 +31,16 @@ import { type ItemType, storedKeyOf } from "../../actors/dynamo/object/stored_ke
 import { Home } from "./home.ts";
 import { readAdminBody, readOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";
-import { type Lock, Locks } from "./lock.ts";
+import { type HeldLock, Locks } from "./lock.ts";
 import { RequestBuilder, type WriteOptions } from "./request_builder.ts";
 import { compareAndSetOf, type Merge, Retrier } from "./retrier.ts";
 import { secured } from "../wire/secured.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 
 /**
- * A client of a denamo cluster. Several calls may run at the same time; those on the same key run in order, except
- * that increments may overtake each other. A failed call rejects with a {@link DenamoError}. Its `definite` is true if
- * the call certainly changed nothing.
+ * A client of a denamo cluster. Its calls on one key run in order; only increments may overtake each other. A failed
+ * call rejects with a {@link DenamoError}. Atomic calls are linearizable, need a majority of the key's owners, and take
+ * effect once or never if the error is not `definite`. `net/client/README.md` explains all calls, with examples.
  */
 export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
@@ -67,9 +67,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Connect to a cluster. `addresses` has `host:port` of some members, as a list or as a text with commas. The client
-   * finds the others, and never changes its cluster. Its connections keep the process alive: write `await using`, or
-   * call `close`. Rejects with the code `connect` (no node answers), `wrong-cluster` or `unauthenticated`.
+   * Connect to a cluster. `addresses` has `host:port` of some members, as a list or with commas. The connections keep
+   * the process alive until `close`. Rejects with the code `connect`, `wrong-cluster` or `unauthenticated`.
    */
   static async connect(addresses: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
     // A string read from an environment variable or a file may contain several addresses and end with a newline.
@@ -123,9 +122,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Write a key. The new value replaces every write that was acknowledged before. If two clients set a key at the same
-   * time, both values stay as siblings, and `get` shows the youngest as its `value`. If most of its owners are down,
-   * the write goes on, and its result is `sloppy`. A re-sent write may take effect twice before the call returns.
+   * Write a key, and replace every write that was acknowledged before. Concurrent writes stay as siblings. If most
+   * owners are down, the result is `sloppy`. A re-sent write may take effect twice before the call returns.
    */
   async set(key: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
     options = readOptions("set", options);
@@ -140,21 +138,16 @@ export class Client implements AsyncDisposable {
     return written(await this.#verbs.write(keyOf(key), null, requestOptions));
   }
 
-  /**
-   * Write a key and resolve siblings yourself: the new value replaces only the values that were read with the
-   * `context`. Most programs need {@link Client.set} or {@link Client.update} instead.
-   */
+  /** Write a key, and replace only the values that were read with the `context`. Others stay as siblings. */
   async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<Written> {
     options = readOptions("put", options);
     return written(await this.#verbs.write(keyOf(key), toBytes(value), options));
   }
 
   /**
-   * Change a key: read it, let `merge` make one value of all values found, and write that value in their place. `merge`
-   * returns null to delete the key, or undefined to change nothing. It must not be async. It may run more than once,
-   * but only one of its results is written. The new value expires when the old one would have, and has the same content
-   * type. Clients that update a key at the same time leave siblings, and the next update gets all of them. So `merge`
-   * has to combine all values; `text()` returns only the youngest one. The module `./client` has an example.
+   * Read a key, and replace all its values by the result of `merge`: null deletes, undefined changes nothing. `merge`
+   * may run again, and must not be async. Expiry and content type stay. Concurrent updates leave siblings, so `merge`
+   * has to combine all values, not only `text()`. The module `./client` has an example.
    */
   async update(key: Bytes, merge: Merge, options: UpdateOptions = {}): Promise<Written> {
     options = readOptions("update", options);
@@ -165,24 +158,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Write a key only if it is unchanged since the read or write that gave the `context`. Without a context, write it
-   * only if it is absent. A null `value` deletes the key. Of several clients that race, at most one writes, and the
-   * others get the key's `current` values. The new value replaces all siblings, so the context must cover all of them.
-   *
-   * This is an atomic change: it needs a majority of the key's owners, and rejects with `quorum-unmet` or `unavailable`
-   * without one. If it fails and `definite` is false, it takes effect once or never.
-   *
-   * @example
-   * ```ts
-   * import { Cluster } from "../api/testing_mod.ts"; // @denamo/denamo/testing
-   * import { assertEquals } from "@std/assert";
-   *
-   * await using cluster = await Cluster.inProcess({ nodes: 3 });
-   * await using client = await cluster.connect();
-   * assertEquals((await client.compareAndSet("name:ann", "user 1")).isWritten, true);
-   * const second = await client.compareAndSet("name:ann", "user 2");
-   * assertEquals(second.isWritten || second.current.text(), "user 1");
-   * ```
+   * Atomically write a key, or delete it with null, if it is unchanged since the call that gave the `context`. Without
+   * a context, the key must be absent. Of clients that race, at most one writes; the others get the `current` values.
    */
   async compareAndSet(
     key: Bytes,
@@ -197,13 +174,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Like {@link Client.update}, but no concurrent change is lost, and no siblings arise. The call repeats a
-   * linearizable read, `change` and {@link Client.compareAndSet} until no other write comes in between. So `change`
-   * may run several times, but at most one of its results is written. It gets several values only if plain writes have
-   * left siblings, and its result replaces them all. If it returns undefined, `isWritten` is false.
-   *
-   * Rejects with `overloaded` if other clients win until the timeout. If the call fails and `definite` is false, the
-   * last result of `change` takes effect once or never.
+   * Like {@link Client.update}, but atomic: repeats a read, `change` and a compare-and-set until no other write comes
+   * in between. At most one result is written. Rejects with `overloaded` if other clients win until the timeout.
    */
   async updateAtomically(
     key: Bytes,
@@ -217,11 +189,7 @@ export class Client implements AsyncDisposable {
     return compared(await this.#verbs.updateAtomically(keyOf(key), change, options));
   }
 
-  /**
-   * Add a finite number to a key, and return the sum. A missing key counts as 0. This is an atomic change: it needs a
-   * majority of the key's owners, and calls that add 1 get unique numbers. If the call fails and its `definite` is
-   * false, the amount may have been added: repeat the call only if adding it twice does no harm.
-   */
+  /** Atomically add a finite number to a key, and return the sum. A missing key counts as 0. */
   async increment(key: Bytes, amount = 1, options: IncrementOptions = {}): Promise<number> {
     options = readOptions("increment", options);
     if (!Number.isFinite(amount)) {
@@ -241,42 +209,22 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Wait for a lock, and take it. The lock renews its lease until it is released. It lives in the key `name`: never
-   * write or delete that key. A lock is not reentrant, and waiters are served in no particular order.
-   *
-   * Rejects with `timeout` if the lock is still held after `timeoutMs`, and with `not-a-lock` if the key holds another
-   * value. If the cluster fails for 5 seconds, the call rejects with that failure.
-   *
-   * @example
-   * ```ts
-   * import { Cluster } from "../api/testing_mod.ts"; // @denamo/denamo/testing
-   * import { assertEquals } from "@std/assert";
-   *
-   * await using cluster = await Cluster.inProcess({ nodes: 3 });
-   * await using client = await cluster.connect();
-   * for (const expected of [1, 2]) {
-   *   await using lock = await client.lock("lock:report", { ttlMs: 10_000 });
-   *   assertEquals([lock.token, lock.signal.aborted], [expected, false]);
-   * }
-   * ```
+   * Wait for a lock, and take it. It renews itself, and lives in the key `name`: never write or delete that key.
+   * Rejects with `timeout` after `timeoutMs`, and with `not-a-lock` if the key holds another value.
    */
-  async lock(name: Bytes, options: LockOptions = {}): Promise<Lock> {
+  async lock(name: Bytes, options: LockOptions = {}): Promise<HeldLock> {
     options = readOptions("lock", options);
     return await this.#locks.acquire(toBytes(name), options);
   }
 
-  /**
-   * The items of a key: named values, sorted by name. A key can have several types of items at the same time. Redis
-   * clients write the types `hash` (fields), `set` (members) and `sortedSet` (scores). Throws for an unknown type.
-   */
+  /** The items of a key: named values, sorted by name. Redis clients write the types `hash`, `set` and `sortedSet`. */
   items(key: Bytes, type: ItemType = "items"): Items {
     return new Items(this.#verbs, toBytes(key), type);
   }
 
   /**
-   * List the keys of the whole cluster, in no particular order. A key that exists during the whole listing is returned
-   * at least once, and may be returned twice if the cluster is changing. The listing omits keys that the user may not
-   * read. It reads all keys, or all keys with the `prefix`, so use it only for exports and maintenance.
+   * List the keys that the user may read, in no particular order. A key that exists all the time comes at least once,
+   * and maybe twice while the cluster changes. This reads all keys with the `prefix`, so use it only for maintenance.
    */
   keys(options: KeysOptions = {}): AsyncIterableIterator<Uint8Array> {
     options = readOptions("keys", options);
@@ -320,8 +268,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Close all connections. Calls that are under way reject with code `closed`. The signals of the client's locks fire,
-   * and others can take these locks when their leases have ended.
+   * Close all connections. Calls under way reject with `closed`. Locks fire their signals and end with their leases.
    */
   close(): Promise<void> {
     this.#locks.close();

@@ -36,7 +36,7 @@ export class GetResult {
     return { winner: this.#winner, isDeleted: this.#isDeleted };
   }
 
-  /** The key's value, or the most recently written value if there are several. Undefined if the key is missing. */
+  /** The key's value, or the winner of several: usually the youngest one. Undefined if the key is missing. */
   get value(): Uint8Array | undefined {
     return this.values[this.#winner];
   }

@@ -12,7 +12,7 @@
  * lease in the cluster's time, so the wall clocks of clients do not matter. The holder measures its lease on its own
  * monotonic clock, from before it sent the request. So its signal fires before another client may take the lock.
  *
- * Each call of `lock` has a random holder id. If a write is in doubt, the next read shows whether the value has that id.
+ * Each call of `lock` has a random holder id. If a write is in doubt, the next read looks for that id.
  */
 
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
@@ -30,7 +30,7 @@ import { compareAndSetOf } from "./retrier.ts";
 import { waitFor } from "./wait_for.ts";
 
 /** A lock that this client has taken; see `Client.lock`. Write `await using`, or call `release`. */
-export interface Lock extends AsyncDisposable {
+export interface HeldLock extends AsyncDisposable {
   /**
    * The fencing token: a whole number from 1 on, higher than that of every earlier holder. Send it with each request to
    * the guarded resource, which must refuse a token lower than the highest that it has seen.
@@ -69,7 +69,7 @@ export class Locks {
   constructor(readonly requests: RequestBuilder) {}
 
   /** @throws {DenamoError} */
-  async acquire(name: Uint8Array, options: LockOptions): Promise<Lock> {
+  async acquire(name: Uint8Array, options: LockOptions): Promise<HeldLock> {
     const claim = new LockClaim(this.requests, name, options, () => this.#claims.delete(claim));
     this.#claims.add(claim);
     const failure = await claim.acquire();

@@ -19,13 +19,9 @@ export function encodeLock({ token, holder, endsMs }: LockValue): string {
   return JSON.stringify({ token, holder, endsMs });
 }
 
-/**
- * Returns the lock that the values of a key stand for; null if one of them is no lock. An import may have added an old
- * value of the lock as a sibling. Then the highest token counts, and its latest lease.
- */
+/** Returns the lock that the values of a key stand for; null if they are no lock. Locks leave no siblings. */
 export function decodeLock(values: readonly Uint8Array[]): LockValue | null {
-  const texts = values.map(decodeUtf8);
-  if (!texts.every((text) => FORM.test(text))) return null;
-  const locks = texts.map((text): LockValue => JSON.parse(text));
-  return locks.sort((a, b) => b.token - a.token || b.endsMs - a.endsMs)[0] ?? NEVER_TAKEN;
+  if (values.length === 0) return NEVER_TAKEN;
+  const text = decodeUtf8(values[0]!);
+  return values.length === 1 && FORM.test(text) ? JSON.parse(text) : null;
 }

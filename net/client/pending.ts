@@ -28,6 +28,8 @@ export interface ClientCall<T extends { readonly ok: true }> {
   readonly kind: CallKind;
   /** For the kind `write`: the attempts so far. They include those of earlier calls for the same write. */
   readonly retries?: Retries;
+  /** For the kind `change`: the size of its value. A node may be silent while a large value is on its way. */
+  readonly valueBytes?: number;
   /** Send the call; false if it is too large or the channel is closed. Only the kind `write` gets an `attempt`. */
   send(channel: Channel, header: Header, attempt?: Pick<PutBody, "attempt" | "createBy">): boolean;
   read(frame: Frame): T | ClientFailure;

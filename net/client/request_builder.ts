@@ -125,6 +125,7 @@ export class RequestBuilder {
     return this.#ask(this.calls, options, {
       kind: change.kind === "read" ? "read" : "change",
       key,
+      valueBytes: change.kind === "compareAndSet" ? change.value?.length ?? 0 : 0,
       send: (channel, header) => channel.send(CHANGE, withTrace(header, options), { key, change }),
       read: readChanged,
     });

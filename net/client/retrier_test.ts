@@ -60,13 +60,13 @@ Deno.test("set and delete replace all values, and put replaces only those that i
   ]);
 });
 
-Deno.test("get: text() returns the newest value, texts() returns all values, and expiresMs says when each value expires", async () => {
+Deno.test("get: text() returns the winner, texts() returns all values, and expiresMs says when each value expires", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const client = await clientOf(simulation, 1);
   const get = () => simulation.complete(client.get("k"));
   node!.answers.get = () => found();
   assertEquals([(await get()).value, (await get()).text()], [undefined, undefined]);
-  node!.answers.get = () => found({ text: "a", writtenMs: 5 }, { text: "b", writtenMs: 9, expiresMs: 99 });
+  node!.answers.get = () => ({ ...found({ text: "a" }, { text: "b", expiresMs: 99 }), winner: 1 });
   const both = await get();
   assertEquals([both.text(), both.texts(), both.expiresMs], ["b", ["a", "b"], [null, 99]]);
 });

@@ -23,6 +23,7 @@ import { NumberMap } from "../../storage/util/number_map.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import { carryMs } from "../../actors/coordinator/resend.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";
@@ -142,6 +143,7 @@ export class Router {
     if (awaited.length > 0) pending.inDoubt = true;
     const now = this.#clock.now();
     const attempt = retries && this.#beginAttempt(link, pending, retries, now);
+    if (call.valueBytes) link.allowSilence(Math.min(carryMs(call.valueBytes), deadline - now));
     const header = { number: pending.number, remainingMs: remaining(deadline, now) };
     if (call.send(link.channel, header, attempt)) {
       awaited.push(link);

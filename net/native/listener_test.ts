@@ -14,8 +14,10 @@ import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../wire/messages/han
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { listen } from "./listener.ts";
 import { type Message, readMessage, writeMessage } from "../wire/messages/message.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
+import { CHANGE, DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
+import { Kv } from "../../actors/kv/kv.ts";
+import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { Window } from "../wire/window.ts";
 import {
   addressOf,
@@ -232,6 +234,24 @@ Deno.test("a node stops reading from a connection while too many of its requests
   // After the deadlines of these requests, the listener answers them itself, and reads further requests.
   await simulation.runFor(20_000);
   assertEquals(node!.seen.length, 3000);
+});
+
+Deno.test("flow control: the values of atomic changes count towards the bytes in flight", async () => {
+  const { simulation } = await cluster(1);
+  const channel = await shaken(simulation, 1);
+  let taken = 0;
+  substituteMethod(Kv.prototype, "change", () => () => new Promise(() => taken++));
+  try {
+    const value = new Uint8Array(LIMITS.requestBytesPerConnection / 8);
+    const change = { kind: "compareAndSet", value, context: new Uint8Array(0) } as const;
+    for (let number = 1; number <= 10; number++) {
+      channel.send(CHANGE, { number, remainingMs: 60_000 }, { key, change });
+    }
+    await simulation.runFor(2_000);
+    assertEquals(taken, 8);
+  } finally {
+    removeSubstitutes();
+  }
 });
 
 Deno.test("flow control: every answer, even an error, raises the client's limit of requests in flight", async () => {

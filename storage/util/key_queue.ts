@@ -1,6 +1,6 @@
 /**
  * The queue per key. It is a fair readers-writer lock for each key: a write waits for all earlier turns on its key, and
- * a read waits for the earlier writes. Different keys never wait for each other.
+ * a read waits for the earlier writes and additions. Different keys never wait for each other.
  *
  * The client orders its calls with it, the Redis port the commands of a connection (`net/redis/task_order.ts`), and a
  * node the requests that it combines (`actors/kv/coalescer.ts`).

@@ -43,6 +43,13 @@ await patiently(async () => {
 });
 assert.deepEqual([...keys], ["cart"]);
 
+{
+  await using lock = await patiently(() => client.lock("lock", { ttlMs: 20_000 }));
+  assert.ok(lock.token >= 1 && !lock.signal.aborted);
+  const taken = await patiently(() => client.compareAndSet("cart", "mine"));
+  assert.equal(taken.isWritten || taken.current.text(), "book, pen");
+}
+
 if (options.secrets) {
   const { authority } = await patiently(() => client.admin("users", {}));
   const ann = { name: "ann", password: "Pz5uE0wNk8TbQ3rXh6LmV9cJ" };

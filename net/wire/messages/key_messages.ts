@@ -62,7 +62,7 @@ const clientChange = variants(
 );
 export type ClientChange = LaidOut<typeof clientChange>;
 
-/** The fields of a `ChangeSuccess` that a client gets. `got` has the context, and the values if the change shows them. */
+/** The fields of a `ChangeSuccess` that a client gets. `got` has the context, and any values that are shown. */
 const changed = struct({
   ok: constant(true),
   flags: u8,

@@ -1,0 +1,211 @@
+/** The locks of the client, with a whole cluster. */
+
+import type { Client } from "../../../net/client/client.ts";
+import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { HeldLock } from "../../../net/client/lock.ts";
+import { RequestBuilder } from "../../../net/client/request_builder.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
+
+const NODES = others(3).map(machine);
+const LEASE = { ttlMs: 3_000 };
+const ONCE = { timeoutMs: 0 };
+const IN_DOUBT = { ok: false, code: "timeout", message: "the answer was lost", definite: false } as const;
+
+/** Connects two clients, on the machines `ann` and `bob`. */
+async function annAndBob(cluster: Cluster): Promise<[Client, Client]> {
+  const connect = (name: string) => cluster.connect({ environment: cluster.simulation!.environment(name) });
+  return [await connect("ann"), await connect("bob")];
+}
+
+/** Four clients take one lock in turns. Checks that no two hold it at once, and that the tokens count up. */
+function takeTurns(): Promise<void> {
+  return onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
+    const tokens: number[] = [];
+    let holders = 0;
+    let mostHolders = 0;
+    await Promise.all(
+      others(4).map(async () => {
+        const client = await cluster.connect();
+        for (const _ of others(3)) {
+          await using lock = await client.lock("l", LEASE);
+          mostHolders = Math.max(mostHolders, ++holders);
+          tokens.push(lock.token);
+          await sleep(50);
+          holders--;
+        }
+      }),
+    );
+    assertEquals(mostHolders, 1, "several holders");
+    assertEquals(tokens, others(13, 0));
+  });
+}
+
+Deno.test("a lock has one holder at a time, and each holder gets the next token", takeTurns);
+
+Deno.test("planted bug: a lock ignores that its compare-and-set has failed; two clients hold it", async () => {
+  substituteMethod(
+    RequestBuilder.prototype,
+    "change",
+    (honest) =>
+      async function (this: RequestBuilder, key, change, options) {
+        const outcome = await honest.call(this, key, change, options);
+        return outcome.ok ? { ...outcome, isWritten: change.kind !== "read" } : outcome;
+      },
+  );
+  await assertRejects(() => takeTurns().finally(removeSubstitutes), Error, "several holders");
+});
+
+Deno.test("a lock renews itself, whatever the clients' wall clocks say; a waiter times out or is aborted", () =>
+  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+    const [ann, bob] = await annAndBob(cluster);
+    world.clock("ann").skewMs = -3_600_000;
+    world.clock("bob").skewMs = 3_600_000;
+    const lock = await ann.lock("l", LEASE);
+    const late = await failureOf(bob.lock("l", { timeoutMs: 10_000 }));
+    assertEquals([late.code, late.definite], ["timeout", true]);
+    assertMatch(late.message, /the lock "l" is held by another caller/);
+    const controller = new AbortController();
+    const waiting = failureOf(bob.lock("l", { signal: controller.signal }));
+    await sleep(500);
+    controller.abort();
+    assertEquals([(await waiting).code, lock.signal.aborted], ["aborted", false]);
+    assertEquals((await failureOf(ann.lock("l", ONCE))).code, "timeout");
+    await lock.release();
+    assertEquals([lock.signal.reason.code, (await bob.lock("l", ONCE)).token], ["lock-lost", 2]);
+    assertEquals((await bob.get("l")).expiresMs, [null]);
+  }));
+
+Deno.test("a holder that pauses loses the lock, sees that at once, and does not release the next holder's lock", () =>
+  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+    const [ann, bob] = await annAndBob(cluster);
+    const anns = await ann.lock("l", LEASE);
+    world.pauseNode("ann");
+    const bobs = await bob.lock("l", { ...LEASE, timeoutMs: 10_000 });
+    assertEquals([anns.token, bobs.token, anns.signal.reason.code], [1, 2, "lock-lost"]); // no timer has fired
+    world.resumeNode("ann");
+    await anns.release();
+    assertEquals((await failureOf(ann.lock("l", ONCE))).code, "timeout");
+    await sleep(4_000);
+    assertEquals(bobs.signal.aborted, false);
+  }));
+
+Deno.test("a holder that is cut off gets its signal before the next holder comes, even if its answers were slow", () =>
+  onStage({ nodes: 3 }, async ({ cluster, world }) => {
+    const [ann, bob] = await annAndBob(cluster);
+    // Only the answer to the write is slow. A lease that is measured from that answer would end too late.
+    const { clock } = world.environment("harness");
+    substituteMethod(
+      RequestBuilder.prototype,
+      "change",
+      (honest) =>
+        async function (this: RequestBuilder, key, change, options) {
+          const outcome = await honest.call(this, key, change, options);
+          if (change.kind !== "read") await new Promise<void>((resolve) => clock.after(900, resolve));
+          world.network.partition(change.kind === "read" ? [] : ["ann"], NODES);
+          return outcome;
+        },
+    );
+    const { signal } = await ann.lock("l", LEASE).finally(removeSubstitutes);
+    await bob.lock("l", { ...LEASE, timeoutMs: 10_000 });
+    assertEquals(signal.reason?.code, "lock-lost");
+  }));
+
+for (const fault of ["killNode", "pauseNode"] as const) {
+  Deno.test(`a lock of the default lease outlasts the failure of its lead (${fault})`, () =>
+    onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+      const [ann, bob] = await annAndBob(cluster);
+      const [lead] = await replicasOf(ann, "l");
+      const lock = await ann.lock("l");
+      const waiting = bob.lock("l");
+      await sleep(4_900);
+      if (fault === "killNode") cluster.kill(lead!);
+      else world.pauseNode(machine(lead!));
+      assertEquals(await Promise.race([waiting, sleep(20_000)]), undefined);
+      assertEquals(lock.signal.aborted, false);
+      await lock.release();
+      assertEquals((await waiting).token, 2);
+    }));
+}
+
+for (const hasArrived of [true, false]) {
+  Deno.test(`a lock reads to settle writes that are in doubt and have ${hasArrived ? "" : "not "}arrived`, () =>
+    onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+      const client = await cluster.connect();
+      let writes = 0;
+      substituteMethod(
+        RequestBuilder.prototype,
+        "change",
+        (honest) =>
+          async function (this: RequestBuilder, key, change, options) {
+            if (change.kind === "read" || writes++ % 2 === 1) {
+              return await honest.call(this, key, change, options);
+            }
+            if (hasArrived) {
+              await honest.call(this, key, change, options);
+            }
+            return IN_DOUBT;
+          },
+      );
+      const beganAt = world.now();
+      const lock = await client.lock("l", LEASE);
+      assert(world.now() - beganAt < 1_000, "the client does not wait for its own lease");
+      await sleep(5_000);
+      assertEquals([lock.token, lock.signal.aborted], [1, false]);
+      await lock.release();
+      removeSubstitutes();
+      assertEquals((await client.lock("l", ONCE)).token, 2);
+    }).finally(removeSubstitutes));
+}
+
+Deno.test("a caller that gives up while its write is in doubt frees the lock again", () =>
+  onStage({ nodes: 3 }, async ({ cluster }) => {
+    const client = await cluster.connect();
+    substituteMethod(
+      RequestBuilder.prototype,
+      "change",
+      (honest) =>
+        async function (this: RequestBuilder, key, change, options) {
+          const outcome = await honest.call(this, key, change, options);
+          if (change.kind === "read") return outcome;
+          removeSubstitutes();
+          return IN_DOUBT;
+        },
+    );
+    assertEquals((await failureOf(client.lock("l", ONCE))).definite, false);
+    assertEquals((await client.lock("l", { timeoutMs: 500 })).token, 2);
+  }).finally(removeSubstitutes));
+
+Deno.test("close fires the signals of held locks and ends the waiting; the locks are free after their leases", () =>
+  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+    const [ann, bob] = await annAndBob(cluster);
+    const beganAt = world.now();
+    const lock = await ann.lock("l", LEASE);
+    const waiting = failureOf(ann.lock("l"));
+    await sleep(100);
+    await ann.close();
+    assertEquals([lock.signal.reason.code, (await waiting).code], ["closed", "closed"]);
+    await lock.release();
+    assertEquals((await bob.lock("l")).token, 2);
+    const waitedMs = world.now() - beganAt;
+    assert(waitedMs >= 3_000 && waitedMs < 3_500, `${waitedMs} ms`);
+  }));
+
+Deno.test("a key with another value is no lock, and stays as it is; a holder notices when its key is overwritten", () =>
+  onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
+    const client = await cluster.connect();
+    for (const value of ["", "7", '{"token":7}', '{"token":7,"holder":null,"endsMs":0,"user":"ann"}']) {
+      await client.set("k", value);
+      assertEquals((await failureOf(client.lock("k"))).code, "not-a-lock");
+      assertEquals((await client.get("k")).texts(), [value]);
+    }
+    const locks: HeldLock[] = await Promise.all(
+      ["set", "put", "deleted"].map((name) => client.lock(name, LEASE)),
+    );
+    await Promise.all([client.set("set", "data"), client.put("put", "data"), client.delete("deleted")]);
+    await sleep(1_200);
+    assertEquals(locks.map(({ signal }) => signal.reason?.code), ["lock-lost", "lock-lost", "lock-lost"]);
+    for (const lock of locks) await lock.release();
+    assertEquals([(await client.get("set")).texts(), (await client.get("put")).values.length], [["data"], 2]);
+  }));
