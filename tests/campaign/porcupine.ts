@@ -54,7 +54,7 @@ export class Porcupine implements Disposable {
   static async build(): Promise<Porcupine> {
     using stack = new DisposableStack();
     const porcupine = stack.use(new Porcupine());
-    await output("go", ["build", "-buildvcs=false", "-o", porcupine.#program, "."], "");
+    await output("go", ["build", "-buildvcs=false", "-o", porcupine.#program, "."], []);
     stack.move();
     return porcupine;
   }
@@ -68,9 +68,11 @@ export class Porcupine implements Disposable {
     directory: string,
     limitMs = KEY_LIMIT_MS,
   ): Promise<KeyVerdicts> {
-    const said = await output(this.#program, [`${limitMs}ms`, directory], JSON.stringify(calls));
+    const byKey = Map.groupBy(calls, ({ key }) => key);
+    const parts = byKey.values().map((part) => JSON.stringify(part)); // a long history does not fit in one string
+    const said = await output(this.#program, [`${limitMs}ms`, directory], parts);
     const verdicts: Record<string, string> = JSON.parse(said);
-    const keys = [...new Set(calls.map(({ key }) => key))];
+    const keys = [...byKey.keys()];
     const suspects = calls.filter(({ key }) => verdicts[key] !== "Ok");
     if (suspects.length > 0) {
       Deno.mkdirSync(directory, { recursive: true });
@@ -90,11 +92,13 @@ export class Porcupine implements Disposable {
 }
 
 /** Runs a program with this input, and returns its output. Go runs in the folder of our source. */
-async function output(program: string, args: string[], input: string): Promise<string> {
+async function output(program: string, args: string[], input: Iterable<string>): Promise<string> {
   const pipes = { stdin: "piped", stdout: "piped", stderr: "piped" } as const;
   const child = new Deno.Command(program, { args, ...pipes, ...program === "go" && { cwd: SOURCE } }).spawn();
   // If the program ends before it has read its input, its exit code tells that.
-  const sent = new Blob([input]).stream().pipeTo(child.stdin).catch(() => {});
+  const sent = ReadableStream.from(input).pipeThrough(new TextEncoderStream()).pipeTo(child.stdin).catch(
+    () => {},
+  );
   const [{ success, stdout, stderr }] = await Promise.all([child.output(), sent]);
   if (!success) throw new Error(`${program} failed: ${new TextDecoder().decode(stderr)}`);
   return new TextDecoder().decode(stdout);

@@ -2,7 +2,7 @@
 // meaning of the commands on one key. porcupine.ts runs it, and describes the history.
 //
 // Arguments: the time limit for each key, such as 30s, and a directory for pictures. The standard input is the history
-// as JSON. The standard output is one JSON object with the verdict for each key.
+// as one JSON array for each key. The standard output is one JSON object with the verdict for each key.
 package main
 
 import (
@@ -124,7 +124,11 @@ func main() {
 	limit, err := time.ParseDuration(os.Args[1])
 	check(err)
 	var calls []call
-	check(json.NewDecoder(os.Stdin).Decode(&calls))
+	for decoder := json.NewDecoder(os.Stdin); decoder.More(); {
+		var part []call
+		check(decoder.Decode(&part))
+		calls = append(calls, part...)
+	}
 	verdicts := map[string]porcupine.CheckResult{}
 	pictures := 0
 	for key, operations := range byKey(calls) {
