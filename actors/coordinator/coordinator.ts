@@ -172,8 +172,9 @@ class Coordinator implements OperationHost {
         }),
       writeAsLead: (received) =>
         new Promise((report) => {
-          if (!isTermKey(received.key)) this.#counts.puts++;
-          const request = this.context.tracer.follow("write", received);
+          const isTerm = isTermKey(received.key);
+          if (!isTerm) this.#counts.puts++;
+          const request = this.context.tracer.follow(isTerm ? "take the term" : "write", received);
           this.#begin(new LeadWrite(request, this.#nextTicket++, this.nodes, report));
         }),
       reaches: ({ node }) =>

@@ -28,7 +28,10 @@ export interface KeyReadOptions {
   readonly isMajority?: boolean;
   /** Whether a stand-in that holds a hint for the key may count towards R, in place of a replica that is down. */
   readonly sloppy: boolean;
-  /** Whether to wait until the deadline for nodes that do not answer. By default, the read gives up after a second. */
+  /**
+   * Whether to wait until the deadline for nodes that do not answer. By default, the read gives up after a second. A
+   * read of a majority always does: nothing is written yet, so the client can learn quickly that the call has failed.
+   */
   readonly patient?: boolean;
   /** For the read of a write: the size of the value. A large value gives the nodes more time to answer. */
   readonly valueBytes?: number;
@@ -170,7 +173,8 @@ export class KeyRead {
   /** Whether a node has not answered for so long that this read no longer waits for it. */
   isLost(node: NodeId): boolean {
     const patienceMs = LOST_MS + carryMs(this.requestOptions.valueBytes ?? 0);
-    return this.nodes.isLost(node, this.askedAt, patienceMs) && !this.requestOptions.patient;
+    const { patient, isMajority } = this.requestOptions;
+    return this.nodes.isLost(node, this.askedAt, patienceMs) && (!patient || isMajority === true);
   }
 
   /** Whether at least one more node may still answer. */

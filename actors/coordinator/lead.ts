@@ -166,13 +166,8 @@ class BatchHost implements LeadHost {
   }
 
   read(term: Term) {
-    return wait(
-      this.context.ref("coordinator").ask(
-        "readAsLead",
-        { ...this.#request, term, patient: false },
-        this.#patience(),
-      ),
-    );
+    const body = { ...this.#request, term };
+    return wait(this.context.ref("coordinator").ask("readAsLead", body, this.#patience()));
   }
 
   create(draft: ChangeDraft) {

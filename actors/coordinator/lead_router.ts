@@ -24,6 +24,8 @@ import type { LeadOptions } from "./lead.ts";
 const FRESH_MS = 100;
 /** How long that question may take. The coordinator needs a second to find a node silent, more for a busy one. */
 const PROBE = { timeoutMs: 4_000 };
+/** If an owner has not answered after this time, the search for a way to it, and to the next owners, begins at once. */
+const SUSPECT_MS = 200;
 /** How many other members are asked whether they reach an owner. */
 const RELAYS = 3;
 /** If no owner is able to lead, a change asks them again after this pause, for at most `RETRY_FOR_MS`. */
@@ -81,7 +83,7 @@ export class LeadRouter {
       if (!isDeclined(outcome)) return outcome;
       const { declined, ...failure } = outcome;
       if (declined === "full") {
-        if (mayUseReserve || !needsNoSpace(request.change)) return failure;
+        if (mayUseReserve) return failure;
         mayUseReserve = true;
         continue;
       }
@@ -101,15 +103,15 @@ export class LeadRouter {
     const owners = preferenceList(ring, partitionOf(request.key, ring.partitions)).map(({ id }) => id);
     let reason = UNREACHABLE;
     for (const lead of owners) {
-      const hop = lead === this.options.node
-        ? lead
-        : await this.#remember(this.#hops, lead, () => this.findHop(lead, owners));
+      const hop = lead === this.options.node ? lead : await this.#hopTo(lead, owners);
       if (hop === null) continue;
       const timeoutMs = Math.floor(deadline - this.#now());
       if (timeoutMs <= 0) return LATE;
       const requestId = toHex(this.context.environment.random.bytes(16));
       const outcome = await this.deliver(hop, { ...request, timeoutMs, lead, mayUseReserve, requestId });
       if (!isDeclined(outcome)) return outcome;
+      // All disks are full. If each owner tried the value, each would first take the term from the last one.
+      if (mayUseReserve && outcome.declined === "full" && !needsNoSpace(request.change)) return outcome;
       if (
         reason === UNREACHABLE ||
         reason.declined !== "full" && (outcome.declined === "full" || outcome.code === "quorum-unmet")
@@ -142,9 +144,20 @@ export class LeadRouter {
     }
   }
 
+  #hopTo(lead: NodeId, owners: readonly NodeId[]): Promise<NodeId | null> {
+    return this.#remember(this.#hops, lead, () => this.findHop(lead, owners));
+  }
+
   /** Returns `lead` if this node reaches it, or else a member that does; null if there is none. */
   async findHop(lead: NodeId, owners: readonly NodeId[]): Promise<NodeId | null> {
-    if (await this.reaches(lead)) return lead;
+    const direct = this.reaches(lead);
+    const { promise: early, resolve } = Promise.withResolvers<boolean>();
+    const timer = this.context.environment.clock.after(SUSPECT_MS, () => resolve(false));
+    if (await Promise.race([direct, early]).finally(() => timer.cancel())) return lead;
+    // Each hung node takes a second to find. One after the other, that would use up the time of the change.
+    for (const next of owners.slice(owners.indexOf(lead) + 1)) {
+      if (next !== this.options.node) this.#hopTo(next, owners).catch(this.context.crash);
+    }
     const others = new Set([...owners, ...this.options.ring().members.map(({ id }) => id)]);
     const relays = [...others].filter((id) => id !== lead && id !== this.options.node).slice(0, RELAYS);
     const ask = async (node: NodeId) => {
@@ -153,6 +166,7 @@ export class LeadRouter {
       return await this.reaches(node) && await relay.ask("reaches", { node: lead }, patience).catch(asFalse);
     };
     const answers = relays.map(ask);
+    if (await direct) return lead;
     for (const [index, answer] of answers.entries()) if (await answer) return relays[index]!;
     return null;
   }

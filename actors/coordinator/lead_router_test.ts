@@ -78,12 +78,17 @@ Deno.test("router: if all owners decline, it asks again for a while, but not if 
   }
 });
 
-Deno.test("router: if the disks of all owners are full, only a change without a new value may use the reserve", async () => {
+Deno.test("router: if the disks of all owners are full, only a change without a new value goes past the first owner again", async () => {
   const { change, steps, system } = await leadStage(C, {
-    apply: (_, { mayUseReserve }) => mayUseReserve ? DONE : FULL,
+    apply: (node, { mayUseReserve }) => mayUseReserve && node === B ? DONE : FULL,
     read: () => FULL,
   });
-  assertEquals([await change(), steps.splice(0)], ["unavailable", ["to a1", "to b2", "read 1"]]);
-  assertEquals([await change({ change: { kind: "delete" } }), steps.at(-1)], ["done", "to a1 with reserve"]);
+  assertEquals([await change(), steps.splice(0)], ["unavailable", [
+    "to a1",
+    "to b2",
+    "read 1",
+    "to a1 with reserve",
+  ]]);
+  assertEquals([await change({ change: { kind: "delete" } }), steps.at(-1)], ["done", "to b2 with reserve"]);
   await system.stop();
 });

@@ -31,6 +31,7 @@ export type EngineRefusal = "overloaded" | "unavailable";
 /** Decides which writes the disk has space for; `storage/env/reserve.ts` describes the members. */
 export interface Space {
   readonly refusal: string | null;
+  readonly needsSpace: boolean;
   admit(sizeBytes: number, isDelete: () => boolean): boolean;
   release(sizeBytes: number): void;
 }

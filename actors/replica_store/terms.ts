@@ -89,7 +89,8 @@ export class Terms {
       return { ok: true, term, object: held.object!, gcRound: this.options.gcRounds.announced };
     }
     // A node with a full disk could make few changes. So it leaves the term to another owner, if there is one.
-    if (this.#objects.refusing !== null && !mayUseReserve) return FULL;
+    // It still does so for a while after its last refusal. Otherwise each small change would bring the term back.
+    if (!mayUseReserve && (this.#objects.refusing !== null || this.options.space?.needsSpace)) return FULL;
     const created = this.#store(at, held, createTerm(held.object, least, dots.next(), this.#wallMs()));
     return created.ok ? { ...created, term: termOf(created.object) } : created;
   }

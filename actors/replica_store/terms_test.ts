@@ -166,6 +166,7 @@ Deno.test("terms: a full disk takes terms, rewrites and deletes, and leads only 
     refusal: null as string | null,
     admit: (_: number, isDelete: () => boolean) => space.refusal === null || isDelete(),
     release() {},
+    needsSpace: false,
   };
   const { term, claim, create, send, stop } = await begin({ space });
   const created = await create(await term());

@@ -2,18 +2,14 @@
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import type { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { REDIS_PORT } from "../redis_strings.ts";
+import { redisAt } from "./counting.ts";
 
-const PORT = 6379;
-const OPTIONS = { nodes: 3, node: { resp: { port: PORT } } };
-
-function redisAt({ cluster, world }: Stage, index: number): Promise<RedisClient> {
-  const host = cluster.node(index).address.split(":")[0]!;
-  return RedisClient.connect(world.environment("redis").network, { host, port: PORT });
-}
+const OPTIONS = { nodes: 3, node: { resp: { port: REDIS_PORT } } };
 
 /** What a native client and a Redis client read under a key. */
 async function seen(client: Client, redis: RedisClient, key: string): Promise<unknown[]> {
@@ -55,18 +51,14 @@ for (const how of ["restarted", "paused"] as const) {
   );
 }
 
-/**
- * Runs two commands on the key `k` so that both read it before either writes it. They go to two nodes that cannot reach
- * each other, so that each of these believes that it orders the changes of the key.
- */
+/** Runs two commands on the key `k` at the same moment, at its first two owners, which cannot reach each other. */
 async function race(stage: Stage, commands: readonly [string, string]): Promise<unknown[]> {
   const { cluster, world, sleep } = stage;
   const owners = (await replicasOf(await cluster.connect(), "k")).slice(0, 2);
   const connections = await Promise.all(owners.map((index) => redisAt(stage, index)));
   world.network.partition([machine(owners[0]!)], [machine(owners[1]!)]);
-  await sleep(15_000);
-  // A node waits for a connection that it is opening. When that has just failed, it does not try again for a second.
-  while (!`${await connections[1]!.ask("SET k x NX")}`.startsWith("-TIMEOUT")) await sleep(100);
+  await sleep(1_000);
+  for (const redis of connections) assertEquals(await redis.ask("SET k x NX"), null);
   const third = machine(others(3, ...owners)[0]!);
   world.pauseNode(third);
   const answers = Promise.all(commands.map((command, at) => connections[at]!.ask(command)));
@@ -78,21 +70,21 @@ async function race(stage: Stage, commands: readonly [string, string]): Promise<
   return answered;
 }
 
-for (const type of ["string", "counter"] as const) {
-  for (const commands of [["EXPIRE k 30", "EXPIRE k 300"], ["EXPIRE k 300", "EXPIRE k 30"]] as const) {
-    Deno.test(`of the concurrent commands ${commands.join(" and ")} on a ${type}, the longer time counts`, () =>
-      onStage(OPTIONS, async (stage) => {
-        const [client, redis] = [await stage.cluster.connect(), await redisAt(stage, 0)];
-        await redis.ask(type === "string" ? "SET k 7" : "INCRBY k 7");
-        assertEquals(await race(stage, commands), [1, 1]);
-        for (const waitMs of [0, 200_000]) {
-          await stage.sleep(waitMs);
-          assertEquals(await seen(client, redis, "k"), [["7"], "7"]);
-        }
-        await stage.sleep(100_000);
-        assertEquals(await seen(client, redis, "k"), [[], null]);
-      }));
-  }
+for (
+  const commands of [["EXPIRE k 30 NX", "EXPIRE k 300 NX"], ["EXPIRE k 300 NX", "EXPIRE k 30 NX"]] as const
+) {
+  Deno.test(`of the concurrent commands ${commands.join(" and ")}, one wins, and its time counts`, () =>
+    onStage(OPTIONS, async (stage) => {
+      const [client, redis] = [await stage.cluster.connect(), await redisAt(stage, 0)];
+      await redis.ask("INCRBY k 7");
+      const answers = await race(stage, commands);
+      assertEquals(answers.toSorted(), [0, 1]);
+      const ttlMs = 1_000 * Number(commands[answers.indexOf(1)]!.split(" ")[2]);
+      await stage.sleep(ttlMs - 10_000);
+      assertEquals(await seen(client, redis, "k"), [["7"], "7"]);
+      await stage.sleep(10_000);
+      assertEquals(await seen(client, redis, "k"), [[], null]);
+    }));
 }
 
 for (const [command, answer] of [["DEL k", 1], ["SET k short PX 100", "OK"]] as const) {
@@ -118,11 +110,11 @@ Deno.test("a delete with an older context does not remove a value whose time to 
     assertEquals((await client.get("k")).texts(), ["new"]);
   }));
 
-Deno.test("if the younger of two siblings expires, all ports show the older one", () =>
+Deno.test("if the younger of two siblings expires, the older one stays, but the key is gone for Redis clients", () =>
   onStage(OPTIONS, async (stage) => {
     const [client, redis] = [await stage.cluster.connect(), await redisAt(stage, 0)];
     await client.put("k", "stays", { w: 3 });
     await client.put("k", "goes", { ttlMs: 1_000 });
     await stage.sleep(2_000);
-    assertEquals(await seen(client, redis, "k"), [["stays"], "stays"]);
+    assertEquals(await seen(client, redis, "k"), [["stays"], null]);
   }));

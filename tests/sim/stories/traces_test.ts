@@ -98,13 +98,14 @@ Deno.test("traces: an increment's trace shows the read and the write, also if an
       await cluster.sleep(3_000);
       const steps = treeOf(spans, "increment").filter((line) => !line.startsWith("    "));
       const lead = steps.at(-1)!.split(" ").at(-1)!;
-      assertEquals(steps, [`increment ${address}`, `  read ${lead}`, `  write ${lead}`]);
+      const term = index === 0 ? [`  take the term ${lead}`] : [];
+      assertEquals(steps.sort(), [`  read ${lead}`, ...term, `  write ${lead}`, `increment ${address}`]);
       leads.add(lead);
     }
     assertEquals(leads.size, 1);
   }));
 
-Deno.test("traces: a Redis INCR is one trace with its read and its write", () =>
+Deno.test("traces: a Redis INCR is one trace with its term, its read and its write", () =>
   withTraces(1, async (cluster, spans) => {
     const [address] = cluster.addresses as [string];
     const { network } = cluster.simulation!.environment("redis-cli");
@@ -113,7 +114,8 @@ Deno.test("traces: a Redis INCR is one trace with its read and its write", () =>
     await cluster.sleep(3_000);
     redis.close();
     const steps = treeOf(spans, "increment").filter((line) => !line.startsWith("    "));
-    assertEquals(steps, [`increment ${address}`, `  read ${address}`, `  write ${address}`]);
+    const names = ["  read", "  take the term", "  write", "increment"];
+    assertEquals(steps.sort(), names.map((name) => `${name} ${address}`));
     assertEquals(attributeOf(spans, "increment", "denamo.origin"), ["redis_port"]);
   }));
 

@@ -1,0 +1,100 @@
+/** Atomic changes while the actors of the lead crash, and while disks are full. */
+
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import type { Client } from "../../../net/client/client.ts";
+import { failureOf, machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { Counting, hasFailed, keysOf, mostTerms, onAtomicStage, redisAt } from "../stories/counting.ts";
+
+const KIB = 1024;
+const RESERVED = { storage: { engine: "memory", reserveBytes: 1024 * KIB } } as const;
+
+for (const actor of ["lead", "coordinator", "replica_store"] as const) {
+  Deno.test(`if the actor ${actor} crashes in the middle of changes, numbers stay unique, and no call hangs`, () =>
+    onAtomicStage({ nodes: 3 }, async (stage) => {
+      const { cluster, world, sleep } = stage;
+      const client = await cluster.connect();
+      const [lead, second] = await replicasOf(client, "k0") as [number, number];
+      for (const index of others(3)) {
+        Object.assign(world.disk(machine(index)).faults, { syncMinMs: 2, syncMaxMs: 3 });
+      }
+      const counting = new Counting(stage, keysOf(2), 2);
+      for (let round = 0; round < 12; round++) {
+        await counting.startAt(others(3));
+        await sleep(20 + round / 2);
+        cluster.node(round % 4 === 3 ? second : lead).crash(actor);
+        await sleep(40);
+        await counting.stop();
+        await sleep(5_000); // so that the supervisor does not give up
+      }
+      const longestMs = Math.max(...counting.counts.map(({ begunMs, endedMs }) => endedMs - begunMs));
+      assert(counting.counts.some(hasFailed) || mostTerms(stage.terms) > 1, "no crash has hit the lead");
+      assert(longestMs < 2_500, `a call has taken ${longestMs} ms`);
+      await counting.startAt(others(3));
+      await counting.assertSucceeds(100);
+      await counting.assertCounted(client);
+    }));
+}
+
+/** Limits the disk of a node to its present contents and `leftBytes` more. */
+function fill({ world }: Stage, index: number, leftBytes = 0): void {
+  const disk = world.disk(machine(index));
+  disk.faults.capacityBytes = disk.usedBytes + leftBytes;
+}
+
+async function textsOf(client: Client, key: string): Promise<string[]> {
+  return (await client.get(key, { linearizable: true })).texts();
+}
+
+for (const leftBytes of [0, 100 * KIB]) {
+  Deno.test(`if the lead's disk has ${leftBytes} bytes left, the next owner leads until there is space again`, () =>
+    onAtomicStage({ nodes: 3, node: RESERVED }, async (stage) => {
+      const { cluster, world, sleep, terms } = stage;
+      await sleep(500); // until the space is reserved
+      const [client, redis] = [await cluster.connect(), await redisAt(stage, 0)];
+      const lead = (await replicasOf(client, "k"))[0]!;
+      await client.increment("k");
+      fill(stage, lead, leftBytes);
+      // Small values and deletes still fit, and must not bring the term back to the full disk.
+      for (let round = 0; round < 8; round++) {
+        assertEquals(await redis.ask(`SETRANGE k ${200 * KIB} x`), 200 * KIB + 1);
+        assertEquals(await redis.pipeline(["DEL k", "INCR k", "INCR k", "GET k"]), [1, 1, 2, "2"]);
+        await sleep(200);
+      }
+      assertEquals(terms.length, 2);
+      world.disk(machine(lead)).faults.capacityBytes = Infinity;
+      await sleep(70_000);
+      assertEquals(await client.increment("k"), 3);
+      assertEquals(terms.slice(2).map(({ node }) => node), [cluster.node(lead).id]);
+    }));
+}
+
+for (const isLeadLost of [false, true]) {
+  Deno.test(`if all disks are full${isLeadLost ? " and a node is down" : ""}, atomic reads and deletes work`, () =>
+    onAtomicStage({ nodes: 3, node: RESERVED }, async (stage) => {
+      const { cluster, world, sleep, terms, until } = stage;
+      await sleep(500);
+      const keys = keysOf(16);
+      const [client, redis] = [await cluster.connect({ to: [0] }), await redisAt(stage, 1)];
+      for (const key of keys) await client.increment(key);
+      await sleep(100);
+      for (const index of others(3)) fill(stage, index);
+      if (isLeadLost) cluster.kill(2);
+      await sleep(100);
+      const termsBefore = terms.length;
+      for (const [n, key] of keys.entries()) {
+        const { definite, message } = await failureOf(client.increment(key));
+        assert(definite, message);
+        assertMatch(message, /full/);
+        assertEquals([await textsOf(client, key), await redis.ask(`GET ${key}`)], [["1"], "1"]);
+        assertEquals(await redis.ask(`SET ${key} other NX`), null);
+        const { context } = await client.get(key, { linearizable: true });
+        if (n % 2) assertEquals(await redis.ask(`DEL ${key}`), 1);
+        else assert((await client.compareAndSet(key, null, { context })).isWritten);
+        assertEquals(await textsOf(client, key), []);
+      }
+      assertEquals(mostTerms(terms.slice(termsBefore)), isLeadLost ? 1 : 0);
+      for (const index of others(3)) world.disk(machine(index)).faults.capacityBytes = Infinity;
+      await until(async () => !(await statusOf(stage, 0)).state.startsWith("full"));
+      for (const key of keys) assertEquals(await client.increment(key), 1);
+    }));
+}

@@ -1,0 +1,186 @@
+/** Atomic changes go on wherever a majority of a key's owners lives, and fail quickly where none does. */
+
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { LeadRouter } from "../../../actors/coordinator/lead_router.ts";
+import { failureOf, machine, others, replicasOf } from "../stage.ts";
+import {
+  type AtomicStage,
+  Counting,
+  hasFailed,
+  isInDoubt,
+  keysOf,
+  mostTerms,
+  onAtomicStage,
+  redisAt,
+} from "./counting.ts";
+
+const KEYS = keysOf(24);
+/** Changes must succeed again this long after a fault. */
+const RECOVERY_MS = 5_000;
+/** A call without a majority must fail within this time. Its deadline is 5 s. */
+const QUICK_MS = 2_500;
+
+/** Call this when a fault has just begun. Asserts that all clients succeed again in time, and for `forMs` after that. */
+async function assertProgress(stage: AtomicStage, counting: Counting, forMs: number, when: string) {
+  const [faultMs, termsBefore] = [stage.world.now(), stage.terms.length];
+  await stage.sleep(RECOVERY_MS);
+  const served = counting.counts.filter((one) =>
+    one.begunMs > faultMs && one.key === KEYS[0] && !hasFailed(one)
+  );
+  const starved = counting.names.filter((name) => !served.some(({ by }) => by === name));
+  assertEquals(starved, [], `clients have no success within ${RECOVERY_MS} ms ${when}`);
+  await counting.assertSucceeds(forMs, when);
+  const terms = mostTerms(stage.terms.slice(termsBefore));
+  assert(terms <= 1, `a partition has had ${terms} new terms ${when}`);
+}
+
+/** The first owner of the hot key is away for a while, and returns. */
+function loseLead(nodes: number, how: "killed" | "hung"): Promise<void> {
+  return onAtomicStage({ nodes }, async (stage) => {
+    const { cluster, world, sleep, terms } = stage;
+    const client = await cluster.connect();
+    const lead = (await replicasOf(client, KEYS[0]!))[0]!;
+    await client.increment(KEYS[0]!, 0);
+    const { partition, node } = terms[0]!;
+    assertEquals(node, cluster.node(lead).id);
+    const counting = new Counting(stage, KEYS, 250);
+    await counting.startAt(others(nodes, lead));
+    counting.startNative("client of all nodes", await cluster.connect());
+    await counting.assertSucceeds(1_000);
+
+    if (how === "killed") cluster.kill(lead);
+    else world.pauseNode(machine(lead));
+    await assertProgress(stage, counting, 12_000, `after the lead was ${how}`);
+
+    const returnMs = world.now();
+    if (how === "killed") await cluster.start(lead);
+    else world.resumeNode(machine(lead));
+    // The members notice the return one after the other, so the term may change hands a few times.
+    await sleep(1_000);
+    const termsBefore = terms.length;
+    await counting.assertSucceeds(3_000, "after the lead has returned");
+    const failed = counting.since(returnMs).filter(hasFailed);
+    assert(failed.length <= 3 && failed.every(isInDoubt), JSON.stringify(failed));
+    assertEquals(terms.findLast((one) => one.partition === partition)!.node, node);
+    assert(mostTerms(terms.slice(termsBefore)) <= 1, `${mostTerms(terms.slice(termsBefore))} new terms`);
+    await counting.assertCounted(client);
+  });
+}
+
+type Cut = readonly [from: number, to: number, isTwoWay: boolean];
+
+/** Cuts one link after the other, while clients work at all nodes. */
+function cutLinks(nodes: number, cuts: readonly Cut[], forMs: number): Promise<void> {
+  return onAtomicStage({ nodes }, async (stage) => {
+    const { cluster, world } = stage;
+    const counting = new Counting(stage, KEYS, 350);
+    await counting.startAt(others(nodes));
+    await counting.assertSucceeds(2_000);
+    for (const [from, to, isTwoWay] of cuts) {
+      world.network.cut(machine(from), machine(to));
+      if (isTwoWay) world.network.cut(machine(to), machine(from));
+      const when = `after a ${isTwoWay ? "two" : "one"}-way cut from ${machine(from)} to ${machine(to)}`;
+      await assertProgress(stage, counting, forMs, when);
+      world.network.heal();
+      await counting.assertSucceeds(1_500, `when the link is back ${when}`);
+    }
+    await counting.assertCounted(await cluster.connect());
+  });
+}
+
+function pairsOf(nodes: number): (readonly [number, number])[] {
+  return others(nodes).flatMap((a) => others(a).map((b) => [a, b] as const));
+}
+
+for (const nodes of [3, 5]) {
+  for (const how of ["killed", "hung"] as const) {
+    Deno.test(`FAULTS 78: if the lead is ${how}, changes succeed again within 5 s (${nodes} nodes)`, () =>
+      loseLead(nodes, how));
+  }
+
+  Deno.test(`FAULTS 79: whichever link is cut, changes succeed within 5 s, under one lead (${nodes} nodes)`, () => {
+    const cuts = pairsOf(nodes).flatMap(([a, b], index): Cut[] => {
+      const ways: Cut[] = [[a, b, true], [a, b, false], [b, a, false]];
+      return nodes === 3 ? ways : [ways[index % 3]!];
+    });
+    return cutLinks(nodes, cuts, 1_500);
+  });
+
+  Deno.test(`FAULTS 79: changes keep succeeding while a cut link is closed and dialled again (${nodes} nodes)`, () =>
+    cutLinks(nodes, [[0, 1, nodes === 3]], 25_000));
+}
+
+Deno.test("planted bug: no member passes changes on, and two leads take the term from each other", async () => {
+  substituteMethod(LeadRouter.prototype, "findHop", () =>
+    async function (this: LeadRouter, lead) {
+      return await this.reaches(lead) ? lead : null;
+    });
+  const cuts = pairsOf(3).map(([a, b]): Cut => [a, b, true]);
+  await assertRejects(() => cutLinks(3, cuts, 1_500), Error, "new terms");
+});
+
+Deno.test("planted bug: a node does not watch the lead that owes it an answer, and waits too long", async () => {
+  substituteMethod(LeadRouter.prototype, "watch", () => () => {});
+  await assertRejects(() => loseLead(3, "hung"), Error, "no success within");
+});
+
+for (const nodes of [3, 5]) {
+  for (const how of ["killed", "hung"] as const) {
+    for (const left of nodes === 3 ? [0, 2] : [1]) {
+      const title = `FAULTS 80: if all owners but number ${left + 1} are ${how}, atomic calls fail quickly`;
+      Deno.test(`${title}, and plain writes go on (${nodes} nodes)`, () =>
+        onAtomicStage({ nodes }, async (stage) => {
+          const { cluster, world, sleep, until } = stage;
+          const owners = await replicasOf(await cluster.connect(), "k");
+          const gone = owners.filter((_, position) => position !== left);
+          const clients = await Promise.all(
+            others(nodes, ...gone).map(async (index) =>
+              [await cluster.connect({ to: [index] }), await redisAt(stage, index)] as const
+            ),
+          );
+          const timed = async <T>(what: string, call: Promise<T>) => {
+            const [begunMs, result] = [world.now(), await call];
+            assert(world.now() - begunMs < QUICK_MS, `${what} took ${world.now() - begunMs} ms`);
+            return result;
+          };
+          const [first] = clients[0]!;
+          assertEquals(await first.increment("k"), 1);
+          await sleep(500);
+          for (const index of gone) how === "killed" ? cluster.kill(index) : world.pauseNode(machine(index));
+          // The first calls come before gossip has noticed anything.
+          for (const waitMs of [0, 15_000]) {
+            await sleep(waitMs);
+            for (const [client, redis] of clients) {
+              const calls = {
+                increment: () => client.increment("k"),
+                compareAndSet: () => client.compareAndSet("k", "mine", {}),
+                get: () => client.get("k", { linearizable: true }),
+              };
+              for (const [name, call] of Object.entries(calls)) {
+                const { code, definite, message } = await timed(name, failureOf(call()));
+                assertEquals([code, definite], ["quorum-unmet", true], `${name}: ${message}`);
+                assertMatch(message, /majority|2 must/);
+              }
+              for (const command of ["INCR k", "SET k v NX", "GETDEL k", "GET k", "SET k v"]) {
+                assertMatch(
+                  `${await timed(command, redis.ask(command))}`,
+                  /^-CLUSTERDOWN .*(majority|2 must)/,
+                  command,
+                );
+              }
+            }
+          }
+          // Three nodes have no stand-in, so there the caller must be content with one copy.
+          const options = nodes === 3 ? { w: 1 } : {};
+          await first.put("k", "5", options);
+          await first.set("k", "7", options);
+          for (const index of gone) {
+            how === "killed" ? await cluster.start(index) : world.resumeNode(machine(index));
+          }
+          await until(async () => (await first.get("k", { r: 3 }).catch(() => null))?.text() === "7");
+          assertEquals(await first.increment("k"), 8);
+        }));
+    }
+  }
+}
