@@ -271,16 +271,33 @@ Deno.test("FAULTS 71: the Redis port of a node that is cut off sends its clients
   });
 });
 
-Deno.test("if the other nodes pause for a few seconds, commands wait and then succeed", async () => {
+Deno.test("if the other nodes pause for less than a second, commands wait and then succeed", async () => {
   await simulated(21, async (connect, cluster) => {
     const client = await connect(0);
     assertEquals(await client.ask("SET k old"), "OK");
     for (const node of ["node2", "node3"]) cluster.simulation!.pauseNode(node);
     const increments = Array.from({ length: 6 }, (_, i) => `INCR n${i}`); // each node makes some of them
     const replies = client.pipeline(["GET k", "SET k new", "GET k", "DEL k", ...increments]);
-    await cluster.sleep(2_500);
+    await cluster.sleep(800);
     for (const node of ["node2", "node3"]) cluster.simulation!.resumeNode(node);
     assertEquals(await replies, ["old", "OK", "new", 1, ...increments.map(() => 1)]);
+  });
+});
+
+Deno.test("if the other nodes pause for longer, changes fail before the pause ends, and CLUSTERDOWN has no effect", async () => {
+  await simulated(21, async (connect, cluster) => {
+    const client = await connect(0);
+    const keys = Array.from({ length: 6 }, (_, i) => `n${i}`);
+    assertEquals(await client.ask("SET k old"), "OK");
+    for (const node of ["node2", "node3"]) cluster.simulation!.pauseNode(node);
+    const replies = await client.pipeline(keys.map((key) => `INCR ${key}`)) as string[];
+    for (const node of ["node2", "node3"]) cluster.simulation!.resumeNode(node);
+    await cluster.sleep(2_000);
+    assert(replies.some((reply) => reply.startsWith("-CLUSTERDOWN")));
+    for (const [i, sum] of (await client.pipeline(keys.map((key) => `INCR ${key}`))).entries()) {
+      assertMatch(replies[i]!, /^-CLUSTERDOWN|^-TIMEOUT .* may have taken effect/);
+      assert(sum === 1 || sum === 2 && replies[i]!.startsWith("-TIMEOUT"), `${replies[i]}, and then ${sum}`);
+    }
   });
 });
 
