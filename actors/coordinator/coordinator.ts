@@ -222,6 +222,10 @@ class Coordinator implements OperationHost {
     if (requestId.startsWith(STORE_PREFIX)) {
       return this.#send(received, refused("bad-request", `a request id must not begin with ${STORE_PREFIX}`));
     }
+    // The version takes over the ballot of the value that has expired. A new value must never get that ballot.
+    if (received.isExpiry && value !== null) {
+      return this.#send(received, refused("bad-request", "only a delete can remove an expired value"));
+    }
     const request = this.context.tracer.follow("write", received);
     if (request.attempt) request.span?.set({ retry: true });
     const requestOptions = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);

@@ -54,7 +54,11 @@ export function createTerm(held: StoredObject | null, above: Term, dot: Dot, wal
     return { ok: false, code: "future-dot", message: "the store has used this version number before" };
   }
   const number = BigInt(`0x${laterTerm(termOf(held), above).slice(0, NUMBER_DIGITS)}`) + 1n;
-  const value = fromHex(BigInt.asUintN(64, number).toString(16).padStart(NUMBER_DIGITS, "0") + dot.writerId)!;
+  // Only a faulty peer can use up the numbers. Beginning again at 0 would break the promise of every earlier term.
+  if (number >= 2n ** 64n) {
+    return { ok: false, code: "too-large", message: "the partition has no later term" };
+  }
+  const value = fromHex(number.toString(16).padStart(NUMBER_DIGITS, "0") + dot.writerId)!;
   const version = buildVersion(
     { value, crc32c: crc32c(value), dot, requestId: dot.writerId },
     Math.max(0, Math.trunc(wallMs)),

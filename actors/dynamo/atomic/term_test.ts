@@ -38,6 +38,11 @@ Deno.test("a store creates no term with a dot that the term object knows", () =>
   assertEquals(!created.ok && created.code, "future-dot");
 });
 
+Deno.test("the numbers of terms never begin again at 0", () => {
+  const created = createTerm(null, "f".repeat(48), { writerId: A, counter: 1 }, 0);
+  assertEquals(!created.ok && created.code, "too-large");
+});
+
 Deno.test("a value of another size under a term key is no term", () => {
   const { vector, siblings: [version] } = take(null, A);
   assertEquals(termOf({ vector, siblings: [{ ...version!, value: new Uint8Array(25).fill(255) }] }), NO_TERM);

@@ -1,0 +1,65 @@
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { decodeMsgpack, encodeMsgpack } from "../../storage/util/msgpack.ts";
+import { type Schema, schema, SchemaError } from "../../storage/util/schema.ts";
+import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import { ChangeBatch } from "../../actors/dynamo/atomic/batch.ts";
+import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
+import { put } from "../../actors/dynamo/atomic/testing/versions.ts";
+import { merge } from "../../actors/dynamo/object/merge.ts";
+import { CONTROL } from "./registry.ts";
+
+const { body, reply } = CONTROL.lead.apply;
+const value = encodeUtf8("v");
+const APPLY = {
+  ...{ key: value, change: { kind: "read" }, timeoutMs: 0, patient: false, mayUseReserve: false },
+  ...{ lead: "ab".repeat(16), requestId: "cd".repeat(16) },
+};
+
+/** What the receiver gets. A field that the schema does not list is silently missing. */
+const received = (expected: Schema<unknown>, sent: unknown) =>
+  schema(expected, decodeMsgpack(encodeMsgpack(sent)));
+
+Deno.test("lead's messages: every kind of change reaches the lead with all its fields", () => {
+  const changes: { [Kind in AtomicChange["kind"]]: Omit<Required<AtomicChange & { kind: Kind }>, "kind"> } = {
+    read: {},
+    compareAndSet: { value: null, context: value, ttlMs: 1, expiresMs: 0, contentType: "a/b" },
+    set: { value, when: "absent", ifEqual: value, keepsExpiry: true, expiresMs: 5, contentType: "a/b" },
+    delete: { ifEqual: new Uint8Array(0) },
+    append: { value },
+    overwrite: { offset: 3, value },
+    increment: { amount: "-1.5", isWhole: false, ttlMs: LIMITS.ttlMs },
+    expire: { expiresMs: 5, only: ["some", "later"] },
+  };
+  for (const [kind, fields] of Object.entries(changes)) {
+    const sent = { ...APPLY, change: { kind, ...fields } };
+    assertEquals(received(body, sent), sent);
+  }
+});
+
+Deno.test("lead's messages: an outcome reaches the sender with its siblings, and a failure with its reason", () => {
+  const read = [put(null, "a", { expiresMs: 9, contentType: "a/b" }), put(null, "b"), put(null, null)].reduce(
+    merge,
+  );
+  const batch = new ChangeBatch({ key: value, clusterId: "c", conflicts: "siblings" }, read, 1, [{
+    kind: "read",
+  }]);
+  const failure = { ok: false, code: "quorum-unmet", message: "m", definite: true, answered: 1, needed: 2 };
+  for (const sent of [batch.outcome(0, null), { ...failure, declined: "unable" }]) {
+    assertEquals(received(reply, sent), sent);
+  }
+});
+
+Deno.test("lead's messages: a change that is almost right is refused before the lead sees it", () => {
+  const changes = [
+    { kind: "drop" },
+    { kind: "append", value: new Uint8Array(LIMITS.valueBytes + 1) },
+    { kind: "overwrite", offset: -1, value },
+    { kind: "expire", expiresMs: 1.5, only: [] },
+    { kind: "increment", amount: "1", isWhole: true, ttlMs: 0 },
+  ];
+  const others = [{ key: new Uint8Array(0) }, { lead: "ab" }, { timeoutMs: LIMITS.deadlineMs + 1 }];
+  for (const wrong of [...changes.map((change) => ({ change })), ...others]) {
+    assertThrows(() => received(body, { ...APPLY, ...wrong }), SchemaError);
+  }
+});
