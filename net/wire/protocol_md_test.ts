@@ -8,6 +8,9 @@ import { REFUSAL_CODES } from "./messages/handshake_messages.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { DONE, PUT } from "./messages/key_messages.ts";
+import { READ, READ_ANSWER } from "./messages/replicas.ts";
+import { WRITE_REFUSALS } from "../../actors/dynamo/quorum/answers.ts";
+import { LEAD_MESSAGES } from "../../actors/messages/lead_protocol.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
 import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
 
@@ -34,6 +37,16 @@ const BODY: PutBody = {
   forwarded: false,
 };
 const WRITTEN = { ok: true, context: Uint8Array.of(1, 2, 3) } as const;
+const QUESTION = {
+  key: BODY.key,
+  partition: 3,
+  epoch: 2,
+  isAtomic: true,
+  ticket: 9,
+  from: "",
+  deadline: 5000,
+};
+const MISSING = { ok: true, object: null, term: `0000000000000002ff${"a1".repeat(15)}` } as const;
 
 function decode<T>(message: Message<T>, bytes: Uint8Array) {
   const reader = new FrameReader(1024);
@@ -46,9 +59,10 @@ function decode<T>(message: Message<T>, bytes: Uint8Array) {
 }
 
 Deno.test("PROTOCOL.md: the frames of the worked example decode to the expected messages", () => {
-  const [put, done] = frames();
+  const [put, done, read, answer] = frames();
   assertEquals(decode(PUT, put!), { number: 7, remainingMs: 5000, stamp: 12346, body: BODY });
   assertEquals(decode(DONE, done!), { number: 7, remainingMs: 0, stamp: 12347, body: WRITTEN });
+  assertEquals([decode(READ, read!).body, decode(READ_ANSWER, answer!).body], [QUESTION, MISSING]);
 });
 
 Deno.test("PROTOCOL.md: the frame writer produces the bytes of the worked example", () => {
@@ -56,6 +70,8 @@ Deno.test("PROTOCOL.md: the frame writer produces the bytes of the worked exampl
   const writer = new FrameWriter(1024, 1024, () => ++stamp);
   writeMessage(writer, PUT, { number: 7, remainingMs: 5000 }, BODY);
   writeMessage(writer, DONE, { number: 7 }, WRITTEN);
+  writeMessage(writer, READ, { number: 9, remainingMs: 5000 }, QUESTION);
+  writeMessage(writer, READ_ANSWER, { number: 9 }, MISSING);
   assertEquals(concatBytes(...writer.take()), concatBytes(...frames()));
 });
 
@@ -63,6 +79,10 @@ Deno.test("PROTOCOL.md lists every message and code by its number", () => {
   for (const { number, name } of MESSAGES) assert(TABLES(TEXT).includes(`\n| ${number} | ${name} |`), name);
   REFUSAL_CODES.forEach((code, number) => assert(TABLES(TEXT).includes(`\n| ${number} | ${code} |`), code));
   FAILURE_CODES.forEach((code, number) => assert(TABLES(TEXT).includes(`| ${number} | ${code} |`), code));
+  WRITE_REFUSALS.forEach((code, at) =>
+    assert(new RegExp(`\\| ${at + 1} \\|[^|]*\\| ${code} \\|`).test(TABLES(TEXT)), code)
+  );
+  for (const kind of Object.keys(LEAD_MESSAGES)) assert(TABLES(TEXT).includes(`\n| \`${kind}\` |`), kind);
 });
 
 Deno.test("PROTOCOL.md says what every minor version adds", () => {
