@@ -3,6 +3,8 @@
  * nodes. They differ in their options, or in methods that a naive solution replaces.
  */
 
+import { termOf } from "../../actors/dynamo/atomic/term.ts";
+import { termKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { decodeObject } from "../../actors/dynamo/object/codec.ts";
 import type { Dot } from "../../actors/dynamo/object/version_vector.ts";
 import type { NodeId, WriterId } from "../../actors/dynamo/object/ids.ts";
@@ -12,8 +14,9 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
+import type { HeldLock } from "../../net/client/lock.ts";
 import { DenamoError } from "../../net/client/errors.ts";
-import type { GetOptions, PutOptions } from "../../net/client/client_options.ts";
+import type { GetOptions, LockOptions, PutOptions } from "../../net/client/client_options.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
 import { SIMULATED_PATH } from "../../net/cluster/machine.ts";
 import type { NodeInternals } from "../../net/server/node.ts";
@@ -41,6 +44,8 @@ export interface Solution {
   readonly substitute?: () => void;
   /** Whether pictures show the time at which each value was written, instead of its version. Default: false. */
   readonly hasTimes?: boolean;
+  /** Whether pictures show the term of each key's partition. Default: false. */
+  readonly showsTerms?: boolean;
 }
 
 const PARTITIONS = 16;
@@ -195,7 +200,8 @@ export class Lab {
   async person(name: string, node: number): Promise<Person> {
     const client = await this.cluster.connect({ to: [node], environment: this.world.environment(name) });
     return new Person(client, (key, what, outcome) => {
-      this.#keys.add(key);
+      if (key !== null) this.#keys.add(key);
+      if (outcome === null) return;
       this.#calls.push(`${name} ${what}${this.namesKeys ? ` (${key})` : ""}: ${outcome}`);
     });
   }
@@ -263,6 +269,7 @@ export class Lab {
   async #holdsAt(index: number): Promise<string[]> {
     const found = [];
     for (const key of this.#keys) {
+      if (this.#solution.showsTerms) found.push(...this.#termAt(index, key));
       const record = await this.#recordAt(index, key);
       if (record === null) continue;
       const { vector, siblings } = decodeObject(record);
@@ -276,6 +283,15 @@ export class Lab {
       }
     }
     return [...found, ...await this.#hintsAt(index)];
+  }
+
+  /** The term that a node holds for a key, for example `term 2 of node3`. Empty if it has none. */
+  #termAt(index: number, key: string): string[] {
+    const partition = partitionOf(encodeUtf8(key), PARTITIONS);
+    const record = this.#stores[index]!.get(partition, termKeyOf(partition));
+    if (record === null) return [];
+    const term = termOf(decodeObject(record));
+    return [`term ${parseInt(term.slice(0, 16), 16)} of ${this.#names.get(term.slice(16))}`];
   }
 
   /** The hints that a node keeps, for example `for node2: milk`. */
@@ -326,13 +342,16 @@ export class Lab {
   }
 }
 
+/** Notes a call. Pictures show its `key`, unless that is null. `outcome` is null while the call is under way. */
+type RecordCall = (key: string | null, what: string, outcome: string | null) => void;
+
 /** Somebody who uses the cluster through one node, as the paper has it: `put` passes the context of the last `get`. */
 export class Person {
   readonly #client: Client;
-  readonly #record: (key: string, what: string, outcome: string) => void;
+  readonly #record: RecordCall;
   readonly #contexts = new Map<string, Uint8Array>();
 
-  constructor(client: Client, record: (key: string, what: string, outcome: string) => void) {
+  constructor(client: Client, record: RecordCall) {
     this.#client = client;
     this.#record = record;
   }
@@ -366,8 +385,43 @@ export class Person {
     return isRead ? values : null;
   }
 
+  /** Write a value only if the key has none. Returns whether this person is told that it was written. */
+  async create(key: string, value: string): Promise<boolean> {
+    let isWritten = false;
+    await this.#try(key, `writes ${value} if absent`, async () => {
+      ({ isWritten } = await this.#client.compareAndSet(key, value, { timeoutMs: 20_000 }));
+      return isWritten ? "stored" : "taken";
+    });
+    return isWritten;
+  }
+
+  /** Change a value atomically. `next` returns undefined to refuse the change. Returns whether it was written. */
+  async change(
+    key: string,
+    what: string,
+    next: (old: string | undefined) => string | undefined,
+  ): Promise<boolean> {
+    let isWritten = false;
+    await this.#try(key, what, async () => {
+      ({ isWritten } = await this.#client.updateAtomically(key, (_, found) => next(found.texts()[0])));
+      return isWritten ? "stored" : "refused";
+    });
+    return isWritten;
+  }
+
+  /** Take a lock. Returns null if this fails. */
+  async lock(name: string, options: LockOptions): Promise<HeldLock | null> {
+    let lock: HeldLock | null = null;
+    await this.#try(null, "takes the lock", async () => {
+      lock = await this.#client.lock(name, options);
+      return `token ${lock.token}`;
+    });
+    return lock;
+  }
+
   /** Make a call, and record its outcome. Returns whether it succeeded. */
-  async #try(key: string, what: string, call: () => Promise<string>): Promise<boolean> {
+  async #try(key: string | null, what: string, call: () => Promise<string>): Promise<boolean> {
+    this.#record(key, what, null);
     try {
       this.#record(key, what, await call());
       return true;

@@ -47,6 +47,7 @@ Deno.test("the result of a tutorial experiment changes with its command-line fla
   assertEquals(await kept("clocks", "--slow", "0"), [true, true], "the naive solution needs exact clocks");
   assertEquals(await kept("repair", "--without", "repair"), [false, false], "nothing repairs node3");
   assertEquals(await kept("partition", "--tokens", "100"), [false, true, true], "many tokens share the load");
+  assertEquals(await kept("lock", "--pause", "2"), [true, true], "a short pause does not end the lease");
 });
 
 Deno.test("the command line lists the experiments, and explains what is wrong with a setting", async () => {

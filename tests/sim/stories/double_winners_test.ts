@@ -79,7 +79,7 @@ function countWinners(race: Race, keys = KEYS): Promise<{ none: number; one: num
 for (
   const [title, race] of Object.entries({ "HTTP's If-None-Match: * succeeds": HTTP_RACE, ...AT_TWO_NODES })
 ) {
-  Deno.test(`of two clients, exactly one sees that ${title}`, async () => {
+  Deno.test(`FAULTS 81: of two clients, exactly one sees that ${title}`, async () => {
     assertEquals(await countWinners(race), { none: 0, one: KEYS.length, both: 0 });
   });
 }

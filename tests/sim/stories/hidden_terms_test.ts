@@ -144,7 +144,7 @@ for (const engine of ENGINES) {
       assertEquals([verified.damage, verified.stores[0]!.keys, described.stores[0]!.keys], [[], 1, 1]);
     }));
 
-  Deno.test(`a node that holds only terms may join a cluster with data, and one with a key may not (${engine})`, () =>
+  Deno.test(`FAULTS 83: a node that holds only terms may join a cluster, and one with a key may not (${engine})`, () =>
     withTerms({ nodes: 2, machines: 4, engine }, async (stage) => {
       const { cluster, redis } = stage;
       const known = cluster.node(0).address;

@@ -77,7 +77,7 @@ Deno.test("a lock renews itself, whatever the clients' wall clocks say; a waiter
     assertEquals((await bob.get("l")).expiresMs, [null]);
   }));
 
-Deno.test("a holder that pauses loses the lock, sees that at once, and does not release the next holder's lock", () =>
+Deno.test("FAULTS 82: a holder that pauses loses the lock, sees that at once, and leaves the next holder's lock", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const [ann, bob] = await annAndBob(cluster);
     const anns = await ann.lock("l", LEASE);

@@ -1,0 +1,114 @@
+import { LeadRead, LeadWrite } from "../../../actors/coordinator/lead_operations.ts";
+import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
+import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { machine } from "../../sim/stage.ts";
+import { stopAntiEntropy } from "../../sim/stop_anti_entropy.ts";
+import { experiment } from "../experiment.ts";
+import { compare, type Lab } from "../lab.ts";
+
+const NAME = "name:sam";
+
+/** A lead tells nobody of its term, and counts every answer. */
+function ignoreTerms(): void {
+  stopAntiEntropy();
+  substituteMethod(LeadWrite.prototype, "start", (honest) =>
+    function (this: LeadWrite) {
+      if (!isTermKey(this.request.key)) return honest.call(this);
+      this.settled = true;
+      this.report({ ok: true });
+    });
+  substituteMethod(
+    LeadRead.prototype,
+    "onReplicaRead",
+    (honest) =>
+      function (this: LeadRead, replica, answer) {
+        honest.call(this, replica, answer.ok ? { ...answer, term: this.request.term } : answer);
+      },
+  );
+  substituteMethod(
+    LeadWrite.prototype,
+    "onReplicaWrote",
+    (honest) =>
+      function (this: LeadWrite, replica, answer) {
+        honest.call(this, replica, answer.ok ? { ...answer, term: this.request.term } : answer);
+      },
+  );
+}
+
+/** Pauses a lead between its next read and its write. Resolves when the node is paused. */
+function pauseAfterRead(lab: Lab, lead: number): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  let isDue = true;
+  substituteMethod(LeadRead.prototype, "start", (honest) =>
+    function (this: LeadRead) {
+      const { report, nodes } = this;
+      if (isDue) {
+        isDue = false;
+        const reportAfterPause: typeof report = (result) => {
+          lab.world.pauseNode(machine(lead));
+          nodes.context.environment.clock.after(0, () => report(result));
+          resolve();
+        };
+        Object.assign(this, { report: reportAfterPause });
+      }
+      honest.call(this);
+    });
+  return promise;
+}
+
+export const unique = experiment({
+  name: "unique",
+  section: "Beyond the paper",
+  question: "Ann and Bob want the same user name. How can the store make sure that only one gets it?",
+  idea:
+    "Siblings do not help here, because both clients are told that they have the name. So one owner, the " +
+    "lead, checks and writes. But if the lead seems dead, another owner takes over, and the first one may " +
+    "wake up again. So each lead first writes a higher term to a majority. Replicas name their term in " +
+    "each answer, and a lead with an older term does not count them.",
+  see: "Without terms, both are told that they have the name. With terms, only Bob is. Ann gets a " +
+    "timeout, and no reader sees her version, because its ballot is lower.",
+  flags: {},
+  files: [
+    ["actors/dynamo/atomic/lead.ts", "the steps of a lead, and why they are safe"],
+    ["actors/dynamo/atomic/reading.ts", "which answers count"],
+    ["actors/dynamo/object/winner.ts", "which of two changes wins"],
+  ],
+  exercise:
+    "With terms, the old lead must not simply write Ann's change again after it has created a version. " +
+    "Imagine that the change is an increment, and that the new lead has already built on it. What would go wrong?",
+  play: (_settings, seed) =>
+    compare(
+      seed,
+      [{ title: "a lead without terms", substitute: ignoreTerms }, {
+        title: "a lead with terms",
+        showsTerms: true,
+      }],
+      async (lab) => {
+        const [lead, next] = await lab.ownersOf(NAME) as [number, number];
+        const [ann, bob] = [await lab.person("Ann", lead), await lab.person("Bob", next)];
+        const winners: string[] = [];
+        let annAsks = Promise.resolve();
+        await lab.step(
+          `Ann asks for the name. The lead, ${machine(lead)}, finds it free, and then hangs.`,
+          () => {
+            const paused = pauseAfterRead(lab, lead);
+            annAsks = ann.create(NAME, "Ann").then((hasWon) => void (hasWon && winners.push("Ann")));
+            return paused;
+          },
+        );
+        await lab.step(`Bob asks for the same name. ${machine(next)} takes over as the lead.`, async () => {
+          if (await bob.create(NAME, "Bob")) winners.push("Bob");
+        });
+        await lab.step(`${machine(lead)} wakes up, and goes on with Ann's change.`, () => {
+          lab.world.resumeNode(machine(lead));
+          return annAsks;
+        });
+        await lab.step("Bob reads who has the name.", async () => {
+          await bob.get(NAME, { linearizable: true });
+        });
+        return winners.length === 1
+          ? { isKept: true, text: `Only ${winners[0]} is told that the name is theirs.` }
+          : { isKept: false, text: `${winners.length} clients are told that the name is theirs.` };
+      },
+    ),
+});
