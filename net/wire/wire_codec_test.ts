@@ -13,7 +13,7 @@ import { ABOUT, HELLO, PING, PONG, REFUSAL_CODES, REFUSED, WELCOME } from "./mes
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "./messages/key_messages.ts";
+import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, PUT } from "./messages/key_messages.ts";
 import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
 
 /** Encode a message as one frame. */
@@ -102,6 +102,30 @@ const writeAnswer: fc.Arbitrary<WriteAnswer> = fc.oneof(
     .map(([code, definite, epoch]) => ({ ok: false, code, definite, ...epoch })),
 ) as fc.Arbitrary<WriteAnswer>;
 
+const got = fc.record({
+  ok: fc.constant(true),
+  values: fc.array(
+    fc.record({
+      ...{ value: blob(), crc32c: u32, writtenMs: fc.maxSafeNat() },
+      ...{ expiresMs: fc.nat(), contentType: fc.constant("a/b") },
+    }, { requiredKeys: ["value", "crc32c", "writtenMs"] }),
+  ),
+  context: blob(),
+  winner: u32,
+  isDeleted: fc.constant(true),
+}, { requiredKeys: ["ok", "values", "context"] });
+const clientChange = fc.oneof(
+  fc.constant({ kind: "read" }),
+  extended(
+    fc.record({ kind: fc.constant("compareAndSet"), context: blob(), value: fc.option(blob()) }),
+    fc.constantFrom({}, { ttlMs: 1 }, { expiresMs: 0, contentType: "a/b" }),
+  ),
+  extended(
+    fc.record({ kind: fc.constant("increment"), isWhole: fc.boolean(), amount: fc.integer().map(String) }),
+    fc.constantFrom({}, { ttlMs: LIMITS.ttlMs }),
+  ),
+);
+
 /** Whether a request allows stand-ins. The field may be absent. */
 const standIns = fc.constantFrom({}, { sloppy: true }, { sloppy: false });
 
@@ -130,7 +154,13 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       members: fc.array(fc.constantFrom({ address: "a:1", zone: "" }, { address: "b:2", zone: "east" })),
     }),
   ],
-  [GET, fc.tuple(fc.record({ key: blob(), r: u8 }), standIns).map(([body, said]) => ({ ...body, ...said }))],
+  [
+    GET,
+    extended(
+      extended(fc.record({ key: blob(), r: u8 }), standIns),
+      fc.constantFrom({}, { isLinearizable: true }),
+    ),
+  ],
   [
     PUT,
     fc.tuple(
@@ -140,7 +170,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       }),
       standIns,
       fc.constantFrom({}, { asStandIn: true }, { replace: true, expiresMs: 7 }, { attempt: 256, ttlMs: 9 }, {
-        adds: true,
+        isImport: true,
       }, {
         contentType: "text/html",
         isExpiry: true,
@@ -148,21 +178,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       }),
     ).map(([body, said, asStandIn]) => ({ ...body, ...said, ...asStandIn })),
   ],
-  [
-    GOT,
-    fc.record({
-      ok: fc.constant(true),
-      values: fc.array(
-        fc.record({
-          ...{ value: blob(), crc32c: u32, writtenMs: fc.maxSafeNat() },
-          ...{ expiresMs: fc.nat(), contentType: fc.constant("a/b") },
-        }, { requiredKeys: ["value", "crc32c", "writtenMs"] }),
-      ),
-      context: blob(),
-      winner: u32,
-      isDeleted: fc.constant(true),
-    }, { requiredKeys: ["ok", "values", "context"] }),
-  ],
+  [GOT, got],
   [
     DONE,
     fc.record({ ok: fc.constant(true), context: blob(), sloppy: fc.constant(true) }, {
@@ -179,6 +195,17 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       fc.option(fc.record({ answered: u8, needed: u8 }), { nil: {} }),
       fc.constantFrom({}, { isLate: true }),
     ).map(([failure, counts, late]) => ({ ...failure, ...counts, ...late })),
+  ],
+  [CHANGE, fc.record({ key: blob(), change: clientChange })],
+  [
+    CHANGED,
+    fc.record({
+      ok: fc.constant(true),
+      isWritten: fc.boolean(),
+      nowMs: fc.option(fc.maxSafeNat()),
+      answer: fc.option(blob()),
+      got,
+    }),
   ],
   [
     READ,
@@ -227,7 +254,7 @@ Deno.test("every message type keeps its number in the wire protocol, and no numb
   const table = MESSAGES.map(({ number, name }) => `${number} ${name}`);
   assertEquals(table, [
     ...["1 hello", "2 welcome", "3 refused", "4 ping", "5 pong", "6 about"],
-    ...["16 get", "17 put", "18 got", "19 done", "20 failed"],
+    ...["16 get", "17 put", "18 got", "19 done", "20 failed", "21 change", "22 changed"],
     ...["32 read", "33 read-answer", "34 write", "35 write-answer", "36 keep", "37 read-hint", "38 stored"],
     ...["48 control", "49 control-reply", "50 admin", "51 admin-reply"],
   ]);

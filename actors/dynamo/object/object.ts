@@ -67,7 +67,7 @@ import {
   VECTOR_ENTRY_BYTES,
   WRITE_TIME_BYTES,
 } from "./layout.ts";
-import { type Ballot, chooseWinner, type WriteTime, writeTimeOf } from "./winner.ts";
+import { type ChangeBallot, chooseWinner, type WriteTime, writeTimeOf } from "./winner.ts";
 
 /** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {
@@ -99,7 +99,7 @@ export interface Sibling {
   /** The write time of the value that was changed. Only atomic changes and tombstones of expired values have it. */
   readonly inherited?: WriteTime;
   /** The place of an atomic change among the changes of its partition. Plain writes have no ballot. */
-  readonly ballot?: Ballot;
+  readonly ballot?: ChangeBallot;
   /** Set if a lead has only written a value again under its term: the id of the version that first had the value. */
   readonly rewriteOf?: Dot;
 }

@@ -29,7 +29,7 @@ export const TERM_BYTES = 24;
 export const NO_TERM: Term = "0".repeat(2 * TERM_BYTES);
 
 /** The place of a change among all changes of its partition. */
-export interface Ballot {
+export interface ChangeBallot {
   /** The term of the lead that made the change. */
   readonly term: Term;
   /** Grows with each version that the lead creates. */
@@ -72,7 +72,7 @@ export function compareWriteTimes(a: WriteTime, b: WriteTime): number {
 }
 
 /** Positive if the change with the ballot `a` comes after that with `b`, negative if it comes before it. */
-export function compareBallots(a: Ballot, b: Ballot): number {
+export function compareBallots(a: ChangeBallot, b: Ballot): number {
   return a.term === b.term ? a.serial - b.serial : a.term > b.term ? 1 : -1;
 }
 

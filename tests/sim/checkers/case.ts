@@ -15,7 +15,7 @@ export interface Case extends Evidence {
   readonly keys: ReadonlyMap<string, KeyHistory>;
 }
 
-/** Prepare evidence. `strict`: see `Terms` in `key_history.ts`. */
+/** Prepare evidence. `strict`: see `Guarantees` in `key_history.ts`. */
 export function caseOf(evidence: Evidence, strict = false): Case {
   const { n, operations, ending: { nodes } } = evidence;
   const members = Math.max(0, ...nodes.map(({ state }) => state.members.length));

@@ -35,7 +35,7 @@ const WRITE_TIME_ERROR_MS = 50;
 export const NONE: Writes = 0n;
 
 /** Properties of the history that decide what its operations were promised. */
-export type Terms =
+export type Guarantees =
   & Pick<Evidence, "n" | "losses" | "restores" | "sloppy" | "clockErrorMs" | "wrongClocks">
   & {
     /** Whether to make no allowance for writes that took effect twice. */
@@ -50,7 +50,7 @@ export class KeyHistory {
   readonly writes: readonly Operation[];
   /** The type of the key. */
   readonly type: KeyType | undefined;
-  readonly #terms: Terms;
+  readonly #terms: Guarantees;
   /** The writes that took effect at most once. */
   readonly #once: Writes;
   /** The calls that may have changed when a value expires. */
@@ -75,7 +75,7 @@ export class KeyHistory {
    * @param operations all operations of one key @param terms the highest N that applied, and what may
    * have been lost
    */
-  constructor(operations: readonly Operation[], terms: Terms) {
+  constructor(operations: readonly Operation[], terms: Guarantees) {
     this.#terms = terms;
     this.reads = operations.filter(({ kind, outcome }) => kind === "get" && outcome === "ok");
     this.writes = operations.filter(({ kind }) => kind === "put" || kind === "del");
