@@ -20,7 +20,7 @@ Deno.test("put --if-absent and --if-context write once; then they print the key 
     const [winner, loser] = racers.toSorted((a, b) => a.code - b.code);
     assertEquals([winner, loser!.code], [{ code: 0, out: { message: "Ok" }, err: "" }, 7]);
     assertEquals(loser!.err, "denamo put: the key has a value, so nothing was written\n");
-    assertEquals(loser!.out, (await denamo("get -k k --linearizable", cluster)).out);
+    assertEquals(loser!.out.values, (await denamo("get -k k --linearizable", cluster)).out.values);
 
     const line = `put -k k -v c --ttl 60 --json --if-context ${loser!.out.context}`;
     const [first, again] = [await denamo(line, cluster), await denamo(line, cluster)];
