@@ -72,7 +72,7 @@ export function compareWriteTimes(a: WriteTime, b: WriteTime): number {
 }
 
 /** Positive if the change with the ballot `a` comes after that with `b`, negative if it comes before it. */
-export function compareBallots(a: ChangeBallot, b: Ballot): number {
+export function compareBallots(a: ChangeBallot, b: ChangeBallot): number {
   return a.term === b.term ? a.serial - b.serial : a.term > b.term ? 1 : -1;
 }
 
