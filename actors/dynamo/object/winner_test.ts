@@ -93,7 +93,7 @@ function sortedWinner(all: readonly Sibling[]): Sibling | undefined {
     all.filter(({ ballot }) => ballot),
     ({ ballot }) => ballot!.term + pad(ballot!.serial),
   );
-  const beganMs = highest?.inherited!.wallMs === 0 ? highest.inherited!.dot.counter : 0;
+  const beganMs = highest?.inherited?.wallMs === 0 ? highest.inherited.dot.counter : 0;
   const rivals = all.filter((one) =>
     one.ballot ? one === highest : !(one.tombstone && one.wallMs + LEFTOVER_MS < beganMs)
   );
