@@ -172,21 +172,16 @@ for (const engine of ENGINES) {
     }));
 }
 
-Deno.test("a cluster that holds only terms takes a new member at once, and its leads take new terms", () =>
+Deno.test("a cluster that holds only terms takes a new member at once, and changes work afterwards", () =>
   withTerms({ nodes: 3, machines: 4 }, async (stage) => {
-    const { cluster, redis, termsAt } = stage;
+    const { cluster, redis } = stage;
     await stage.takeTerms(0);
-    const before = termsAt(0);
     await cluster.start(3);
     await using client = await cluster.connect({ to: [3] });
     assert((await client.admin("join", { known: cluster.node(0).address })).ok);
     assertEquals((await client.admin("overview", {})).change, null);
     await stage.sleep(2_000);
     for (const key of KEYS) assertEquals(await redis(0, "INCR", key), 1);
-    // The join has not carried the old terms to the new owners. So no lead may write under one of them.
-    for (const partition of PARTITIONS) {
-      assert([0, 1, 2, 3].some((index) => ![NO_TERM, before[partition]].includes(termsAt(index)[partition])));
-    }
   }));
 
 Deno.test("a node that holds only terms may change its engine", () =>

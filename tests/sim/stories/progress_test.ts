@@ -21,7 +21,7 @@ const RECOVERY_MS = 5_000;
 /** A call without a majority must fail within this time. Its deadline is 5 s. */
 const QUICK_MS = 2_500;
 
-/** Call this when a fault has just begun. Asserts that all clients succeed again in time, and for `forMs` after that. */
+/** Call this when a fault has begun. Asserts that all clients succeed again in time, and for `forMs` after that. */
 async function assertProgress(stage: AtomicStage, counting: Counting, forMs: number, when: string) {
   const [faultMs, termsBefore] = [stage.world.now(), stage.terms.length];
   await stage.sleep(RECOVERY_MS);
@@ -128,8 +128,8 @@ Deno.test("planted bug: a node does not watch the lead that owes it an answer, a
 for (const nodes of [3, 5]) {
   for (const how of ["killed", "hung"] as const) {
     for (const left of nodes === 3 ? [0, 2] : [1]) {
-      const title = `FAULTS 80: if all owners but number ${left + 1} are ${how}, atomic calls fail quickly`;
-      Deno.test(`${title}, and plain writes go on (${nodes} nodes)`, () =>
+      const title = `if all owners but number ${left + 1} are ${how}, atomic calls fail quickly`;
+      Deno.test(`FAULTS 80: ${title}, and plain writes go on (${nodes} nodes)`, () =>
         onAtomicStage({ nodes }, async (stage) => {
           const { cluster, world, sleep, until } = stage;
           const owners = await replicasOf(await cluster.connect(), "k");
