@@ -57,8 +57,8 @@ export function lead(options: LeadOptions): NodeActor<LeadProtocol> {
     reentrant: true,
     start(context) {
       const begun = new Recent<RequestId, true>(LIMITS.recentRequests);
-      const batches = new Batches(options, context);
-      const router = new LeadRouter(options, context, (change) => batches.add(change));
+      const router: LeadRouter = new LeadRouter(options, context, (change) => batches.add(change));
+      const batches = new Batches(options, context, router);
       return {
         change: (change) => router.route(change),
         apply: (change) => refusalOf(change, options.ring(), begun) ?? router.deliver(change.lead, change),
@@ -97,7 +97,11 @@ class Batches {
   readonly #queues = new Map<string, QueuedChange[]>();
   readonly #leaderships = new Map<number, Leadership>();
 
-  constructor(readonly options: LeadOptions, readonly context: NodeContext<LeadProtocol>) {}
+  constructor(
+    readonly options: LeadOptions,
+    readonly context: NodeContext<LeadProtocol>,
+    readonly router: LeadRouter,
+  ) {}
 
   add(change: RoutedChange): Promise<AtomicOutcome> {
     return new Promise((done) => {
@@ -116,6 +120,12 @@ class Batches {
       const host = new BatchHost(this.options, this.context, batch);
       const leadership = this.#leaderships.get(host.partition) ?? new Leadership();
       this.#leaderships.set(host.partition, leadership);
+      // A term without a majority would still spread by repair, and would depose the owner that is able to lead.
+      const shortage = leadership.term === null ? await this.router.findShortage(host.partition) : null;
+      if (shortage !== null) {
+        for (const { done } of batch) done(shortage);
+        continue;
+      }
       const steps = decideBatch(host, leadership, batch);
       for (let step = steps.next(); !step.done;) step = steps.next(await step.value);
     }

@@ -10,6 +10,7 @@ import {
   countsForWrite,
   majorityOf,
   type MajorityReading,
+  STALL_MS,
 } from "../dynamo/atomic/reading.ts";
 import { laterTerm } from "../dynamo/atomic/term.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -107,10 +108,13 @@ export abstract class LeadOperation<R extends LeadRequest = LeadRequest, T = nev
 /** Reads a key from a majority that includes this node, and whose replicas all hold the lead's term. */
 export class LeadRead extends LeadOperation<LeadRequest, MajorityReading> {
   #read!: KeyRead;
+  /** Since when this node's own answer is missing, although a majority has answered or has named another term. */
+  #othersDoneAt: number | undefined;
 
   start(): void {
     const { key, deadline, span } = this.request;
     this.outdated = false;
+    this.#othersDoneAt = undefined;
     this.#read = new KeyRead(
       this.nodes,
       { key, ticket: this.ticket, deadline, isAtomic: true },
@@ -153,7 +157,10 @@ export class LeadRead extends LeadOperation<LeadRequest, MajorityReading> {
     if (this.outdated) return;
     const { nodes: { self }, options: { needed } } = this;
     const silent = read.quorum.silent();
-    if (!this.includesSelf() && !silent.includes(self)) {
+    const nowMs = this.nodes.now();
+    const waitsForSelf = !this.includesSelf() && (state === "enough" || this.hasMetOtherTerm);
+    const isStalled = waitsForSelf && nowMs - (this.#othersDoneAt ??= nowMs) >= STALL_MS;
+    if (isStalled || !this.includesSelf() && !silent.includes(self)) {
       this.fail({ code: "unavailable", message: "this node cannot read its copy of the key now" });
     } else if (
       state === "impossible" ||

@@ -5,6 +5,9 @@
  * other, and their changes time out. So all nodes should choose the same owner. If one link is cut, a node cannot reach
  * the first owner, although the others can. It then sends its changes through one of them.
  *
+ * An owner declines if it reaches no majority, if its copy may be incomplete, or if its disk is full or hangs. The next
+ * owner is then asked. If no owner leads and a disk is the reason, the owners are asked again, and may use such a disk.
+ *
  * A change that is in doubt is never sent again. So a change goes only to a node that has just answered.
  */
 
@@ -12,6 +15,7 @@ import { sleep } from "../../storage/env/sleep.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { needsNoSpace } from "../dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
+import { majorityOf } from "../dynamo/atomic/reading.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { partitionOf, preferenceList } from "../dynamo/ring/ring.ts";
 import { Questions } from "../kv/pending_requests.ts";
@@ -171,6 +175,23 @@ export class LeadRouter {
     return null;
   }
 
+  /** Returns null as soon as this node has reached a majority of a partition's owners; a refusal if it cannot. */
+  findShortage(partition: number): Promise<Declined | null> {
+    const { promise, resolve, reject } = Promise.withResolvers<Declined | null>();
+    const owners = preferenceList(this.options.ring(), partition);
+    const needed = majorityOf(owners.length);
+    let answered = 0;
+    const probes = owners.map(async ({ id }) => {
+      if ((id === this.options.node || await this.reaches(id)) && ++answered === needed) resolve(null);
+    });
+    Promise.all(probes).then(() => {
+      const shortage = `only ${answered} of ${owners.length} can be reached, and ${needed} must`;
+      const message = `an atomic call needs a majority of the key's owners: ${shortage}`;
+      resolve({ ...UNREACHABLE, code: "quorum-unmet", message, answered, needed });
+    }, reject);
+    return promise;
+  }
+
   /** Whether this node gets answers from `node`. */
   reaches(node: NodeId): Promise<boolean> {
     if (!this.options.ring().members.some(({ id }) => id === node)) return Promise.resolve(false);
@@ -198,7 +219,11 @@ export class LeadRouter {
     const last = known.get(node);
     if (last !== undefined && this.#now() < last.untilMs) return last.answer;
     const next: Remembered<T> = {
-      answer: find().finally(() => next.untilMs = this.#now() + FRESH_MS),
+      // The coordinator knows at once that a node is still lost, so `false` is not worth keeping.
+      answer: find().then((answer) => {
+        next.untilMs = answer === false ? -Infinity : this.#now() + FRESH_MS;
+        return answer;
+      }),
       untilMs: Infinity,
     };
     known.set(node, next);

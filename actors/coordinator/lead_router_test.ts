@@ -16,13 +16,22 @@ Deno.test("router: a change goes to the first owner that this node or another me
     [[], false, "to a1"],
     [[A], true, "to a1 via b2"],
     [[A], false, "to b2"],
-    [[A, B], true, "read 1"],
   ] as const;
   for (const [cut, othersReach, step] of cases) {
     const { change, steps, system } = await leadStage(C, { cut, othersReach, apply: () => DONE });
-    assertEquals([await change(), steps], [step === "read 1" ? "1" : "done", [step]]);
+    assertEquals([await change(), steps], ["done", [step]]);
     await system.stop();
   }
+});
+
+Deno.test("router: the last owner leads only if it reaches a majority", async () => {
+  const unable = { ...FULL, declined: "unable" } as const;
+  const { change, world, steps, clock, system } = await leadStage(C, { cut: [A, B], apply: () => unable });
+  assertEquals([await change(), steps], ["quorum-unmet", []]);
+  world.cut = [A];
+  await clock.advance(1_000);
+  assertEquals([await change(), steps], ["1", ["to b2", "read 1"]]);
+  await system.stop();
 });
 
 Deno.test("router: a change goes to the next owner only if the first has declined and has certainly not made it", async () => {

@@ -263,10 +263,14 @@ export class PeerTable {
     return this.read(node, { ...question, deadline: this.now() + LOST_MS });
   }
 
-  /** Whether a node has answered anything since `sinceMs`, and its connection has not broken afterwards. */
+  /**
+   * Whether a node has answered anything since `sinceMs`, and its connection has not broken afterwards. A part of a
+   * large message counts as an answer, because the node's other answers may wait behind it for many seconds.
+   */
   hasAnswered(node: NodeId, sinceMs: number): boolean {
-    const { answeredAt, brokenAt } = this.#peer(node);
-    return answeredAt >= sinceMs && answeredAt > brokenAt;
+    const { answeredAt, busyAt, brokenAt } = this.#peer(node);
+    const heardAt = Math.max(answeredAt, busyAt);
+    return heardAt >= sinceMs && heardAt > brokenAt;
   }
 
   /** The unresponsive nodes to ping. Nodes that are down need no ping, because the gossiper reports their return. */

@@ -34,7 +34,7 @@ const routedChange = record({
   lead: hexId(16),
   /** Whether to wait until the deadline for replicas that do not answer. */
   patient: flag,
-  /** Whether the lead may take a term although its disk is full, because the disks of all owners are. */
+  /** Whether the lead may take a term although its disk is full or slow, because no other owner is able to lead. */
   mayUseReserve: flag,
   /** Lets the lead recognize a message that arrives twice, so that the change is made only once. */
   requestId: hexId(16),

@@ -178,7 +178,7 @@ export type ReplicaStoreProtocol = ControlProtocol & {
   write: [ReplicaWrite, void];
   /** Create a version. Answered with `coordinator.created`, then with `stored` when durable. Never sent to a peer. */
   createVersion: [VersionRequest, void];
-  /** See `LeadHost.claimTerm`. With `mayUseReserve`, a full disk takes the term, too. Never sent to a peer. */
+  /** See `LeadHost.claimTerm`. With `mayUseReserve`, a full or slow disk takes the term, too. Never sent to a peer. */
   claimTerm: [
     { partition: number; least: Term; mayUseReserve: boolean },
     StepResult<Replicable & { term: Term }>,

@@ -6,6 +6,7 @@
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
 import { createChange } from "../dynamo/atomic/draft.ts";
 import type { Replicable, Setback, StepResult } from "../dynamo/atomic/lead.ts";
+import { STALL_MS } from "../dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, laterTerm, termOf } from "../dynamo/atomic/term.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
@@ -36,8 +37,14 @@ interface HeldRecord {
 const UNREADABLE = decline("this node cannot read its copy of the key now");
 const FULL: Setback = { ...decline("the disk is full"), declined: "full" };
 
+/** After a read has waited too long for a sync, the disk counts as slow for this long. */
+const SLOW_FOR_MS = 10_000;
+
 export class Terms {
   readonly #objects: ObjectStore;
+  /** Since when each atomic read waits for a sync, oldest first. */
+  readonly #waits = new Map<ReplicaRead, number>();
+  #slowUntil = -Infinity;
 
   /** @param write stores a version. Returns null, or why the store refuses it. */
   constructor(
@@ -52,9 +59,30 @@ export class Terms {
   answerRead(read: ReplicaRead, answer: ReadAnswer & { readonly ok: true }): void {
     const term = this.#termOf(read.partition);
     if (term === undefined) return this.#objects.answerRead(read, { ok: false, code: "unavailable" });
-    this.#objects.groups.afterSync(read.partition, (isDurable) => {
+    const isWaiting = this.#objects.groups.afterSync(read.partition, (isDurable) => {
+      if (this.#waits.has(read)) {
+        this.#noteStall();
+        this.#waits.delete(read);
+      }
       this.#objects.answerRead(read, isDurable ? { ...answer, term } : { ok: false, code: "unavailable" });
     }, answer.object?.length);
+    if (isWaiting && !this.#waits.has(read)) this.#waits.set(read, this.#now());
+  }
+
+  /** Makes the disk count as slow if the oldest read has waited too long. */
+  #noteStall(): void {
+    const [sinceMs = Infinity] = this.#waits.values();
+    if (this.#now() - sinceMs >= STALL_MS) this.#slowUntil = this.#now() + SLOW_FOR_MS;
+  }
+
+  /**
+   * Whether this node should leave the term to another owner, because its disk is full or hangs. That lasts a while
+   * longer than its cause. Otherwise each small change, or each finished sync, would bring the term back.
+   */
+  #isUnfit(): boolean {
+    this.#noteStall();
+    const isFull = this.#objects.refusing !== null || this.options.space?.needsSpace === true;
+    return isFull || this.#now() < this.#slowUntil;
   }
 
   /** Adds to a lead's write the term that its acknowledgement must name: the term after this write. */
@@ -88,17 +116,15 @@ export class Terms {
     if (isTermOf(term, dots.writerId) && term >= least) {
       return { ok: true, term, object: held.object!, gcRound: this.options.gcRounds.announced };
     }
-    // A node with a full disk could make few changes. So it leaves the term to another owner, if there is one.
-    // It still does so for a while after its last refusal. Otherwise each small change would bring the term back.
-    if (!mayUseReserve && (this.#objects.refusing !== null || this.options.space?.needsSpace)) return FULL;
+    if (!mayUseReserve && this.#isUnfit()) return FULL;
     const created = this.#store(at, held, createTerm(held.object, least, dots.next(), this.#wallMs()));
     return created.ok ? { ...created, term: termOf(created.object) } : created;
   }
 
   createChange(request: ReplicaStoreProtocol["createChange"][0]): StepResult<Replicable & CreatedChange> {
     const { partition, draft, createBy } = request;
-    const { dots, context } = this.#objects;
-    if (context.environment.clock.now() >= createBy) {
+    const { dots } = this.#objects;
+    if (this.#now() >= createBy) {
       return {
         ok: false,
         code: "overloaded",
@@ -171,6 +197,10 @@ export class Terms {
     if (record === null || object !== null) return { record, object };
     void this.partitions.onDamaged(partition);
     return null;
+  }
+
+  #now(): number {
+    return this.#objects.context.environment.clock.now();
   }
 
   #wallMs(): number {

@@ -44,7 +44,7 @@ export type Steps<T> = Generator<unknown, T, unknown>;
 export interface Setback extends Failure {
   /** Set if replicas hold other terms than the lead: the highest one. The lead then takes its term again. */
   readonly otherTerm?: Term;
-  /** Set if another owner may be able to lead. `full`: this node declines only because its disk is full. */
+  /** Set if another owner may be able to lead. `full`: this node declines only because its disk is full or slow. */
   readonly declined?: "unable" | "full";
 }
 

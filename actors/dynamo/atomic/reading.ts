@@ -21,6 +21,9 @@ export interface MajorityReading {
   readonly isEqual: boolean;
 }
 
+/** A lead gives way to the next owner if its own disk keeps a read waiting this much longer than a majority's disks. */
+export const STALL_MS = 1_000;
+
 /** How many of `owners` owners are a majority. */
 export function majorityOf(owners: number): number {
   return (owners >> 1) + 1;

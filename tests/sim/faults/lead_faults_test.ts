@@ -1,6 +1,9 @@
 /** Atomic changes while the actors of the lead crash, and while disks are full. */
 
-import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { LeadRouter } from "../../../actors/coordinator/lead_router.ts";
+import type { ActorName } from "../../../actors/messages/directory.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { failureOf, machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { Counting, hasFailed, keysOf, mostTerms, onAtomicStage, redisAt } from "../stories/counting.ts";
@@ -8,32 +11,50 @@ import { Counting, hasFailed, keysOf, mostTerms, onAtomicStage, redisAt } from "
 const KIB = 1024;
 const RESERVED = { storage: { engine: "memory", reserveBytes: 1024 * KIB } } as const;
 
+/** Crashes an actor of the lead, or of another owner, at many points of a change. */
+function crashAgainAndAgain(actor: ActorName): Promise<void> {
+  return onAtomicStage({ nodes: 3 }, async (stage) => {
+    const { cluster, world, sleep } = stage;
+    const client = await cluster.connect();
+    const [lead, second] = await replicasOf(client, "k0") as [number, number];
+    for (const index of others(3)) {
+      Object.assign(world.disk(machine(index)).faults, { syncMinMs: 2, syncMaxMs: 3 });
+    }
+    const counting = new Counting(stage, keysOf(2), 2);
+    for (let round = 0; round < 12; round++) {
+      await counting.startAt(others(3));
+      await sleep(20 + round / 2);
+      cluster.node(round % 4 === 3 ? second : lead).crash(actor);
+      await sleep(40);
+      await counting.stop();
+      await sleep(5_000); // so that the supervisor does not give up
+    }
+    const longestMs = Math.max(...counting.counts.map(({ begunMs, endedMs }) => endedMs - begunMs));
+    assert(counting.counts.some(hasFailed) || mostTerms(stage.terms) > 1, "no crash has hit the lead");
+    assert(longestMs < 2_500, `a call has taken ${longestMs} ms`);
+    await counting.startAt(others(3));
+    await counting.assertSucceeds(100);
+    await counting.assertCounted(client);
+  });
+}
+
 for (const actor of ["lead", "coordinator", "replica_store"] as const) {
   Deno.test(`if the actor ${actor} crashes in the middle of changes, numbers stay unique, and no call hangs`, () =>
-    onAtomicStage({ nodes: 3 }, async (stage) => {
-      const { cluster, world, sleep } = stage;
-      const client = await cluster.connect();
-      const [lead, second] = await replicasOf(client, "k0") as [number, number];
-      for (const index of others(3)) {
-        Object.assign(world.disk(machine(index)).faults, { syncMinMs: 2, syncMaxMs: 3 });
-      }
-      const counting = new Counting(stage, keysOf(2), 2);
-      for (let round = 0; round < 12; round++) {
-        await counting.startAt(others(3));
-        await sleep(20 + round / 2);
-        cluster.node(round % 4 === 3 ? second : lead).crash(actor);
-        await sleep(40);
-        await counting.stop();
-        await sleep(5_000); // so that the supervisor does not give up
-      }
-      const longestMs = Math.max(...counting.counts.map(({ begunMs, endedMs }) => endedMs - begunMs));
-      assert(counting.counts.some(hasFailed) || mostTerms(stage.terms) > 1, "no crash has hit the lead");
-      assert(longestMs < 2_500, `a call has taken ${longestMs} ms`);
-      await counting.startAt(others(3));
-      await counting.assertSucceeds(100);
-      await counting.assertCounted(client);
-    }));
+    crashAgainAndAgain(actor));
 }
+
+Deno.test("planted bug: a change in doubt goes on to the next owner, and counts twice", async () => {
+  substituteMethod(
+    LeadRouter.prototype,
+    "deliver",
+    (honest) =>
+      async function (this: LeadRouter, node, change) {
+        const outcome = await honest.call(this, node, change);
+        return outcome.ok ? outcome : { ...outcome, definite: true, declined: "unable" };
+      },
+  );
+  await assertRejects(() => crashAgainAndAgain("coordinator"), Error, ", and not from");
+});
 
 /** Limits the disk of a node to its present contents and `leftBytes` more. */
 function fill({ world }: Stage, index: number, leftBytes = 0): void {

@@ -69,6 +69,19 @@ Deno.test("a value of 8 MiB is compared, set and read through a relay, and rewri
     assertEquals(terms.length, 2);
   }));
 
+Deno.test("a lead that takes seconds to receive a large value does not count as hung", () =>
+  onAtomicStage({ nodes: 3 }, async ({ cluster, world, terms }) => {
+    const [lead, second] = await replicasOf(await cluster.connect(), "k") as [number, number];
+    const client = await cluster.connect({ to: [second] });
+    await client.increment("k");
+    const { context } = await client.get("k");
+    for (const index of others(3, second)) world.slowNode(machine(index), 35);
+    const [begunMs, value] = [world.now(), new Uint8Array(LIMITS.valueBytes)];
+    assert((await client.compareAndSet("k", value, { context, timeoutMs: 60_000 })).isWritten);
+    assert(world.now() - begunMs > 3_000, `the change has taken only ${world.now() - begunMs} ms`);
+    assertEquals(terms.map(({ node }) => node), [cluster.node(lead).id]);
+  }));
+
 for (const delayMs of [150, 400]) {
   Deno.test(`changes succeed under one lead if every message between members takes up to ${delayMs} ms`, () =>
     onAtomicStage({ nodes: 3 }, async (stage) => {

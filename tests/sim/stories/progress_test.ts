@@ -111,6 +111,49 @@ for (const nodes of [3, 5]) {
     cutLinks(nodes, [[0, 1, nodes === 3]], 25_000));
 }
 
+Deno.test("a first owner that reaches some owners, but no majority, leaves the term alone", () =>
+  onAtomicStage({ nodes: 5, node: { quorum: { n: 5, r: 2, w: 2 } } }, async (stage) => {
+    const { cluster, world } = stage;
+    const client = await cluster.connect();
+    const [lead, ...rest] = await replicasOf(client, KEYS[0]!);
+    world.network.partition([machine(lead!)], rest.slice(0, 3).map(machine));
+    await stage.sleep(500);
+    const counting = new Counting(stage, KEYS.slice(0, 1), 1_500);
+    await counting.startAt(others(5));
+    await assertProgress(stage, counting, 20_000, "after the first owner has lost its majority");
+    await counting.assertCounted(client);
+  }));
+
+Deno.test("if the disk of the lead hangs, the next owner leads within 5 s, until the disk works again", () =>
+  onAtomicStage({ nodes: 3 }, async (stage) => {
+    const { cluster, world, sleep, terms } = stage;
+    const client = await cluster.connect();
+    const lead = (await replicasOf(client, KEYS[0]!))[0]!;
+    const counting = new Counting(stage, KEYS.slice(0, 1), 500);
+    await counting.startAt(others(3));
+    await counting.assertSucceeds(1_500);
+    const { faults } = world.disk(machine(lead));
+    const { syncMinMs, syncMaxMs } = faults;
+    Object.assign(faults, { syncMinMs: 12_000, syncMaxMs: 12_000 });
+    await assertProgress(stage, counting, 25_000, "after the disk has stopped");
+    Object.assign(faults, { syncMinMs, syncMaxMs });
+    await counting.stop();
+    await sleep(30_000);
+    await counting.assertCounted(client);
+    assertEquals(terms.at(-1)!.node, cluster.node(lead).id);
+  }));
+
+Deno.test("if all disks take more than a second for a sync, changes succeed under one lead", () =>
+  onAtomicStage({ nodes: 3 }, async (stage) => {
+    const client = await stage.cluster.connect();
+    assertEquals(await client.increment("k"), 1);
+    for (const index of others(3)) {
+      Object.assign(stage.world.disk(machine(index)).faults, { syncMinMs: 1_100, syncMaxMs: 1_500 });
+    }
+    for (let sum = 2; sum < 12; sum++) assertEquals(await client.increment("k"), sum);
+    assertEquals(stage.terms.length, 1);
+  }));
+
 Deno.test("planted bug: no member passes changes on, and two leads take the term from each other", async () => {
   substituteMethod(LeadRouter.prototype, "findHop", () =>
     async function (this: LeadRouter, lead) {
