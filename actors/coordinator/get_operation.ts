@@ -128,7 +128,7 @@ export class GetOperation {
     if (object === null) return this.#answer(NOTHING);
     const shown = shownValues(this.options.conflicts, object, () => this.#begunWallMs());
     const { values } = shown;
-    const seen = seenByReader(object, shown);
+    const seen = seenByReader(object, shown, this.#read.quorum.isUnanimous);
     const context = encodeContext(seen, this.request.key, this.#read.place.ring.clusterId);
     this.#answer(
       object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context },

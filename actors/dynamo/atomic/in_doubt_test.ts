@@ -1,4 +1,4 @@
-/** Versions that have reached no majority, and appear later. The model in `tests/models/` has found these cases. */
+/** Versions that have reached no majority, and appear later. `tests/models/` plays such cases at random. */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -22,17 +22,17 @@ function change(read: StoredObject | null, term: number, text: string | null, wa
   return created.object;
 }
 
-/** Returns the object after a plain delete that has read `read`. */
-function erase(read: StoredObject | null, wallMs: number): StoredObject {
-  const write = { value: null, crc32c: 0, dot: dotOf(9), requestId: "1".repeat(32), wallMs, afterMs: 0 };
+/** Returns the object after a plain overwrite that has read `read`. Without a value, it is a delete. */
+function overwrite(read: StoredObject | null, wallMs: number, value: Uint8Array | null = null): StoredObject {
+  const write = { value, crc32c: 0, dot: dotOf(9), requestId: "1".repeat(32), wallMs, afterMs: 0 };
   const created = createVersion(read, { ...write, context: read?.vector ?? [] });
   assert(created.ok);
   return created.object;
 }
 
 /** Whether a compare-and-set writes if its client has read `read`, and the lead finds `found`. */
-function matches(read: StoredObject, found: StoredObject): boolean {
-  const seen = seenByReader(read, shownValues("siblings", read, () => 0));
+function matches(read: StoredObject, found: StoredObject, isUnanimous = true): boolean {
+  const seen = seenByReader(read, shownValues("siblings", read, () => 0), isUnanimous);
   const context = encodeContext(seen, KEY.key, KEY.clusterId);
   return new ChangeBatch(KEY, found, 0, [{ kind: "compareAndSet", value: null, context }]).hasWritten(0);
 }
@@ -47,16 +47,23 @@ Deno.test("a compare-and-set does not match a change that was hidden from its cl
   assert(matches(chosen, change(chosen, 5, null)));
 });
 
+Deno.test("a compare-and-set does not match the value before a SET that its client has read at a minority", () => {
+  // The change would inherit the older write time, so a write between the two would win after it had lost to the SET.
+  const base = change(null, 1, "10");
+  const set = overwrite(base, 2_000, encodeUtf8("20"));
+  assertEquals([matches(set, base, false), matches(set, set, false)], [false, true]);
+});
+
 Deno.test("a delete that has long been at a minority beats all changes of its value, however late they are", () => {
   const first = change(null, 1, "1");
-  const tombstone = erase(first, 2_000);
+  const tombstone = overwrite(first, 2_000);
   const second = change(first, 2, "2", 3_000);
   const third = change(second, 3, "3", 2 * LEFTOVER_MS);
   for (const changed of [second, third]) assert(chooseWinner(merge(changed, tombstone).siblings)!.tombstone);
 });
 
 Deno.test("a half-collected tombstone beats neither a change that found no object, nor the changes after it", () => {
-  const tombstone = erase(null, 2_000);
+  const tombstone = overwrite(null, 2_000);
   const first = change(null, 1, "1", 2 * LEFTOVER_MS);
   for (const changed of [first, change(first, 2, "2", 3 * LEFTOVER_MS), change(first, 2, null)]) {
     assert(!chooseWinner(merge(changed, tombstone).siblings)!.tombstone);

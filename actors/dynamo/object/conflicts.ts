@@ -82,14 +82,20 @@ export function shownValues(
 /**
  * What a reader has seen, if it gets `shown` of this object.
  *
- * The vector also covers versions that the winner has replaced or hides. If the winner is a change that has reached no
- * majority, one of those versions may still become the value of the key. A compare-and-set must not match that value,
- * which its caller never got. So the context also names the winner, if that is a change.
+ * The vector also covers versions that the winner has replaced or hides. If the winner has reached no majority, one of
+ * those versions may still be the value of the key, or become it. A compare-and-set must not match that value, which
+ * its caller never got. So the context also names the winner, unless it is a plain write on which the replicas agree.
+ *
+ * @param isUnanimous whether all replicas that have answered the read hold this object
  */
-export function seenByReader({ vector, siblings }: StoredObject, { values }: Shown): CausalContext {
+export function seenByReader(
+  { vector, siblings }: StoredObject,
+  { values }: Shown,
+  isUnanimous: boolean,
+): CausalContext {
   if (values.length === 0) return { vector, isAbsent: true };
   const winner = chooseWinner(siblings)!;
-  return winner.ballot === undefined ? { vector } : { vector, own: originOf(winner) };
+  return isUnanimous && winner.ballot === undefined ? { vector } : { vector, own: originOf(winner) };
 }
 
 function isLive({ tombstone, expiresMs = Infinity }: Sibling, nowMs: number): boolean {

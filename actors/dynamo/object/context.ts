@@ -55,7 +55,7 @@ export interface CausalContext {
   /** The client has seen all versions that this vector includes. */
   readonly vector: VersionVector;
   /**
-   * The client's own last write to the key, or the atomic change whose value it has read. The client has seen this
+   * The client's own last write to the key, or the winner that it has read (`seenByReader`). The client has seen this
    * version, although `vector` may not include it.
    */
   readonly own?: Dot;

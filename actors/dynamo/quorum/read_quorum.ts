@@ -175,7 +175,10 @@ export class ReadQuorum {
   /** Whether all nodes that have sent an object, or have said that they have none, hold the same. */
   get isUnanimous(): boolean {
     const merged = this.#merged ?? "nothing";
-    return this.#findings.every((one) => one === merged || one === undefined || one === "silent");
+    for (const one of this.#findings) {
+      if (one !== merged && one !== undefined && one !== "silent") return false;
+    }
+    return true;
   }
 
   /** The replicas that answered and are stale, each with the object to send. A damaged copy counts as stale. */
