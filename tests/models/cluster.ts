@@ -1,20 +1,20 @@
 /**
- * Three replicas of one key, with R = W = 2. Both models build their calls from the steps of this file.
+ * Three replicas of one key, with R = W = 2. The retry model builds its calls from the steps of this file.
  *
  * Every version that was created may reach every replica at any later time, as a late message or a hint does. Any
  * replica may merge the object of another one, as in read repair and anti-entropy. One member at a time may be away.
  */
 
 import { encodeObject } from "../../actors/dynamo/object/codec.ts";
-import type { Shown } from "../../actors/dynamo/object/conflicts.ts";
+import { shownValues } from "../../actors/dynamo/object/conflicts.ts";
 import { STORE_PREFIX } from "../../actors/dynamo/object/ids.ts";
 import type { Sibling, StoredObject, Write } from "../../actors/dynamo/object/object.ts";
-import { hasTally } from "../../actors/dynamo/object/tally.ts";
 import { descends, type Dot, type VersionVector } from "../../actors/dynamo/object/version_vector.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { Product } from "./product.ts";
+import type { RetryRead } from "./retry_checker.ts";
 import { choose, type ModelProcess, ModelViolation, type ModelWorld } from "./scheduler.ts";
 import { NAMES, namesIn, requestIdOf } from "./values.ts";
 
@@ -103,9 +103,10 @@ export class ModelCluster {
     return true;
   }
 
-  /** Returns what a reader of this object gets at the time `nowMs`. */
-  show(object: StoredObject, nowMs = this.world.nowMs): Shown {
-    return this.product.shownValues("siblings", object, () => nowMs);
+  /** Returns what a reader of this object gets. */
+  show(object: StoredObject): RetryRead {
+    const { values } = shownValues("siblings", object, () => this.world.nowMs);
+    return { values, hasTombstone: object.siblings.some(({ tombstone }) => tombstone) };
   }
 
   /** The objects that a read could get: from each majority now, and after all messages have arrived. */
@@ -185,10 +186,8 @@ function textOf({ siblings, vector }: StoredObject): string {
       NAMES.find((name) => requestIdOf(name) === writerId)!) +
     counter;
   const siblingText = (one: Sibling) => {
-    const value = one.tombstone ? "tombstone" : namesIn([one]).join("") + (hasTally(one) ? "+tally" : "");
-    const fields = (["wallMs", "writtenAtMs", "expiresMs", "isOverwrite"] as const).filter((field) =>
-      field in one
-    );
+    const value = one.tombstone ? "tombstone" : namesIn([one]).join("");
+    const fields = (["wallMs", "isOverwrite"] as const).filter((field) => field in one);
     return [`${value}@${dotText(one.dot)}`, ...fields.map((field) => `${field}=${one[field]}`)].join(" ");
   };
   return `{${siblings.map(siblingText).join(", ")} | ${vector.map(dotText).join(" ")}}`;

@@ -25,15 +25,20 @@ export function isBlind({ kind }: RetryCall): boolean {
   return kind === "set" || kind === "delete";
 }
 
+/** The values that a reader gets, and whether the object also holds a tombstone. */
+export type RetryRead = Pick<Shown, "values"> & { readonly hasTombstone: boolean };
+
 /** Checks the result of a read that happens now. @throws {ModelViolation} */
-export function checkRead(calls: readonly RetryCall[], { values, goneMs }: Shown, where: string): void {
+export function checkRead(
+  calls: readonly RetryCall[],
+  { values, hasTombstone }: RetryRead,
+  where: string,
+): void {
   const names = namesIn(values);
   if (new Set(names).size < names.length) {
     throw new ModelViolation("one write is two siblings", `a read of ${where} shows [${names}]`);
   }
-  const shown = calls.filter(({ name, kind }) =>
-    kind === "delete" ? goneMs !== undefined : names.includes(name)
-  );
+  const shown = calls.filter(({ name, kind }) => kind === "delete" ? hasTombstone : names.includes(name));
   for (const call of calls) {
     if (call.outcome === "unknown") continue;
     if (!isExplained(call, shown, calls)) {

@@ -78,8 +78,8 @@ function* client(cluster: ModelCluster, calls: RetryCall[], name: string): Model
   let context: VersionVector = [];
   if (kind === "update") {
     const found = yield* cluster.read();
-    const { values, goneMs } = cluster.show(found);
-    const deletes = goneMs === undefined ? [] : calls.filter((one) => one.kind === "delete");
+    const { values, hasTombstone } = cluster.show(found);
+    const deletes = hasTombstone ? calls.filter((one) => one.kind === "delete") : [];
     call.saw = [...namesIn(values), ...deletes.map((one) => one.name)];
     context = found.vector;
   }

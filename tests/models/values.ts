@@ -1,6 +1,6 @@
 /**
- * The values that the calls write. Call A writes the number 1, B writes 10, C writes 100, and so on. An increment adds
- * the same number. So the digits of any value, even the sum of a counter, tell which calls are in it.
+ * The values that the calls write. Call A writes the number 1, B writes 10, C writes 100, and so on. So the digits
+ * of a value tell which call has written it.
  */
 
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -8,7 +8,7 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 /** The names of the calls of a run. */
 export const NAMES: readonly string[] = [..."ABCDEFG"];
 
-/** Returns the value that a call writes or adds. */
+/** Returns the value that a call writes. */
 export function valueOf(name: string): Uint8Array {
   return encodeUtf8(String(10 ** NAMES.indexOf(name)));
 }

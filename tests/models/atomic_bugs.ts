@@ -1,0 +1,213 @@
+/** Mistakes that the model of atomic changes must find. Each is planted in the product, or in the model's nodes. */
+
+import * as batchModule from "../../actors/dynamo/atomic/batch.ts";
+import * as draftModule from "../../actors/dynamo/atomic/draft.ts";
+import * as leadModule from "../../actors/dynamo/atomic/lead.ts";
+import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
+import * as conflictsModule from "../../actors/dynamo/object/conflicts.ts";
+import { encodeContext } from "../../actors/dynamo/object/context.ts";
+import * as mergeModule from "../../actors/dynamo/object/merge.ts";
+import * as objectModule from "../../actors/dynamo/object/object.ts";
+import * as winnerModule from "../../actors/dynamo/object/winner.ts";
+import { substitute, substituteMethod } from "../../storage/util/testing/substitute.ts";
+import { AtomicNode, ModelHost, ModelLead } from "./atomic_node.ts";
+import { ModelStore, TERM_KEY } from "./atomic_store.ts";
+import type { WeatherName } from "./atomic_weather.ts";
+
+/** A mistake, and a history in which it breaks a rule. */
+export interface ModelBug {
+  readonly title: string;
+  readonly weather: WeatherName;
+  readonly seed: number;
+  /** The rule that it breaks. The default is "not linearizable". */
+  readonly rule?: string;
+  plant(): void;
+}
+
+type Sibling = objectModule.Sibling;
+type Reading = readingModule.MajorityReading;
+const { NO_TERM, chooseWinner } = winnerModule;
+const VANISHES = "an acknowledged value vanishes";
+
+/** Falsifies what a lead, or a linearizable reader, learns from its read. */
+function misread(who: "lead" | "reader", falsify: (reading: Reading) => Partial<Reading>): void {
+  substituteMethod(AtomicNode.prototype, "read", (honest) =>
+    function* (this: AtomicNode, key, term) {
+      const reading = yield* honest.call(this, key, term);
+      const isMeant = term !== "plain" && (term === null) === (who === "reader");
+      return reading.ok && isMeant ? { ...reading, ...falsify(reading) } : reading;
+    });
+}
+
+const trustPlainValue = ({ object, isEqual }: Reading) => ({
+  isEqual: isEqual || chooseWinner(object?.siblings ?? [])?.ballot === undefined,
+});
+
+/** Changes the requests that nodes send to replicas. */
+function misask(change: (request: Parameters<AtomicNode["ask"]>[0]) => object): void {
+  substituteMethod(AtomicNode.prototype, "ask", (honest) =>
+    function (this: AtomicNode, request) {
+      return honest.call(this, { ...request, ...change(request) });
+    });
+}
+
+/** Changes the version that a lead creates. */
+function mischange(change: (version: Sibling, draft: draftModule.ChangeDraft) => Sibling): void {
+  substitute(draftModule, (honest) => ({
+    createChange(held, draft, dot, wallMs) {
+      const created = honest.createChange(held, draft, dot, wallMs);
+      if (!created.ok) return created;
+      const siblings = created.object.siblings.map((one) => one.dot === dot ? change(one, draft) : one);
+      return { ...created, object: { ...created.object, siblings } };
+    },
+  }));
+}
+
+const bug = (
+  title: string,
+  weather: WeatherName,
+  seed: number,
+  plant: () => void,
+  rule?: string,
+): ModelBug => ({
+  title,
+  weather,
+  seed,
+  plant,
+  ...rule && { rule },
+});
+
+// deno-fmt-ignore
+export const MODEL_BUGS: readonly ModelBug[] = [
+  // Terms
+  bug("a lead counts every answer, whatever term it names", "rivals", 1, () =>
+    substitute(readingModule, () => ({ countsForRead: ({ ok }) => ok, countsForWrite: ({ ok }) => ok }))),
+  bug("an acknowledgement counts although the replica knows a later term", "rivals", 2, () =>
+    substitute(readingModule, () => ({ countsForWrite: ({ ok }) => ok }))),
+  bug("the lead's read counts replicas that do not hold its term", "rivals", 144, () =>
+    substitute(readingModule, () => ({ countsForRead: ({ ok }) => ok }))),
+  bug("a replica that has lost its disk acknowledges before it is refilled", "wipes", 141, () =>
+    substituteMethod(ModelStore.prototype, "remembersTerm", () => () => true)),
+  bug("a disk is set back, and nobody notices", "wipes", 1, () =>
+    substituteMethod(ModelStore.prototype, "loseDisk", () => function (this: ModelStore) {
+      this.restart(this.backup);
+    })),
+  bug("refills and moves do not copy the term", "refills", 35, () =>
+    substituteMethod(ModelStore.prototype, "copyFrom", (honest) => function (this: ModelStore, records) {
+      honest.call(this, records.with(TERM_KEY, null));
+    })),
+  bug("during a move, a term goes only to the owners that serve reads", "fastMoves", 496, () =>
+    misask(({ key, lists }) => key === TERM_KEY ? { lists: lists.slice(0, 1) } : {})),
+  bug("a store goes on with its term after a restart", "restarts", 8, () => {
+    const creators = new Map<string, ModelStore>();
+    substituteMethod(ModelStore.prototype, "ownsTerm", (honest) => function (this: ModelStore) {
+      if (honest.call(this)) creators.set(this.term, this);
+      return creators.get(this.term) === this;
+    });
+  }),
+
+  // Batches
+  bug("after a batch was in doubt, the changes that wrote are tried again too", "reads", 1, () =>
+    substituteMethod(batchModule.ChangeBatch.prototype, "hasWritten", () => () => false)),
+  bug("the lead repeats a change after it has created its version", "reads", 1, () =>
+    substitute(leadModule, (honest) => ({
+      *commit(host, draft, round) {
+        const result = yield* honest.commit(host, draft, round);
+        return result.ok ? result : { ...result, definite: true, otherTerm: draft.term };
+      },
+    }))),
+  bug("a change joins a batch whose read has begun", "slowReads", 2, () =>
+    substituteMethod(ModelLead.prototype, "decide", (honest) => function* (this: ModelLead, host, queue) {
+      const { term } = this.leadership;
+      const early = term === null ? [] : [yield* host.read(term)];
+      host.read = function* (now) {
+        return now === term && early.pop() || (yield* ModelHost.prototype.read.call(host, now));
+      };
+      yield* honest.call(this, host, queue);
+    })),
+  bug("the lead's read may leave out the lead's own store", "oneLead", 16, () => misask(() => ({ needsSelf: false }))),
+  bug("the lead builds on a plain value that only one replica holds", "sets", 11, () =>
+    misread("lead", trustPlainValue)),
+
+  // Reads
+  bug("a change that writes nothing answers from a version of an earlier term", "reads", 201, () =>
+    misread("lead", () => ({ term: NO_TERM }))),
+  bug("a reader trusts equal answers although a later term has begun", "reads", 59, () =>
+    misread("reader", () => ({ term: NO_TERM }))),
+  bug("a reader returns a plain value that only one replica holds", "sets", 6, () =>
+    misread("reader", trustPlainValue)),
+  bug("a replica answers from a record that is not synced", "crashes", 30, () =>
+    substituteMethod(ModelStore.prototype, "whenDurable", () => function (this: ModelStore, _key, answer) {
+      this.world.after(0, this.start, answer);
+    })),
+  bug("during a move, equal answers count as final", "moves", 69, () =>
+    substitute(readingModule, () => ({ areEqual: (haveSameObject) => haveSameObject }))),
+
+  // The winner
+  bug("a change carries the present time in place of the write time of its base", "sets", 1, () =>
+    mischange((one) => ({ ...one, inherited: { wallMs: one.wallMs, dot: one.dot } }))),
+  bug("a change inherits the millisecond of its base, but not the tie-breaker", "ties", 19, () =>
+    mischange((one) => {
+      const dot = { writerId: "f".repeat(32), counter: 1 };
+      return { ...one, inherited: { ...one.inherited!, dot } };
+    })),
+  bug("the time of a plain write is raised only above the local copy", "ties", 2, () =>
+    substitute(objectModule, (honest) => ({
+      createVersion: (held, write) => honest.createVersion(held, { ...write, afterMs: write.afterMs && 0 }),
+    }))),
+  bug("a half-collected tombstone beats a change that found no object", "collection", 13, () =>
+    substitute(winnerModule, () => ({ isLeftover: () => false }))),
+  bug("readers get losing ballots", "sets", 1, () =>
+    substitute(winnerModule, () => ({ isLosingBallot: () => false })), "a replaced value returns"),
+
+  // Expiry
+  bug("a reader judges expiry when the answers have arrived", "leases", 2, () =>
+    substituteMethod(AtomicNode.prototype, "judgedAtMs", () => AtomicNode.prototype.wallMs)),
+  bug("the tombstone of an expired value does not copy its ballot", "expirers", 347, () =>
+    substitute(objectModule, (honest) => ({
+      inPlaceOf(expired, tombstone) {
+        const { ballot: _, ...rest } = honest.inPlaceOf(expired, tombstone);
+        return rest;
+      },
+    }))),
+  bug("the tombstone of an expired value is an ordinary delete", "expiry", 13, () =>
+    substitute(objectModule, () => ({ inPlaceOf: (_expired, tombstone) => tombstone }))),
+
+  // Contexts
+  bug("a rewrite forgets which version it repeats", "contexts", 1, () =>
+    mischange(({ rewriteOf: _, ...rest }) => rest), "a valid context is refused"),
+  bug("the context of a plain read does not name the change that it has shown", "contexts", 10, () =>
+    substitute(conflictsModule, () => ({
+      seenByReader: ({ vector }, { values }) => ({ vector, isAbsent: values.length === 0 }),
+    }))),
+  bug("a context from the middle of a batch covers the whole batch", "contexts", 6, () =>
+    substituteMethod(batchModule.ChangeBatch.prototype, "outcome", (honest) =>
+      function (this: batchModule.ChangeBatch, index, created) {
+        const outcome = honest.call(this, index, created);
+        if (!outcome.ok || created === null) return outcome;
+        const { key, clusterId } = this.of;
+        return { ...outcome, context: encodeContext({ vector: created.object.vector }, key, clusterId) };
+      })),
+
+  // Siblings and retry markers
+  bug("a change replaces all siblings", "siblings", 1, () =>
+    substitute(draftModule, () => ({ chooseReplaced: ({ read }) => read?.siblings ?? [] })), VANISHES),
+  bug("a compare-and-set looks only at the winner", "siblings", 12, () =>
+    substitute(batchModule, (honest) => ({
+      hasSeenAll: (seen, read) => honest.hasSeenAll(seen, { ...read, siblings: [chooseWinner(read.siblings)!] }),
+    })), VANISHES),
+  bug("a change loses to a put", "siblings", 1, () =>
+    substitute(winnerModule, () => ({
+      isLosingBallot: (one, siblings) => one.ballot !== undefined && one !== chooseWinner(siblings),
+    })), VANISHES),
+  bug("a change keeps the request id of its base, so a retry marker abandons it", "markers", 1, () =>
+    mischange((one, { read }) => ({ ...one, requestId: (chooseWinner(read?.siblings ?? []) ?? one).requestId })),
+    VANISHES),
+  bug("a merge keeps the changes of its first object only", "markers", 1, () =>
+    substitute(mergeModule, (honest) => ({
+      merge(a, b) {
+        const { vector, siblings } = honest.merge(a, b);
+        return { vector, siblings: siblings.filter((one) => !one.ballot || a.siblings.includes(one)) };
+      },
+    })), "merge is no join"),
+];

@@ -1,0 +1,253 @@
+/**
+ * The rules of `atomic_model.ts`. Each call writes its own number, and an append adds "+" and its number. So a value
+ * tells which calls are in it. Except for the laws of merge, the checker knows only what clients asked and were told.
+ */
+
+import { encodeObject } from "../../actors/dynamo/object/codec.ts";
+import { shownValues, winningValue } from "../../actors/dynamo/object/conflicts.ts";
+import { merge } from "../../actors/dynamo/object/merge.ts";
+import type { StoredObject } from "../../actors/dynamo/object/object.ts";
+import { decodeUtf8, equalBytes } from "../../storage/util/bytes.ts";
+import type { AtomicCluster } from "./atomic_cluster.ts";
+import { type ModelCallKind, RESENT_CALLS } from "./atomic_weather.ts";
+import { TICKS } from "./atomic_world.ts";
+import { ModelViolation } from "./scheduler.ts";
+
+/** A value, and the tick at which it expires. */
+export interface ModelValue {
+  readonly text: string;
+  readonly expiresAt: number;
+}
+
+/** One call of a client. Its times are ticks. */
+export interface AtomicCall {
+  readonly kind: ModelCallKind;
+  readonly key: number;
+  /** What the call writes or appends. `expire` uses only the time. */
+  readonly value: ModelValue;
+  /** For a call with a context: the winner, and all values, that the client has got with that context. */
+  readonly expected?: ModelValue | null;
+  readonly saw?: readonly ModelValue[];
+  readonly beganAt: number;
+  /** Infinity unless the call has succeeded. */
+  endedAt: number;
+  /** `failed`: the client was told that the call has had no effect. */
+  outcome: "ok" | "failed" | "unknown";
+  /** For a read or a change that has succeeded: the winner, and all values, that it has found. */
+  found?: ModelValue | null;
+  shown?: readonly ModelValue[];
+  /** For a change that has succeeded: whether it has written. */
+  isWritten?: boolean;
+}
+
+/** The search for an order of the calls gives up after this many steps. */
+const MOST_STEPS = 5_000;
+/** How many triples of objects are checked against the laws of merge. */
+const TRIPLES = 12;
+
+const isOneOf = ({ kind }: AtomicCall, ...kinds: readonly ModelCallKind[]) => kinds.includes(kind);
+const isDelete = (call: AtomicCall) => isOneOf(call, "erase", "del");
+/** Whether a call replaces values that its client has not seen. */
+const isOverwrite = (call: AtomicCall) => isOneOf(call, "set", "replace", "swap", "nx") || isDelete(call);
+const mayHaveWritten = (call: AtomicCall) => !isOneOf(call, "get", "peek") && call.isWritten !== false;
+const namesIn = (values: readonly ModelValue[] = []) =>
+  new Set(values.flatMap(({ text }) => text.split("+")));
+const textOf = (value: ModelValue | null = null) => value && `${value.text}@${value.expiresAt}`;
+
+/** @throws {ModelViolation} */
+export function checkHistory(cluster: AtomicCluster, history: readonly AtomicCall[]): void {
+  checkMerges(cluster);
+  for (let key = 0; key < cluster.world.weather.keys; key++) {
+    const calls = history.filter((call) => call.key === key && call.outcome !== "failed");
+    if (calls.some((call) => isOneOf(call, ...RESENT_CALLS))) {
+      checkNothingVanishes(calls);
+      continue;
+    }
+    const verdict = isLinearizable(calls.filter(({ kind }) => kind !== "peek"));
+    if (verdict === false) {
+      throw new ModelViolation("not linearizable", `the calls of key ${key} have no order`);
+    }
+    cluster.world.count(verdict ? "linearizable keys" : "undecided keys");
+    checkNothingVanishes(calls);
+    checkNothingReturns(calls);
+    checkContextsStayValid(calls);
+  }
+}
+
+/** Merge is a join on the objects that the stores have created. So replicas become equal, and show the same winner. */
+function checkMerges({ nodes, world: { random } }: AtomicCluster): void {
+  const objects = nodes.flatMap(({ store }) => store.created);
+  const winnerOf = (object: StoredObject) => {
+    const winner = winningValue(shownValues("siblings", object, () => null));
+    return winner && decodeUtf8(winner.value);
+  };
+  for (let n = 0; n < TRIPLES && objects.length > 0; n++) {
+    const [a, b, c] = [random.pick(objects), random.pick(objects), random.pick(objects)];
+    const all = merge(merge(a, b), c);
+    const record = encodeObject(all);
+    if (
+      ![merge(a, merge(b, c)), merge(c, merge(b, a)), merge(all, b)].every((one) =>
+        equalBytes(encodeObject(one), record)
+      )
+    ) {
+      throw new ModelViolation("merge is no join", "three objects merge differently in another order");
+    }
+    if (winnerOf(all) !== winnerOf({ ...all, siblings: all.siblings.toReversed() })) {
+      throw new ModelViolation("the winner is ambiguous", "it depends on the order of the siblings");
+    }
+  }
+}
+
+/**
+ * Every read shows each value that was acknowledged before it, or an heir of that value. An heir is a call whose client
+ * has seen the value, or an overwrite that did not end before the value's call began, or an heir of these. No other
+ * change may destroy a value. A line of heirs may also end in a delete or in an expiry.
+ */
+function checkNothingVanishes(calls: readonly AtomicCall[]): void {
+  const writes = calls.filter(mayHaveWritten);
+  const saw = new Map(writes.map((call) => [call, namesIn(call.saw)]));
+  const reads = calls.filter(({ shown }) => shown).map((read) => ({ read, names: namesIn(read.shown) }));
+  const mayExpire = writes.filter(({ value }) => value.expiresAt < Infinity);
+  for (const call of writes) {
+    if (call.outcome !== "ok" || isOneOf(call, "expire")) continue;
+    const heirs = new Set([call]);
+    for (const heir of heirs) { // the loop also visits the calls that it adds
+      for (const by of writes) {
+        const mayReplace = isOverwrite(by) ? by.endedAt >= heir.beganAt : saw.get(by)!.has(heir.value.text);
+        if (mayReplace && by.endedAt >= call.beganAt) heirs.add(by);
+      }
+    }
+    let endsAt = Infinity;
+    for (const heir of heirs) {
+      // An append keeps the expiry time of its base, and `expire` may meet any value.
+      const timed = mayExpire.filter((one) =>
+        one === heir || one.kind === "expire" || heir.kind === "append"
+      );
+      const times = timed.map(({ value }) => value.expiresAt - TICKS.skew);
+      endsAt = Math.min(endsAt, isDelete(heir) ? heir.beganAt : Infinity, ...times);
+    }
+    const texts = [...heirs].map(({ value }) => value.text);
+    for (const { read, names } of reads) {
+      if (read.beganAt <= call.endedAt || read.endedAt >= endsAt || texts.some((text) => names.has(text))) {
+        continue;
+      }
+      const detail = `call ${read.value.text} finds neither call ${call.value.text} nor an heir`;
+      throw new ModelViolation("an acknowledged value vanishes", detail);
+    }
+  }
+}
+
+/** After an overwrite, no read shows an earlier value: neither as the winner, nor as a sibling for native clients. */
+function checkNothingReturns(calls: readonly AtomicCall[]): void {
+  const overwrites = calls.filter((call) =>
+    (isOverwrite(call) || call.kind === "cas") && mayHaveWritten(call)
+  );
+  for (const read of calls.filter(({ shown }) => shown)) {
+    const sinceAt = Math.max(...overwrites.filter((by) => by.endedAt < read.beganAt).map((by) => by.beganAt));
+    const names = namesIn(read.shown);
+    const old = calls.find(({ endedAt, value }) => endedAt < sinceAt && names.has(value.text));
+    if (old === undefined) continue;
+    throw new ModelViolation(
+      "a replaced value returns",
+      `call ${read.value.text} finds call ${old.value.text}`,
+    );
+  }
+}
+
+/** If only changes write a key, a compare-and-set fails only if the value is another one. Rewrites do not count. */
+function checkContextsStayValid(calls: readonly AtomicCall[]): void {
+  if (calls.some((call) => isOneOf(call, "set", "erase", "expire"))) return;
+  for (const { kind, isWritten, found, expected, value } of calls) {
+    if (kind !== "cas" || isWritten !== false || textOf(found) !== textOf(expected)) continue;
+    throw new ModelViolation(
+      "a valid context is refused",
+      `call ${value.text} finds the value that it expects`,
+    );
+  }
+}
+
+/** The specification: returns the value after a call that has found `found`, and whose condition holds. */
+export function applyCall({ kind, value }: AtomicCall, found: ModelValue | null): ModelValue | null {
+  if (kind === "erase" || kind === "del") return null;
+  if (kind === "expire") return found && { text: found.text, expiresAt: value.expiresAt };
+  if (kind !== "append") return value;
+  return { text: `${found?.text ?? ""}+${value.text}`, expiresAt: found?.expiresAt ?? Infinity };
+}
+
+/** Whether a call writes if it finds `found`; null if its answer rules out that it has found this value. */
+function decideWrite(call: AtomicCall, found: ModelValue | null): boolean | null {
+  const { kind, expected, isWritten } = call;
+  const isExpected = kind === "cas" && textOf(found) === textOf(expected);
+  // A compare-and-set is judged by the value that its client has seen. If that value has expired, and a concurrent SET
+  // has left a sibling which the client has seen too, the key is not absent, and the context still matches.
+  if (kind === "cas" && isWritten) {
+    return isExpected || !found && !call.found && call.shown!.length > 0 || null;
+  }
+  if (call.found !== undefined && textOf(call.found) !== textOf(found)) return null;
+  if (kind === "cas") return isWritten ?? isExpected;
+  if (kind === "del") return found !== null && (isWritten !== false || null);
+  const writes = kind === "nx" ? found === null : kind === "expire" ? found !== null : kind !== "get";
+  return (isWritten ?? writes) === writes ? writes : null;
+}
+
+/** A call in doubt matters only if another call has found its value, or if it can change whether the key exists. */
+function chooseOpenCalls(history: readonly AtomicCall[]): AtomicCall[] {
+  const seen = namesIn(history.flatMap(({ found }) => found ?? []));
+  return history.toReversed().filter((call) => {
+    const { kind, value, expected, outcome } = call;
+    const matters = mayHaveWritten(call) &&
+      (outcome === "ok" || seen.has(value.text) || isDelete(call) || kind === "expire" ||
+        value.expiresAt < Infinity);
+    if (matters && expected) { for (const name of namesIn([expected])) seen.add(name); }
+    return matters && outcome === "unknown";
+  }).reverse();
+}
+
+/**
+ * Searches for one order of the calls that explains all answers (Wing and Gong 1993, with Lowe's cache of the states
+ * that were tried). Returns null if the search takes too long.
+ *
+ * Each call judges expiry by its own clock, at some time between its begin and its end. So near its expiry time, a
+ * value may count as present or as absent.
+ */
+export function isLinearizable(history: readonly AtomicCall[]): boolean | null {
+  const known = history.filter(({ outcome }) => outcome === "ok");
+  const open = chooseOpenCalls(history);
+  const calls = [...known, ...open];
+  const isDone = calls.map(() => false);
+  const tried = new Map<string, bigint[]>();
+  let steps = 0;
+  /** `done` has a bit for each call of `known` that has its place, and `used` for each call of `open`. */
+  function search(value: ModelValue | null, left: number, done: bigint, used: bigint): boolean {
+    if (left === 0) return true;
+    const state = `${done.toString(32)} ${textOf(value)}`;
+    const before = tried.get(state) ?? [];
+    if (++steps > MOST_STEPS || before.some((fewer) => (fewer & used) === fewer)) return false;
+    tried.set(state, [...before, used]);
+    const limit = known.reduce(
+      (least, { endedAt }, at) => isDone[at] ? least : Math.min(least, endedAt),
+      Infinity,
+    );
+    const expiresAt = value?.expiresAt ?? Infinity;
+    return calls.some((call, at) => {
+      if (isDone[at] || call.beganAt > limit) return false;
+      const [isOpen, bit] = [at >= known.length, 1n << BigInt(at)];
+      const mayFind = [
+        ...expiresAt > call.beganAt - TICKS.skew ? [value] : [],
+        ...expiresAt <= limit + TICKS.skew ? [null] : [],
+      ];
+      return mayFind.some((found) => {
+        const writes = decideWrite(call, found);
+        if (writes === null || isOpen && !writes) return false;
+        const next = writes ? applyCall(call, found) : value;
+        isDone[at] = true;
+        const isFound = isOpen
+          ? search(next, left, done, used | bit)
+          : search(next, left - 1, done | bit, used);
+        isDone[at] = false;
+        return isFound;
+      });
+    });
+  }
+  return search(null, known.length, 0n, 0n) || (steps > MOST_STEPS ? null : false);
+}

@@ -1,0 +1,228 @@
+/** Five nodes, of which three own the partition: their repairs, expirers, refills, moves, collections and faults. */
+
+import type { Steps } from "../../actors/dynamo/atomic/lead.ts";
+import { expiresAt, shownValues } from "../../actors/dynamo/object/conflicts.ts";
+import { encodeContext } from "../../actors/dynamo/object/context.ts";
+import { isDeleted } from "../../actors/dynamo/object/history.ts";
+import { NOTHING } from "../../actors/dynamo/object/object.ts";
+import { confirmExpiry } from "../../actors/repair/expirer.ts";
+import { AtomicNode, CLUSTER_ID, KEYS, type ModelPeers } from "./atomic_node.ts";
+import { isSameObject, type ModelRing, NO_RECORDS, TERM_KEY } from "./atomic_store.ts";
+import { FOREVER, TICKS, type TimedWorld, waitFor } from "./atomic_world.ts";
+
+const holdersOf = ({ owners, others }: ModelRing) => [...new Set([...owners, ...others])];
+
+export class AtomicCluster implements ModelPeers {
+  /** The latest ring. Each node learns of it in its own time. */
+  ring: ModelRing = { epoch: 1, owners: [0, 1, 2], others: [], phase: "rest" };
+  readonly nodes: readonly AtomicNode[];
+  /** The node whose disk was lost last. Only one disk is lost at a time. */
+  #wiped: AtomicNode | null = null;
+  #requests = 0;
+
+  constructor(readonly world: TimedWorld) {
+    this.nodes = [0, 1, 2, 3, 4].map((id) => new AtomicNode(world, this, id, this.ring));
+    for (const node of this.nodes) this.#restart(node);
+    world.spawn(FOREVER, this.#nemesis());
+    world.spawn(FOREVER, this.#collect());
+  }
+
+  newRequestId(): string {
+    return (++this.#requests).toString(16).padStart(32, "0");
+  }
+
+  anyOwner(ring = this.ring): AtomicNode {
+    return this.nodes[this.world.random.pick(ring.owners)]!;
+  }
+
+  /** The owner to which `from` sends a change. */
+  leadFor(from: AtomicNode): AtomicNode {
+    const { now, random, weather } = this.world;
+    if (random.chance(weather.rivals)) return this.anyOwner(from.ring);
+    const owners = from.ring.owners.map((id) => this.nodes[id]!);
+    return owners.find(({ id, wakesAt, store }) =>
+      wakesAt <= now && from.cutUntil[id]! <= now && !store.isIncomplete
+    ) ??
+      from;
+  }
+
+  ambush(node: AtomicNode, share: number): void {
+    if (this.world.random.chance(share)) this.#strike(node);
+  }
+
+  /** Starts the process of a node again. The caller restarts its store. */
+  #restart(node: AtomicNode): void {
+    node.start.isOver = true;
+    const start = node.start = { isOver: false, process: node };
+    node.restartLead();
+    for (const task of [this.#repair(node), this.#follow(node), this.#expire(node)]) {
+      this.world.spawn(start, task);
+    }
+  }
+
+  *#repair(node: AtomicNode): Steps<void> {
+    const { world, world: { random, weather } } = this;
+    for (;;) {
+      yield* world.sleep(weather.repairs);
+      const { ring, store: { memory } } = node;
+      if (!ring.owners.includes(node.id)) continue;
+      const keys = [random.integer(weather.keys), ...random.chance(0.3) ? [TERM_KEY] : []];
+      const [to, gcRound] = [this.anyOwner(ring), world.announced];
+      node.send(to, to.store.start, () => {
+        if (!to.store.accepts(ring.epoch, gcRound)) return;
+        for (const key of keys) to.store.merge(key, memory[key]!);
+        to.store.sync(() => {});
+      });
+    }
+  }
+
+  /** Deletes the copy of a node when it has expired, as `actors/repair/expirer.ts` does. */
+  *#expire(node: AtomicNode): Steps<void> {
+    const { world, world: { random, weather } } = this;
+    while (weather.ttls > 0 || weather.calls.includes("expire")) {
+      yield* world.sleep(weather.repairs);
+      const index = random.integer(weather.keys);
+      const [key, copy, nowMs] = [KEYS[index]!, node.store.memory[index], node.wallMs()];
+      if (!copy || expiresAt(copy) > nowMs) continue;
+      const found = yield* node.read(index, "plain");
+      if (!found.ok) continue;
+      const object = found.object ?? NOTHING;
+      const context = encodeContext({ vector: object.vector }, key, CLUSTER_ID);
+      const read = { ok: true, ...shownValues("siblings", object, () => nowMs), context } as const;
+      if (confirmExpiry({ key, vector: copy.vector }, read, CLUSTER_ID) === null) continue;
+      yield* world.sleep(5);
+      if (!isSameObject(node.store.memory[index]!, copy)) continue;
+      world.count("expired values");
+      const write = { requestId: this.newRequestId(), context: copy.vector, value: null, isExpiry: true };
+      yield* node.put(index, write, Infinity);
+    }
+  }
+
+  /** Learns of new rings, and refills an incomplete copy from all other holders. */
+  *#follow(node: AtomicNode): Steps<void> {
+    const { world } = this;
+    const { id, store } = node;
+    for (;;) {
+      yield* world.sleep(world.weather.calm);
+      if (node.ring !== this.ring && world.random.chance(0.6)) {
+        const [had, has] = [holdersOf(node.ring).includes(id), holdersOf(this.ring).includes(id)];
+        node.ring = this.ring;
+        if (had !== has) {
+          store.isIncomplete = has;
+          store.restart(store.backup = NO_RECORDS);
+        }
+      }
+      if (store.isIncomplete) yield* this.#refill(node);
+    }
+  }
+
+  *#refill({ id, ring, store }: AtomicNode): Steps<void> {
+    const { world } = this;
+    const holders = ring.phase === "settling" ? holdersOf(ring) : ring.owners;
+    const sources = holders.filter((one) => one !== id).map((one) => this.nodes[one]!);
+    const starts = [store.start, ...sources.map((source) => source.store.start)];
+    for (const source of sources) {
+      if (source.wakesAt > world.now || source.cutUntil[id]! > world.now || source.ring.epoch < ring.epoch) {
+        return;
+      }
+      store.copyFrom(source.store.memory);
+      const isSynced = yield* waitFor<boolean>((resume) => {
+        store.sync(() => resume(true));
+        world.after(TICKS.deadline, FOREVER, () => resume(false));
+      });
+      if (!isSynced) return;
+    }
+    if (starts.some(({ isOver }) => isOver)) return;
+    store.isIncomplete = false;
+    if (this.#wiped?.id === id) this.#wiped = null;
+  }
+
+  *#move(): Steps<void> {
+    const { world, nodes, ring: { owners: old } } = this;
+    const added = world.random.pick(nodes.filter(({ id }) => !old.includes(id)));
+    const next = old.with(world.random.integer(old.length), added.id);
+    const isReady = (id: number) => nodes[id]!.ring === this.ring && !nodes[id]!.store.isIncomplete;
+    for (const [phase, owners, others] of [["copying", old, next], ["settling", next, old]] as const) {
+      this.ring = { epoch: this.ring.epoch + 1, owners, others, phase };
+      do yield* world.sleep(world.weather.calm); while (!holdersOf(this.ring).every(isReady));
+    }
+    this.ring = { epoch: this.ring.epoch + 1, owners: next, others: [], phase: "rest" };
+    world.count("moves");
+  }
+
+  /** Removes a tombstone that all owners hold, but only at some of them. */
+  *#collect(): Steps<void> {
+    const { world, world: { random } } = this;
+    for (;;) {
+      yield* world.sleep(40);
+      // A collection should end before the calls go on.
+      if (world.weather.idles && !world.isIdle) continue;
+      const { ring } = this;
+      const stores = ring.owners.map((id) => this.nodes[id]!.store);
+      const key = random.integer(world.weather.keys);
+      const listed = stores[0]!.disk[key]!;
+      const holdsListed = ({ memory, disk }: typeof stores[0]) =>
+        isSameObject(memory[key]!, listed) && isSameObject(disk[key]!, listed);
+      if (ring.phase !== "rest" || !listed || !isDeleted(listed) || !stores.every(holdsListed)) continue;
+      const starts = stores.map(({ start }) => start);
+      world.announced++;
+      yield* waitFor((resume) => world.after(TICKS.collection, FOREVER, resume));
+      if (ring !== this.ring || starts.some(({ isOver }) => isOver) || this.#wiped !== null) continue;
+      world.sealed = world.announced;
+      for (const store of stores.filter((one) => holdsListed(one) && random.chance(0.6))) {
+        store.hold(key, null);
+        world.count("collected tombstones");
+      }
+    }
+  }
+
+  *#nemesis(): Steps<void> {
+    const { world, world: { random } } = this;
+    for (;;) {
+      yield* world.sleep(4 * world.weather.calm);
+      for (const { store } of this.nodes) if (random.chance(0.6)) store.backup = store.disk;
+      this.#strike(this.nodes[random.pick(holdersOf(this.ring))]!);
+    }
+  }
+
+  #strike(node: AtomicNode): void {
+    const { world, world: { random, now, weather: { faults } }, nodes, ring } = this;
+    if (world.isIdle || faults.length === 0) return;
+    const fault = random.pick(faults);
+    const endsAt = now + random.integer(random.pick([30, 150]));
+    const soon = (run: () => void) => world.after(random.integer(4), FOREVER, run);
+    world.count(`faults: ${fault}`);
+    switch (fault) {
+      case "pause":
+        return void (node.wakesAt = endsAt);
+      case "cut":
+        for (const other of random.chance(0.6) ? nodes : nodes.filter(() => random.chance(0.6))) {
+          node.cutUntil[other.id] = endsAt;
+          other.cutUntil[node.id] = random.pick([0, endsAt]);
+        }
+        return;
+      case "move":
+        if (ring.phase === "rest" && nodes.every((one) => one.ring === ring)) {
+          world.spawn(FOREVER, this.#move());
+        }
+        return;
+      case "store":
+        return soon(() => node.store.restart());
+      case "lead":
+        return soon(() => node.restartLead());
+      case "crash":
+        return soon(() => {
+          node.store.restart();
+          node.wakesAt = random.pick([now, endsAt]);
+          this.#restart(node);
+        });
+      case "wipe":
+        return soon(() => {
+          if (this.#wiped?.store.isIncomplete || !holdersOf(node.ring).includes(node.id)) return;
+          this.#wiped = node;
+          node.store.loseDisk();
+          this.#restart(node);
+        });
+    }
+  }
+}

@@ -1,0 +1,255 @@
+/**
+ * A model of atomic changes on one partition (`actors/dynamo/atomic/lead.ts` explains the rules). Four clients make
+ * calls, while leads compete, messages get lost, and nodes crash, lose their disks and hand the partition on. The model
+ * only carries messages: the product's pure functions make the decisions. `atomic_checker.ts` judges the history.
+ *
+ * Not modelled: stand-ins, force-remove, a change of N, `last-write-wins`, large clock errors, and the removal of
+ * unused entries from version vectors.
+ */
+
+import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
+import type { AtomicOutcome, StepResult, Steps } from "../../actors/dynamo/atomic/lead.ts";
+import { isFinal } from "../../actors/dynamo/atomic/reading.ts";
+import { seenByReader, type Shown, shownValues, winningValue } from "../../actors/dynamo/object/conflicts.ts";
+import { decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts";
+import { NOTHING, type SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
+import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { applyCall, type AtomicCall, checkHistory, type ModelValue } from "./atomic_checker.ts";
+import { AtomicCluster } from "./atomic_cluster.ts";
+import { type AtomicNode, CLUSTER_ID, KEYS } from "./atomic_node.ts";
+import { DECLINED } from "./atomic_store.ts";
+import { drawWeather, type WeatherName } from "./atomic_weather.ts";
+import { FOREVER, msOf, tickOf, TICKS, TimedWorld, waitFor } from "./atomic_world.ts";
+import { ModelViolation } from "./scheduler.ts";
+
+const CLIENTS = 4;
+const MOST_CALLS = 120;
+/** The most attempts of a write that may be re-sent, and the ticks that the client waits for each. */
+const RESENT = { attempts: 3, lease: 16 };
+const IN_DOUBT = { ...DECLINED, definite: false };
+
+/** What has happened in one history. */
+export interface ModelHistory {
+  readonly calls: readonly AtomicCall[];
+  readonly counts: Readonly<Record<string, number>>;
+  /** The rule that the history breaks; null if it breaks none. */
+  readonly violation: ModelViolation | null;
+}
+
+/** Plays and judges one history. The same weather and seed give the same history. */
+export function playHistory(weather: WeatherName, seed: number): ModelHistory {
+  const random = new SimulatedRandom(`${seed}/${weather}`);
+  const world = new TimedWorld(random, drawWeather(weather, random));
+  const cluster = new AtomicCluster(world);
+  const calls: AtomicCall[] = [];
+  for (let n = 0; n < CLIENTS; n++) world.spawn(FOREVER, new ModelClient(cluster, calls).run());
+  try {
+    world.run();
+    checkHistory(cluster, calls);
+    return { calls, counts: world.counts, violation: null };
+  } catch (error) {
+    if (!(error instanceof ModelViolation)) throw error;
+    return { calls, counts: world.counts, violation: error };
+  }
+}
+
+function toModel({ value, expiresMs }: SiblingValue): ModelValue {
+  return { text: decodeUtf8(value), expiresAt: expiresMs === undefined ? Infinity : tickOf(expiresMs) };
+}
+
+function winnerOf(shown: Shown): ModelValue | null {
+  const value = winningValue(shown);
+  return value && toModel(value);
+}
+
+/** What a client has last seen of a key. */
+interface Knowledge {
+  readonly context: Uint8Array;
+  readonly winner: ModelValue | null;
+  readonly values: readonly ModelValue[];
+}
+
+class ModelClient {
+  readonly #known: Knowledge[] = KEYS.map(() => ({ context: new Uint8Array(0), winner: null, values: [] }));
+  readonly world: TimedWorld;
+
+  constructor(readonly cluster: AtomicCluster, readonly calls: AtomicCall[]) {
+    this.world = cluster.world;
+  }
+
+  *run(): Steps<void> {
+    const { world, world: { random, weather }, calls } = this;
+    while (calls.length < MOST_CALLS) {
+      yield* world.sleep(weather.think);
+      if (world.isIdle) continue;
+      const [kind, key] = [random.pick(weather.calls), random.integer(weather.keys)];
+      const hasTtl = kind !== "append" && random.chance(kind === "expire" ? 0.7 : weather.ttls);
+      const { winner, values } = this.#known[key]!;
+      const call: AtomicCall = {
+        kind,
+        key,
+        value: {
+          text: `${calls.length}`,
+          expiresAt: hasTtl ? world.now + 20 + random.integer(60) : Infinity,
+        },
+        ...(kind === "cas" || kind === "update") && { expected: winner, saw: values },
+        beganAt: world.now,
+        endedAt: Infinity,
+        outcome: "unknown",
+      };
+      calls.push(call);
+      const result = yield* this.#make(call);
+      call.outcome = result.ok ? "ok" : result.definite ? "failed" : "unknown";
+      if (result.ok) call.endedAt = world.now;
+      world.count(`calls: ${call.outcome}`);
+    }
+  }
+
+  #make(call: AtomicCall): Steps<StepResult<object>> {
+    const { kind, key, value: { text, expiresAt } } = call;
+    const value = encodeUtf8(text);
+    const expiry = expiresAt < Infinity ? { expiresMs: msOf(expiresAt) } : {};
+    switch (kind) {
+      case "get":
+      case "peek":
+        return this.#read(call);
+      case "set":
+      case "erase":
+      case "put":
+      case "update":
+      case "replace":
+        return this.#write(call, { value: kind === "erase" ? null : value, ...expiry });
+      case "nx":
+      case "swap": {
+        const when = kind === "nx" ? "absent" : "always";
+        return this.#change(call, { kind: "set", value, when, keepsExpiry: false, ...expiry });
+      }
+      case "cas":
+        return this.#change(call, {
+          kind: "compareAndSet",
+          value,
+          context: this.#known[key]!.context,
+          ...expiry,
+        });
+      case "append":
+        return this.#change(call, { kind: "append", value: encodeUtf8(`+${text}`) });
+      case "del":
+        return this.#change(call, { kind: "delete" });
+      case "expire":
+        return this.#change(call, { kind: "expire", only: [], ...expiry });
+    }
+  }
+
+  /** Runs a task at a node, and waits for its result until the tick `until`. */
+  #askNode<T>(node: AtomicNode, until: number, task: () => Steps<StepResult<T>>): Steps<StepResult<T>> {
+    const { world } = this;
+    const { start } = node;
+    return waitFor((resume) => {
+      const serve = function* () {
+        resume(yield* task());
+      };
+      world.after(0, start, () => world.spawn(start, serve()));
+      world.after(until - world.now, FOREVER, () => resume(IN_DOUBT));
+    });
+  }
+
+  /** Sends changes to a lead, which puts them into one batch. */
+  #askLead({ key, beganAt }: AtomicCall, changes: readonly AtomicChange[]): Steps<readonly AtomicOutcome[]> {
+    const { world, cluster } = this;
+    const { lead } = cluster.leadFor(cluster.anyOwner());
+    const deadline = beganAt + TICKS.deadline;
+    const outcomes: AtomicOutcome[] = changes.map(() => IN_DOUBT);
+    let open = changes.length;
+    return waitFor((resume) => {
+      const waiting = changes.map((change, at) => ({
+        change,
+        deadline,
+        done(outcome: AtomicOutcome) {
+          if (outcomes[at] !== IN_DOUBT) throw new ModelViolation("a change is answered twice", change.kind);
+          outcomes[at] = outcome;
+          if (--open === 0) resume(outcomes);
+        },
+      }));
+      world.after(world.random.integer(4), lead.start, () => lead.add(key, waiting));
+      world.after(
+        Math.max(0, deadline - world.now) + world.weather.patience,
+        FOREVER,
+        () => resume(outcomes),
+      );
+    });
+  }
+
+  /** Reads a majority. A linearizable read goes on to a lead if the value is not final, as in `Kv`. */
+  *#read(call: AtomicCall): Steps<StepResult<object>> {
+    const { key, kind } = call;
+    const node = this.cluster.anyOwner();
+    const found = yield* this.#askNode(node, call.beganAt + TICKS.deadline, function* () {
+      const beganMs = node.wallMs();
+      const reading = yield* node.read(key, kind === "get" ? null : "plain");
+      if (!reading.ok) return reading;
+      const object = reading.object ?? NOTHING;
+      const shown = shownValues("siblings", object, () => node.judgedAtMs(beganMs));
+      const context = encodeContext(seenByReader(object, shown, reading.isEqual), KEYS[key]!, CLUSTER_ID);
+      return { ok: true, ...shown, context, needsLead: kind === "get" && !isFinal(reading) } as const;
+    });
+    const read = found.ok && found.needsLead ? (yield* this.#askLead(call, [{ kind: "read" }]))[0]! : found;
+    if (!read.ok) return DECLINED;
+    call.found = winnerOf(read);
+    call.shown = read.values.map(toModel);
+    this.#known[key] = { context: read.context, winner: call.found, values: call.shown };
+    return read;
+  }
+
+  /** Makes a change. A read goes directly before it in the same batch, and tells the checker what the change found. */
+  *#change(call: AtomicCall, change: AtomicChange): Steps<StepResult<object>> {
+    const [read, outcome] = yield* this.#askLead(call, [{ kind: "read" }, change]) as Steps<
+      readonly [AtomicOutcome, AtomicOutcome]
+    >;
+    if (!outcome.ok) return outcome;
+    if (!read.ok) return IN_DOUBT;
+    const { isWritten, context } = outcome;
+    call.found = winnerOf(read);
+    call.shown = read.values.map(toModel);
+    call.isWritten = isWritten;
+    // A value whose time to live has already passed is gone at once.
+    const winner = outcome.sizeBytes === 0 ? null : isWritten ? applyCall(call, call.found) : call.found;
+    const values = call.kind === "cas" && !isWritten ? outcome.values.map(toModel) : winner ? [winner] : [];
+    this.#known[call.key] = { context, winner, values };
+    if (call.kind === "cas") this.world.count(`compare-and-set: ${isWritten ? "written" : "refused"}`);
+    return outcome;
+  }
+
+  /**
+   * Makes a plain write, and re-sends it by the rules of `actors/dynamo/quorum/attempts.ts` if its kind allows that.
+   */
+  *#write(
+    call: AtomicCall,
+    content: { value: Uint8Array | null; expiresMs?: number },
+  ): Steps<StepResult<object>> {
+    const { world, cluster } = this;
+    const { kind, key, beganAt } = call;
+    const deadline = beganAt + TICKS.deadline;
+    const isOnce = kind === "set" || kind === "erase";
+    const seen = kind === "put"
+      ? { vector: [] }
+      : kind === "update" && decodeSeen(this.#known[key]!.context, KEYS[key]!, CLUSTER_ID);
+    const write = {
+      ...content,
+      requestId: cluster.newRequestId(),
+      ...seen && { context: seen.vector, own: seen.own },
+    };
+    const attempts = new Attempts(0, CLIENT_STEP);
+    for (let left = isOnce ? 1 : RESENT.attempts; left > 0; left--) {
+      const until = isOnce ? deadline : world.now + RESENT.lease;
+      const createBy = seen ? deadline : until; // only a write that reads its context needs a lease
+      const [node, attempt] = [cluster.anyOwner(), attempts.begin(createBy)];
+      if (attempt > 0) world.count("re-sent writes");
+      const result = yield* this.#askNode(node, until, () => node.put(key, { ...write, attempt }, createBy));
+      if (result.ok) return result;
+      attempts.end(result.definite);
+    }
+    return attempts.isInDoubt ? IN_DOUBT : DECLINED;
+  }
+}

@@ -1,0 +1,196 @@
+/** The replica store of `atomic_model.ts`. It mirrors `terms.ts` and `version_creator.ts` in `actors/replica_store`. */
+
+import type { CreatedChange } from "../../actors/dynamo/atomic/batch.ts";
+import { type ChangeDraft, createChange } from "../../actors/dynamo/atomic/draft.ts";
+import type { Replicable, Setback, StepResult } from "../../actors/dynamo/atomic/lead.ts";
+import { createTerm, isTermOf, termOf } from "../../actors/dynamo/atomic/term.ts";
+import { decodeObject, encodeObject } from "../../actors/dynamo/object/codec.ts";
+import { Dots, newWriterId } from "../../actors/dynamo/object/dots.ts";
+import { merge } from "../../actors/dynamo/object/merge.ts";
+import {
+  createVersion,
+  type StoredObject,
+  type VersionOutcome,
+  type Write,
+} from "../../actors/dynamo/object/object.ts";
+import { compareDots, type Dot } from "../../actors/dynamo/object/version_vector.ts";
+import type { Term } from "../../actors/dynamo/object/winner.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { FOREVER, type ModelStart, msOf, TICKS, type TimedWorld } from "./atomic_world.ts";
+import { ModelViolation } from "./scheduler.ts";
+
+/** The objects of the partition: those of the keys 0 and 1, and the term. */
+export type ModelRecords = readonly (StoredObject | null)[];
+export const TERM_KEY = 2;
+export const NO_RECORDS: ModelRecords = [null, null, null];
+
+/** The owners of the partition. While it moves, `others` are the future owners, and then the former ones. */
+export interface ModelRing {
+  readonly epoch: number;
+  readonly owners: readonly number[];
+  readonly others: readonly number[];
+  readonly phase: "rest" | "copying" | "settling";
+}
+
+/** A plain write, without the fields that the store adds. */
+export type ModelWrite = Omit<Write, "dot" | "wallMs" | "crc32c">;
+
+export const DECLINED: Setback = { ok: false, code: "unavailable", message: "declined", definite: true };
+
+/** Whether two objects have the same versions. The replicas of the product compare encodings instead. */
+export function isSameObject(a: StoredObject | null, b: StoredObject | null): boolean {
+  if (a === b || a === null || b === null) return a === b;
+  const isSame = (x: readonly Dot[], y: readonly Dot[]) =>
+    x.length === y.length && x.every((dot, at) => compareDots(dot, y[at]!) === 0);
+  return isSame(a.vector, b.vector) && isSame(a.siblings.map(dotOf), b.siblings.map(dotOf));
+}
+
+const dotOf = ({ dot }: { readonly dot: Dot }) => dot;
+
+/** Merges two objects, of which each may be missing. Returns `a` itself if `b` adds nothing. */
+export function mergeAny(a: StoredObject | null, b: StoredObject | null): StoredObject | null {
+  if (a === null || b === null) return a ?? b;
+  const merged = merge(a, b);
+  return isSameObject(merged, a) ? a : isSameObject(merged, b) ? b : merged;
+}
+
+export class ModelStore {
+  start: ModelStart;
+  memory = NO_RECORDS;
+  disk = NO_RECORDS;
+  /** An older state of the disk. */
+  backup = NO_RECORDS;
+  /** Whether the copy may lack acknowledged writes, because the disk was lost or the node is a new owner. */
+  isIncomplete = false;
+  /** The term that `memory` holds. */
+  term: Term = termOf(null);
+  /** The objects of the key 0 after each version that this store has created. */
+  readonly created: StoredObject[] = [];
+  /** How far the node's clocks are from the true time, in ticks. */
+  readonly skew: number;
+  readonly #dots: Dots;
+  #syncedAt = 0;
+
+  constructor(
+    readonly world: TimedWorld,
+    readonly node: { readonly id: number; readonly ring: ModelRing; readonly wakesAt: number },
+  ) {
+    this.start = { isOver: false, process: node };
+    this.skew = world.random.integer(2 * TICKS.skew + 1) - TICKS.skew;
+    this.#dots = new Dots(() => newWriterId(world.random));
+  }
+
+  /** Starts again from `disk`, with a new writer id. Records that were not synced are lost. */
+  restart(disk = this.disk): void {
+    this.start.isOver = true;
+    this.start = { isOver: false, process: this.node };
+    this.memory = this.disk = disk;
+    this.term = termOf(disk[TERM_KEY]!);
+    this.#dots.renew();
+  }
+
+  /** Replaces the disk by an empty or an older one. The node notices that. */
+  loseDisk(): void {
+    this.isIncomplete = true;
+    this.restart(this.world.sealed === 0 && this.world.random.chance(0.5) ? this.backup : NO_RECORDS);
+  }
+
+  /** Whether the store takes a request that was sent under this ring, with an object that was read in this round. */
+  accepts(epoch: number, gcRound = Infinity): boolean {
+    const { id, ring } = this.node;
+    return epoch >= ring.epoch && gcRound >= this.world.sealed &&
+      (ring.owners.includes(id) || ring.others.includes(id));
+  }
+
+  /** Whether the store names its term in an acknowledgement. */
+  remembersTerm(): boolean {
+    const { id, ring } = this.node;
+    return !this.isIncomplete || ring.phase === "copying" && !ring.owners.includes(id);
+  }
+
+  /** Whether the store has created its term since its last start. */
+  ownsTerm(): boolean {
+    return isTermOf(this.term, this.#dots.writerId);
+  }
+
+  hold(key: number, object: StoredObject | null): void {
+    if (object === this.memory[key]) return;
+    this.memory = this.memory.with(key, object);
+    if (key === TERM_KEY) this.term = termOf(object);
+  }
+
+  merge(key: number, object: StoredObject | null): void {
+    this.hold(key, mergeAny(this.memory[key]!, object));
+  }
+
+  /** Merges the whole partition of another store, as a refill does. */
+  copyFrom(records: ModelRecords): void {
+    records.forEach((object, key) => this.merge(key, object));
+  }
+
+  /** Calls `then` when everything that is in memory now is on the disk. */
+  sync(then: () => void): void {
+    const { world, memory, start } = this;
+    this.#syncedAt = Math.max(this.#syncedAt, world.now + world.random.integer(world.weather.syncs));
+    world.after(this.#syncedAt - world.now, FOREVER, () => {
+      if (!start.isOver) this.disk = memory;
+      world.within(start, then);
+    });
+  }
+
+  /** Calls `answer` when an atomic read of `key` may be answered. */
+  whenDurable(key: number, answer: () => void): void {
+    const { disk, memory } = this;
+    if (disk[key] !== memory[key] || disk[TERM_KEY] !== memory[TERM_KEY]) this.sync(answer);
+    else this.world.after(0, this.start, answer);
+  }
+
+  claim(least: Term): StepResult<Replicable & { term: Term }> {
+    if (!this.#mayLead()) return DECLINED;
+    if (!this.ownsTerm() || this.term < least) {
+      const created = createTerm(this.memory[TERM_KEY]!, least, this.#dots.next(), this.#wallMs());
+      this.#store(TERM_KEY, created);
+      this.world.count("new terms");
+    } else this.world.count("terms that are used again");
+    return { ok: true, term: this.term, object: this.memory[TERM_KEY]!, gcRound: this.world.announced };
+  }
+
+  createChange(key: number, draft: ChangeDraft): StepResult<Replicable & CreatedChange> {
+    if (!this.#mayLead()) return DECLINED;
+    const { term } = this;
+    if (term !== draft.term || !this.ownsTerm()) return { ...DECLINED, otherTerm: term };
+    this.world.count(draft.next === "same" ? "rewrites" : "changes");
+    return this.#store(key, createChange(this.memory[key]!, draft, this.#dots.next(), this.#wallMs()));
+  }
+
+  createVersion(key: number, write: ModelWrite): StepResult<Replicable> {
+    const added = {
+      dot: this.#dots.next(),
+      wallMs: this.#wallMs(),
+      crc32c: write.value ? crc32c(write.value) : 0,
+    };
+    return this.#store(key, createVersion(this.memory[key]!, { ...write, ...added }), true);
+  }
+
+  #mayLead(): boolean {
+    return !this.isIncomplete && this.node.ring.owners.includes(this.node.id);
+  }
+
+  #store(key: number, created: VersionOutcome, isPlain = false): StepResult<Replicable & CreatedChange> {
+    if (!created.ok) {
+      if (created.code === "too-many-siblings") return DECLINED;
+      if (created.code === "superseded" && isPlain) return { ...DECLINED, definite: false };
+      throw new ModelViolation("a store refuses its own version", created.message);
+    }
+    this.#dots.issued++;
+    const object = decodeObject(encodeObject(created.object)); // so that a field which the codec loses is missed
+    this.hold(key, object);
+    if (key === 0) this.created.push(object);
+    return { ok: true, object, dot: created.dot, gcRound: this.world.announced };
+  }
+
+  #wallMs(): number {
+    const { now, weather: { resolution } } = this.world;
+    return msOf(Math.floor((now + this.skew) / resolution) * resolution);
+  }
+}

@@ -1,0 +1,159 @@
+/**
+ * The mix of calls and faults in one history of `atomic_model.ts`. Uniformly random faults miss the subtle races. So
+ * each named weather makes one family of races frequent, and draws the rest of its mix at random.
+ */
+
+import type { SimulatedRandom } from "../../actors/simulated/random.ts";
+
+/**
+ * Calls within the atomic promise. `get` is linearizable, and `peek` is a plain read of a majority. `set` and `erase`
+ * are plain writes to majorities that are never re-sent, as Redis's SET. The others are atomic changes.
+ */
+const ATOMIC_CALLS = ["get", "peek", "set", "erase", "nx", "cas", "swap", "append", "del", "expire"] as const;
+/** Writes that may be re-sent. `put` has no context, `update` has the client's last one, and `replace` reads one. */
+export const RESENT_CALLS = ["put", "update", "replace"] as const;
+export type ModelCallKind = typeof ATOMIC_CALLS[number] | typeof RESENT_CALLS[number];
+
+/** `store` and `lead` restart only that actor. `wipe` loses a disk. */
+const FAULTS = ["crash", "store", "lead", "pause", "cut", "wipe", "move"] as const;
+
+/** Times are in ticks. Shares are between 0 and 1. */
+export interface ModelWeather {
+  readonly calls: readonly ModelCallKind[];
+  readonly faults: readonly typeof FAULTS[number][];
+  readonly keys: number;
+  /** The share of all messages between nodes that get lost. */
+  readonly loss: number;
+  /** The share of the writes between nodes that get lost. */
+  readonly lostWrites: number;
+  /** The share of the messages that are slow. */
+  readonly slow: number;
+  /** The share of the changes that go to a random owner, and not to the first one that can be reached. */
+  readonly rivals: number;
+  /** The share of the values that have a time to live. */
+  readonly ttls: number;
+  /** The longest time between two calls of a client. */
+  readonly think: number;
+  /** The longest time between two repairs by a node. */
+  readonly repairs: number;
+  /** The longest time that a sync takes. */
+  readonly syncs: number;
+  /** The longest time between two steps of a move or a refill. Faults are four times as far apart. */
+  readonly calm: number;
+  /** How long a coordinator waits for a majority. */
+  readonly patience: number;
+  /** Whether there are long times without calls and faults, in which tombstones are collected. */
+  readonly idles: boolean;
+  /** The resolution of the wall clocks. Coarse clocks give many versions the same time. */
+  readonly resolution: number;
+  /** The share of the new versions, and of the answers of replicas, after which a fault strikes that node. */
+  readonly atCreate: number;
+  readonly atAnswer: number;
+}
+
+const PLAIN = { idles: false, patience: 20, keys: 1, loss: 0, ttls: 0, syncs: 1, faults: [] };
+const RIVALS = { ...PLAIN, rivals: 1, think: 20 };
+
+// deno-fmt-ignore
+export const WEATHERS = {
+  anything: {},
+  reads: {
+    ...RIVALS, calls: ["append", "nx", "nx", "get", "get", "get"], lostWrites: 0.55, slow: 0, repairs: 60, patience: 8,
+  },
+  rivals: { ...RIVALS, calls: ["append"], lostWrites: 0.3, slow: 0.4, repairs: 600 },
+  wipes: {
+    ...RIVALS, calls: ["append"], faults: ["wipe"], lostWrites: 0.2, slow: 0.3, repairs: 600, atCreate: 0,
+    atAnswer: 0.1, patience: 55,
+  },
+  refills: {
+    ...RIVALS, calls: ["append", "get"], faults: ["wipe", "wipe", "pause"], lostWrites: 0.4, slow: 0, repairs: 600,
+    calm: 5, atCreate: 0.5, atAnswer: 0, patience: 8, think: 5,
+  },
+  fastMoves: {
+    ...RIVALS, calls: ["append", "get"], faults: ["move", "move", "move", "pause"], lostWrites: 0.3, slow: 0,
+    repairs: 600, calm: 5, atCreate: 0.7, atAnswer: 0, patience: 8, think: 5,
+  },
+  slowReads: {
+    ...PLAIN, calls: ["append", "set"], rivals: 0, lostWrites: 0, slow: 0.4, think: 2, patience: 55, repairs: 600,
+  },
+  expirers: {
+    ...RIVALS, calls: ["swap", "get", "get"], ttls: 0.6, lostWrites: 0.6, slow: 0, patience: 8, repairs: 30, think: 80,
+    faults: ["pause"], atCreate: 0.3,
+  },
+  moves: {
+    ...RIVALS, calls: ["append", "get", "get"], faults: ["move"], lostWrites: 0.4, slow: 0.1, repairs: 600, calm: 8,
+    atCreate: 1, atAnswer: 0.3,
+  },
+  sets: { ...PLAIN, calls: ["append", "set", "set", "get", "get", "peek"], lostWrites: 0.4, think: 10, resolution: 16 },
+  ties: {
+    ...PLAIN, calls: ["append", "set", "set", "get"], rivals: 0, lostWrites: 0.3, slow: 0.1, think: 3, patience: 8,
+    repairs: 600, resolution: 64,
+  },
+  leases: {
+    ...PLAIN, calls: ["expire", "expire", "nx", "get", "get"], ttls: 1, rivals: 0, lostWrites: 0, slow: 0.4, think: 5,
+    repairs: 20, patience: 55,
+  },
+  expiry: {
+    ...PLAIN, calls: ["append", "swap", "set", "expire", "expire", "get", "get", "get"], faults: ["pause"], ttls: 0.7,
+    repairs: 20, think: 10, patience: 55,
+  },
+  collection: {
+    ...PLAIN, calls: ["append", "append", "erase", "del", "get"], lostWrites: 0, repairs: 600, think: 60, idles: true,
+  },
+  oldDeletes: {
+    ...RIVALS, calls: ["append", "append", "erase", "get", "get"], lostWrites: 0.6, slow: 0, repairs: 6_000, think: 40,
+    patience: 8, idles: true,
+  },
+  racingSets: {
+    ...PLAIN, calls: ["cas", "set", "set", "peek", "peek", "get", "get"], rivals: 0, lostWrites: 0.6, slow: 0.1,
+    think: 3, patience: 8, repairs: 20,
+  },
+  oneLead: {
+    ...PLAIN, calls: ["append", "get", "get"], rivals: 0, lostWrites: 0.75, slow: 0.3, repairs: 60, think: 5,
+    patience: 8,
+  },
+  crashes: {
+    ...PLAIN, calls: ["append", "set", "get", "get", "get"], faults: ["crash"], syncs: 25, patience: 55, think: 5,
+    atCreate: 0, atAnswer: 0.15,
+  },
+  restarts: {
+    ...PLAIN, calls: ["append", "append", "nx", "get"], faults: ["store", "store", "lead"], rivals: 0.1, syncs: 10,
+    lostWrites: 0.4, think: 10, repairs: 60, atCreate: 0.4,
+  },
+  contexts: {
+    ...RIVALS, calls: ["append", "append", "cas", "cas", "peek", "peek", "get"], lostWrites: 0.55, slow: 0, think: 5,
+    patience: 8, repairs: 600,
+  },
+  siblings: { calls: ["append", "append", "cas", "put", "update", "update", "get", "peek", "peek"], ttls: 0, keys: 1 },
+  markers: {
+    ...RIVALS, calls: ["append", "append", "cas", "put", "update", "replace", "get", "peek", "peek"], lostWrites: 0.4,
+    think: 10,
+  },
+  everything: { calls: [...ATOMIC_CALLS, ...RESENT_CALLS, "append", "peek", "peek"] },
+} satisfies Record<string, Partial<ModelWeather>>;
+
+export type WeatherName = keyof typeof WEATHERS;
+
+export function drawWeather(name: WeatherName, random: SimulatedRandom): ModelWeather {
+  const some = <T>(all: readonly T[]) => all.filter(() => random.chance(0.6));
+  return {
+    calls: ["append", ...some([...ATOMIC_CALLS, "get", "set"] as const)],
+    faults: some([...FAULTS, "cut"] as const),
+    keys: random.pick([1, 1, 2]),
+    loss: random.pick([0, 0, 0.1]),
+    lostWrites: random.pick([0, 0.3, 0.5]),
+    slow: random.pick([0, 0.1, 0.4]),
+    rivals: random.pick([0, 0.3, 1]),
+    ttls: random.pick([0, 0, 0.5]),
+    think: random.pick([5, 20, 60]),
+    repairs: random.pick([20, 60, 600]),
+    syncs: random.pick([1, 3, 10]),
+    calm: random.pick([20, 100]),
+    patience: random.pick([20, 20, 55]),
+    idles: random.chance(0.3),
+    resolution: random.pick([1, 1, 16]),
+    atCreate: random.pick([0.03, 0.1, 0.3]),
+    atAnswer: random.pick([0, 0.01]),
+    ...WEATHERS[name],
+  };
+}
