@@ -12,7 +12,7 @@ import type { Ending, NodeView, ReplicaState, TreeState } from "./checkers/check
 import { contentOf } from "./checkers/ending_checkers.ts";
 import { untilExpired } from "./checkers/expired.ts";
 import type { History } from "./checkers/history.ts";
-import { typeOf } from "./plans/key_types.ts";
+import { isLinearizable, typeOf } from "./plans/key_types.ts";
 import type { Plan } from "./plans/plan.ts";
 import { stringsOf } from "./redis_strings.ts";
 import { Caller, keysOf } from "./workload.ts";
@@ -56,7 +56,8 @@ export async function endingOf(
     const strings = stringsOf(plan, cluster, () => [client.address], index);
     const caller = new Caller(`final${index}`, client, history, plan.quorum, strings);
     for (const key of [...keysOf(plan), "last"]) {
-      await caller.get(key, { timeoutMs: FINAL_TIMEOUT_MS, quorum: n, isFinal: true });
+      if (isLinearizable(key)) await caller.atomic!.call(index % 2 ? "get" : "GET", key, { isFinal: true });
+      else await caller.get(key, { timeoutMs: FINAL_TIMEOUT_MS, quorum: n, isFinal: true });
     }
     if (plan.types) await caller.range({ timeoutMs: FINAL_TIMEOUT_MS, isFinal: true });
     strings?.close();

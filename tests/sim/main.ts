@@ -250,7 +250,7 @@ async function many(flags: Flagged, terminal: Terminal): Promise<number> {
   const summary = summarize(totals, plan, elapsedMs());
   await explain(failures, pool, flags, terminal);
   terminal.out(`seeds ${from} to ${from + totals.histories - 1}\n${summary}`);
-  const isEasy = totals.missing(plan).length > 0 || totals.areRetriesLate;
+  const isEasy = totals.missing(plan).length > 0 || totals.areRetriesLate || totals.isUndecided;
   return failures.length > 0 || isEasy || isStopped ? 1 : 0;
 }
 

@@ -7,8 +7,10 @@ import { createVersion } from "../../actors/dynamo/object/object.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import { planOf } from "./plans/plan.ts";
+import { RACE_BUGS } from "./planted/atomic.ts";
 import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
 import { PLANTED, row } from "./planted/planted.ts";
+import { playRace } from "./planted/race.ts";
 import { simulate } from "./scenario.ts";
 import { substituteCreate } from "./planted/versions.ts";
 
@@ -20,6 +22,14 @@ for (const bug of PLANTED) {
     assert(conviction !== null, `${SEEDS} seeds did not catch it: ${bug.breaks}`);
     const plan = () => JSON.stringify(planFor(bug, conviction.seed));
     assertEquals(await twins.of(bug, conviction), [], `a real bug, with nothing planted: ${plan()}`);
+  });
+}
+
+for (const { name, race, plant } of RACE_BUGS) {
+  testWithSubstitutes(`planted bug is caught in a race: ${name}`, async () => {
+    assertEquals(await playRace(race).finally(removeSubstitutes), [], "a real bug, with nothing planted");
+    plant();
+    assertEquals((await playRace(race)).map(({ checker }) => checker), ["atomic calls are not linearizable"]);
   });
 }
 

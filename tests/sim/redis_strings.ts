@@ -33,13 +33,13 @@ export class RedisStrings {
 
   /** Read a string. Redis clients get no context. */
   async get(key: string): Promise<{ readonly context: Uint8Array; texts(): string[] }> {
-    const answer = await this.#ask(`GET ${key}`);
+    const answer = await this.ask(`GET ${key}`);
     return { context: new Uint8Array(0), texts: () => answer === null ? [] : [`${answer}`] };
   }
 
   /** Write a string, whatever value it has. */
   async set(key: string, value: string, { ttlMs }: { readonly ttlMs?: number } = {}): Promise<void> {
-    await this.#ask(`SET ${key} ${value}${ttlMs === undefined ? "" : ` PX ${ttlMs}`}`);
+    await this.ask(`SET ${key} ${value}${ttlMs === undefined ? "" : ` PX ${ttlMs}`}`);
   }
 
   /** The same as {@link RedisStrings.set}. */
@@ -49,12 +49,12 @@ export class RedisStrings {
 
   /** Delete a string. Rejects if there is none. */
   async delete(key: string): Promise<void> {
-    if (await this.#ask(`DEL ${key}`) === 0) throw failure("there is no value", true);
+    if (await this.ask(`DEL ${key}`) === 0) throw failure("there is no value", true);
   }
 
   /** Let a string expire after `ttlMs`, or never. Rejects if that changes nothing. */
   async expire(key: string, ttlMs?: number): Promise<void> {
-    const answer = await this.#ask(ttlMs === undefined ? `PERSIST ${key}` : `PEXPIRE ${key} ${ttlMs}`);
+    const answer = await this.ask(ttlMs === undefined ? `PERSIST ${key}` : `PEXPIRE ${key} ${ttlMs}`);
     if (answer === 0) throw failure("there is no value that this could change", true);
   }
 
@@ -64,7 +64,8 @@ export class RedisStrings {
     this.#client = null;
   }
 
-  async #ask(command: string): Promise<Answer> {
+  /** Send a command and return its reply. Rejects with a `DenamoError` if the reply is an error or is missing. */
+  async ask(command: string): Promise<Answer> {
     let isSent = false;
     const asked = async () => {
       this.#client ??= await this.#connect();

@@ -20,6 +20,7 @@ import { clockErrorOf } from "./checkers/expired.ts";
 import { CONNECT_MS, endingOf, indexOf, SETTLE_MS } from "./ending.ts";
 import { type Figure, figuresOf, joinsOf } from "./report/figures.ts";
 import { History, type Operation } from "./checkers/history.ts";
+import { countUndecided } from "./checkers/linearizable.ts";
 import { withOneDown } from "./checkers/one_down.ts";
 import { Resent } from "./checkers/resent.ts";
 import { PARTITIONS, type Plan } from "./plans/plan.ts";
@@ -60,6 +61,8 @@ export interface Report {
   readonly figures: Readonly<Record<Figure, number>>;
   /** How many values a retry created again after they had been replaced: see `lateRetries` in `checkers.ts`. */
   readonly lateRetries: number;
+  /** For how many keys the search for a linearization gave up. */
+  readonly undecided: number;
   /** A hash of all events. Equal histories have the same hash. */
   readonly traceHash: number;
   /** The last events, for people. */
@@ -143,6 +146,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     troubles: cluster.troubles,
     violations,
     lateRetries: lateRetries(evidence),
+    undecided: countUndecided(evidence),
     injected: Object.fromEntries([...world.injected].sort(([a], [b]) => a < b ? -1 : 1)),
     figures: figuresOf(operations, cluster, ending, endsMs),
     traceHash: world.traceHash,

@@ -7,6 +7,7 @@ import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { DeleteOptions, GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";
+import { AtomicCaller } from "./atomic_caller.ts";
 import type { History, Operation } from "./checkers/history.ts";
 import { amountOf, PARENT, typeOf } from "./plans/key_types.ts";
 import type { Plan, PlannedCall } from "./plans/plan.ts";
@@ -45,6 +46,8 @@ export class Caller {
   readonly #history: History;
   readonly #defaults: { readonly r: number; readonly w: number };
   readonly #strings: RedisStrings | null;
+  /** The atomic calls of this client; null if the plan has none. */
+  readonly atomic: AtomicCaller | null;
   /** The last read of each key, and the context that it returned. */
   readonly #read = new Map<string, { readonly id: number; readonly context: Uint8Array }>();
 
@@ -64,6 +67,7 @@ export class Caller {
     this.#history = history;
     this.#defaults = defaults;
     this.#strings = strings;
+    this.atomic = strings && new AtomicCaller(name, client, strings, history);
   }
 
   #storeOf(key: string): Store {
@@ -276,6 +280,7 @@ export async function work(
     const type = typeOf(key);
     const asked = { ...call, timeoutMs };
     if (kind === "get") await caller.get(key, asked);
+    else if (kind === "atomic") await caller.atomic!.call(call.verb!, key, call);
     else if (kind === "range") await caller.range(asked);
     else if (kind === "expire") await caller.expire(key, asked);
     else if (kind === "add") await caller.add(key, caller.nextAmount(), asked);

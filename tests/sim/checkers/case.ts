@@ -1,7 +1,7 @@
 /** Prepares the evidence once for all checkers. */
 
 import type { Operation } from "./history.ts";
-import { amountsIn, typeOf } from "../plans/key_types.ts";
+import { amountsIn, originsOf, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
 import { KeyHistory } from "./key_history.ts";
 
@@ -30,14 +30,17 @@ export function caseOf(evidence: Evidence, strict = false): Case {
 }
 
 /**
- * The operations of each key. A read of a counter shows the writes that the number consists of. A listing becomes one
- * read of each item.
+ * The operations of each key. A read of a counter shows the writes that the number consists of. A read of a shared
+ * key shows the writes that appends have joined. A listing becomes one read of each item.
  */
 function byKey(operations: readonly Operation[]): Map<string, Operation[]> {
   const keys = Map.groupBy(operations.filter(({ kind }) => kind !== "range"), ({ key }) => key);
   for (const [key, some] of keys) {
     if (typeOf(key) === "counter") {
       keys.set(key, some.map((one) => ({ ...one, values: one.values.flatMap(amountsIn) })));
+    } else if (typeOf(key) === "shared") {
+      const partsOf = ({ values }: Operation) => [...new Set(values.flatMap((text) => originsOf(key, text)))];
+      keys.set(key, some.map((one) => ({ ...one, values: partsOf(one) })));
     }
   }
   for (const range of operations.filter(({ kind, outcome }) => kind === "range" && outcome === "ok")) {

@@ -12,6 +12,7 @@
  * 5. After the last fault, all nodes agree on the ring. Each partition has N owners if there are N members.
  * 6. No damaged value is ever returned. Damage is found, reported and repaired from other replicas.
  * 7. No request lasts longer than its deadline. No queue, file or list of versions grows without limit.
+ * 8. The atomic calls of a key are linearizable. Beside plain writes, they destroy no value that they have not seen.
  *
  * No checker may raise a false alarm. It reports a violation only if no correct cluster could have given the
  * clients these answers. `key_history.ts` computes what follows from a history. Each checker names its assumptions.
@@ -42,6 +43,7 @@ import {
   treesAgree,
 } from "./ending_checkers.ts";
 import type { Evidence, Violation } from "./evidence.ts";
+import { atomicCallsAreLinearizable } from "./linearizable.ts";
 
 export type { Ending, Evidence, NodeView, ReplicaState, TreeState, Violation } from "./evidence.ts";
 
@@ -54,7 +56,8 @@ export const CHECKERS: readonly {
   /** Returns the violations; an empty list if everything is correct. */
   readonly check: (evidence: Case) => Violation[];
 }[] = [
-  { invariants: [1], check: acknowledgedWritesAreKept },
+  { invariants: [1, 8], check: acknowledgedWritesAreKept },
+  { invariants: [8], check: atomicCallsAreLinearizable },
   { invariants: [1, 2, 3], check: siblingsAreConcurrent },
   { invariants: [2, 6], check: valuesAreReal },
   { invariants: [3], check: expiredValuesGo },

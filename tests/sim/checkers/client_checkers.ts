@@ -185,7 +185,7 @@ export function everythingIsReadable({ operations }: Case): Violation[] {
  * notice a store that refuses all writes, because it loses none.
  */
 export function everythingIsWritable({ operations }: Case): Violation[] {
-  return operations.filter(({ isFinal, kind, outcome }) => isFinal && kind !== "get" && outcome !== "ok")
+  return operations.filter(({ isFinal, kind, outcome }) => isFinal && kind === "put" && outcome !== "ok")
     .map((write) => ({ checker: "not writable after healing", key: write.key, detail: describe(write) }));
 }
 
@@ -218,14 +218,14 @@ const NO_QUORUM = /^(unavailable|quorum-unmet|timeout|connect|lost)/;
  * more replicas than are left, the call succeeds, whichever node is asked first.
  *
  * Assumes that clients know the address of a healthy node, that fewer than half of the nodes have faults, and that
- * a call has at least {@link PATIENCE_MS}. Calls with less time are not judged. Neither are increments and calls for
+ * a call has at least {@link PATIENCE_MS}. Calls with less time are not judged. Neither are atomic calls and calls for
  * strings, because they are not sent to a second node.
  */
 export function quorumsAreFound({ operations, replicas, troubled }: Case): Violation[] {
   if (troubled === undefined) return [];
   return operations
-    .filter(({ key, adds, outcome, quorum, timeoutMs, error }) =>
-      outcome !== "ok" && !adds && typeOf(key) !== "string" && quorum <= replicas - troubled &&
+    .filter(({ key, adds, verb, outcome, quorum, timeoutMs, error }) =>
+      outcome !== "ok" && !adds && !verb && typeOf(key) !== "string" && quorum <= replicas - troubled &&
       timeoutMs >= PATIENCE_MS &&
       NO_QUORUM.test(error ?? "")
     )

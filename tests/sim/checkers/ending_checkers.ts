@@ -5,6 +5,7 @@
  */
 
 import { describe } from "./history.ts";
+import { isLinearizable } from "../plans/key_types.ts";
 import type { Case } from "./case.ts";
 import type { NodeView, ReplicaState, Violation } from "./evidence.ts";
 
@@ -93,7 +94,10 @@ export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
       if (shown !== undefined && !isMerged && !isHeld(shown, held, hidden)) {
         wrong.push("a replica holds other than what is read");
       }
-      if (siblings.length - held.length > deletes) wrong.push("more tombstones than deletes");
+      // A lead may write a tombstone again, and the atomic calls of a linearizable key are not among `writes`.
+      if (siblings.length - held.length > deletes && type !== "shared" && !isLinearizable(key)) {
+        wrong.push("more tombstones than deletes");
+      }
       const counters = version.map(counted);
       const isKnown = ([actor, counter]: Counted) => counters.some(([a, c]) => a === actor && c >= counter);
       if (!siblings.every(({ dot }) => isKnown(counted(dot)))) wrong.push("a clock lacks a sibling");

@@ -14,6 +14,18 @@ export type CallOutcome =
   /** The call has not ended. */
   | "open";
 
+/** The atomic calls: commands of the Redis port in capitals (SETNX is `SET … NX`), and calls of the native client. */
+export const ATOMIC_VERBS = [
+  ...["GET", "SET", "DEL", "SETNX", "GETSET", "APPEND", "INCR", "PEXPIRE", "PERSIST"] as const,
+  ...["get", "compareAndSet", "increment"] as const,
+] as const;
+
+/** One of {@link ATOMIC_VERBS}. */
+export type AtomicVerb = (typeof ATOMIC_VERBS)[number];
+
+/** The reply of a compare-and-set that has written. Otherwise it replies with the value that it has found. */
+export const WRITTEN = "written";
+
 /** One call of one client. Times are true simulated milliseconds. */
 export interface Operation {
   /** The index of the call in the history. */
@@ -22,14 +34,18 @@ export interface Operation {
   readonly client: string;
   /**
    * The kind of call. `range` lists the items of a key, and `expire` changes when a value expires. Both are neither
-   * reads nor writes of a single key.
+   * reads nor writes of a single key. `atomic` is any call for a key that must be linearizable; `values` is its reply.
    */
-  readonly kind: "get" | "put" | "del" | "range" | "expire";
+  readonly kind: "get" | "put" | "del" | "range" | "expire" | "atomic";
+  /** Which atomic call this is. On a `shared` key, its `kind` is that of the plain call with the same effect. */
+  readonly verb?: AtomicVerb;
+  /** For a compare-and-set: the values with which it may write. Null stands for an absent key. */
+  readonly expected?: readonly (string | null)[];
   /** The key. */
   readonly key: string;
   /** The value that was put; null for other calls. All puts of a history have different values. */
   readonly value: string | null;
-  /** Whether the value was added to a counter. */
+  /** Whether the value was added to a counter, or appended. */
   readonly adds?: boolean;
   /** The id of the read whose context was sent along; null if there was none. */
   readonly context: number | null;
@@ -73,7 +89,17 @@ export type Call =
   & Partial<
     Pick<
       Operation,
-      "value" | "adds" | "context" | "asked" | "sloppy" | "ttlMs" | "hasBadContext" | "isFinal" | "startMs"
+      | "value"
+      | "adds"
+      | "context"
+      | "asked"
+      | "sloppy"
+      | "ttlMs"
+      | "hasBadContext"
+      | "isFinal"
+      | "startMs"
+      | "verb"
+      | "expected"
     >
   >;
 
@@ -127,9 +153,9 @@ export class History {
 
 /** Describe an operation on one line, for people. */
 export function describe(operation: Operation): string {
-  const { id, client, kind, key, value, adds, startMs, endMs, outcome, values, error } = operation;
-  const what = kind === "put" ? `put ${key} ${adds ? "+=" : "="} ${brief(value ?? "")}` : `${kind} ${key}`;
-  const isRead = kind === "get" || kind === "range";
+  const { id, client, kind, verb, key, value, adds, startMs, endMs, outcome, values, error } = operation;
+  const what = `${verb ?? kind} ${key}${value === null ? "" : ` ${adds ? "+=" : "="} ${brief(value)}`}`;
+  const isRead = kind === "get" || kind === "range" || kind === "atomic";
   const result = isRead && outcome === "ok" ? `[${values.map(brief).join(", ")}]` : error ?? outcome;
   return `#${id} ${startMs.toFixed(1)}..${endMs.toFixed(1)} ${client}: ${what}${
     termsOf(operation)
@@ -149,7 +175,10 @@ function termsOf({ context, asked, sloppy, ttlMs, hasBadContext }: Operation): s
 
 const BRIEF_LENGTH = 24;
 
-/** Shorten a large value. Large values differ in their first characters. */
+/** Shorten a large value. Large values differ in their first characters, and appended values in their last. */
 function brief(value: string): string {
+  if (value.length > BRIEF_LENGTH && value.includes("+v")) {
+    return `…${value.slice(-BRIEF_LENGTH)} (${value.length})`;
+  }
   return value.length <= BRIEF_LENGTH ? value : `${value.slice(0, 8)}… (${value.length} characters)`;
 }

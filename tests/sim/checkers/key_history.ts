@@ -14,6 +14,10 @@
  *
  * If a read shows a value that was replaced according to `atLeast`, an old value has come back. If a read does not
  * show a write, and even `atMost` cannot explain why, the write is lost.
+ *
+ * On a `shared` key, atomic changes meet plain writes. A plain write may supersede a change, so no read must know a
+ * change. But a change must not destroy a plain value that its caller never saw: an append keeps the value as a part of
+ * its own, and a compare-and-set replaces only what its context covers.
  */
 
 import type { Operation } from "./history.ts";
@@ -126,7 +130,7 @@ export class KeyHistory {
       if (restores && read.quorum < 2 && !read.isFinal) return NONE;
       return this.#where((write) => {
         const { outcome, endMs, quorum } = write;
-        if (outcome !== "ok" || endMs >= read.startMs) return false;
+        if (outcome !== "ok" || endMs >= read.startMs || write.verb !== undefined) return false;
         if (this.#isSloppy(write) && !read.isFinal) return false;
         const w = Math.min(quorum, n);
         return w + read.quorum > n && !(losses && w < 2);
@@ -206,6 +210,7 @@ export class KeyHistory {
 
   /** The writes that were replaced by writes that a read shows or must have known. */
   stale(read: Operation): Writes {
+    if (this.type === "shared") return NONE; // a change gives a value a new version, which older contexts do not cover
     return memoized(
       this.#stale,
       read,
@@ -230,7 +235,10 @@ export class KeyHistory {
         write.outcome !== "failed" && !write.hasBadContext && write.startMs < read.endMs
       );
       const gone = possible &
-        this.#where((write) => write.kind === "del" || this.expires(write, read.startMs)[0] <= read.endMs);
+        this.#where((write) =>
+          write.kind === "del" || write.verb === "compareAndSet" ||
+          this.expires(write, read.startMs)[0] <= read.endMs
+        );
       const there = this.shown(read) | gone | possible & this.#outshone(read, gone);
       return there | this.#replaced(there, this.atMost);
     });

@@ -12,6 +12,9 @@ import { type Report, simulate, type SimulateOptions } from "../scenario.ts";
 /** The name under which late retries are counted. They are allowed: see `lateRetries` in `checkers.ts`. */
 export const LATE_RETRIES = "late retries";
 
+/** The name under which keys are counted for which the search for a linearization gave up. */
+export const UNDECIDED = "undecided keys";
+
 /** The name under which histories of a kind are counted. */
 export function countOfKind(kind: KindName): string {
   return `${kind} histories`;
@@ -59,6 +62,7 @@ export function verdictOf(report: Report): HistoryVerdict {
     ...injected,
     ...figures,
     [LATE_RETRIES]: lateRetries,
+    [UNDECIDED]: report.undecided,
     [countOfKind(plan.kind ?? "mixed")]: 1,
   };
   return { seed: plan.seed, violations, explained, counts, traceHash, events, simulatedMs };

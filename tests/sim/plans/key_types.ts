@@ -1,6 +1,7 @@
 /**
- * Keys whose values merge themselves: counters, items under a key, and strings of the Redis port. The name of such a
- * key begins with its type.
+ * Keys that get other calls than `put`, `get` and `delete`. The name of such a key begins with its type: a counter, an
+ * item under a key, or a string of the Redis port. A `register` and a `number` get only atomic calls, and must be
+ * linearizable. A `shared` key gets atomic changes and plain writes.
  *
  * A reader of a counter gets only a number. To know which writes the number consists of, each write of a counter adds
  * or sets another power of ten. So each digit of the number tells how often one write counts: 1011 contains the first,
@@ -8,7 +9,7 @@
  */
 
 /** All types of such keys. */
-export const KEY_TYPES = ["counter", "item", "string"] as const;
+export const KEY_TYPES = ["counter", "item", "string", "register", "number", "shared"] as const;
 
 /** One of {@link KEY_TYPES}. */
 export type KeyType = (typeof KEY_TYPES)[number];
@@ -19,6 +20,25 @@ export const PARENT = "items";
 /** The type of a key with this name. Undefined for a key that clients only put, get and delete. */
 export function typeOf(name: string): KeyType | undefined {
   return KEY_TYPES.find((type) => name.startsWith(type));
+}
+
+/** Whether a key gets only atomic calls. */
+export function isLinearizable(name: string): boolean {
+  return typeOf(name) === "register" || typeOf(name) === "number";
+}
+
+/** The values that calls write to a `number` are this far apart. Increments never get from one to the next. */
+const APART = 1_000_000;
+
+/** The value that the atomic call with this id writes or appends. All such texts have the same size. */
+export function uniqueValue(key: string, id: number): string {
+  return typeOf(key) === "number" ? `${(id + 1) * APART}` : `+v${`${id}`.padStart(5, "0")}`;
+}
+
+/** The written values from which appends or increments have made a text. */
+export function originsOf(key: string, text: string): string[] {
+  if (text === "") return [];
+  return typeOf(key) === "number" ? [`${Number(text) - Number(text) % APART}`] : text.split(/(?=\+)/);
 }
 
 /** The number that write `n` adds to a counter, or sets it to. */

@@ -7,6 +7,7 @@
 
 import type { FaultKind } from "../../../actors/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { withAtomicCalls } from "./atomic_calls.ts";
 import { withCallOptions } from "./call_options.ts";
 import { withOperators } from "./operators.ts";
 import type { Plan } from "./plan.ts";
@@ -26,6 +27,7 @@ export const KIND_NAMES = [
   "types",
   "losers",
   "sessions",
+  "atomic",
 ] as const;
 
 /** One of {@link KIND_NAMES}. */
@@ -66,9 +68,12 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
   types: { what: "counters, items under a key, and strings that expire", adjust: withTypes },
   losers: { what: "two members lose their stores while others join and leave", adjust: withTwoLosers },
   sessions: { what: "times to live are extended while an owner is away", faults: [], adjust: withSessions },
+  atomic: { what: "atomic calls race at several nodes, and must be linearizable", adjust: withAtomicCalls },
 };
 
-/** If no kind is asked for, one of this many histories has values that merge themselves. */
+/** If no kind is asked for, one of this many histories has atomic calls. */
+const ATOMIC_EVERY = 6;
+/** One of this many of the others has counters, items and strings. */
 const TYPES_EVERY = 6;
 /** One of this many of the others has two members that lose their stores. */
 const LOSERS_EVERY = 20;
@@ -79,6 +84,7 @@ const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "oper
 
 /** Draw the kind of a history for which none was asked. */
 export function drawKind(random: SimulatedRandom): KindName {
+  if (random.fork("atomic").integer(ATOMIC_EVERY) === 0) return "atomic";
   if (random.fork("types").integer(TYPES_EVERY) === 0) return "types";
   if (random.fork("losers").integer(LOSERS_EVERY) === 0) return "losers";
   if (random.fork("sessions").integer(SESSIONS_EVERY) === 0) return "sessions";

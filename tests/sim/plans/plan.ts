@@ -7,6 +7,7 @@
 import { type Fault, type FaultKind, FAULTS, losersOf } from "../../../actors/simulated/faults.ts";
 import { SimulatedRandom } from "../../../actors/simulated/random.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engine/engines.ts";
+import type { AtomicVerb } from "../checkers/history.ts";
 import { drawWorkload, FOR_MS, FOUNDING_MS, withGraves } from "./draw_calls.ts";
 import { drawTroubles, FEWEST_TO_LOSE } from "./draw_faults.ts";
 import type { KeyType } from "./key_types.ts";
@@ -23,7 +24,11 @@ export interface PlannedCall {
    * The kind of call. `add` increments a counter, `range` lists the items of a key, and `expire` changes when a string
    * or a counter expires.
    */
-  readonly kind: "get" | "put" | "del" | "add" | "range" | "expire";
+  readonly kind: "get" | "put" | "del" | "add" | "range" | "expire" | "atomic";
+  /** Which call of the kind `atomic` this is. */
+  readonly verb?: AtomicVerb;
+  /** Whether a compare-and-set deletes the key. */
+  readonly deletes?: boolean;
   /** The number of the key. */
   readonly key: number;
   /** Whether the call uses the context of this client's last read of the key. */

@@ -17,6 +17,7 @@ import {
 import { type Fault, faultSchema } from "../../../actors/simulated/faults.ts";
 import { ENGINES } from "../../../storage/engine/engines.ts";
 import { counted } from "../../../cli/common/paint.ts";
+import { ATOMIC_VERBS } from "../checkers/history.ts";
 import { KEY_TYPES } from "./key_types.ts";
 import { KIND_NAMES } from "./kinds.ts";
 import { callsOf, type Plan } from "./plan.ts";
@@ -53,7 +54,9 @@ const plan = exact({
     list(
       exact({
         atMs: ms,
-        kind: oneOf("get", "put", "del", "add", "range", "expire"),
+        kind: oneOf("get", "put", "del", "add", "range", "expire", "atomic"),
+        verb: optional(oneOf(...ATOMIC_VERBS)),
+        deletes: optional(flag),
         key: integer(0, 999),
         informed: flag,
         quorum: integer(0, 16),
@@ -106,6 +109,9 @@ export function readPlan(text: string): Plan {
     faultsOf(read.nodes)(read.faults, "faults");
     for (const calls of read.clients) {
       const key = calls.findIndex((call) => call.key >= read.keys);
+      if (calls.some(({ kind, verb }) => kind === "atomic" && (!verb || !read.types))) {
+        throw new Error("an atomic call needs a verb, and a plan with types");
+      }
       if (key >= 0) throw new Error(`key ${calls[key]!.key} of ${read.keys} keys`);
     }
     return { ...read, clients: read.clients.map(byTime), faults: byTime(read.faults) };

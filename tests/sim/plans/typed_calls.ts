@@ -1,10 +1,11 @@
-/** Plans calls for keys whose values merge themselves (`key_types.ts`). */
+/** Plans calls for counters, items under a key, and strings (`key_types.ts`). */
 
 import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
 import { ttlOf, withOneWrongClock } from "./call_options.ts";
-import { KEY_TYPES, type KeyType } from "./key_types.ts";
+import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
+const TYPES: readonly KeyType[] = ["counter", "item", "string"];
 /** The most writes of all counters together. A counter cannot hold 10^308. */
 const MOST_AMOUNTS = 300;
 /** The share of a counter's writes that are increments, and of an item's reads that list all items. */
@@ -22,8 +23,8 @@ const TIMEOUT_MS = 5_000;
 
 /** Give each key of a plan a type, and change its calls to calls for this type. */
 export function withTypes(plan: Plan, random: SimulatedRandom): Plan {
-  const turn = random.integer(KEY_TYPES.length);
-  const types = Array.from({ length: plan.keys }, (_, key) => KEY_TYPES[(key + turn) % KEY_TYPES.length]!);
+  const turn = random.integer(TYPES.length);
+  const types = Array.from({ length: plan.keys }, (_, key) => TYPES[(key + turn) % TYPES.length]!);
   let amounts = 0;
   const clients = plan.clients.map((calls, index) => {
     const own = random.fork(`client${index}`);

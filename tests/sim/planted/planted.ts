@@ -4,6 +4,7 @@
  * @module
  */
 
+import { ATOMIC_BUGS } from "./atomic.ts";
 import type { Bug, Detection } from "./bug.ts";
 import { CLIENT_BUGS } from "./clients.ts";
 import { COLLECTION_BUGS } from "./collection.ts";
@@ -26,6 +27,7 @@ export const PLANTED: readonly Bug[] = [
   ...HINT_BUGS,
   ...COLLECTION_BUGS,
   ...TYPE_BUGS,
+  ...ATOMIC_BUGS,
 ];
 
 const NAME_WIDTH = Math.max(...PLANTED.map(({ name }) => name.length));

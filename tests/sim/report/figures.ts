@@ -13,6 +13,8 @@ export const HINT_FIGURES = ["hints taken", "hints delivered", "hints refused", 
 /** The events that are counted in every history, besides faults. Over many histories, each must occur. */
 export const FIGURES = [
   "operations",
+  "atomic calls",
+  "atomic in doubt",
   "failovers",
   "siblings",
   "quorum failures",
@@ -40,6 +42,8 @@ export function figuresOf(
   const sum = (of: (view: NodeView) => number) => nodes.reduce((total, view) => total + of(view), 0);
   return {
     operations: operations.filter(({ outcome }) => outcome === "ok").length,
+    "atomic calls": operations.filter(({ verb, outcome }) => verb && outcome === "ok").length,
+    "atomic in doubt": operations.filter(({ verb, outcome }) => verb && outcome === "unknown").length,
     failovers: sum(({ status }) => status.coordinator.failovers),
     siblings: operations.filter(({ values }) => values.length > 1).length,
     "quorum failures": sum(({ status: { coordinator: { failures } } }) =>

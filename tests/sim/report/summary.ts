@@ -8,7 +8,7 @@ import { FAULT_KINDS, type FaultKind } from "../../../actors/simulated/faults.ts
 import { type Figure, FIGURES, HINT_FIGURES } from "./figures.ts";
 import { KIND_NAMES } from "../plans/kinds.ts";
 import type { PlanOptions } from "../plans/plan.ts";
-import { countOfKind, type HistoryVerdict, LATE_RETRIES } from "../checkers/verdict.ts";
+import { countOfKind, type HistoryVerdict, LATE_RETRIES, UNDECIDED } from "../checkers/verdict.ts";
 
 /**
  * With at least this many histories, it is no accident if something never happened. Even the rarest events occur in
@@ -24,6 +24,9 @@ const UNSYNCED = ["unsynced-lost", "unsynced-torn", "unsynced-reordered"] as con
  * Without a bug, it shows in about one of five, because faults often come in the middle of a write.
  */
 const LATE_RETRY_EVERY = 3;
+
+/** The search for a linearization may give up once in this many histories with atomic calls. */
+const UNDECIDED_EVERY = 25;
 
 /**
  * With no more nodes than this, every node may be a replica of every key. Then no node can be a stand-in, and no
@@ -77,6 +80,11 @@ export class Totals {
     return this.histories >= ENOUGH && this.withLateRetries * LATE_RETRY_EVERY > this.histories;
   }
 
+  /** Whether the search for a linearization gave up so often that it could miss a bug. One key is always allowed. */
+  get isUndecided(): boolean {
+    return (this.of(UNDECIDED) - 1) * UNDECIDED_EVERY > this.of(countOfKind("atomic"));
+  }
+
   /** The events that should have happened by now but did not. Empty if there were too few histories to tell. */
   missing(options: PlanOptions): string[] {
     return this.histories < ENOUGH ? [] : expected(options).filter((name) => this.of(name) === 0);
@@ -93,6 +101,7 @@ function expected({ kind, nodes, faults, except }: PlanOptions): string[] {
   const figures: readonly Figure[] = faults
     ? ["operations"]
     : FIGURES.filter((figure) => figure !== "joins" || kinds.includes("join"))
+      .filter((figure) => kind === undefined || !figure.startsWith("atomic"))
       .filter((figure) => nodes === undefined || nodes > MOST_REPLICAS || !NEEDS_MORE.has(figure));
   const usual = kind === undefined && faults === undefined ? KIND_NAMES.map(countOfKind) : [];
   return [...possible, ...(cuts ? UNSYNCED : []), ...figures, ...usual];
@@ -116,9 +125,10 @@ export function summarize(totals: Totals, options: PlanOptions, elapsedMs: numbe
     "kinds of history",
     ...columns(KIND_NAMES.map(countOfKind), totals),
     "what came of it",
-    ...columns([...FIGURES, LATE_RETRIES], totals),
+    ...columns([...FIGURES, LATE_RETRIES, UNDECIDED], totals),
     `${number(totals.withLateRetries)} of the histories had a late retry`,
     ...(totals.areRetriesLate ? ["FAILED: too many histories had a late retry"] : []),
+    ...(totals.isUndecided ? ["FAILED: the search for a linearization gave up too often"] : []),
     enoughSaid(totals, options),
   ].join("\n") + "\n";
 }

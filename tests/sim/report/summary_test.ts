@@ -6,7 +6,7 @@ import { KIND_NAMES } from "../plans/kinds.ts";
 import { planOf } from "../plans/plan.ts";
 import { FIGURES } from "./figures.ts";
 import { ENOUGH, summarize, Totals } from "./summary.ts";
-import { countOfKind, type HistoryVerdict, LATE_RETRIES } from "../checkers/verdict.ts";
+import { countOfKind, type HistoryVerdict, LATE_RETRIES, UNDECIDED } from "../checkers/verdict.ts";
 
 const UNSYNCED = ["unsynced-lost", "unsynced-torn", "unsynced-reordered"];
 const EVERYTHING: readonly string[] = [
@@ -132,4 +132,11 @@ Deno.test("a simulator run passes if only one of its histories has retries that 
     simulatedMs: 1_000,
   });
   assert(!totals.areRetriesLate);
+});
+
+Deno.test("a simulator run fails if the search for a linearization often gives up", () => {
+  assert(!totalsOf(ENOUGH, EVERYTHING).isUndecided);
+  assert(!totalsOf(1, [...EVERYTHING, UNDECIDED]).isUndecided);
+  const often = totalsOf(ENOUGH, [...EVERYTHING, UNDECIDED]);
+  assertMatch(summarize(often, {}, 1_000), /^FAILED: the search for a linearization gave up too often$/m);
 });

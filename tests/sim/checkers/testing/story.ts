@@ -11,7 +11,8 @@ import type { Ending, Evidence, NodeView, ReplicaState } from "../evidence.ts";
 
 /** Properties of a call. All others have usual values. */
 export interface Told
-  extends Partial<Pick<Operation, "adds" | "sloppy" | "ttlMs" | "hasBadContext" | "error" | "isTwice">> {
+  extends
+    Partial<Pick<Operation, "adds" | "verb" | "sloppy" | "ttlMs" | "hasBadContext" | "error" | "isTwice">> {
   /** Default: `k`. */
   readonly key?: string;
   /** The read whose context the write uses. Default: none. */

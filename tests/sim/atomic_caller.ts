@@ -1,0 +1,106 @@
+/** Makes the atomic calls of one client, at the Redis port and with the native client, and records them. */
+
+import type { Client } from "../../net/client/client.ts";
+import { DenamoError } from "../../net/client/errors.ts";
+import type { GetResult } from "../../net/client/found.ts";
+import { type AtomicVerb, type Call, type History, type Operation, WRITTEN } from "./checkers/history.ts";
+import { typeOf, uniqueValue } from "./plans/key_types.ts";
+import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
+
+/** What a client has last seen of a key. */
+interface Seen {
+  /** The id of the call that has seen it. */
+  readonly id: number;
+  readonly context: Uint8Array;
+  /** See {@link Operation.expected}. */
+  readonly expected: readonly (string | null)[];
+}
+
+/** The options of an atomic call. */
+interface AtomicOptions {
+  readonly ttlMs?: number;
+  /** Whether a compare-and-set deletes the key. */
+  readonly deletes?: boolean;
+  readonly isFinal?: boolean;
+}
+
+const WRITING: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "GETSET", "APPEND", "compareAndSet"]);
+const timeoutMs = REDIS_TIMEOUT_MS;
+
+/** The atomic calls of one client. */
+export class AtomicCaller {
+  readonly #seen = new Map<string, Seen>();
+
+  /** @param name the client's name in the history */
+  constructor(
+    readonly name: string,
+    readonly client: Client,
+    readonly strings: RedisStrings,
+    readonly history: History,
+  ) {}
+
+  /** Makes a call. It writes a value that no other call writes. A compare-and-set expects what `get` has last seen. */
+  async call(verb: AtomicVerb, key: string, options: AtomicOptions = {}): Promise<Operation> {
+    const { history } = this;
+    const { ttlMs, deletes = false, isFinal = false } = options;
+    const seen = this.#seen.get(key);
+    const isShared = typeOf(key) === "shared";
+    const value = WRITING.has(verb) && !deletes ? uniqueValue(key, history.operations.length) : null;
+    const operation = history.begin({
+      ...{ client: this.name, kind: "atomic", verb, key, value, timeoutMs, isFinal, quorum: 1 },
+      ...(ttlMs !== undefined && { ttlMs }),
+      ...(verb === "compareAndSet" && { context: seen?.id ?? null, expected: seen?.expected ?? [null] }),
+      ...(isShared && asPlainCall(verb, value)),
+    });
+    try {
+      const reply = await this.#send(operation, options);
+      if (isShared && verb === "compareAndSet" && reply[0] !== WRITTEN) {
+        history.fail(operation, { definite: true, message: "the key has changed" });
+      } else history.succeed(operation, isShared && verb !== "get" ? [] : reply);
+    } catch (error) {
+      if (!(error instanceof DenamoError)) throw error;
+      history.fail(operation, error);
+    }
+    return operation;
+  }
+
+  async #send({ id, verb, key, value }: Operation, { ttlMs }: AtomicOptions): Promise<readonly string[]> {
+    const options = { timeoutMs, ...(ttlMs !== undefined && { ttlMs }) };
+    const isShared = typeOf(key) === "shared";
+    if (verb === "increment") return [`${await this.client.increment(key, 1, options)}`];
+    if (verb === "get") {
+      const found = await this.client.get(key, { timeoutMs, linearizable: true });
+      const winner = winnerOf(found);
+      // If the winner expires, its siblings remain, and the context still matches.
+      const expected = found.values.length > 1 ? [...winner, null] : [winner[0] ?? null];
+      this.#seen.set(key, { id, context: found.context, expected });
+      return isShared ? found.texts() : winner;
+    }
+    if (verb === "compareAndSet") {
+      const context = this.#seen.get(key)?.context;
+      const result = await this.client.compareAndSet(key, value, { ...options, ...(context && { context }) });
+      if (!result.isWritten) return winnerOf(result.current);
+      if (!isShared) this.#seen.set(key, { id, context: result.context, expected: [value] });
+      return [WRITTEN];
+    }
+    const expiry = ttlMs === undefined ? [] : verb === "PEXPIRE" ? [ttlMs] : ["PX", ttlMs];
+    const words = verb === "SETNX"
+      ? ["SET", key, value, "NX"]
+      : [verb, key, ...value === null ? [] : [value]];
+    const reply = await this.strings.ask([...words, ...expiry].join(" "));
+    return reply === null ? [] : [`${reply}`];
+  }
+}
+
+/** The value that atomic calls see: one or none. */
+function winnerOf(found: GetResult): string[] {
+  const text = found.text();
+  return text === undefined || found.ranking.isDeleted ? [] : [text];
+}
+
+/** On a key that also gets plain writes, the checkers judge a call like the plain call with the same effect. */
+function asPlainCall(verb: AtomicVerb, value: string | null): Pick<Call, "kind" | "adds"> {
+  if (verb === "APPEND") return { kind: "put", adds: true };
+  if (verb === "compareAndSet") return { kind: value === null ? "del" : "put" };
+  return { kind: verb === "get" ? "get" : "expire" };
+}

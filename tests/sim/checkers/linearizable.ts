@@ -1,0 +1,238 @@
+/**
+ * Checks that the atomic calls of each key are linearizable (Herlihy and Wing, 1990): some order of the calls explains
+ * all replies, and a call that ended before another one began comes first in that order.
+ *
+ * The search is that of Wing and Gong (1993), and remembers the states that it has tried (Lowe, 2017). A call in doubt
+ * takes effect once or never, at any time after its start. Each such call would double the work, so:
+ *
+ * - If a reply shows its value, the call has happened, and it ended before that reply.
+ * - Otherwise its value does not matter, only its size. Such calls of the same verb are interchangeable, so the search
+ *   tries only the earliest unused one.
+ *
+ * Expiry has two allowances. The members know the time only up to `clockErrorMs`. And expiry is not a call of its own:
+ * a call that finds a value expired removes nothing, so a concurrent change of the time to live may still keep it.
+ */
+
+import { originsOf } from "../plans/key_types.ts";
+import type { Evidence, Violation } from "./evidence.ts";
+import { type AtomicVerb, describe, type Operation, WRITTEN } from "./history.ts";
+
+/** The search for one key gives up after this many steps. */
+const MOST_STEPS = 200_000;
+
+/** The value of a key, and the earliest and the latest true time at which it expires. */
+interface Held {
+  readonly value: string;
+  readonly expiresMs: readonly [earliest: number, latest: number];
+}
+
+/** What a call does. `next` is the new value, or null for none. Without `next` the call writes nothing. */
+interface Effect {
+  readonly reply: readonly string[];
+  readonly next?: Held | null;
+}
+
+const NEVER = [Infinity, Infinity] as const;
+const ONE = ["1"], ZERO = ["0"];
+
+type Rule = (found: Held | null, given: Held, call: Operation) => Effect;
+
+const shown = (found: Held | null) => found === null ? [] : [found.value];
+const read: Rule = (found) => ({ reply: shown(found) });
+const increment: Rule = (found, { expiresMs }) => {
+  const value = `${Number(found?.value ?? 0) + 1}`;
+  return { reply: [value], next: { value, expiresMs: found?.expiresMs ?? expiresMs } };
+};
+
+/** The calls on a single copy. `given` has the value and the time to live that the call has sent. */
+const RULES: Readonly<Record<AtomicVerb, Rule>> = {
+  GET: read,
+  get: read,
+  SET: (_, next) => ({ reply: ["OK"], next }),
+  SETNX: (found, next) => found ? { reply: [] } : { reply: ["OK"], next },
+  GETSET: (found, next) => ({ reply: shown(found), next }),
+  DEL: (found) => found ? { reply: ONE, next: null } : { reply: ZERO },
+  APPEND: (found, given) => {
+    const value = (found?.value ?? "") + given.value;
+    return { reply: [`${value.length}`], next: { value, expiresMs: found?.expiresMs ?? NEVER } };
+  },
+  INCR: increment,
+  increment,
+  PEXPIRE: (found, { expiresMs }) => found ? { reply: ONE, next: { ...found, expiresMs } } : { reply: ZERO },
+  PERSIST: (found) =>
+    found && found.expiresMs[0] < Infinity
+      ? { reply: ONE, next: { ...found, expiresMs: NEVER } }
+      : { reply: ZERO },
+  // The call may be refused although the value is the expected one: the key may have a new version, or siblings.
+  compareAndSet: (found, given, { expected = [], value, outcome, values }) =>
+    expected.includes(found?.value ?? null) && (outcome !== "ok" || values[0] === WRITTEN)
+      ? { reply: [WRITTEN], next: value === null ? null : given }
+      : { reply: shown(found) },
+};
+
+/** A call as the search sees it. */
+interface Step {
+  readonly call: Operation;
+  readonly given: Held;
+  /** The call has taken effect by this time. Infinity if it need not take effect at all. */
+  readonly endMs: number;
+}
+
+/** The result of a search. `stuck` is the call that no order could get past. */
+export type Linearization = "found" | "undecided" | { readonly stuck: Operation };
+
+/** Searches for an order of the atomic calls of one key, which is absent at first. */
+export function linearize(
+  calls: readonly Operation[],
+  clockErrorMs = 0,
+  mostSteps = MOST_STEPS,
+): Linearization {
+  const steps = stepsOf(calls, clockErrorMs);
+  const sure = steps.filter(({ endMs }) => endMs < Infinity);
+  const doubtful = steps.filter(({ endMs }) => endMs === Infinity);
+  const alike = Map.groupBy(doubtful, ({ call, given }) => JSON.stringify([call.verb, call.expected, given]));
+  const groups = [...alike.values()];
+  const isDone = sure.map(() => false);
+  /** For each state, the calls in doubt that were used up when the search was there before. */
+  const tried = new Map<string, Used[]>();
+  let left = mostSteps;
+  let furthest = { first: -1, stuck: sure[0] };
+
+  /** Whether a state is new. It is not if the search has been there with only a part of these calls used up. */
+  function isNew(state: string, used: Used): boolean {
+    const before = tried.get(state) ?? [];
+    if (before.some((fewer) => fewer.every((count, at) => count <= used[at]!))) return false;
+    tried.set(state, [...before, used]);
+    return --left >= 0;
+  }
+
+  /** Whether the remaining calls have an order. All calls before `first` are done. */
+  function search(start: Held | null, usedAtStart: Used, first: number): boolean {
+    while (isDone[first]) first++;
+    if (first === sure.length) return true;
+    const ready: number[] = [];
+    let due = sure[first]!;
+    for (let at = first; at < sure.length && (at === first || sure[at]!.call.startMs <= due.endMs); at++) {
+      if (isDone[at]) continue;
+      ready.push(at);
+      if (sure[at]!.endMs < due.endMs) due = sure[at]!;
+    }
+    if (first >= furthest.first) furthest = { first, stuck: due };
+    const take = (at: number, next: Held | null, used: Used) => {
+      isDone[at] = true;
+      return isDone[at] = search(next, used, first);
+    };
+    // If a call that wrote nothing fits here, a later place for it cannot be better.
+    const fitting = ready.find((at) =>
+      isQuiet(sure[at]!) && outcomesOf(sure[at]!, start, due.endMs).length > 0
+    );
+    if (fitting !== undefined) return take(fitting, start, usedAtStart);
+    // Breadth first, so that each value is first reached with the fewest calls in doubt.
+    const queue: [Held | null, Used][] = [[start, usedAtStart]];
+    for (const [held, used] of queue) {
+      if (!isNew(`${ready} ${held?.value} ${held?.expiresMs}`, used)) continue;
+      for (const at of ready) {
+        if (outcomesOf(sure[at]!, held, due.endMs).some((next) => take(at, next, used))) return true;
+      }
+      for (const [at, group] of groups.entries()) {
+        const step = group[used[at]!];
+        for (const next of step ? outcomesOf(step, held, due.endMs) : []) {
+          if (next !== held) queue.push([blurred(next), used.with(at, used[at]! + 1)]);
+        }
+      }
+    }
+    return false;
+  }
+
+  if (search(null, groups.map(() => 0), 0)) return "found";
+  return left < 0 ? "undecided" : { stuck: furthest.stuck!.call };
+}
+
+/** For each group of interchangeable calls in doubt, how many of them have taken effect. */
+type Used = readonly number[];
+
+/** Whether the reply of a call proves that the call wrote nothing. */
+function isQuiet({ call: { verb, outcome, values: [reply] } }: Step): boolean {
+  if (outcome !== "ok") return false;
+  if (verb === "compareAndSet") return reply !== WRITTEN;
+  if (verb === "SETNX") return reply === undefined;
+  return RULES[verb!] === read || reply === "0";
+}
+
+/** If no reply has shown a part of a value, none has shown the whole. So only its size matters. */
+function blurred(held: Held | null): Held | null {
+  return held?.value.includes("?") ? { ...held, value: "?".repeat(held.value.length) } : held;
+}
+
+/** The values that a call may leave if it takes effect by `limitMs`. Empty if the call cannot come next. */
+function outcomesOf({ call, given }: Step, held: Held | null, limitMs: number): (Held | null)[] {
+  if (call.startMs > limitMs) return [];
+  const [earliestMs, latestMs] = held?.expiresMs ?? [-Infinity, -Infinity];
+  const findings = [...latestMs >= call.startMs ? [held] : [], ...earliestMs <= limitMs ? [null] : []];
+  return findings.flatMap((found) => {
+    const { reply, next = held } = RULES[call.verb!](found, given, call);
+    return call.outcome !== "ok" || `${reply}` === `${call.values}` ? [next] : [];
+  });
+}
+
+/** The verbs whose replies show values. */
+const SHOWING: ReadonlySet<AtomicVerb> = new Set([
+  "GET",
+  "get",
+  "GETSET",
+  "INCR",
+  "increment",
+  "compareAndSet",
+]);
+
+/** The calls that may have had an effect or have got a reply, in the order of their starts. */
+function stepsOf(calls: readonly Operation[], clockErrorMs: number): Step[] {
+  /** When a reply first showed each value. */
+  const seenMs = new Map<string, number>();
+  for (const { key, verb, values, endMs, outcome } of calls) {
+    if (outcome !== "ok" || !SHOWING.has(verb!)) continue;
+    for (const origin of values.flatMap((text) => originsOf(key, text))) {
+      seenMs.set(origin, Math.min(endMs, seenMs.get(origin) ?? Infinity));
+    }
+  }
+  return calls.toSorted((a, b) => a.startMs - b.startMs).flatMap((call): Step[] => {
+    const { key, verb, outcome, value, startMs, ttlMs } = call;
+    if (outcome === "failed" || outcome !== "ok" && RULES[verb!] === read) return [];
+    const lastMs = outcome === "ok" ? call.endMs : Infinity;
+    const expiresMs = typeof ttlMs === "number"
+      ? [startMs + ttlMs - clockErrorMs, lastMs + ttlMs + clockErrorMs] as const
+      : NEVER;
+    const endMs = outcome === "ok" ? lastMs : seenMs.get(originsOf(key, value ?? "")[0] ?? "") ?? Infinity;
+    const text = endMs < Infinity ? value ?? "" : "?".repeat(value?.length ?? 0);
+    return [{ call, given: { value: text, expiresMs }, endMs }];
+  });
+}
+
+function linearizeAll(
+  { operations, clockErrorMs }: Pick<Evidence, "operations" | "clockErrorMs">,
+): Linearization[] {
+  const keys = Map.groupBy(operations.filter(({ kind }) => kind === "atomic"), ({ key }) => key);
+  return Array.from(keys.values(), (calls) => linearize(calls, clockErrorMs));
+}
+
+/**
+ * Invariant 8: the calls of each key that gets only atomic calls are linearizable.
+ *
+ * Assumes that all writes of a key have different values, and that fewer than half of its owners lose their disks.
+ */
+export function atomicCallsAreLinearizable(
+  evidence: Pick<Evidence, "operations" | "clockErrorMs">,
+): Violation[] {
+  return linearizeAll(evidence).flatMap((result) =>
+    typeof result === "string" ? [] : [{
+      checker: "atomic calls are not linearizable",
+      key: result.stuck.key,
+      detail: `no order of the calls gets past ${describe(result.stuck)}`,
+    }]
+  );
+}
+
+/** Counts the keys for which the search gave up. They are neither convicted nor cleared. */
+export function countUndecided(evidence: Pick<Evidence, "operations" | "clockErrorMs">): number {
+  return linearizeAll(evidence).filter((result) => result === "undecided").length;
+}

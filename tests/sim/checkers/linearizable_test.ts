@@ -1,0 +1,137 @@
+/** Tests of the checkers for invariant 8, with histories that are written by hand. */
+
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import { type AtomicVerb, History, type Operation, WRITTEN } from "./history.ts";
+import { atomicCallsAreLinearizable, linearize } from "./linearizable.ts";
+import { type Story, verdict } from "./testing/story.ts";
+
+/** A call: start, end, verb, argument (a value or a time to live), reply. The reply `?` is in doubt, `!` has failed. */
+type Line = readonly [number, number, AtomicVerb, string | number | null, string | null, Partial<Operation>?];
+
+function callsOf(lines: readonly Line[], key = "register"): Operation[] {
+  const history = new History(() => 0);
+  return lines.map(([startMs, endMs, verb, argument, reply, more]) => ({
+    ...history.begin({ client: "c", kind: "atomic", verb, key, quorum: 1, timeoutMs: 100, startMs }),
+    ...(typeof argument === "number" ? { ttlMs: argument } : { value: argument }),
+    outcome: reply === "?" ? "unknown" : reply === "!" ? "failed" : "ok",
+    values: reply === null || reply === "?" || reply === "!" ? [] : [reply],
+    endMs,
+    ...more,
+  }));
+}
+
+function expect(isRight: boolean, lines: readonly Line[], { key = "register", clockErrorMs = 0 } = {}): void {
+  const result = linearize(callsOf(lines, key), clockErrorMs);
+  assertEquals(
+    typeof result === "string" ? result : "none",
+    isRight ? "found" : "none",
+    JSON.stringify(lines),
+  );
+}
+
+Deno.test("a linearizable read shows the latest write, or a concurrent one, and never goes back", () => {
+  const start: Line[] = [[0, 1, "SET", "+a", "OK"], [2, 10, "SET", "+b", "OK"]];
+  expect(true, [...start, [3, 4, "GET", null, "+a"], [5, 6, "get", null, "+b"]]);
+  expect(false, [...start, [3, 4, "GET", null, "+b"], [5, 6, "get", null, "+a"]]);
+  expect(true, [...start, [3, 6, "GET", null, "+b"], [5, 6, "get", null, "+a"]]);
+  expect(false, [...start, [11, 12, "GET", null, "+a"]]);
+  expect(false, [...start, [3, 4, "GET", null, null]]);
+  expect(false, [[0, 1, "GET", null, "+a"], [2, 3, "SET", "+a", "OK"]]);
+});
+
+Deno.test("of two racing calls, only one may win", () => {
+  const a: Line = [0, 1, "SET", "+a", "OK"];
+  const expected = { expected: ["+a"] };
+  expect(true, [[0, 5, "SETNX", "+a", "OK"], [0, 5, "SETNX", "+b", null]]);
+  expect(false, [[0, 5, "SETNX", "+a", "OK"], [0, 5, "SETNX", "+b", "OK"]]);
+  expect(false, [[0, 5, "SETNX", "+a", null], [0, 5, "SETNX", "+b", null]]);
+  expect(true, [a, [2, 5, "DEL", null, "0"], [2, 5, "DEL", null, "1"]]);
+  expect(false, [a, [2, 5, "DEL", null, "1"], [2, 5, "DEL", null, "1"]]);
+  expect(true, [a, [2, 5, "GETSET", "+b", "+c"], [2, 5, "GETSET", "+c", "+a"]]);
+  expect(false, [a, [2, 5, "GETSET", "+b", "+a"], [2, 5, "GETSET", "+c", "+a"]]);
+  expect(true, [[0, 5, "APPEND", "+a", "4"], [0, 5, "APPEND", "+b", "2"], [6, 7, "GET", null, "+b+a"]]);
+  expect(false, [[0, 5, "APPEND", "+a", "4"], [0, 5, "APPEND", "+b", "2"], [6, 7, "GET", null, "+a+b"]]);
+  expect(true, [[0, 5, "INCR", null, "2"], [0, 5, "increment", null, "1"]], { key: "number" });
+  expect(false, [[0, 5, "INCR", null, "1"], [0, 5, "increment", null, "1"]], { key: "number" });
+  for (const [isRight, reply] of [[true, "+b"], [false, "+d"], [false, WRITTEN]] as const) {
+    expect(isRight, [a, [2, 5, "compareAndSet", "+b", WRITTEN, expected], [
+      2,
+      5,
+      "compareAndSet",
+      "+c",
+      reply,
+      expected,
+    ]]);
+  }
+});
+
+Deno.test("a call in doubt takes effect once or never, at any time after its start; a failed call never does", () => {
+  const doubt: Line = [2, 3, "APPEND", "+a", "?"];
+  expect(true, [doubt, [4, 5, "GET", null, null]]);
+  expect(true, [doubt, [4, 5, "GET", null, null], [900, 901, "GET", null, "+a"]]);
+  expect(false, [doubt, [4, 5, "GET", null, "+a"], [6, 7, "GET", null, null]]);
+  expect(false, [doubt, [4, 5, "GET", null, "+a+a"]]);
+  expect(false, [doubt, [0, 1, "GET", null, "+a"]]);
+  expect(true, [doubt, [4, 5, "APPEND", "+b", "4"]]);
+  expect(false, [doubt, [4, 5, "APPEND", "+b", "6"]]);
+  expect(false, [doubt, [0, 1, "APPEND", "+b", "4"]]);
+  expect(false, [[2, 3, "APPEND", "+a", "!"], [4, 5, "GET", null, "+a"]]);
+  expect(true, [[0, 1, "SET", "+a", "OK"], [2, 3, "DEL", null, "?"], [2, 3, "SETNX", "+b", "?"], [
+    4,
+    5,
+    "GET",
+    null,
+    "+b",
+  ]]);
+  const sums = (
+    sum: string,
+  ): Line[] => [[0, 1, "SET", "1000000", "?"], [0, 1, "INCR", null, "?"], [2, 3, "INCR", null, sum]];
+  for (const sum of ["1", "2", "1000001", "1000002"]) expect(true, sums(sum), { key: "number" });
+  for (const sum of ["3", "1000003"]) expect(false, sums(sum), { key: "number" });
+});
+
+Deno.test("a value is absent after its time to live and present before, up to the error of the cluster's clock", () => {
+  const set: Line = [0, 10, "SET", "+a", "OK", { ttlMs: 1_000 }];
+  expect(false, [set, [900, 910, "GET", null, null]]);
+  expect(true, [set, [900, 910, "GET", null, null]], { clockErrorMs: 100 });
+  expect(false, [set, [1_100, 1_110, "GET", null, "+a"]]);
+  expect(true, [set, [1_100, 1_110, "GET", null, "+a"]], { clockErrorMs: 100 });
+  expect(true, [set, [20, 30, "APPEND", "+b", "4"], [1_100, 1_110, "SETNX", "+c", "OK"]]);
+  expect(true, [set, [20, 30, "PEXPIRE", 5_000, "1"], [2_000, 2_010, "GET", null, "+a"]]);
+  expect(false, [set, [20, 30, "PERSIST", null, "1"], [2_000, 2_010, "GET", null, null]]);
+  expect(false, [set, [20, 30, "PERSIST", null, "1"], [15, 2_010, "GET", null, null]]);
+  expect(false, [set, [2_000, 2_010, "PERSIST", null, "1"]]);
+});
+
+Deno.test("the search decides a history with many calls in doubt, and says so if it gives up", () => {
+  const doubts = Array.from({ length: 40 }, (_, n): Line => [n, n + 1, "APPEND", `+${10 + n}`, "?"]);
+  expect(true, [...doubts, [50, 51, "APPEND", "+aa", "93"]]);
+  expect(false, [...doubts, [50, 51, "APPEND", "+aa", "126"]]);
+  assertEquals(linearize(callsOf([...doubts, [50, 51, "APPEND", "+aa", "93"]]), 0, 10), "undecided");
+});
+
+Deno.test("a violation of linearizability names its key, and the call that no order gets past", () => {
+  const wrong = callsOf([[0, 1, "SET", "+a", "OK"], [2, 3, "GET", null, null], [4, 5, "GET", null, "+a"]]);
+  const operations = [...callsOf([[0, 1, "GET", null, null]], "register2"), ...wrong];
+  assertEquals(atomicCallsAreLinearizable({ operations }), [{
+    checker: "atomic calls are not linearizable",
+    key: "register",
+    detail: "no order of the calls gets past #1 2.0..3.0 c: GET register -> []",
+  }]);
+});
+
+Deno.test("beside plain writes a change may be superseded, but must not destroy a sibling that it has not seen", () => {
+  const key = "shared";
+  const story = (...last: string[]) => (k: Story) => {
+    k.put("a", { key });
+    const read = k.get(["a"], { key });
+    k.put("b", { key });
+    k.put("+x", { key, verb: "APPEND", adds: true });
+    k.put("+y", { key, verb: "compareAndSet", after: read });
+    k.final(last, { key });
+  };
+  verdict([], story("b+x", "+y"));
+  verdict([], story("b"));
+  verdict(["an acknowledged write is lost"], story("+y"));
+  verdict(["an acknowledged write is lost"], story("a+x"));
+});

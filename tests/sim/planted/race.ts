@@ -1,0 +1,148 @@
+/**
+ * A race is a short script of atomic calls on three nodes. The script decides which messages get through, and every
+ * node believes that it leads. Random faults would hardly ever produce such a race.
+ *
+ * The script only loses and delays messages, and makes nodes choose the wrong lead. Linearizability must not depend on
+ * either. The checker is the same as for histories.
+ *
+ * @module
+ */
+
+import { LeadRouter } from "../../../actors/coordinator/lead_router.ts";
+import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
+import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
+import type { Client } from "../../../net/client/client.ts";
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { AtomicCaller } from "../atomic_caller.ts";
+import type { Violation } from "../checkers/checkers.ts";
+import { type AtomicVerb, describe, History } from "../checkers/history.ts";
+import { atomicCallsAreLinearizable } from "../checkers/linearizable.ts";
+import { REDIS_PORT, RedisStrings } from "../redis_strings.ts";
+import { machine, onStage, replicasOf, type Stage } from "../stage.ts";
+import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+
+/** The owners of the key. A is the last one of its preference list, so it is the last to delete an expired value. */
+export type RaceRole = "A" | "B" | "C";
+
+/** The owners that the messages of a node reach, such as "AB", for each kind of message. */
+interface Reach {
+  readonly reads?: string;
+  /** The writes of terms. */
+  readonly terms?: string;
+  /** The writes of a lead: changes, rewrites, and values that it writes back. */
+  readonly changes?: string;
+  /** The writes of a plain SET. */
+  readonly sets?: string;
+}
+
+const KEY = "register";
+/** A call that can succeed does so within this time, and a lost message is sent again. */
+const STEP_MS = 400;
+const LOOK_MS = 10;
+const CLOCK_ERROR_MS = 50;
+
+/** The controls of a script. At first all messages get through, except for read repair. */
+export class Race {
+  readonly history: History;
+  readonly #reach = new Map<RaceRole, Reach>();
+  readonly #calls: Promise<unknown>[] = [];
+  /** For each write that did not get through: a function that sends it after all. */
+  #stopped: (() => void)[] = [];
+
+  /** @param owners the index of the node for each role */
+  constructor(
+    readonly stage: Stage,
+    readonly client: Client,
+    readonly owners: Readonly<Record<RaceRole, number>>,
+  ) {
+    this.history = new History(() => stage.world.now());
+    const roles = new Map(
+      Object.entries(owners).map(([role, at]) => [stage.cluster.node(at).id, role as RaceRole]),
+    );
+    const passes = (from: string, to: string, kind: keyof Reach) =>
+      this.#reach.get(roles.get(from)!)?.[kind]?.includes(roles.get(to)!) ?? true;
+    const stop = (send: () => void) => this.#stopped.push(send) > 0;
+    substituteMethod(PeerTable.prototype, "read", (read) =>
+      function (this: PeerTable, to, body) {
+        return decodeUtf8(body.key) === KEY && !passes(this.self, to, "reads") || read.call(this, to, body);
+      });
+    substituteMethod(PeerTable.prototype, "write", (write) =>
+      function (this: PeerTable, to, body) {
+        const kind = isTermKey(body.key) ? "terms" : body.isAtomic ? "changes" : "sets";
+        if (body.ticket === 0) return true;
+        return passes(this.self, to, kind)
+          ? write.call(this, to, body)
+          : stop(() => write.call(this, to, body));
+      });
+  }
+
+  /** The machine of a role. */
+  machine(role: RaceRole): string {
+    return machine(this.owners[role]);
+  }
+
+  /** From now on, the messages of `from` reach only these owners. A text stands for all kinds of messages. */
+  limit(from: RaceRole, reach: Reach | string): void {
+    const all = (to: string) => ({ reads: to, terms: to, changes: to, sets: to });
+    this.#reach.set(from, typeof reach === "string" ? all(reach) : reach);
+  }
+
+  /** Takes the writes that did not get through so far. The returned function delivers them late. */
+  takeStopped(): () => void {
+    const stopped = this.#stopped.splice(0);
+    return () => stopped.forEach((send) => send());
+  }
+
+  /** Begins a call at the Redis port of a node. */
+  begin(at: RaceRole, verb: AtomicVerb, ttlMs?: number): Promise<unknown> {
+    const { world, cluster } = this.stage;
+    const name = `redis${this.#calls.length}`;
+    const host = cluster.node(this.owners[at]).address.split(":")[0]!;
+    const strings = new RedisStrings(world.environment(name), () => [host], 0);
+    const caller = new AtomicCaller(at, this.client, strings, this.history);
+    const call = caller.call(verb, KEY, ttlMs === undefined ? {} : { ttlMs }).finally(() => strings.close());
+    this.#calls.push(call);
+    return call;
+  }
+
+  /** Makes a call, and waits until it has ended or is stuck. */
+  async call(at: RaceRole, verb: AtomicVerb, ttlMs?: number): Promise<void> {
+    await Promise.race([this.begin(at, verb, ttlMs), this.stage.sleep(STEP_MS)]);
+    await this.stage.sleep(LOOK_MS); // the slowest owner gets the write, too
+  }
+
+  /** Like {@link Race.limit}, and waits until the calls that were stuck have sent their messages again. */
+  async open(from: RaceRole, reach: Reach | string = {}): Promise<void> {
+    this.limit(from, reach);
+    await this.stage.sleep(2 * STEP_MS);
+  }
+
+  /** Lets all messages through, and waits until all calls have ended. Then every node reads the key. */
+  async settle(): Promise<void> {
+    this.#reach.clear();
+    await Promise.all(this.#calls);
+    for (const role of ["A", "B", "C"] as const) await this.begin(role, "GET");
+  }
+}
+
+/** Plays a script, lets it settle, and returns the findings. Needs `testWithSubstitutes`. */
+export async function playRace(script: (race: Race) => Promise<void>): Promise<Violation[]> {
+  stopAntiEntropy();
+  substituteMethod(LeadRouter.prototype, "findHop", () => () => Promise.resolve(null));
+  let history!: History;
+  await onStage({ nodes: 3, node: { resp: { port: REDIS_PORT } } }, async (stage) => {
+    await using client = await stage.cluster.connect();
+    const [C, B, A] = await replicasOf(client, KEY);
+    const race = new Race(stage, client, { A: A!, B: B!, C: C! });
+    history = race.history;
+    await script(race);
+    await race.settle();
+  });
+  const { operations } = history;
+  const violations = atomicCallsAreLinearizable({ operations, clockErrorMs: CLOCK_ERROR_MS });
+  if (operations.at(-1)!.outcome !== "ok") {
+    violations.push({ checker: "unreadable after healing", detail: "" });
+  }
+  return violations.map((violation) => ({ ...violation, detail: operations.map(describe).join("\n") }));
+}
