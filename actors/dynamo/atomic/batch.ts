@@ -16,7 +16,7 @@ import {
   type SiblingValue,
   type StoredObject,
 } from "../object/object.ts";
-import { compareDots, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
+import { compareDots, descends, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
 import { chooseWinner, isLosingBallot } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
 import {
@@ -100,7 +100,7 @@ export class ChangeBatch {
     const current = winningValue(this.#shown);
     this.#state = { current, others: this.#shown.values.filter((one) => one !== current), writes: 0 };
     for (const change of changes) {
-      if (this.#writtenBytes >= BATCH_BYTES) break;
+      if (this.#writtenBytes >= BATCH_BYTES || this.#hasUnknownVersions()) break;
       this.#steps.push([this.#apply(change), this.#state]);
     }
   }
@@ -120,6 +120,14 @@ export class ChangeBatch {
   hasWritten(index: number): boolean {
     const [effect] = this.#steps[index]!;
     return !(effect instanceof ImpossibleChange) && effect.next !== undefined;
+  }
+
+  /**
+   * Whether the context of a compare-and-set adds versions to the object that the read has not shown. The context may
+   * be forged, and then stores refuse the object. So no other change may depend on that write.
+   */
+  #hasUnknownVersions(): boolean {
+    return this.#seen !== null && !descends(this.#read.vector, this.#seen.vector);
   }
 
   #apply(change: AtomicChange): ChangeEffect | ImpossibleChange {
