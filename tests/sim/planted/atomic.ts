@@ -317,7 +317,7 @@ export const RACE_BUGS: readonly RaceBug[] = [
   {
     name: "a replica answers an atomic read from a record that is not synced",
     race: powerCutAfterRead,
-    plant: () => substituteMethod(CommitGroups.prototype, "afterSync", () => (_, then) => then(true)),
+    plant: () => substituteMethod(CommitGroups.prototype, "afterSync", () => (_, then) => (then(true), true)),
   },
   {
     name: "a replica that has lost its disk acknowledges for a lead before it is refilled",
