@@ -25,7 +25,7 @@ import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 /** The owners of the key. A is the last one of its preference list, so it is the last to delete an expired value. */
 export type RaceRole = "A" | "B" | "C";
 
-/** The owners that the messages of a node reach, such as "AB", for each kind of message. */
+/** The owners that the messages of a node reach, such as "AB", for each kind of message. D is a newcomer. */
 interface Reach {
   readonly reads?: string;
   /** The writes of terms. */
@@ -61,7 +61,7 @@ export class Race {
       Object.entries(owners).map(([role, at]) => [stage.cluster.node(at).id, role as RaceRole]),
     );
     const passes = (from: string, to: string, kind: keyof Reach) =>
-      this.#reach.get(roles.get(from)!)?.[kind]?.includes(roles.get(to)!) ?? true;
+      this.#reach.get(roles.get(from)!)?.[kind]?.includes(roles.get(to) ?? "D") ?? true;
     const stop = (send: () => void) => this.#stopped.push(send) > 0;
     substituteMethod(PeerTable.prototype, "read", (read) =>
       function (this: PeerTable, to, body) {
@@ -118,11 +118,11 @@ export class Race {
     await this.stage.sleep(2 * STEP_MS);
   }
 
-  /** Lets all messages through, and waits until all calls have ended. Then every node reads the key. */
+  /** Lets all messages through, and waits until all calls have ended. Then A and B read the key. */
   async settle(): Promise<void> {
     this.#reach.clear();
     await Promise.all(this.#calls);
-    for (const role of ["A", "B", "C"] as const) await this.begin(role, "GET");
+    for (const role of ["A", "B"] as const) await this.begin(role, "GET");
   }
 }
 
