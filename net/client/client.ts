@@ -205,7 +205,11 @@ export class Client implements AsyncDisposable {
         message: `cannot add ${amount} to the key ${name}: ${outcome.message}`,
       });
     }
-    return Number(decodeUtf8(unwrap(outcome).answer!));
+    const sum = decodeUtf8(unwrap(outcome).answer!);
+    if (Math.abs(Number(sum)) <= Number.MAX_SAFE_INTEGER) return Number(sum);
+    // A rounded sum could be the same for two callers.
+    const message = `the sum is now ${sum}, which a JavaScript number cannot hold exactly; read it as text`;
+    throw new DenamoError({ ok: false, code: "too-large", message, definite: false });
   }
 
   /**

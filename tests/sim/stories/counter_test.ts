@@ -19,6 +19,10 @@ Deno.test("60 concurrent increments by three clients all count, and each returns
     assertEquals(await clients[0]!.increment("visits"), 8);
     await clients[1]!.delete("visits");
     assertEquals(await clients[2]!.increment("visits"), 1);
+    await clients[0]!.set("huge", `${Number.MAX_SAFE_INTEGER - 1}`);
+    assertEquals(await clients[0]!.increment("huge"), Number.MAX_SAFE_INTEGER);
+    const rounded = await failureOf(clients[0]!.increment("huge"));
+    assertEquals([rounded.code, rounded.definite], ["too-large", false], "no caller gets a rounded number");
     await clients[0]!.set("name", "ann");
     const { code, message } = await failureOf(clients[0]!.increment("name"));
     assertEquals(code, "not-a-number");
