@@ -15,6 +15,7 @@ import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import * as conflictsModule from "../../../actors/dynamo/object/conflicts.ts";
 import * as expirerModule from "../../../actors/repair/expirer.ts";
+import * as givingUp from "../../../net/client/giving_up.ts";
 
 /** Plants a bug: if the owners have different versions of a key, a listing fetches only one of them. */
 export function fetchOneVersion(): void {
@@ -76,8 +77,8 @@ export const TYPE_BUGS: readonly Bug[] = [
   {
     name: "a client reports an unanswered increment as certainly failed",
     breaks: "its caller repeats it, so it counts twice",
-    plan: { ...COUNTING, adjust: (plan) => brittle(COUNTING.adjust!(plan)) },
-    plant: () => ({ client: { core: { isDefinite: () => true } } }),
+    plan: { ...COUNTING, from: 8, adjust: (plan) => brittle(COUNTING.adjust!(plan)) },
+    plant: () => substitute(givingUp, () => ({ isDefinite: () => true })),
   },
   {
     name: "an increment does not notice that the counter has expired",
