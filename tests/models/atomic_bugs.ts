@@ -196,6 +196,8 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substitute(batchModule, (honest) => ({
       hasSeenAll: (seen, read) => honest.hasSeenAll(seen, { ...read, siblings: [chooseWinner(read.siblings)!] }),
     })), VANISHES),
+  bug("a compare-and-set that has joined siblings can become a losing ballot", "markers", 10063, () =>
+    substitute(draftModule, () => ({ asNewValue: (change) => change })), VANISHES),
   bug("a change loses to a put", "siblings", 1, () =>
     substitute(winnerModule, () => ({
       isLosingBallot: (one, siblings) => one.ballot !== undefined && one !== chooseWinner(siblings),

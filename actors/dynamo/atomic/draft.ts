@@ -67,7 +67,8 @@ export function createChange(
     !isAbandoned(known, one)
   );
   const laterMs = Math.max(Math.trunc(wallMs), 1 + newestWriteMs(before.siblings));
-  const version = buildChange(draft, dot, Math.min(Number.MAX_SAFE_INTEGER, laterMs));
+  const change = buildChange(draft, dot, Math.min(Number.MAX_SAFE_INTEGER, laterMs));
+  const version = draft.replacesAll && joinsValues(before, kept) ? asNewValue(change) : change;
   const siblings = [...kept, version].sort((a, b) => compareDots(a.dot, b.dot));
   const object = { vector: withDot(known, dot), siblings };
   // A rewrite makes no value larger. It must succeed, or nobody could read the key atomically.
@@ -95,6 +96,27 @@ export function chooseReplaced({ read, replacesAll }: ChangeDraft): readonly Sib
   const isVoid = (one: Sibling) =>
     one.ballot ? isLosingBallot(one, siblings) : siblings.some((other) => isLeftover(one, other));
   return replacesAll ? siblings : siblings.filter((one) => one === winner || isVoid(one));
+}
+
+/** Whether a change that keeps these siblings of `before` replaces a value beside the winner. */
+function joinsValues({ siblings }: StoredObject, kept: readonly Sibling[]): boolean {
+  const winner = chooseWinner(siblings);
+  return siblings.some((one) =>
+    one !== winner && !one.tombstone && !kept.includes(one) && !isLosingBallot(one, siblings)
+  );
+}
+
+/**
+ * Gives a change the next write time after its inherited one, so that it does not count as a change of that value.
+ *
+ * A change that reaches no majority may lose to a later change of the winner. But merges still remove the siblings of
+ * `put` that it has replaced. As a losing ballot it would vanish too, and nothing would be left of those values. With a
+ * write time of its own, it stays as a sibling.
+ */
+export function asNewValue(change: Sibling): Sibling {
+  const { wallMs, dot: { writerId, counter } } = writeTimeOf(change);
+  const dot = { writerId, counter: Math.min(Number.MAX_SAFE_INTEGER, counter + 1) };
+  return { ...change, inherited: { wallMs, dot } };
 }
 
 /** The write time that a change inherits from the value that it has read (`actors/dynamo/object/winner.ts`). */

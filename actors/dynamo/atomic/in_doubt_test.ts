@@ -1,6 +1,6 @@
 /** Versions that have reached no majority, and appear later. `tests/models/` plays such cases at random. */
 
-import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { seenByReader, shownValues } from "../object/conflicts.ts";
 import { encodeContext } from "../object/context.ts";
@@ -52,6 +52,24 @@ Deno.test("a compare-and-set does not match the value before a SET that its clie
   const base = change(null, 1, "10");
   const set = overwrite(base, 2_000, encodeUtf8("20"));
   assertEquals([matches(set, base, false), matches(set, set, false)], [false, true]);
+});
+
+Deno.test("a compare-and-set that has joined siblings stays as a sibling if it loses to a later change", () => {
+  const put = (store: number, text: string) => {
+    const write = { value: encodeUtf8(text), crc32c: 0, requestId: `${store}`.repeat(32), wallMs: store };
+    const created = createVersion(null, { ...write, context: [], dot: dotOf(store) });
+    assert(created.ok);
+    return created.object;
+  };
+  const valuesAfter = (read: StoredObject) => {
+    const draft = { term: "1".padStart(48, "0"), read, next: { value: encodeUtf8("joined") } };
+    const lost = createChange(read, { ...draft, replacesAll: true, seen: null }, dotOf(1), 1_000);
+    assert(lost.ok);
+    const { values } = shownValues("siblings", merge(lost.object, change(read, 2, "eggs, flour")), () => 0);
+    return values.map(({ value }) => decodeUtf8(value));
+  };
+  assertEquals(valuesAfter(merge(put(7, "milk"), put(8, "eggs"))), ["joined", "eggs, flour"]);
+  assertEquals(valuesAfter(put(8, "eggs")), ["eggs, flour"]);
 });
 
 Deno.test("a delete that has long been at a minority beats all changes of its value, however late they are", () => {
