@@ -134,14 +134,14 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
     answers: "request",
   })),
   reading(DONE, () => ({ answers: "request" })),
-  reading(CHANGE, ({ key, change }) => ({ key: decodeUtf8(key), text: change.kind, asks: "request" })),
-  reading(CHANGED, ({ isWritten }) => ({ text: isWritten ? "written" : "not written", answers: "request" })),
   reading(FAILED, ({ code, definite, answered, needed }) => ({
     text: `${code}${answered === undefined ? "" : ` (${answered} of ${needed})`}${
       definite ? "" : ", in doubt"
     }`,
     answers: "request",
   })),
+  reading(CHANGE, ({ key, change }) => ({ key: decodeUtf8(key), text: change.kind, asks: "request" })),
+  reading(CHANGED, ({ isWritten }) => ({ text: isWritten ? "written" : "not written", answers: "request" })),
   reading(READ, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
   reading(READ_ANSWER, (answer) => ({
     text: answer.ok ? (answer.object ? "found" : "missing") : answer.code,

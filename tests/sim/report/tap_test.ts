@@ -18,7 +18,7 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../../../net/wire/messages/replicas.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
+import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
 import { READINGS, type Spoken, spokenIn } from "./tap.ts";
 
 function frameOf<T>(message: Message<T>, body: T, number = 0): Uint8Array<ArrayBuffer> {
@@ -96,6 +96,18 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
   ["n1>n2", frameOf(STORED, [7, 8], 0), "stored 2 writes"],
   ["n2>n1", frameOf(DONE, { ok: true, context: key }, 3), "done key1"],
   ["n1>c", frameOf(FAILED, failure, 2), "failed key1 quorum-unmet (1 of 2), in doubt"],
+  ["c>n1", frameOf(CHANGE, { key, change: { kind: "read" } }, 4), "change key1 read"],
+  [
+    "n1>c",
+    frameOf(CHANGED, {
+      ok: true,
+      isWritten: false,
+      nowMs: null,
+      answer: null,
+      got: { ok: true, values: [], context: key },
+    }, 4),
+    "changed key1 not written",
+  ],
   ["n2>n1", frameOf(WRITE, { ...place, gcRound: 0, key, object: value }), "write key1 (repair)"],
   [
     "n1>n2",
