@@ -44,7 +44,7 @@ export class Caller {
   readonly #name: string;
   readonly #client: Client;
   readonly #history: History;
-  readonly #defaults: { readonly r: number; readonly w: number };
+  readonly #defaults: Plan["quorum"];
   readonly #strings: RedisStrings | null;
   /** The atomic calls of this client; null if the plan has none. */
   readonly atomic: AtomicCaller | null;
@@ -53,13 +53,13 @@ export class Caller {
 
   /**
    * @param name the client's name in the history @param client its connection @param history records the calls
-   * @param defaults the default R and W @param strings the calls for strings; null if the plan has none
+   * @param defaults N, and the default R and W @param strings the calls for strings; null if the plan has none
    */
   constructor(
     name: string,
     client: Client,
     history: History,
-    defaults: { readonly r: number; readonly w: number },
+    defaults: Plan["quorum"],
     strings: RedisStrings | null = null,
   ) {
     this.#name = name;
@@ -181,9 +181,9 @@ export class Caller {
     }, () => operation);
   }
 
-  /** Add a number to a counter. Increments are always strict. */
+  /** Add a number to a counter. An increment needs a majority of the owners, whatever W is. */
   add(key: string, amount: string, { timeoutMs }: Asked): Promise<Operation> {
-    const terms = { timeoutMs, quorum: this.#defaults.w, sloppy: false };
+    const terms = { timeoutMs, quorum: (this.#defaults.n >> 1) + 1, sloppy: false };
     const operation = this.#begin({ kind: "put", key, value: amount, adds: true, ...terms });
     return this.#settle(operation, async () => {
       await this.#client.increment(key, Number(amount), { timeoutMs });

@@ -239,7 +239,8 @@ export class KeyHistory {
           write.kind === "del" || write.verb === "compareAndSet" ||
           this.expires(write, read.startMs)[0] <= read.endMs
         );
-      const there = this.shown(read) | gone | possible & this.#outshone(read, gone);
+      const there = this.shown(read) | gone |
+        possible & (this.#outshone(read, gone) | this.#superseded(read, gone));
       return there | this.#replaced(there, this.atMost);
     });
 
@@ -259,6 +260,19 @@ export class KeyHistory {
           latestMs(rival) + errorMs > write.startMs
         )
       );
+  }
+
+  /**
+   * The increments that the value of a read may have superseded. A set or delete that was in doubt, sloppy or written
+   * to a minority can arrive after later increments have missed it. It then beats them all (`object/winner.ts`).
+   */
+  #superseded(read: Operation, gone: Writes): Writes {
+    if (this.type !== "counter") return NONE;
+    const adds = this.#where(({ adds = false }) => adds);
+    const bases = this.shown(read) & ~adds || gone & ~adds;
+    const mayBeLate = (write: Operation) =>
+      write.outcome !== "ok" || this.#isSloppy(write) || 2 * write.quorum <= this.#terms.n;
+    return this.listed(bases).some(mayBeLate) ? adds : NONE;
   }
 
   /** The writes that a write certainly replaced. */

@@ -63,6 +63,17 @@ Deno.test("the checkers expect a set or delete of a counter to discard earlier i
   verdict([BACK], story("1001", true));
 });
 
+Deno.test("the checkers let a set supersede later increments only if it may have missed a majority", () => {
+  const story = (told: object) =>
+    counting((add, k) => {
+      k.put("1", { ...BLIND, ...told });
+      add("10", { atMs: [9_000, 9_010] });
+      k.final(["1"], COUNTER);
+    });
+  verdict([LOST], story({}));
+  for (const told of [{ outcome: "unknown" }, { sloppy: true }, { quorum: 1 }]) verdict([], story(told));
+});
+
 Deno.test("after two concurrent writes to a counter, the checkers accept either value; they accept 0 only if there was also a delete", () => {
   const story = (number: string, isDeleted = false) => (k: Story) => {
     k.put("1", { ...BLIND, atMs: [0, 10] });
