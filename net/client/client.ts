@@ -118,7 +118,7 @@ export class Client implements AsyncDisposable {
   /** Read a key. With `linearizable: true`, the read is ordered with the atomic changes of the key. */
   async get(key: Bytes, options: GetOptions = {}): Promise<GetResult> {
     options = readOptions("get", options);
-    return new GetResult(unwrap(await this.#verbs.get(keyOf(key), options)));
+    return new GetResult(unwrap(await this.#verbs.get(keyOf(key), options)), options.linearizable);
   }
 
   /**

@@ -18,9 +18,10 @@ export class GetResult {
   readonly context: Uint8Array;
   readonly #winner: number;
   readonly #isDeleted: boolean;
+  readonly #isAtomic: boolean;
 
   /** @ignore */
-  constructor({ values, context, winner = 0, isDeleted = false }: Omit<GetSuccess, "ok">) {
+  constructor({ values, context, winner = 0, isDeleted = false }: Omit<GetSuccess, "ok">, isAtomic = false) {
     this.values = values.map(({ value }) => value);
     this.checksums = values.map(({ crc32c }) => crc32c);
     this.expiresMs = values.map(({ expiresMs }) => expiresMs ?? null);
@@ -29,6 +30,7 @@ export class GetResult {
     this.context = context;
     this.#winner = winner;
     this.#isDeleted = isDeleted;
+    this.#isAtomic = isAtomic;
   }
 
   /** @ignore For `denamo export`: the position of `value` in `values`, and whether a delete hides it from Redis. */
@@ -38,7 +40,8 @@ export class GetResult {
 
   /** The key's value, or the winner of several: usually the youngest one. Undefined if the key is missing. */
   get value(): Uint8Array | undefined {
-    return this.values[this.#winner];
+    // For atomic calls, a sibling that has lost never becomes the value again, not even when the winner expires.
+    return this.#isAtomic && this.#isDeleted ? undefined : this.values[this.#winner];
   }
 
   /** {@link GetResult.value} as text. */
@@ -83,7 +86,7 @@ export function compared(
   outcome: Outcome<{ readonly ok: true; readonly isWritten: boolean; readonly got: GetSuccess }>,
 ): CompareAndSetResult {
   const { isWritten, got } = unwrap(outcome);
-  return isWritten ? { isWritten, context: got.context } : { isWritten, current: new GetResult(got) };
+  return isWritten ? { isWritten, context: got.context } : { isWritten, current: new GetResult(got, true) };
 }
 
 export function written(outcome: Outcome<PutSuccess>): Written {

@@ -8,3 +8,10 @@ Deno.test("the client and the Redis port both show the winner that the node has 
   assertEquals(new GetResult({ values, winner: 2, context: new Uint8Array(0) }).text(), "2");
   assertEquals(winningValue({ values, winner: 2 }), values[2]);
 });
+
+Deno.test("if a delete or an expired value has won, an atomic call shows no value, but still lists the siblings", () => {
+  const values = [{ value: Uint8Array.of(49), crc32c: 0, writtenMs: 1 }];
+  const found = { values, isDeleted: true, context: new Uint8Array(0) };
+  const atomic = new GetResult(found, true);
+  assertEquals([new GetResult(found).text(), atomic.text(), atomic.texts()], ["1", undefined, ["1"]]);
+});

@@ -127,7 +127,7 @@ export class Retrier {
     return this.#inTurn(key, "write", options, passing, (deadline) => async () => {
       const read = await this.#read(key, { ...options, linearizable: true }, deadline);
       if (!read.ok) return read;
-      const found = new GetResult(read);
+      const found = new GetResult(read, true);
       const merged = merge(found.values, found);
       refusePromise(merged);
       if (merged === undefined) return { ok: true, isWritten: false, got: read };

@@ -95,7 +95,7 @@ export class AtomicCaller {
 /** The value that atomic calls see: one or none. */
 function winnerOf(found: GetResult): string[] {
   const text = found.text();
-  return text === undefined || found.ranking.isDeleted ? [] : [text];
+  return text === undefined ? [] : [text];
 }
 
 /** On a key that also gets plain writes, the checkers judge a call like the plain call with the same effect. */
