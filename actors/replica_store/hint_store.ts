@@ -127,7 +127,7 @@ class HintStore {
       count: () => this.onCount(),
       targets: async () => {
         await this.#hints.catchUp();
-        return this.#hints.tally?.targets().map(({ node }) => node) ?? [];
+        return this.#hints.usage?.targets().map(({ node }) => node) ?? [];
       },
       page: ({ target, after }) => this.#onPage(target, after),
       discard: async ({ target, hints, isOutdated }) => {
@@ -135,7 +135,7 @@ class HintStore {
         this.#counts[isOutdated ? "outdated" : "delivered"] += gone;
         if (gone > 0) this.#onForgotten();
       },
-      left: () => ({ epoch: this.#ring.epoch, count: this.#hints.tally?.count ?? null }),
+      left: () => ({ epoch: this.#ring.epoch, count: this.#hints.usage?.count ?? null }),
       close: async ({ round }) => {
         const { gcRounds } = this.options;
         const hasOlder = await this.#hints.hasAny(({ gcRound }) => isStale(gcRound, round));
@@ -152,16 +152,16 @@ class HintStore {
   async onCount(): Promise<void> {
     await this.#hints.count();
     if (this.#mending === "counting") this.#mending = "no";
-    if (this.#hints.tally === null) this.context.after(COUNT_RETRY_MS, "count", {});
+    if (this.#hints.usage === null) this.context.after(COUNT_RETRY_MS, "count", {});
   }
 
   #describe(): HintStoreStatus {
-    const { tally, damaged } = this.#hints;
+    const { usage, damaged } = this.#hints;
     const { engine, dots } = this.#objects;
     return {
-      count: tally?.count ?? 0,
-      bytes: tally?.bytes ?? 0,
-      targets: tally?.targets() ?? [],
+      count: usage?.count ?? 0,
+      bytes: usage?.bytes ?? 0,
+      targets: usage?.targets() ?? [],
       ...this.#counts,
       damage: engine.damageAtOpen.length + damaged,
       lossy: this.lossy,
@@ -255,20 +255,20 @@ class HintStore {
     before: Kept | null,
     waiter: Waiter,
   ): WriteRefusal | null {
-    const { tally } = this.#hints;
+    const { usage } = this.#hints;
     const { target, key, object } = hint;
-    if (tally === null) return "unavailable";
+    if (usage === null) return "unavailable";
     const record = encodeHint(hint);
     const addedBytes = before === null ? key.length + record.length : object.length - before.bytes.length;
-    const room = { targetBytes: tally.bytesOf(target), totalBytes: tally.bytes, addedBytes };
+    const room = { targetBytes: usage.bytesOf(target), totalBytes: usage.bytes, addedBytes };
     if (!hasRoom(room, this.options.hintBytes)) {
       this.#counts.refused++;
       return "hints-full";
     }
-    const slot = tally.claim(target);
+    const slot = usage.claim(target);
     const refusal = this.#objects.groups.write(slot, key, record, waiter);
     if (refusal !== null) return refusal;
-    tally.add(target, slot, before === null ? 1 : 0, addedBytes);
+    usage.add(target, slot, before === null ? 1 : 0, addedBytes);
     this.#counts.taken++;
     return null;
   }
@@ -277,7 +277,7 @@ class HintStore {
   async #find(
     target: NodeId,
     key: Uint8Array,
-    slot = this.#hints.tally?.slotOf(target),
+    slot = this.#hints.usage?.slotOf(target),
   ): Promise<Kept | null | typeof UNREADABLE> {
     const hint = await this.#hints.read(target, key, slot);
     if (hint === null || hint === UNREADABLE) return hint;
@@ -296,7 +296,7 @@ class HintStore {
 
   /** Returns hints to deliver. Removes invalid hints: they would crash the handoff, or block the hints after them. */
   async #onPage(target: NodeId, after: Uint8Array | null): Promise<HintPage> {
-    const slot = this.#hints.tally?.slotOf(target);
+    const slot = this.#hints.usage?.slotOf(target);
     const page = await this.#hints.page(target, after);
     const hints: Hint[] = [];
     for (const hint of page.hints) {
@@ -308,9 +308,9 @@ class HintStore {
 
   /** Merges the hints for a key, whatever their target is. Returns null if there are none. */
   async #findAll(key: Uint8Array): Promise<Kept | null | typeof UNREADABLE> {
-    if (this.#hints.tally === null) return UNREADABLE;
+    if (this.#hints.usage === null) return UNREADABLE;
     let found: Kept | null = null;
-    for (const { target, slot } of this.#hints.tally.slots()) {
+    for (const { target, slot } of this.#hints.usage.slots()) {
       const kept = await this.#find(target, key, slot);
       if (kept === UNREADABLE) return UNREADABLE;
       if (kept?.isOutdated) this.#onForgotten(kept);

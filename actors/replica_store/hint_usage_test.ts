@@ -21,29 +21,29 @@ Deno.test("FAULTS 58: a hint is refused if it exceeds the limit for its target o
 });
 
 Deno.test("hint counts: each target node gets its own partition of the hint store, which is freed when its last hint is deleted", () => {
-  const tally = new HintUsage();
+  const usage = new HintUsage();
   const add = (target: string, count: number, bytes: number) =>
-    tally.add(target, tally.claim(target), count, bytes);
+    usage.add(target, usage.claim(target), count, bytes);
   add("a", 1, 10);
   add("b", 1, 20);
   add("a", 1, 5);
-  assertEquals([tally.slotOf("a"), tally.slotOf("b"), tally.claim("b"), tally.claim("c")], [0, 1, 1, 2]);
-  assertEquals([tally.bytesOf("a"), tally.bytes, tally.count], [15, 35, 3]);
+  assertEquals([usage.slotOf("a"), usage.slotOf("b"), usage.claim("b"), usage.claim("c")], [0, 1, 1, 2]);
+  assertEquals([usage.bytesOf("a"), usage.bytes, usage.count], [15, 35, 3]);
   add("a", -2, -15);
-  assertEquals([tally.slotOf("a"), tally.claim("c")], [undefined, 0]);
-  assertEquals(tally.targets(), [{ node: "b", count: 1, bytes: 20 }]);
+  assertEquals([usage.slotOf("a"), usage.claim("c")], [undefined, 0]);
+  assertEquals(usage.targets(), [{ node: "b", count: 1, bytes: 20 }]);
   add("b", -1, -20);
-  assertEquals([tally.count, tally.bytes, tally.targets()], [0, 0, []]);
+  assertEquals([usage.count, usage.bytes, usage.targets()], [0, 0, []]);
 });
 
 Deno.test("hint counts: if the hints for a member are in two partitions of the store, all of them are counted", () => {
-  const tally = new HintUsage();
-  tally.add("a", 1, 1, 10);
-  tally.add("a", 0, 2, 5);
-  assertEquals([tally.slotOf("a"), tally.bytesOf("a"), tally.claim("b")], [1, 15, 2]);
-  assertEquals(tally.targets(), [{ node: "a", count: 3, bytes: 15 }]);
-  tally.add("a", 1, -1, -10);
-  assertEquals([tally.slotOf("a"), tally.targets()], [0, [{ node: "a", count: 2, bytes: 5 }]]);
+  const usage = new HintUsage();
+  usage.add("a", 1, 1, 10);
+  usage.add("a", 0, 2, 5);
+  assertEquals([usage.slotOf("a"), usage.bytesOf("a"), usage.claim("b")], [1, 15, 2]);
+  assertEquals(usage.targets(), [{ node: "a", count: 3, bytes: 15 }]);
+  usage.add("a", 1, -1, -10);
+  assertEquals([usage.slotOf("a"), usage.targets()], [0, [{ node: "a", count: 2, bytes: 5 }]]);
 });
 
 Deno.test("hint record: it can be decoded at any position of a buffer; an invalid record gives null", () => {

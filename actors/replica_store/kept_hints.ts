@@ -22,27 +22,27 @@ export const UNREADABLE = "unreadable";
 
 export class KeptHints {
   /** The number and size of the hints for each target node. Null if counting failed: then no new hints are accepted. */
-  tally: HintUsage | null = null;
+  usage: HintUsage | null = null;
   damaged = 0;
   #isDamaged = false;
-  /** Whether the hint counts in `tally` still include deleted hints, because their deletion is not durable yet. */
+  /** Whether the hint counts in `usage` still include deleted hints, because their deletion is not durable yet. */
   #isBehind = false;
 
   constructor(readonly engine: Engine, readonly log: Log, readonly onDamaged: () => void) {}
 
   /** Counts the hints. The caller makes sure that no hint is stored or deleted meanwhile. */
   async count(): Promise<void> {
-    const tally = new HintUsage();
+    const usage = new HintUsage();
     try {
       for await (const { slot, entries } of this.#pages()) {
         for (const { key, record } of entries) {
           const hint = decodeHint(record);
-          if (hint !== null) tally.add(hint.target, slot, 1, key.length + record.length);
+          if (hint !== null) usage.add(hint.target, slot, 1, key.length + record.length);
         }
       }
-      this.tally = tally;
+      this.usage = usage;
     } catch (error) {
-      this.tally = null;
+      this.usage = null;
       this.log.warn("hints cannot be counted now, so none are accepted", { error: String(error) });
     }
   }
@@ -61,7 +61,7 @@ export class KeptHints {
 
   /** Whether `isOne` is true for any hint. Also returns true if the hints were not counted, or cannot be read. */
   async hasAny(isOne: (hint: HintRecord) => boolean): Promise<boolean> {
-    if (this.tally === null) return true;
+    if (this.usage === null) return true;
     try {
       await this.engine.sync(); // makes deletions durable, so that a crash cannot undo them
       for await (const { entries } of this.#pages()) {
@@ -96,9 +96,9 @@ export class KeptHints {
   async read(
     target: NodeId,
     key: Uint8Array,
-    slot = this.tally?.slotOf(target),
+    slot = this.usage?.slotOf(target),
   ): Promise<HintRecord | null | typeof UNREADABLE> {
-    if (slot === undefined) return this.tally === null ? UNREADABLE : null;
+    if (slot === undefined) return this.usage === null ? UNREADABLE : null;
     try {
       const record = await this.engine.get(slot, key);
       if (record === null) return null;
@@ -143,7 +143,7 @@ export class KeptHints {
   }
 
   async page(target: NodeId, after: Uint8Array | null): Promise<HintPage> {
-    const slot = this.tally?.slotOf(target);
+    const slot = this.usage?.slotOf(target);
     if (slot === undefined) return { hints: [], next: null };
     try {
       const { entries, done } = await this.#scan(slot, after ?? undefined, PAGE);
@@ -162,9 +162,9 @@ export class KeptHints {
 
   /** Deletes these hints, except those that were changed after they were read. Returns how many were deleted. */
   async discard(target: NodeId, hints: readonly Hint[]): Promise<number> {
-    const { tally } = this;
-    const slot = tally?.slotOf(target);
-    if (tally === null || slot === undefined) return 0;
+    const { usage } = this;
+    const slot = usage?.slotOf(target);
+    if (usage === null || slot === undefined) return 0;
     const changes: Change[] = [];
     let bytes = 0;
     for (const { key, object } of hints) {
@@ -176,7 +176,7 @@ export class KeptHints {
     }
     if (changes.length === 0) return 0;
     try {
-      const onDurable = () => tally.add(target, slot, -changes.length, -bytes);
+      const onDurable = () => usage.add(target, slot, -changes.length, -bytes);
       this.engine.write(changes).then(onDurable, (error) => {
         this.#isBehind = true;
         this.log.warn("the removal of delivered hints is not durable yet", { error: String(error) });

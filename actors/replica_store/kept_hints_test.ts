@@ -40,7 +40,7 @@ const isOlderThan = (least: number) => ({ gcRound }: { readonly gcRound: number 
 
 Deno.test("kept hints: all hints for a member are counted, and can be read page by page", async () => {
   const { hints } = await keep(MANY);
-  assertEquals(hints.tally?.count, MANY);
+  assertEquals(hints.usage?.count, MANY);
   const found: Hint[] = [];
   let after: Uint8Array | null = null;
   do {
@@ -71,16 +71,16 @@ Deno.test("kept hints: a delivered hint is deleted only if it has not changed si
     keyOf(3),
   ]]);
   await hints.count();
-  assertEquals(hints.tally?.count, 2);
+  assertEquals(hints.usage?.count, 2);
 });
 
 Deno.test("kept hints: a hint that cannot be decoded is removed and reported as damage, and the other hints stay", async () => {
   const { engine, hints } = await keep(3);
   await engine.write([{ partition: 0, key: keyOf(1), record: Uint8Array.of(0) }]);
   await hints.count();
-  assertEquals([hints.damaged, hints.tally?.count], [0, 2]);
+  assertEquals([hints.damaged, hints.usage?.count], [0, 2]);
   assertEquals(await hints.read(TARGET, keyOf(1)), null);
-  assertEquals([hints.damaged, hints.tally?.count], [1, 2]);
+  assertEquals([hints.damaged, hints.usage?.count], [1, 2]);
   assertEquals(engine.get(0, keyOf(1)), null);
 });
 
@@ -106,7 +106,7 @@ Deno.test("kept hints: the hints for all members are counted, but each is return
   const { engine } = await keep(2);
   await engine.write([{ partition: 1, key: keyOf(0), record: hintFor(OTHER, 4) }]);
   const { hints } = await hintsIn(engine);
-  assertEquals(hints.tally?.count, 3);
+  assertEquals(hints.usage?.count, 3);
   assertEquals(await hints.hasAny(isOlderThan(5)), true);
   assertEquals(
     [(await hints.page(TARGET, null)).hints.length, (await hints.page(OTHER, null)).hints.length],
@@ -122,11 +122,11 @@ Deno.test("kept hints: if damage to the disk brings back an old copy of a hint, 
   const { engine } = await keep(2);
   await engine.write([{ partition: 1, key: keyOf(1), record: hintFor(TARGET, 4) }]);
   const { hints } = await hintsIn(engine);
-  assertEquals(hints.tally?.targets().map(({ count }) => count), [3]);
+  assertEquals(hints.usage?.targets().map(({ count }) => count), [3]);
   for (const left of [1, 0]) {
     await hints.discard(TARGET, (await hints.page(TARGET, null)).hints);
     await engine.sync();
-    assertEquals(hints.tally?.count, left);
+    assertEquals(hints.usage?.count, left);
   }
 });
 
@@ -143,12 +143,12 @@ Deno.test("kept hints: a read distinguishes a missing hint from a hint that cann
     const { hints, told } = await hintsIn(withChanges(engine, { get }));
     assertEquals([await hints.read(TARGET, keyOf(0)), told.damage], [expected, expected === null ? 1 : 0]);
   }
-  hints.tally = null;
+  hints.usage = null;
   assertEquals(await hints.read(TARGET, keyOf(0)), UNREADABLE);
   assertEquals([await hints.hasAny(isOlderThan(0)), await hints.discard(TARGET, [])], [true, 0]);
   await hints.salvage();
   await hints.count();
-  assertEquals(hints.tally, (await hintsIn(engine)).hints.tally);
+  assertEquals(hints.usage, (await hintsIn(engine)).hints.usage);
 });
 
 Deno.test("kept hints: deleted hints are still counted until their deletion is durable", async () => {
@@ -157,10 +157,10 @@ Deno.test("kept hints: deleted hints are still counted until their deletion is d
   const durable = Promise.withResolvers<void>();
   const slow = await hintsIn(withChanges(engine, { write: () => durable.promise }));
   assertEquals(await slow.hints.discard(TARGET, some.slice(1)), 3);
-  assertEquals(slow.hints.tally?.count, 4);
+  assertEquals(slow.hints.usage?.count, 4);
   durable.resolve();
   await durable.promise;
-  assertEquals(slow.hints.tally?.count, 1);
+  assertEquals(slow.hints.usage?.count, 1);
 });
 
 Deno.test("kept hints: if a deletion of hints is not durable, all hints are counted again once the disk works", async () => {
@@ -179,10 +179,10 @@ Deno.test("kept hints: if a deletion of hints is not durable, all hints are coun
   await full.hints.discard(TARGET, some.slice(1));
   await Promise.allSettled([written]);
   await full.hints.catchUp();
-  assertEquals(full.hints.tally?.count, 4);
+  assertEquals(full.hints.usage?.count, 4);
   isFull = false;
   await full.hints.catchUp();
-  assertEquals(full.hints.tally?.count, 1);
+  assertEquals(full.hints.usage?.count, 1);
   const before = syncs;
   await full.hints.catchUp();
   assertEquals(syncs, before, "nothing is synced if every deletion is durable");
@@ -195,13 +195,13 @@ Deno.test("kept hints: after damaged files were rewritten, all hints are counted
     await engine.write([{ partition: 0, key: keyOf(1), record: hintFor(TARGET) }]);
   };
   const { hints } = await hintsIn(withChanges(engine, { salvage, scan: slowScan(engine) }));
-  assertEquals(hints.tally?.count, 3);
+  assertEquals(hints.usage?.count, 3);
   await engine.write([{ partition: 0, key: keyOf(1), record: Uint8Array.of(0) }]);
   await hints.read(TARGET, keyOf(1));
-  assertEquals(hints.tally?.count, 2);
+  assertEquals(hints.usage?.count, 2);
   await hints.salvage();
   await hints.count();
-  assertEquals(hints.tally?.count, 3, "the rewrite has brought back an older hint");
+  assertEquals(hints.usage?.count, 3, "the rewrite has brought back an older hint");
 });
 
 Deno.test("kept hints: a damaged hint that cannot be deleted is logged once, and not again until the store's files are rewritten", async () => {

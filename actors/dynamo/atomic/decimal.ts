@@ -10,8 +10,6 @@ const WHOLE_DIGITS = 308;
 /** The maximum length of a text that is parsed as a number. Parsing a million digits would take seconds. */
 const TEXT_CHARACTERS = 1_024;
 
-const CANONICAL = /^-?(?:0|[1-9]\d{0,307})(?:\.\d{0,16}[1-9])?$/;
-
 const LARGEST = 10n ** BigInt(WHOLE_DIGITS + FRACTION_DIGITS);
 
 /** Read a number such as `10`, `-1.5` or `3e2`, in units of 10^-17. Null if it is not a number, or too large. */
@@ -48,9 +46,4 @@ export function formatDecimal(units: bigint): string {
   const fraction = digits.slice(-FRACTION_DIGITS).replace(/0+$/, "");
   const sign = units < 0n ? "-" : "";
   return `${sign}${digits.slice(0, -FRACTION_DIGITS)}${fraction === "" ? "" : `.${fraction}`}`;
-}
-
-/** Whether a text is a number exactly as {@link formatDecimal} writes it. */
-export function isDecimal(text: string): boolean {
-  return text !== "-0" && CANONICAL.test(text);
 }

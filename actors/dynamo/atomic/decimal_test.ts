@@ -1,6 +1,6 @@
 import fc from "fast-check";
-import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { formatDecimal, isDecimal, isTooLarge, parseUnits } from "./decimal.ts";
+import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { formatDecimal, isTooLarge, parseUnits } from "./decimal.ts";
 
 Deno.test("decimal: numbers are added exactly, and texts that are not valid numbers are refused", () => {
   const sum = (a: string, b: string) => formatDecimal(parseUnits(a)! + parseUnits(b)!);
@@ -23,9 +23,6 @@ Deno.test("decimal: sums are exact, and each number is written in only one way",
   fc.assert(fc.property(digits, digits, fc.nat(17), (a, b, places) => {
     const sum = formatDecimal(parseUnits(`${a}e-${places}`)! + parseUnits(`${b}e-${places}`)!);
     assertEquals(parseUnits(sum), (a + b) * 10n ** BigInt(17 - places));
-    assertEquals(isDecimal(sum), true);
+    assertMatch(sum, /^(?!-0$)-?(?:0|[1-9]\d*)(?:\.\d{0,16}[1-9])?$/); // no exponent, and no needless zeros
   }));
-  for (const text of ["", "-0", "00", "01", "1.0", "1.", ".5", "+1", "1e3", " 1", `0.${"1".repeat(18)}`]) {
-    assertEquals(isDecimal(text), false, text);
-  }
 });
