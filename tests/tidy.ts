@@ -29,6 +29,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ["storage/journal/"],
   ["storage/memory/", "storage/bitcask/", "storage/lsm/"],
   ["storage/open.ts"],
+  ["actors/datatypes/"],
   ["actors/dynamo/object/"],
   ["actors/dynamo/ring/", "actors/dynamo/merkle/"],
   ["actors/dynamo/gossip/", "actors/dynamo/quorum/", "actors/dynamo/recovery/"],

@@ -34,7 +34,13 @@ const ENTRIES = new Set([
 ]);
 
 /** Pure files use no I/O, no clock and no random numbers. All files in these folders are pure. */
-const PURE_FOLDERS = ["storage/util/", "storage/keys/", "actors/dynamo/", "actors/messages/"];
+const PURE_FOLDERS = [
+  "storage/util/",
+  "storage/keys/",
+  "actors/datatypes/",
+  "actors/dynamo/",
+  "actors/messages/",
+];
 
 /** The pure files in other folders. */
 const PURE = new Set([

@@ -97,7 +97,7 @@ const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or does n
 /** Turns the lead's answer into that of a read. The native port tells the two apart by their fields. */
 function asRead(outcome: AtomicOutcome): GetOutcome {
   if (!outcome.ok) return { ...outcome, definite: true };
-  const { isWritten: _isWritten, answer: _answer, sizeBytes: _sizeBytes, nowMs: _nowMs, ...read } = outcome;
+  const { isWritten: _isWritten, answer: _answer, nowMs: _nowMs, ...read } = outcome;
   return read;
 }
 
@@ -210,11 +210,10 @@ export class Kv {
     change: AtomicChange,
     options: ChangeOptions = NO_OPTIONS,
   ): Promise<AtomicOutcome> {
-    const isWrite = change.kind !== "read";
+    const isWrite = change.kind === "commands" ? change.mayWrite : change.kind !== "read";
     const opened = this.#opened(change);
     const outcome = this.#refusalOf(user, isWrite ? "write" : "read", key) ??
       ("value" in change ? validateValue(change.value) : null) ??
-      ("ifEqual" in change ? validateValue(change.ifEqual ?? null) : null) ??
       (opened === null ? BAD_CONTEXT : await this.#askLead(
         key,
         opened,
@@ -227,6 +226,10 @@ export class Kv {
 
   /** Returns the change with the seal of its context removed; null if the seal is wrong. */
   #opened(change: AtomicChange): AtomicChange | null {
+    if (change.kind === "commands" && change.watched) {
+      const context = this.#seal.open(change.watched.context);
+      return context && { ...change, watched: { ...change.watched, context } };
+    }
     if (change.kind !== "compareAndSet") return change;
     const context = this.#seal.open(change.context);
     return context && { ...change, context };

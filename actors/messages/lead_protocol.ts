@@ -54,8 +54,7 @@ const shownValue = record({
 export const atomicOutcome: Schema<AtomicOutcome> = outcome(
   record({
     isWritten: flag,
-    answer: nullable(bytes(LIMITS.valueBytes)),
-    sizeBytes: integer(0),
+    answer: nullable(bytes(LIMITS.messageBytes)),
     writtenMs: optional(integer(0)),
     context: bytes(LIMITS.frameBytes),
     nowMs: nullable(integer(0)),

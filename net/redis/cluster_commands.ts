@@ -6,7 +6,7 @@
 
 import { type Commands, container, keyless } from "./resp_command.ts";
 import type { RedisPort } from "./redis_port.ts";
-import { bulk, fields, type RedisReply } from "./reply.ts";
+import { bulk, fields, type RedisReply } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 
 const SLOTS = 16_384;

@@ -8,7 +8,8 @@
  * arrived. Error messages are those of Redis, because clients and people know them.
  */
 
-import { Buffer } from "node:buffer";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Slab } from "../../storage/util/slab.ts";
 
@@ -195,7 +196,7 @@ export class CommandReader {
       throw new ProtocolError("too big inline request");
     }
     if (end < 0) return null;
-    const line = latin1(this.#bytes.subarray(this.#at, end)).replace(/\r$/, "");
+    const line = decodeLatin1(this.#bytes.subarray(this.#at, end)).replace(/\r$/, "");
     this.#at = end + 1;
     // A web page can make a browser send an HTTP request to this port. Its lines must not run as commands.
     if (/ HTTP\/\d/.test(line)) throw new ProtocolError("this port speaks the Redis protocol, not HTTP");
@@ -229,13 +230,6 @@ function unescaped(text: string): string {
   return text.replaceAll(/\\(?:x([\da-f]{2})|(.))/gi, (_, hex, one) => {
     return hex === undefined ? ESCAPES[one] ?? one : String.fromCharCode(parseInt(hex, 16));
   });
-}
-
-export function latin1(bytes: Uint8Array): string {
-  if (bytes.length > 64) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
-  let text = "";
-  for (const byte of bytes) text += String.fromCharCode(byte); // faster than a `Buffer` for a short text
-  return text;
 }
 
 function shown(byte: number): string {

@@ -1,8 +1,8 @@
 import fc from "fast-check";
-import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { concatBytes, decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
-import { CommandReader, latin1, ProtocolError } from "./command_reader.ts";
+import { CommandReader, ProtocolError } from "./command_reader.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
 
 /** Feed a stream in pieces that end at the given positions. Returns the commands, one character for each byte. */
@@ -16,7 +16,9 @@ function read(bytes: Uint8Array, ends: readonly number[] = [], reader = new Comm
       space.set(piece);
       reader.fed(piece.length);
       at += piece.length;
-      for (let words = reader.next(); words !== null; words = reader.next()) commands.push(words.map(latin1));
+      for (let words = reader.next(); words !== null; words = reader.next()) {
+        commands.push(words.map(decodeLatin1));
+      }
     }
   }
   return commands;
@@ -33,13 +35,13 @@ Deno.test("FAULTS 9, 11: the reader returns exactly the commands that were sent,
       const bytes = concatBytes(...commands.map(encodeCommand));
       assertEquals(
         read(bytes, ends.filter((end) => end < bytes.length)),
-        commands.map((words) => words.map(latin1)),
+        commands.map((words) => words.map(decodeLatin1)),
       );
     }),
   );
   const large = new Uint8Array(200_000).fill(7);
   assertEquals(read(concatBytes(encodeCommand([large]), encodeCommand(["x"])), [5, 70_000]), [
-    [latin1(large)],
+    [decodeLatin1(large)],
     ["x"],
   ]);
 });

@@ -1,27 +1,22 @@
-import { type Arguments, type Commands, type RedisCommand, unknownSubcommand, word } from "./resp_command.ts";
-import { latin1 } from "./command_reader.ts";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { type Arguments, word, wrongArity } from "../../actors/datatypes/arguments.ts";
+import { type Commands, type RedisCommand, unknownSubcommand } from "./resp_command.ts";
 import { CLUSTER } from "./cluster_commands.ts";
 import { CONNECTION } from "./connection_commands.ts";
+import { served } from "./data_commands.ts";
+import { fitsArity, keysOf } from "../../actors/datatypes/command.ts";
+import { DATA_GROUPS } from "../../actors/datatypes/step.ts";
 import { DENAMO } from "./denamo_commands.ts";
-import { EXPIRY } from "./expiry_commands.ts";
-import { GENERIC } from "./generic_commands.ts";
-import { HASHES } from "./hash_commands.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import { SENTINEL } from "./sentinel_commands.ts";
 import { SERVER } from "./server_commands.ts";
-import { SETS } from "./set_commands.ts";
-import { SORTED_SETS } from "./sorted_set_commands.ts";
-import { STRINGS } from "./string_commands.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
-import { ReplyError } from "./reply.ts";
+import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { REFUSALS } from "./refused_commands.ts";
 
 export const GROUPS: Readonly<Record<string, Commands>> = {
-  string: STRINGS,
-  hash: HASHES,
-  set: SETS,
-  "sorted-set": SORTED_SETS,
-  generic: { ...GENERIC, ...EXPIRY, ...KEYSPACE },
+  ...Object.fromEntries(Object.entries(DATA_GROUPS).map(([group, commands]) => [group, served(commands)])),
+  generic: { ...served(DATA_GROUPS.generic), ...KEYSPACE },
   transactions: TRANSACTIONS,
   connection: CONNECTION,
   server: SERVER,
@@ -38,6 +33,8 @@ export function groupOf(name: string): string {
 
 export interface CommandCall {
   readonly command: RedisCommand;
+  /** The name of the command, and its arguments. */
+  readonly words: Arguments;
   readonly parameters: Arguments;
   readonly keys: readonly Uint8Array[];
 }
@@ -56,11 +53,9 @@ export function findCommand(words: readonly Uint8Array[]): CommandCall | ReplyEr
     title = `${name}|${inner}`;
     parameters = words.slice(2);
   }
-  const { arity } = command;
-  const fits = arity < 0 ? words.length >= -arity : words.length === arity;
-  return fits
-    ? { command, parameters, keys: keysOf(command, words) }
-    : new ReplyError(`ERR wrong number of arguments for '${title}' command`);
+  return fitsArity(command, words)
+    ? { command, words, parameters, keys: keysOf(command, words) }
+    : wrongArity(title);
 }
 
 function unknown([name, ...rest]: readonly Uint8Array[]): ReplyError {
@@ -68,17 +63,8 @@ function unknown([name, ...rest]: readonly Uint8Array[]): ReplyError {
   if (refusal !== undefined) {
     return new ReplyError(`ERR ${word(name).toUpperCase()} is not supported: ${refusal.reason}`);
   }
-  const shown = rest.slice(0, 8).map((argument) => `'${latin1(argument.subarray(0, 128))}' `).join("");
+  const shown = rest.slice(0, 8).map((argument) => `'${decodeLatin1(argument.subarray(0, 128))}' `).join("");
   return new ReplyError(
-    `ERR unknown command '${latin1(name!.subarray(0, 128))}', with args beginning with: ${shown}`,
+    `ERR unknown command '${decodeLatin1(name!.subarray(0, 128))}', with args beginning with: ${shown}`,
   );
-}
-
-/** Returns the arguments that are keys. `words` begins with the name of the command. */
-function keysOf({ keys }: RedisCommand, words: readonly Uint8Array[]): readonly Uint8Array[] {
-  if (keys === undefined) return [];
-  const [first, last, step] = keys;
-  const found: Uint8Array[] = [];
-  for (let at = first; at <= (last < 0 ? words.length + last : last); at += step) found.push(words[at]!);
-  return found;
 }

@@ -1,7 +1,6 @@
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { latin1 } from "./command_reader.ts";
-import { ReplyError } from "./reply.ts";
+import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { REFUSALS } from "./refused_commands.ts";
 import { COMMANDS, findCommand } from "./command_table.ts";
 
@@ -33,7 +32,7 @@ Deno.test("the keys of a command are found among its arguments", () => {
   const keys = (command: string) => {
     const found = findCommand(words(command));
     assert(!(found instanceof ReplyError));
-    return found.keys.map(latin1);
+    return found.keys.map(decodeLatin1);
   };
   assertEquals(keys("GET a"), ["a"]);
   assertEquals(keys("MSET a 1 b 2"), ["a", "b"]);

@@ -3,17 +3,9 @@
 import { mayDo } from "../../actors/messages/users.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import {
-  type Arguments,
-  type Commands,
-  container,
-  keyless,
-  parseInteger,
-  type RedisCommand,
-  SYNTAX_ERROR,
-  word,
-} from "./resp_command.ts";
-import { bulk, fields, Push, type RedisReply, ReplyError } from "./reply.ts";
+import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "../../actors/datatypes/arguments.ts";
+import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
+import { bulk, fields, Push, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 
 /** The version of Redis whose commands this port follows. Some clients refuse older ones. */

@@ -1,18 +1,10 @@
 /** Commands for clients that resolve concurrent writes themselves. */
 
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { fromHex, toHex } from "../../storage/util/bytes.ts";
-import {
-  type Arguments,
-  type Commands,
-  parseInteger,
-  reads,
-  SYNTAX_ERROR,
-  word,
-  writes,
-} from "./resp_command.ts";
-import { latin1 } from "./command_reader.ts";
-import { bulk, fields, type RedisReply, ReplyError } from "./reply.ts";
+import { decodeLatin1, fromHex, toHex } from "../../storage/util/bytes.ts";
+import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "../../actors/datatypes/arguments.ts";
+import { type Commands, readsKey, writesKey } from "./resp_command.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 import { unwrap } from "./store.ts";
 
@@ -37,9 +29,11 @@ function parseQuorum(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") 
   return { [name]: count };
 }
 
-async function get({ server, user }: Session, [key, ...words]: Arguments): Promise<RedisReply> {
+async function get({ server, user, database }: Session, [key, ...words]: Arguments): Promise<RedisReply> {
   const requestOptions = parseQuorum(parseOptions(words, ["r"]), "r");
-  const { context, values } = unwrap(await server.kv.getAsync(user, storedKeyOf(key!), requestOptions));
+  const { context, values } = unwrap(
+    await server.kv.getAsync(user, storedKeyOf(key!, database), requestOptions),
+  );
   return fields({ context: bulk(toHex(context)), values: values.map(({ value }) => value) });
 }
 
@@ -51,26 +45,26 @@ async function put(
 ): Promise<RedisReply> {
   const options = parseOptions(words, ["context", "w"]);
   const given = options.get("context");
-  const context = given === undefined ? undefined : fromHex(latin1(given));
+  const context = given === undefined ? undefined : fromHex(decodeLatin1(given));
   if (context === null) throw new ReplyError("ERR the context is damaged; send it as DENAMO.GET returned it");
   const requestOptions = {
     ...parseQuorum(options, "w"),
     ...(context !== undefined && context.length > 0 && { context }),
   };
   const written = unwrap(
-    await client.server.kv.putAsync(client.user, storedKeyOf(key), value, requestOptions),
+    await client.server.kv.putAsync(client.user, storedKeyOf(key, client.database), value, requestOptions),
   );
   return bulk(toHex(written.context));
 }
 
 export const DENAMO: Commands = {
-  "denamo.get": reads(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
-  "denamo.put": writes(
+  "denamo.get": readsKey(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
+  "denamo.put": writesKey(
     -3,
     "Writes a value in place of those in a context. Returns the new context. Options: CONTEXT c, W replicas.",
     (client, [key, value, ...options]) => put(client, key!, value!, options),
   ),
-  "denamo.del": writes(
+  "denamo.del": writesKey(
     -2,
     "Deletes the values of a context. Returns the new context. Options: CONTEXT c, W replicas.",
     (client, [key, ...options]) => put(client, key!, null, options),

@@ -1,5 +1,5 @@
 import { LIMITS } from "../../storage/util/limits.ts";
-import { ReplyError } from "./reply.ts";
+import { ReplyError } from "../../actors/datatypes/reply.ts";
 
 /** The maximum number of keys that one connection's commands use at the same time. It limits the memory for values. */
 export const MOST_KEYS = 32;

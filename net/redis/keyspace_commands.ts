@@ -1,29 +1,28 @@
 /** Commands that look at all keys of the cluster. */
 
-import { type ListedKey, type ListPosition, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
+import { type ListPosition, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   type Arguments,
-  type Commands,
-  EVERY_KEY,
-  keyless,
+  parseCursor,
   parsePattern,
   parseScanOptions,
-  type RedisCommand,
   SYNTAX_ERROR,
   word,
-} from "./resp_command.ts";
-import { typeOf } from "./collection.ts";
-import { removeKey } from "./contents.ts";
+} from "../../actors/datatypes/arguments.ts";
+import { type Commands, keyless, type RedisCommand } from "./resp_command.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { gather } from "./gather.ts";
-import { matches, prefixOf } from "./glob.ts";
-import { bulk, type RedisReply, ReplyError } from "./reply.ts";
+import { matches, prefixOf } from "../../actors/datatypes/glob.ts";
+import { bulk, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
-import { inSteps, remove, unwrap } from "./store.ts";
+import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { inSteps, readAs, remove, unwrap } from "./store.ts";
 
+/** The pattern that matches every key. */
+const EVERY_KEY = bulk("*");
 /** DBSIZE stops counting after about this many keys, and extrapolates the total. The error is about one percent. */
 const ENOUGH = 10_000;
 
@@ -37,7 +36,7 @@ async function page(
   const prefix = prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
   const { keys, next } = unwrap(await server.kv.list(user, { place, prefix, most, timeoutMs }));
-  return { keys: keys.filter(({ key }) => matches(pattern, key)), next };
+  return { keys: keys.filter(({ key, hasValue }) => hasValue && matches(pattern, key)), next };
 }
 
 /** The keys that match a pattern, a page at a time. */
@@ -89,23 +88,27 @@ async function removeAll(client: Session, options: Arguments): Promise<RedisRepl
   if (user !== null && user.role !== "admin") {
     throw new ReplyError(`NOPERM user ${user.name} may not delete all keys`);
   }
-  // Use the slower `removeKey` only for keys that hold a collection, whose items `remove` does not delete.
-  const removed = ({ key, itemType }: ListedKey) =>
-    itemType === undefined ? remove(client, key) : removeKey(client, key);
-  for await (const { keys } of pages(client, EVERY_KEY)) await gather(keys, removed);
+  for await (const { keys } of pages(client, EVERY_KEY)) await gather(keys, ({ key }) => remove(client, key));
   return "OK";
 }
 
 async function scan(client: Session, parameters: Arguments): Promise<RedisReply> {
-  const { cursor, pattern, most, type } = parseScanOptions(parameters, ["match", "count", "type"]);
+  const cursor = parseCursor(parameters[0]!);
+  // The default count of Redis, 10, would take many more messages between nodes.
+  const { pattern = EVERY_KEY, count: most = MOST_LISTED, type } = parseScanOptions(parameters.slice(1), [
+    "match",
+    "count",
+    "type",
+  ]);
   const { cursors } = client.server;
   const user = client.user?.name ?? null;
   const place = await cursors.placeOf(cursor, user);
   const { keys, next } = await page(client, pattern, place, Math.min(most, MOST_LISTED));
   const following = next === null ? 0 : cursors.cursorOf(next, user);
-  const typed = keys.filter(({ itemType }) =>
-    type === null || type === (itemType === undefined ? "string" : typeOf(itemType))
-  );
+  const isWanted = (key: Uint8Array) =>
+    readAs(client, key, (found) => found !== null && redisTypeOf(found) === type);
+  const wanted = type === undefined ? null : await gather(keys, ({ key }) => isWanted(key));
+  const typed = keys.filter((_, index) => wanted?.[index] ?? true);
   return [bulk(String(following)), typed.map(({ key }) => key)];
 }
 

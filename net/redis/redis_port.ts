@@ -14,7 +14,7 @@ import { Kv } from "../../actors/kv/kv.ts";
 import type { About } from "../../actors/dynamo/gossip/facts.ts";
 import { Cursors } from "./cursors.ts";
 import type { RedisTls } from "./redis_tls.ts";
-import { ReplyError } from "./reply.ts";
+import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { Session } from "./session.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";

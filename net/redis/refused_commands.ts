@@ -9,16 +9,8 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     commands: ["watch"],
   },
   {
-    reason: "a change is atomic only for one key; write the keys one by one",
-    commands: words(
-      "msetnx smove sinterstore sunionstore sdiffstore zinterstore zunionstore zdiffstore",
-    ),
-  },
-  {
-    reason: "denamo has no lists, and no commands that block",
-    commands: words(`
-      lpush rpush lpushx rpushx lpop rpop llen lrange lindex lset lrem linsert ltrim lpos lmove rpoplpush lmpop
-      blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop zmpop`),
+    reason: "a queue that rewrites its backlog on every push is a trap, so denamo has no commands that block",
+    commands: words("blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop"),
   },
   {
     reason: "denamo has no streams",
@@ -29,13 +21,13 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
   { reason: "denamo stores data and passes on no messages", commands: ["publish", "spublish", "ssubscribe"] },
   {
     reason: "denamo runs no scripts",
-    commands: words("eval evalsha eval_ro evalsha_ro script fcall fcall_ro function"),
+    commands: words("evalsha evalsha_ro script fcall fcall_ro function"),
   },
   {
     reason: "read the values, and compute it in the client",
     commands: words(`
       bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfmerge lcs sort sort_ro digest
-      geoadd geodist geohash geopos geosearch geosearchstore zdiff zinter zintercard zunion zrangestore sintercard`),
+      geoadd geodist geohash geopos geosearch geosearchstore`),
   },
   {
     reason: "a write is on the disks of a majority of the key's owners when its reply arrives",

@@ -4,10 +4,10 @@
  * takes reads and writes. A node that cannot serve names no master, so the client goes on to a node that can.
  */
 
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { type Commands, container, keyless } from "./resp_command.ts";
-import { latin1 } from "./command_reader.ts";
 import type { RedisPort } from "./redis_port.ts";
-import { bulk, fields, type RedisReply, ReplyError } from "./reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 
 /** The name of the master in most examples for Sentinel. */
@@ -42,7 +42,7 @@ const COMMANDS: Commands = {
     },
   ),
   master: keyless(3, "Describes this node as the master.", (client, [name]) => {
-    if (canServe(client)) return master(client, latin1(name!));
+    if (canServe(client)) return master(client, decodeLatin1(name!));
     throw new ReplyError("ERR No such master with that name"); // the error message of Redis
   }),
   masters: keyless(

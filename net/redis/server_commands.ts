@@ -1,17 +1,10 @@
 /** Commands that ask about the node and its commands. */
 
-import {
-  type Arguments,
-  type Commands,
-  container,
-  keyless,
-  parsePattern,
-  type RedisCommand,
-  word,
-} from "./resp_command.ts";
-import { latin1 } from "./command_reader.ts";
-import { matches } from "./glob.ts";
-import { bulk, fields, type RedisReply, ReplyError } from "./reply.ts";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { type Arguments, parsePattern, word } from "../../actors/datatypes/arguments.ts";
+import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
+import { matches } from "../../actors/datatypes/glob.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 import { COMMANDS, findCommand, groupOf } from "./command_table.ts";
 import { REDIS_VERSION } from "./connection_commands.ts";
@@ -71,7 +64,7 @@ function checkCount(names: Arguments): void {
 
 function config(_: Session, patterns: Arguments): RedisReply {
   checkCount(patterns);
-  const wanted = patterns.map((pattern) => bulk(latin1(parsePattern(pattern)).toLowerCase()));
+  const wanted = patterns.map((pattern) => bulk(decodeLatin1(parsePattern(pattern)).toLowerCase()));
   const settings = Object.entries(CONFIG).map(([name, value]) => [bulk(name), bulk(value)] as const);
   return new Map(settings.filter(([name]) => wanted.some((pattern) => matches(pattern, name))));
 }

@@ -19,7 +19,7 @@ import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
 import type { RedisServer } from "./redis_port.ts";
-import { type RedisReply, ReplyError, ReplyWriter } from "./reply.ts";
+import { type RedisReply, ReplyError, ReplyWriter } from "../../actors/datatypes/reply.ts";
 import { type CommandCall, findCommand } from "./command_table.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
@@ -49,6 +49,8 @@ interface Allowance {
 export class Session {
   /** The user who has logged in; null if nobody has. */
   user: User | null = null;
+  /** The database that the client has chosen with SELECT. */
+  database = 0;
   /** The name that the client has given its connection. */
   name = "";
   /** The client's library, as the client has reported it: `lib-name` and `lib-ver`. */
@@ -58,7 +60,7 @@ export class Session {
   transaction: Transaction | null = null;
   /** Whether to close the connection as soon as the commands that have begun are answered. */
   isQuitting = false;
-  /** How often commands of this connection may have changed a key, or an item of a collection. */
+  /** How often commands of this connection may have changed a key. */
   writes = 0;
   readonly #reader = new CommandReader();
   #writer = new ReplyWriter();
@@ -321,8 +323,8 @@ export class Session {
 /** Returns the number of keys that a command uses, from 1 to the connection's limit {@link MOST_KEYS}. */
 function keyCountOf(call: CommandCall | ReplyError): number {
   if (call instanceof ReplyError) return 1;
-  const { command, parameters, keys } = call;
-  const count = command.runsAlone ? MOST_KEYS : command.keyCount?.(parameters) ?? keys.length;
+  const { command, keys } = call;
+  const count = command.runsAlone ? MOST_KEYS : keys.length;
   return Math.min(Math.max(count, 1), MOST_KEYS);
 }
 

@@ -3,12 +3,20 @@
  * majorities, or one atomic change. A command whose write depends on the present value must use {@link change}.
  */
 
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
-import type { AtomicChange, Expiry } from "../../actors/dynamo/atomic/change.ts";
+import type { Arguments } from "../../actors/datatypes/arguments.ts";
+import { Entries } from "../../actors/datatypes/entries.ts";
+import { KeySpace, StepAborted, type StepSetting } from "../../actors/datatypes/key_space.ts";
+import { type Expiry, expiryOf, type KeyValue } from "../../actors/datatypes/key_value.ts";
+import { encodeCalls, runStep } from "../../actors/datatypes/step.ts";
+import { checkAccess } from "../../actors/kv/kv.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { gather } from "./gather.ts";
 import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { ReplyError } from "./reply.ts";
+import { bulk, EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 
@@ -58,29 +66,50 @@ export function unwrap<T extends { readonly ok: true }>(outcome: T | Failure): T
   throw new RequestFailed(outcome);
 }
 
-/** Returns the answer to a request that changes a key, and counts it in `client.writes`. @throws {RequestFailed} */
-export async function written<T extends { readonly ok: true } | Failure>(
-  client: Session,
-  pending: Promise<T>,
-): Promise<T & { readonly ok: true }> {
-  const outcome: { readonly ok: true; readonly isWritten?: boolean } | Failure = await pending;
-  if (outcome.ok ? outcome.isWritten !== false : !outcome.definite) client.writes++;
-  return unwrap(outcome) as T & { readonly ok: true };
+/** Returns the keys without repeats, in their order. */
+export function distinct(keys: Arguments): Arguments {
+  return keys.length < 2 ? keys : [...new Map(keys.map((key) => [decodeLatin1(key), key])).values()];
 }
 
-/** Read the value of a key; null if it does not exist. */
-export function read(client: Session, key: Uint8Array): Promise<SiblingValue | null> {
-  return readAs(client, key, (found) => found);
+/** Keys with their values. Null: the key does not exist. */
+export type FoundKeys = StepSetting["keys"];
+
+/** Reads each key on its own. @throws {ReplyError} if the values are too large together */
+export async function readAll(client: Session, keys: Arguments): Promise<FoundKeys> {
+  if (keys.length === 1) return [[keys[0]!, await readAs(client, keys[0]!, (found) => found)]];
+  let sizeBytes = 0;
+  return await gather(keys, async (key) => {
+    const found = await readAs(client, key, (found) => found);
+    sizeBytes += key.length + (found?.value.length ?? 0);
+    if (sizeBytes <= LIMITS.stepBytes) return [key, found] as const;
+    throw new ReplyError(
+      `ERR the keys have more than ${LIMITS.stepBytes} bytes together; use fewer keys at once`,
+    );
+  });
 }
 
-/** Read a key and transform its value with `shown`. This saves a promise compared with `read().then(shown)`. */
+/** What a read has seen of a key. A later step can run on the condition that the key has not changed since. */
+export interface WatchedVersion {
+  readonly context: Uint8Array;
+  readonly exists: boolean;
+}
+
+/** Reads a key for a later {@link change} with the option `watched`. */
+export async function watch(client: Session, key: Uint8Array) {
+  const outcome = unwrap(await client.server.kv.getAsync(client.user, storedKeyOf(key, client.database)));
+  const found = winningValue(outcome);
+  const watched: WatchedVersion = { context: outcome.context, exists: found !== null };
+  return { found, watched };
+}
+
+/** Read a key and transform its value with `shown`, which gets null if the key does not exist. */
 export function readAs<T>(
   client: Session,
   key: Uint8Array,
   shown: (found: SiblingValue | null) => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    client.server.kv.get(client.user, storedKeyOf(key), undefined, {
+    client.server.kv.get(client.user, storedKeyOf(key, client.database), undefined, {
       ignoresContext: true,
       answer(outcome) {
         if (outcome.ok) resolve(shown(winningValue(outcome)));
@@ -97,16 +126,7 @@ export function write(
   value: Uint8Array,
   expiry: Expiry = {},
 ): Promise<"OK"> {
-  return replace(client, storedKeyOf(key), value, expiry);
-}
-
-/** Like {@link write}, but takes an internal key. Each item of a collection has an internal key of its own. */
-export function replace(
-  client: Session,
-  stored: Uint8Array,
-  value: Uint8Array,
-  expiry: Expiry,
-): Promise<"OK"> {
+  const stored = storedKeyOf(key, client.database);
   return new Promise((resolve, reject) => {
     client.server.kv.put(client.user, stored, value, { replace: true, expiresMs: expiry.expiresMs }, {
       ignoresContext: true,
@@ -119,15 +139,73 @@ export function replace(
   });
 }
 
-/** Delete the value of a key. Returns whether it existed. */
+const DEL = bulk("del");
+const ONE = ":1\r\n";
+
+/** Delete a key. Returns whether it existed. */
 export async function remove(client: Session, key: Uint8Array): Promise<boolean> {
-  return (await change(client, key, { kind: "delete" })).answer !== null;
+  return decodeLatin1((await change(client, key, [[DEL, key]])).replies![0]!.bytes) === ONE;
 }
 
-/** Make an atomic change, such as an increment or a conditional write; see `actors/dynamo/atomic/change.ts`. */
-export function change(client: Session, key: Uint8Array, change: AtomicChange) {
-  return written(
-    client,
-    client.server.kv.change(client.user, storedKeyOf(key), change, { ignoresContext: true }),
-  );
+/** Runs commands that only read, on values that were read before. Returns their replies. */
+export function runHere(client: Session, keys: FoundKeys, calls: readonly Arguments[]): RedisReply[] {
+  const { options, environment: { random } } = client.server;
+  // Without keys, a command that writes can only find a mistake in its arguments.
+  const setting = {
+    keys,
+    nowMs: options.wallMs(),
+    seed: random.integer(2 ** 32),
+    mayWrite: keys.length === 0,
+  };
+  try {
+    return runStep(new KeySpace(setting), calls, client.protocol).map((bytes) => new EncodedReply(bytes));
+  } catch (error) {
+    if (!(error instanceof StepAborted)) throw error;
+    throw new RequestFailed({ ok: false, code: error.code, message: error.message, definite: true });
+  }
+}
+
+export interface StepOptions {
+  /** The other keys that the commands read. */
+  readonly inputs?: FoundKeys;
+  /** The commands run only if the key has not changed since this read. */
+  readonly watched?: WatchedVersion;
+}
+
+/**
+ * Runs commands on one key at its lead, as one atomic change (`actors/dynamo/atomic/change.ts`). `replies` is null if
+ * the key has changed since `watched`.
+ *
+ * @throws {RequestFailed}
+ */
+export async function change(
+  client: Session,
+  key: Uint8Array,
+  calls: readonly Arguments[],
+  { inputs, watched }: StepOptions = {},
+): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
+  const { user, protocol, server: { kv, environment: { random } } } = client;
+  const stored = storedKeyOf(key, client.database);
+  const outcome = await kv.change(user, stored, {
+    kind: "commands",
+    calls: encodeCalls(calls),
+    protocol,
+    seed: random.integer(2 ** 32),
+    mayWrite: user === null || checkAccess(user, "write", stored) === null,
+    ...(inputs && { inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) }),
+    ...(watched && { watched }),
+  }, { ignoresContext: true });
+  if (outcome.ok ? outcome.isWritten : !outcome.definite) client.writes++;
+  if (!outcome.ok) throw new RequestFailed(outcome);
+  const { isWritten, answer } = outcome;
+  return {
+    isWritten,
+    replies: answer && Entries.decode(answer)!.slice().map((bytes) => new EncodedReply(bytes)),
+  };
+}
+
+/** Leaves out what a read tells besides the value. */
+function asKeyValue(found: KeyValue): KeyValue {
+  const { value, contentType } = found;
+  return { value, ...expiryOf(found), ...(contentType !== undefined && { contentType }) };
 }

@@ -1,7 +1,7 @@
 /** Commands for transactions: MULTI and EXEC. They are not isolated: other clients may see a part of the changes. */
 
 import { type Commands, keyless } from "./resp_command.ts";
-import { ReplyError } from "./reply.ts";
+import { ReplyError } from "../../actors/datatypes/reply.ts";
 
 export const TRANSACTIONS: Commands = {
   multi: {

@@ -80,6 +80,14 @@ export function decodeUtf8Strict(bytes: Uint8Array): string | null {
   }
 }
 
+/** Convert each byte to the character with that number. Different bytes give different texts, unlike in UTF-8. */
+export function decodeLatin1(bytes: Uint8Array): string {
+  if (bytes.length > 64) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
+  let text = "";
+  for (const byte of bytes) text += String.fromCharCode(byte); // faster than a `Buffer` for a short text
+  return text;
+}
+
 /** Write an unsigned 16-bit number at position `at`. Returns the position after the number. Does not check bounds. */
 export function putU16(bytes: Uint8Array, at: number, value: number): number {
   bytes[at] = value >>> 8;

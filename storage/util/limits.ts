@@ -14,6 +14,12 @@ export const LIMITS = {
   storedKeyBytes: 3 * KIB + 5,
   /** Maximum size of one value. */
   valueBytes: 8 * MIB,
+  /** Maximum size of the Redis commands of one atomic step with the other keys that they read, and of their replies. */
+  stepBytes: 40 * MIB,
+  /** How often the Redis commands of one step may look at a member of a collection. That takes about a second. */
+  stepWork: 20_000_000,
+  /** The number of databases of the Redis port. Database 0 is the key space of the other ports. */
+  databases: 16,
   /** Maximum number of siblings of a key. Checked when a node creates a version, but not when it merges versions. */
   siblings: 100,
   /** Maximum size of a key's values plus their version vector. Only checked when a node creates a version. */

@@ -6,6 +6,8 @@
 import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
+import type { ScriptRunner } from "../../datatypes/key_space.ts";
+import type { KeyValue } from "../../datatypes/key_value.ts";
 import { type ConflictPolicy, type Shown, shownValues, winningValue } from "../object/conflicts.ts";
 import { type CausalContext, decodeSeen, encodeContext } from "../object/context.ts";
 import {
@@ -16,16 +18,11 @@ import {
   type SiblingValue,
   type StoredObject,
 } from "../object/object.ts";
+import { clientKeyOf } from "../object/stored_key.ts";
 import { compareDots, descends, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
 import { chooseWinner, isLosingBallot } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
-import {
-  type AtomicChange,
-  type ChangeEffect,
-  decideEffect,
-  ImpossibleChange,
-  type KeyValue,
-} from "./change.ts";
+import { type AtomicChange, type ChangeEffect, decideEffect, ImpossibleChange } from "./change.ts";
 import type { ChangeDraft } from "./draft.ts";
 
 /**
@@ -36,10 +33,8 @@ export interface ChangeSuccess extends Shown {
   readonly ok: true;
   /** Whether the change has written. False if its condition did not hold. */
   readonly isWritten: boolean;
-  /** The old value for `set`, `delete` and `expire`, the sum for `increment`, otherwise null. */
+  /** The replies for `commands`, the sum for `increment`, otherwise null. */
   readonly answer: Uint8Array | null;
-  /** The size of the value after the change; 0 if the key does not exist. */
-  readonly sizeBytes: number;
   /** The `writtenMs` that readers get with the new value. Absent if the change has written no value. */
   readonly writtenMs?: number;
   /** What the caller has seen of the key, for its next write or compare-and-set. */
@@ -55,6 +50,8 @@ export interface BatchKey {
   readonly key: Uint8Array;
   readonly clusterId: string;
   readonly conflicts: ConflictPolicy;
+  /** Runs the scripts of Redis clients. Absent until the first script has arrived. */
+  readonly runScript?: ScriptRunner | undefined;
 }
 
 /** A version that the lead's store has created, and the object that holds it. */
@@ -73,8 +70,8 @@ interface BatchState {
 }
 
 /**
- * A batch takes no further change when its new values have this size together. Each append copies the whole value, and
- * the batch keeps every copy until it has answered.
+ * A batch takes no further change when its new values and its answers have this size together. Each change copies the
+ * whole value, and the batch keeps every copy until it has answered.
  */
 const BATCH_BYTES = 4 * LIMITS.valueBytes;
 
@@ -133,9 +130,17 @@ export class ChangeBatch {
   #apply(change: AtomicChange): ChangeEffect | ImpossibleChange {
     const { current, others, writes } = this.#state;
     const nowMs = this.nowMs ?? -Infinity;
-    const matches = (context: Uint8Array) => this.#matches(context);
     try {
-      const effect = decideEffect(change, { current, hasSiblings: others.length > 0, nowMs, matches });
+      const effect = decideEffect(change, {
+        name: clientKeyOf(this.of.key),
+        current,
+        hasSiblings: others.length > 0,
+        nowMs: this.nowMs,
+        runScript: this.of.runScript,
+        matches: (context) => this.#matches(this.#decode(context)),
+        isUnwritten: (context) => hasSeenAll(this.#decode(context), this.#read) && writes === 0,
+      });
+      this.#writtenBytes += effect.answer?.length ?? 0;
       const { next, replacesAll = false } = effect;
       if (next === undefined) return effect;
       this.#replacesAll ||= replacesAll;
@@ -149,14 +154,13 @@ export class ChangeBatch {
     }
   }
 
-  #matches(context: Uint8Array): boolean {
+  #decode(context: Uint8Array): CausalContext {
     const seen = decodeSeen(context, this.of.key, this.of.clusterId);
-    if (seen === null) {
-      throw new ImpossibleChange(
-        "bad-context",
-        "the context is damaged, or belongs to another key or cluster",
-      );
-    }
+    if (seen !== null) return seen;
+    throw new ImpossibleChange("bad-context", "the context is damaged, or belongs to another key or cluster");
+  }
+
+  #matches(seen: CausalContext): boolean {
     const { current, others, writes } = this.#state;
     const isAbsent = current === null && others.length === 0;
     const isMatch = seen.isAbsent ? isAbsent : !isAbsent && writes === 0 && hasSeenAll(seen, this.#read);
@@ -178,7 +182,6 @@ export class ChangeBatch {
       ...(showsValues ? this.#show(state, created) : { values: [] }),
       isWritten: effect.next !== undefined,
       answer,
-      sizeBytes: state.current?.value.length ?? 0,
       ...(effect.next && { writtenMs: versionOf(created!).wallMs }),
       context: encodeContext(this.#seenAt(state, showsValues, created), key, clusterId),
       nowMs: this.nowMs,

@@ -3,7 +3,7 @@
  * `batch.ts` applies them, and `lead.ts` makes that safe.
  */
 
-import { decodeUtf8, encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import {
   bytes,
@@ -12,39 +12,22 @@ import {
   integer,
   list,
   nullable,
-  oneOf,
   optional,
+  record,
   tagged,
   text,
 } from "../../../storage/util/schema.ts";
+import { encodeEntries } from "../../datatypes/entries.ts";
+import { KeySpace, type ScriptRunner, StepAborted } from "../../datatypes/key_space.ts";
+import { expiryOf, type KeyValue } from "../../datatypes/key_value.ts";
+import { decodeCalls, findDataCommand, runStep } from "../../datatypes/step.ts";
 import { isContentType } from "../object/object.ts";
-import { formatDecimal, isTooLarge, parseInt64, parseUnits } from "./decimal.ts";
-
-/** The time when a value expires, in milliseconds since the Unix epoch. Without this time, the value never expires. */
-export interface Expiry {
-  readonly expiresMs?: number;
-}
-
-/** A value as a change finds or leaves it. */
-export interface KeyValue extends Expiry {
-  readonly value: Uint8Array;
-  readonly contentType?: string;
-}
-
-export function expiryOf(value: Expiry | null): Expiry {
-  return value?.expiresMs === undefined ? {} : { expiresMs: value.expiresMs };
-}
+import { formatDecimal, isTooLarge, parseInt64, parseUnits } from "../../datatypes/decimal.ts";
 
 const value = bytes(LIMITS.valueBytes);
 const expiresMs = optional(integer(0));
 const ttlMs = optional(integer(1, LIMITS.ttlMs));
 const contentType = optional(text(255, 1));
-/**
- * A condition for changing the expiry time, as in Redis's EXPIRE. `none`: the key has no expiry time. `some`: it has
- * one. `later`, `sooner`: the new time is later or sooner than the old time.
- */
-const expiryCondition = oneOf("none", "some", "later", "sooner");
-export type ExpiryCondition = Infer<typeof expiryCondition>;
 
 export const changeSchema = tagged("kind", {
   /** Change nothing, and return the values. This is the linearizable read. */
@@ -55,42 +38,48 @@ export const changeSchema = tagged("kind", {
    */
   compareAndSet: { value: nullable(value), context: bytes(LIMITS.frameBytes), ttlMs, expiresMs, contentType },
   /**
-   * Set the value if `when` holds, and if the present value is `ifEqual`. `greater` and `less` require a new number
-   * above or below the stored number.
-   */
-  set: {
-    value,
-    when: oneOf("always", "absent", "present", "greater", "less"),
-    ifEqual: optional(value),
-    keepsExpiry: flag,
-    expiresMs,
-    contentType,
-  },
-  /** Delete the key, if its present value is `ifEqual`. */
-  delete: { ifEqual: optional(value) },
-  append: { value },
-  /** Overwrite the value's bytes from `offset` on. If the value is shorter than `offset`, it is padded with zeros. */
-  overwrite: { offset: integer(0), value },
-  /**
    * Add `amount`, such as `-1.5`, to the value (0 if missing). With `isWhole`, both must be 64-bit integers. `ttlMs`
    * applies only if the increment creates the key.
    */
   increment: { amount: text(1024), isWhole: flag, ttlMs },
-  /** Change the expiry time of the value, if all conditions in `only` hold. */
-  expire: { expiresMs, only: list(expiryCondition, 4) },
+  /** Run Redis commands as one step (`actors/datatypes/step.ts`). The answer is `encodeEntries` of their replies. */
+  commands: {
+    /** The result of `encodeCalls`. */
+    calls: bytes(LIMITS.stepBytes),
+    /** The version of the Redis protocol in which the replies are written. */
+    protocol: integer(2, 3),
+    seed: integer(0, 0xffff_ffff),
+    /** False if the commands must not write, for example because their user may only read. */
+    mayWrite: flag,
+    /** The other keys that the commands read, as the Redis port has found them. */
+    inputs: optional(list(
+      record({
+        name: bytes(LIMITS.storedKeyBytes),
+        held: nullable(record({ value, expiresMs, contentType })),
+      }),
+      LIMITS.msgpackItems,
+    )),
+    /** What WATCH has seen of the key. If the key has changed since, no command runs, and the answer is null. */
+    watched: optional(record({ context: bytes(LIMITS.frameBytes), exists: flag })),
+  },
 });
 export type AtomicChange = Infer<typeof changeSchema>;
 
 /** The key as one change of a batch finds it. */
 export interface ChangeInput {
+  /** The key as Redis commands name it. */
+  readonly name: Uint8Array;
   /** The value of the winning sibling; null if the key is absent, deleted or expired. */
   readonly current: KeyValue | null;
   /** Whether the key has further values, which concurrent plain writes have left. */
   readonly hasSiblings: boolean;
-  /** The cluster's time, in milliseconds since the Unix epoch. */
-  readonly nowMs: number;
+  /** The cluster's time, in milliseconds since the Unix epoch; null if it is unknown. */
+  readonly nowMs: number | null;
+  readonly runScript?: ScriptRunner | undefined;
   /** Whether the key holds what the client with this context has seen. @throws {ImpossibleChange} `bad-context` */
   matches(context: Uint8Array): boolean;
+  /** Whether nobody has written the key since a read with this context. @throws {ImpossibleChange} `bad-context` */
+  isUnwritten(context: Uint8Array): boolean;
 }
 
 export interface ChangeEffect {
@@ -98,7 +87,7 @@ export interface ChangeEffect {
   readonly next?: KeyValue | null;
   /** Whether `next` replaces all values of the key. Otherwise it replaces only the value that the change has seen. */
   readonly replacesAll?: boolean;
-  /** The client's reply: the old value for `set`, `delete` and `expire`, the sum for `increment`, otherwise null. */
+  /** The client's reply: the replies for `commands`, the sum for `increment`, otherwise null. */
   readonly answer: Uint8Array | null;
   /** Whether the client gets all values of the key. */
   readonly showsValues?: boolean;
@@ -110,7 +99,7 @@ export interface ChangeEffect {
  */
 export class ImpossibleChange extends Error {
   override readonly name = "ImpossibleChange";
-  constructor(readonly code: "not-a-number" | "too-large" | "bad-context" | "bad-request", message: string) {
+  constructor(readonly code: "not-a-number" | "bad-context" | StepAborted["code"], message: string) {
     super(message);
   }
 }
@@ -118,8 +107,10 @@ export class ImpossibleChange extends Error {
 /** Whether a change writes no new value, so that a node with a full disk may still make it. */
 export function needsNoSpace(change: AtomicChange): boolean {
   if (change.kind === "compareAndSet") return change.value === null;
-  if (change.kind === "expire") return change.expiresMs === 0; // the Redis port sends 0 for a time that has passed
-  return change.kind === "read" || change.kind === "delete";
+  if (change.kind !== "commands") return change.kind === "read";
+  return (decodeCalls(change.calls) ?? []).map(findDataCommand).every((one) =>
+    !one?.isWrite || one.mayDelete
+  );
 }
 
 /** Whether a change counts a time to live from now, and so needs the cluster's time. */
@@ -133,9 +124,9 @@ export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEf
   if ("contentType" in change && change.contentType !== undefined && !isContentType(change.contentType)) {
     throw new ImpossibleChange("bad-request", "a content type has 1 to 255 printable characters of ASCII");
   }
-  const { current, nowMs } = input;
+  const { current } = input;
+  const nowMs = input.nowMs ?? -Infinity;
   const answer = current?.value ?? null;
-  const held = answer ?? NO_BYTES;
   const keeping = (value: Uint8Array): KeyValue => ({ value, ...expiryOf(current), ...typeOf(current) });
   switch (change.kind) {
     case "read":
@@ -146,20 +137,6 @@ export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEf
       const expiry = ttlMs === undefined ? expiryOf(change) : { expiresMs: nowMs + ttlMs };
       return { next: value && { value, ...expiry, ...typeOf(change) }, replacesAll: true, answer: null };
     }
-    case "set": {
-      const { value, when, ifEqual, keepsExpiry } = change;
-      if (!MAY_SET[when](answer, value) || !isExpected(answer, ifEqual)) return { answer };
-      const expiry = expiryOf(keepsExpiry ? current : change);
-      return { next: { value, ...expiry, ...typeOf(change) }, replacesAll: true, answer };
-    }
-    case "delete":
-      if (current === null && !input.hasSiblings || !isExpected(answer, change.ifEqual)) return { answer };
-      return { next: null, replacesAll: true, answer };
-    case "append":
-      return { next: keeping(joined(held, held.length, change.value)), answer: null };
-    case "overwrite":
-      if (change.value.length === 0) return { answer: null };
-      return { next: keeping(joined(held, change.offset, change.value)), answer: null };
     case "increment": {
       const { amount, isWhole, ttlMs } = change;
       const sum = encodeUtf8(
@@ -168,42 +145,35 @@ export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEf
       const isNew = current === null && ttlMs !== undefined;
       return { next: isNew ? { value: sum, expiresMs: nowMs + ttlMs } : keeping(sum), answer: sum };
     }
-    case "expire": {
-      const [present, next] = [current?.expiresMs ?? Infinity, change.expiresMs ?? Infinity];
-      if (current === null || !change.only.every((condition) => HOLDS[condition](present, next))) {
-        return { answer };
-      }
-      return { next: { value: held, ...expiryOf(change), ...typeOf(current) }, answer };
-    }
+    case "commands":
+      return decideCommands(change, input);
+  }
+}
+
+function decideCommands(change: AtomicChange & { kind: "commands" }, input: ChangeInput): ChangeEffect {
+  const { name, current, hasSiblings, nowMs, runScript } = input;
+  const { protocol, seed, mayWrite, inputs = [], watched } = change;
+  const calls = decodeCalls(change.calls);
+  if (calls === null) throw new ImpossibleChange("bad-request", "the commands are damaged");
+  // A key that has expired was not written, but it has changed.
+  if (watched && (!input.isUnwritten(watched.context) || watched.exists !== (current !== null))) {
+    return { answer: null };
+  }
+  const keys = [[name, current] as const, ...inputs.map((one) => [one.name, one.held] as const)];
+  const space = new KeySpace({ keys, nowMs, seed, mayWrite, runScript });
+  try {
+    const answer = encodeEntries(runStep(space, calls, protocol as 2 | 3));
+    const key = space.key(name);
+    const { isChanged, isOverwritten: replacesAll } = key;
+    return isChanged || replacesAll && hasSiblings ? { next: key.value(), replacesAll, answer } : { answer };
+  } catch (error) {
+    throw error instanceof StepAborted ? new ImpossibleChange(error.code, error.message) : error;
   }
 }
 
 function typeOf(typed: { readonly contentType?: string } | null): { readonly contentType?: string } {
   return typed?.contentType === undefined ? {} : { contentType: typed.contentType };
 }
-
-function isExpected(present: Uint8Array | null, expected: Uint8Array | undefined): boolean {
-  return expected === undefined || present !== null && equalBytes(present, expected);
-}
-
-const parseNumber = (value: Uint8Array) => Number(decodeUtf8(value));
-
-const MAY_SET: Readonly<
-  Record<(AtomicChange & { kind: "set" })["when"], (present: Uint8Array | null, next: Uint8Array) => boolean>
-> = {
-  always: () => true,
-  absent: (present) => present === null,
-  present: (present) => present !== null,
-  greater: (present, next) => present === null || parseNumber(next) > parseNumber(present),
-  less: (present, next) => present === null || parseNumber(next) < parseNumber(present),
-};
-
-const HOLDS: Readonly<Record<ExpiryCondition, (presentMs: number, nextMs: number) => boolean>> = {
-  none: (presentMs) => presentMs === Infinity,
-  some: (presentMs) => presentMs < Infinity,
-  later: (presentMs, nextMs) => nextMs > presentMs,
-  sooner: (presentMs, nextMs) => nextMs < presentMs,
-};
 
 /** @throws {ImpossibleChange} when the value, the amount or their sum is not a whole number of 64 bits */
 function addWhole(value: string, amount: string): string {
@@ -225,19 +195,4 @@ function addDecimal(value: string, amount: string): string {
   }
   if (isTooLarge(present + added)) throw new ImpossibleChange("not-a-number", "the sum would be too large");
   return formatDecimal(present + added);
-}
-
-const NO_BYTES = new Uint8Array(0);
-
-/** Returns a copy of `held`, overwritten with `bytes` from `offset` on. The copy is longer if necessary. */
-function joined(held: Uint8Array, offset: number, bytes: Uint8Array): Uint8Array {
-  const sizeBytes = Math.max(held.length, offset + bytes.length);
-  if (sizeBytes > LIMITS.valueBytes) {
-    const message = `the value would have ${sizeBytes} bytes, the limit is ${LIMITS.valueBytes}`;
-    throw new ImpossibleChange("too-large", message);
-  }
-  const whole = new Uint8Array(sizeBytes);
-  whole.set(held);
-  whole.set(bytes, offset);
-  return whole;
 }

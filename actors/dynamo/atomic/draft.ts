@@ -2,6 +2,7 @@
 
 import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
+import type { KeyValue } from "../../datatypes/key_value.ts";
 import type { CausalContext } from "../object/context.ts";
 import { merge } from "../object/merge.ts";
 import {
@@ -26,7 +27,6 @@ import {
   type WriteTime,
   writeTimeOf,
 } from "../object/winner.ts";
-import type { KeyValue } from "./change.ts";
 
 /** The version that a lead wants to create. */
 export interface ChangeDraft {

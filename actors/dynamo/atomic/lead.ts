@@ -184,7 +184,14 @@ function* attemptBatch(
     ? yield* confirmTerm(host, term)
     : yield* commit(host, { ...write, term, read }, reading.gcRound);
   if (result.ok) {
-    changes.forEach((waiting, index) => answer(waiting, batch.outcome(index, result.created)));
+    changes.forEach((waiting, index) => {
+      const outcome = batch.outcome(index, result.created);
+      // A command may find out only now that it needs the time. Another owner may know the time.
+      answer(
+        waiting,
+        !outcome.ok && outcome.code === "unavailable" ? { ...outcome, declined: "unable" } : outcome,
+      );
+    });
     return null;
   }
   if (result.definite && (result.otherTerm !== undefined || batch.write === null)) return result;

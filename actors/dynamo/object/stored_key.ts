@@ -12,6 +12,7 @@
  */
 
 import { concatBytes } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 
 /** The kinds of items (named values within a key, such as hash fields). One key can have items of several kinds. */
 export const ITEM_TYPES = {
@@ -33,6 +34,8 @@ const ESCAPE = 0;
 const ITEM = 1;
 /** After ff 00, the escaped key of a client has a byte 00 or 01. This byte marks the key of a term instead. */
 const TERM = 2;
+/** After ff 00, this byte marks a key of the Redis databases 1 to 15. The number of the database follows. */
+const DATABASE = 3;
 /** In the key of an item, 00 01 marks the end of the parent's key. A byte 00 in the parent's key becomes 00 ff. */
 const END = 1;
 
@@ -40,12 +43,15 @@ const END = 1;
 export interface ReadKey {
   /** The client's key, or the key that the item belongs to. */
   readonly key: Uint8Array;
+  /** The Redis database of the key. Absent for database 0, which is the key space of all ports. */
+  readonly database?: number;
   /** The item within the key, such as a field of a hash or a member of a set. Absent for a plain key. */
   readonly item?: { readonly type: number; readonly name: Uint8Array };
 }
 
 /** Returns the key under which the object of a client's key is stored. */
-export function storedKeyOf(key: Uint8Array): Uint8Array {
+export function storedKeyOf(key: Uint8Array, database = 0): Uint8Array {
+  if (database > 0) return concatBytes(Uint8Array.of(SPECIAL, ESCAPE, DATABASE, database), key);
   if (key[0] !== SPECIAL || !(key[1]! <= ITEM)) return key;
   return concatBytes(Uint8Array.of(SPECIAL, ESCAPE), key.subarray(1));
 }
@@ -86,6 +92,10 @@ export function itemsPrefixOf(prefix: Uint8Array): Uint8Array {
 /** Reads a stored key. Null if it is not valid. */
 export function readStoredKey(stored: Uint8Array): ReadKey | null {
   if (stored[0] !== SPECIAL || !(stored[1]! <= ITEM)) return { key: stored };
+  if (stored[1] === ESCAPE && stored[2] === DATABASE) {
+    const database = stored[3] ?? 0;
+    return database > 0 && database < LIMITS.databases ? { key: stored.subarray(4), database } : null;
+  }
   if (stored[1] === ESCAPE) {
     const key = concatBytes(Uint8Array.of(SPECIAL), stored.subarray(2));
     return key[1]! <= ITEM ? { key } : null;

@@ -18,6 +18,9 @@ export type RedisReply =
   | ReplyError
   | Push
   | Double
+  | Pairs
+  | EncodedReply
+  | typeof NULL_ARRAY
   | readonly RedisReply[]
   | ReadonlyMap<RedisReply, RedisReply>
   | ReadonlySet<RedisReply>;
@@ -25,6 +28,22 @@ export type RedisReply =
 /** An error reply. A command throws it or returns it. The message begins with a code in capitals, such as `ERR`. */
 export class ReplyError extends Error {
   override readonly name = "ReplyError";
+}
+
+// The text is that of Redis, because clients compare it.
+export const WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+/** The null in place of an array. RESP2 writes it differently from the null in place of a string. */
+export const NULL_ARRAY: unique symbol = Symbol("null array");
+
+/** Pairs such as members with their scores. RESP3 has an array for each pair, and RESP2 one array for all. */
+export class Pairs {
+  constructor(readonly pairs: readonly (readonly [RedisReply, RedisReply])[]) {}
+}
+
+/** A reply that is already written in the client's version of the protocol. */
+export class EncodedReply {
+  constructor(readonly bytes: Uint8Array) {}
 }
 
 /** A message that does not answer a command, such as a confirmation of SUBSCRIBE. RESP2 encodes it as an array. */
@@ -38,7 +57,7 @@ export class Double {
 
   /** The number as text. Redis writes `inf` for infinity. */
   toString(): string {
-    return String(this.value).replace("Infinity", "inf");
+    return Object.is(this.value, -0) ? "-0" : String(this.value).replace("Infinity", "inf");
   }
 }
 
@@ -76,7 +95,10 @@ export class ReplyWriter extends ByteWriter {
     else if (reply instanceof Double) {
       if (this.protocol === 2) this.write(bulk(String(reply)));
       else this.#line(",", String(reply));
-    } else if (reply instanceof Push) this.#many(">", reply.items);
+    } else if (reply instanceof EncodedReply) this.bytes(reply.bytes);
+    else if (reply === NULL_ARRAY) this.#line(this.protocol === 2 ? "*" : "_", this.protocol === 2 ? -1 : "");
+    else if (reply instanceof Pairs) this.#many("*", this.protocol === 2 ? reply.pairs.flat() : reply.pairs);
+    else if (reply instanceof Push) this.#many(">", reply.items);
     else if (reply instanceof Map) this.#many("%", [...reply].flat());
     else if (reply instanceof Set) this.#many("~", [...reply]);
     else this.#many("*", reply as readonly RedisReply[]);

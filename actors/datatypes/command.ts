@@ -1,0 +1,84 @@
+/** A Redis command as a pure function of the keys that it names. */
+
+import { type Arguments, word } from "./arguments.ts";
+import type { KeySpace, KeyState } from "./key_space.ts";
+import type { RedisReply } from "./reply.ts";
+
+/**
+ * Which arguments are keys: the positions of the first and the last key, and the distance from one key to the next. The
+ * name of the command has position 0, and the last argument has position -1.
+ */
+export type KeyPositions = readonly [first: number, last: number, step: number];
+
+/** The first argument is the only key. */
+export const KEY: KeyPositions = [1, 1, 1];
+export const TWO_KEYS: KeyPositions = [1, 2, 1];
+/** All arguments are keys. */
+export const ALL_KEYS: KeyPositions = [1, -1, 1];
+
+/** What the command COMMAND tells about a command. */
+export interface CommandSignature {
+  /** The number of arguments, including the name of the command. As in Redis, -3 means three or more. */
+  readonly arity: number;
+  /** The keys that have fixed positions. Absent if the command has none. */
+  readonly keys?: KeyPositions;
+  /** The position of an argument that says how many keys follow it, as in `EVAL script 1 key`. */
+  readonly keyCountAt?: number;
+  /** Whether the command may change keys. */
+  readonly isWrite?: boolean;
+  readonly summary: string;
+}
+
+export interface DataCommand extends CommandSignature {
+  /** Whether the command writes only its first key, and merely reads the others, as SUNIONSTORE does. */
+  readonly isStore?: boolean;
+  /** Whether the command may delete its key and write nothing else, so that a full disk need not stop it. */
+  readonly mayDelete?: boolean;
+  /** Returns the reply. If it throws a `ReplyError`, it must not have changed a key. */
+  run(space: KeySpace, parameters: Arguments): RedisReply;
+}
+
+export type DataCommands = Readonly<Record<string, DataCommand>>;
+
+/** Runs a command whose first argument is its only key. `parameters` are the arguments after the key. */
+export type KeyFunction = (key: KeyState, parameters: Arguments) => RedisReply;
+
+/** Makes a command that reads one key. */
+export function reads(arity: number, summary: string, run: KeyFunction): DataCommand {
+  return { arity, keys: KEY, summary, run: (space, words) => run(space.key(words[0]!), words.slice(1)) };
+}
+
+/** Makes a command that may change one key. */
+export function writes(arity: number, summary: string, run: KeyFunction): DataCommand {
+  return { ...reads(arity, summary, run), isWrite: true };
+}
+
+/** Like {@link writes}, for a command that may delete its key. */
+export function deletes(arity: number, summary: string, run: KeyFunction): DataCommand {
+  return { ...writes(arity, summary, run), mayDelete: true };
+}
+
+export function fitsArity({ arity }: CommandSignature, words: Arguments): boolean {
+  return arity < 0 ? words.length >= -arity : words.length === arity;
+}
+
+/** Returns the arguments that are keys. `words` begins with the name of the command, and must fit its arity. */
+export function keysOf({ keys, keyCountAt }: CommandSignature, words: Arguments): Uint8Array[] {
+  const found: Uint8Array[] = [];
+  if (keys !== undefined) {
+    const [first, last, step] = keys;
+    for (let at = first; at <= (last < 0 ? words.length + last : last); at += step) found.push(words[at]!);
+  }
+  if (keyCountAt === undefined) return found;
+  // A wrong count names no keys. The command itself then refuses it.
+  const count = /^\d+$/.test(word(words[keyCountAt])) ? Number(word(words[keyCountAt])) : 0;
+  const from = keyCountAt + 1;
+  return from + count > words.length ? found : found.concat(words.slice(from, from + count));
+}
+
+/** Counts the elements for which `isCounted` returns true. */
+export function countIf<T>(elements: readonly T[], isCounted: (element: T) => boolean): number {
+  let count = 0;
+  for (const element of elements) if (isCounted(element)) count++;
+  return count;
+}

@@ -1,0 +1,265 @@
+/**
+ * A sequence of byte strings in one value. Every collection is such a sequence. `storage/FORMAT.md`, "Collections", has
+ * the layout.
+ *
+ * The problem: a command gets the whole value, but usually needs one member. Decoding 10,000 members would take longer
+ * than reading the value from the disk. So the value begins with a table of offsets, and an entry is found without
+ * looking at the others.
+ *
+ * The second problem: one `MULTI` may add 100,000 members, and must not copy the value each time. So the first change
+ * cuts the sequence into chunks, and a change decodes only the chunks that it touches. {@link Entries.encode} copies
+ * each of the other chunks in one piece.
+ */
+
+import { equalBytes, putBytes, putU32, u32At } from "../../storage/util/bytes.ts";
+
+/** Counts the work of one step, so that the step can be stopped. A unit is about the time to look at one entry. */
+export interface WorkMeter {
+  spend(units: number): void;
+}
+
+/** Entries that have not changed: their place in the encoded value. */
+interface Run {
+  readonly first: number;
+  readonly length: number;
+}
+
+type Chunk = Run | Uint8Array[];
+
+const FORMAT = 1;
+/** The format and the number of entries. */
+const HEADER_BYTES = 5;
+const OFFSET_BYTES = 4;
+/** The number of entries in a new chunk. A chunk is cut when it has twice as many. */
+const CHUNK = 512;
+const SPLICE_UNITS = 16;
+const NO_ENTRIES = Uint8Array.of(FORMAT, 0, 0, 0, 0);
+const UNMETERED: WorkMeter = { spend() {} };
+
+/**
+ * @example
+ * ```ts
+ * import { encodeEntries, Entries } from "./entries.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const entries = Entries.decode(encodeEntries([Uint8Array.of(1), Uint8Array.of(3)]))!;
+ * entries.splice(1, 0, [Uint8Array.of(2, 2)]);
+ * assertEquals(entries.encode().toHex(), "01" + "00000003" + "00000001" + "00000003" + "00000004" + "01020203");
+ * ```
+ */
+export class Entries {
+  readonly #bytes: Uint8Array;
+  /** Where the first entry begins in `#bytes`. */
+  readonly #dataAt: number;
+  /** Null until the first change. */
+  #chunks: Chunk[] | null = null;
+  /** The index of the first entry of each chunk. */
+  readonly #starts: number[] = [];
+  #length: number;
+  #sizeBytes: number;
+
+  private constructor(bytes: Uint8Array, readonly meter: WorkMeter) {
+    this.#bytes = bytes;
+    this.#length = u32At(bytes, 1);
+    this.#dataAt = HEADER_BYTES + OFFSET_BYTES * this.#length;
+    this.#sizeBytes = bytes.length;
+  }
+
+  static empty(meter: WorkMeter = UNMETERED): Entries {
+    return new Entries(NO_ENTRIES, meter);
+  }
+
+  /** Returns null if the bytes are no valid encoding, or if an entry is shorter than `leastBytes`. */
+  static decode(bytes: Uint8Array, meter: WorkMeter = UNMETERED, leastBytes = 0): Entries | null {
+    if (bytes.length < HEADER_BYTES || bytes[0] !== FORMAT) return null;
+    const dataAt = HEADER_BYTES + OFFSET_BYTES * u32At(bytes, 1);
+    if (dataAt > bytes.length) return null;
+    let end = 0;
+    for (let at = HEADER_BYTES; at < dataAt; at += OFFSET_BYTES) {
+      const next = u32At(bytes, at);
+      if (next - end < leastBytes) return null;
+      end = next;
+    }
+    return dataAt + end === bytes.length ? new Entries(bytes, meter) : null;
+  }
+
+  get length(): number {
+    return this.#length;
+  }
+
+  /** The size of the encoding. */
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  get isChanged(): boolean {
+    return this.#chunks !== null;
+  }
+
+  /** Returns the entry at an index from 0 to `length - 1`. The caller must not change its bytes. */
+  at(index: number): Uint8Array {
+    this.meter.spend(1);
+    if (this.#chunks === null) return this.#encodedAt(index);
+    const place = this.#chunkOf(index);
+    const chunk = this.#chunks[place]!;
+    const inner = index - this.#starts[place]!;
+    return Array.isArray(chunk) ? chunk[inner]! : this.#encodedAt(chunk.first + inner);
+  }
+
+  /** Returns the entries from the index `from` on, and before `to`. */
+  slice(from = 0, to: number = this.#length): Uint8Array[] {
+    const found: Uint8Array[] = [];
+    for (let index = from; index < to; index++) found.push(this.at(index));
+    return found;
+  }
+
+  /** Binary search: returns the number of entries for which `isBefore` holds. They must come before all others. */
+  search(isBefore: (entry: Uint8Array) => boolean): number {
+    let [low, high] = [0, this.#length];
+    while (low < high) {
+      const middle = low + high >>> 1;
+      if (isBefore(this.at(middle))) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** Linear search: returns the index of the first entry whose bytes from `skip` on are `wanted`; -1 if none is. */
+  indexOf(wanted: Uint8Array, skip = 0): number {
+    this.meter.spend(this.#length >> 3);
+    const sizeBytes = skip + wanted.length;
+    let start = 0;
+    for (const chunk of this.#chunks ?? [{ first: 0, length: this.#length }]) {
+      const inner = Array.isArray(chunk)
+        ? chunk.findIndex((one) => one.length === sizeBytes && endsWith(one, sizeBytes, wanted))
+        : this.#indexInRun(chunk, wanted, sizeBytes);
+      if (inner >= 0) return start + inner;
+      start += chunk.length;
+    }
+    return -1;
+  }
+
+  /** Replaces `count` entries from `index` on by `added`. */
+  splice(index: number, count: number, added: readonly Uint8Array[] = []): void {
+    if (count === 0 && added.length === 0) return;
+    this.meter.spend(SPLICE_UNITS + added.length);
+    for (let at = index; at < index + count; at++) this.#sizeBytes -= OFFSET_BYTES + this.at(at).length;
+    for (const entry of added) this.#sizeBytes += OFFSET_BYTES + entry.length;
+    const chunks = this.#chunks ?? this.#cutIntoChunks();
+    const first = this.#chunkOf(index);
+    const last = count === 0 ? first : this.#chunkOf(index + count - 1);
+    const head = this.#decodeChunk(first);
+    const [from, to] = [index - this.#starts[first]!, index + count - this.#starts[last]!];
+    const length = head.length - count + added.length;
+    if (first === last && length > 0 && length < 2 * CHUNK) head.splice(from, count, ...added);
+    else {
+      const pieces = cut(head.slice(0, from).concat(added, this.#decodeChunk(last).slice(to)));
+      chunks.splice(first, last - first + 1, ...pieces);
+      if (chunks.length === 0) chunks.push([]);
+    }
+    this.#length += added.length - count;
+    this.#countStarts(chunks, first);
+  }
+
+  encode(): Uint8Array {
+    if (this.#chunks === null) return this.#bytes;
+    const bytes = new Uint8Array(this.#sizeBytes);
+    bytes[0] = FORMAT;
+    let offsetAt = putU32(bytes, 1, this.#length);
+    const dataAt = offsetAt + OFFSET_BYTES * this.#length;
+    let at = dataAt;
+    for (const chunk of this.#chunks) {
+      if (Array.isArray(chunk)) {
+        for (const entry of chunk) {
+          offsetAt = putU32(bytes, offsetAt, (at = putBytes(bytes, at, entry)) - dataAt);
+        }
+        continue;
+      }
+      const [from, end] = [this.#startOf(chunk.first), chunk.first + chunk.length];
+      const shift = at - dataAt - from;
+      for (let index = chunk.first + 1; index <= end; index++) {
+        offsetAt = putU32(bytes, offsetAt, this.#startOf(index) + shift);
+      }
+      at = putBytes(bytes, at, this.#bytes.subarray(from, this.#startOf(end)));
+    }
+    return bytes;
+  }
+
+  /** Where an entry begins in `#bytes`. That is also where the entry before it ends. */
+  #startOf(index: number): number {
+    return this.#dataAt + (index === 0 ? 0 : u32At(this.#bytes, HEADER_BYTES + OFFSET_BYTES * (index - 1)));
+  }
+
+  #encodedAt(index: number): Uint8Array {
+    return this.#bytes.subarray(this.#startOf(index), this.#startOf(index + 1));
+  }
+
+  #indexInRun({ first, length }: Run, wanted: Uint8Array, sizeBytes: number): number {
+    for (let inner = 0, start = this.#startOf(first); inner < length; inner++) {
+      const end = this.#startOf(first + inner + 1);
+      if (end - start === sizeBytes && endsWith(this.#bytes, end, wanted)) return inner;
+      start = end;
+    }
+    return -1;
+  }
+
+  #cutIntoChunks(): Chunk[] {
+    const chunks: Chunk[] = this.#length === 0 ? [[]] : [];
+    for (let first = 0; first < this.#length; first += CHUNK) {
+      chunks.push({ first, length: Math.min(CHUNK, this.#length - first) });
+    }
+    this.#countStarts(chunks, 0);
+    return this.#chunks = chunks;
+  }
+
+  #countStarts(chunks: readonly Chunk[], from: number): void {
+    const starts = this.#starts;
+    for (let place = from; place < chunks.length; place++) {
+      starts[place] = place === 0 ? 0 : starts[place - 1]! + chunks[place - 1]!.length;
+    }
+    if (starts.length > chunks.length) starts.length = chunks.length;
+  }
+
+  /** Returns the place of the chunk that holds an entry. The index after the last entry belongs to the last chunk. */
+  #chunkOf(index: number): number {
+    let [low, high] = [0, this.#starts.length - 1];
+    while (low < high) {
+      const middle = low + high + 1 >>> 1;
+      if (this.#starts[middle]! <= index) low = middle;
+      else high = middle - 1;
+    }
+    return low;
+  }
+
+  #decodeChunk(place: number): Uint8Array[] {
+    const chunk = this.#chunks![place]!;
+    if (Array.isArray(chunk)) return chunk;
+    const entries: Uint8Array[] = [];
+    for (let inner = 0; inner < chunk.length; inner++) entries.push(this.#encodedAt(chunk.first + inner));
+    return this.#chunks![place] = entries;
+  }
+}
+
+/** Encodes byte strings as one. {@link Entries.decode} reads them. */
+export function encodeEntries(entries: readonly Uint8Array[]): Uint8Array {
+  const dataAt = HEADER_BYTES + OFFSET_BYTES * entries.length;
+  const bytes = new Uint8Array(entries.reduce((sum, { length }) => sum + length, dataAt));
+  bytes[0] = FORMAT;
+  let [offsetAt, at] = [putU32(bytes, 1, entries.length), dataAt];
+  for (const entry of entries) offsetAt = putU32(bytes, offsetAt, (at = putBytes(bytes, at, entry)) - dataAt);
+  return bytes;
+}
+
+function cut(entries: readonly Uint8Array[]): Uint8Array[][] {
+  const pieces: Uint8Array[][] = [];
+  for (let at = 0; at < entries.length; at += CHUNK) pieces.push(entries.slice(at, at + CHUNK));
+  return pieces;
+}
+
+/** Whether the bytes before `end` are `wanted`. It first compares the last bytes, because names often share a prefix. */
+function endsWith(bytes: Uint8Array, end: number, wanted: Uint8Array): boolean {
+  const { length } = wanted;
+  const quick = Math.min(length, 8);
+  for (let back = 1; back <= quick; back++) if (bytes[end - back] !== wanted[length - back]) return false;
+  return equalBytes(bytes.subarray(end - length, end), wanted);
+}

@@ -1,0 +1,67 @@
+/** Commands for keys of any type. The Redis port splits those that write several keys into one step for each key. */
+
+import { type Arguments, NO_SUCH_KEY, SYNTAX_ERROR, word } from "./arguments.ts";
+import { ALL_KEYS, countIf, type DataCommand, type DataCommands, reads, TWO_KEYS } from "./command.ts";
+import type { KeySpace } from "./key_space.ts";
+import { type RedisReply, ReplyError } from "./reply.ts";
+
+function deleting(summary: string): DataCommand {
+  const run = (space: KeySpace, names: Arguments) =>
+    countIf(names, (name) => {
+      const key = space.key(name);
+      const { exists } = key;
+      key.overwrite(null);
+      return exists;
+    });
+  return { arity: -2, keys: ALL_KEYS, isWrite: true, mayDelete: true, summary, run };
+}
+
+function counting(summary: string): DataCommand {
+  const run = (space: KeySpace, names: Arguments) => countIf(names, (name) => space.key(name).exists);
+  return { arity: -2, keys: ALL_KEYS, summary, run };
+}
+
+function renaming(summary: string, replaces: boolean): DataCommand {
+  const run = (space: KeySpace, names: Arguments) => {
+    const [from, to] = [space.key(names[0]!), space.key(names[1]!)];
+    if (!from.exists) throw new ReplyError(NO_SUCH_KEY);
+    if (to.exists && !replaces) return 0;
+    if (from !== to) {
+      to.overwrite(from.value());
+      from.overwrite(null);
+    }
+    return replaces ? "OK" : 1;
+  };
+  return { arity: 3, keys: TWO_KEYS, isWrite: true, summary, run };
+}
+
+/** The port handles the option DB, because a step has only one database. */
+function copy(space: KeySpace, [source, destination, ...options]: Arguments): RedisReply {
+  if (options.some((option) => word(option) !== "replace")) throw new ReplyError(SYNTAX_ERROR);
+  const [from, to] = [space.key(source!), space.key(destination!)];
+  if (from === to) throw new ReplyError("ERR source and destination objects are the same");
+  if (!from.exists || to.exists && options.length === 0) return 0;
+  to.overwrite(from.value());
+  return 1;
+}
+
+export const GENERIC_COMMANDS: DataCommands = {
+  del: deleting("Deletes keys. Returns how many of them existed."),
+  unlink: deleting("The same as DEL."),
+  exists: counting("Returns how many of the keys exist."),
+  touch: counting("The same as EXISTS."),
+  type: reads(
+    2,
+    "Returns string, hash, set, zset, list, or none if the key does not exist.",
+    ({ type }) => type,
+  ),
+  rename: renaming("Gives a value another key. If it fails, both keys may exist, but never neither.", true),
+  renamenx: renaming("Like RENAME, if the new key does not exist.", false),
+  copy: {
+    arity: -3,
+    keys: TWO_KEYS,
+    isWrite: true,
+    summary: "Copies a value to another key. Options: REPLACE, DB.",
+    run: copy,
+  },
+};

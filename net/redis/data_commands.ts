@@ -1,0 +1,111 @@
+/**
+ * Runs the commands that use keys. `actors/datatypes/` has their functions, and this file decides where they run.
+ *
+ * A command that only reads runs here, on linearizable reads of its keys. A command that writes one key is one atomic
+ * change. A command such as SUNIONSTORE sends the values of its other keys with that change, so a destination that is
+ * also a source loses no concurrent write. `several_keys.ts` has the commands that write several keys.
+ */
+
+import type { Arguments } from "../../actors/datatypes/arguments.ts";
+import { type DataCommand, type DataCommands, keysOf } from "../../actors/datatypes/command.ts";
+import { parseExpiry, type TimeOption } from "../../actors/datatypes/expiry_commands.ts";
+import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { bulk, type RedisReply, ReplyError, WRONG_TYPE } from "../../actors/datatypes/reply.ts";
+import { findDataCommand } from "../../actors/datatypes/step.ts";
+import { parseSetOptions } from "../../actors/datatypes/string_commands.ts";
+import type { Commands, RedisCommand } from "./resp_command.ts";
+import type { Session } from "./session.ts";
+import { SEVERAL_KEYS } from "./several_keys.ts";
+import { change, distinct, readAll, readAs, runHere, type StepOptions, write } from "./store.ts";
+
+/** Returns the commands of the port for these functions. */
+export function served(commands: DataCommands): Commands {
+  return Object.fromEntries(Object.entries(commands).map(([name, command]) => [name, serve(name, command)]));
+}
+
+function serve(name: string, command: DataCommand): RedisCommand {
+  const { run: _, ...signature } = command;
+  const first = bulk(name);
+  const shortcut = SHORTCUTS[name];
+  const run: RedisCommand["run"] = (client, parameters) =>
+    shortcut?.(client, parameters) ?? place(client, name, command, [first, ...parameters]);
+  return { ...signature, isData: true, run };
+}
+
+async function place(
+  client: Session,
+  name: string,
+  command: DataCommand,
+  words: Arguments,
+): Promise<RedisReply> {
+  const keys = distinct(keysOf(command, words));
+  if (keys.length === 1) return (await runOnKey(client, keys[0]!, [words]))![0]!;
+  if (keys.length > 1 && Object.hasOwn(SEVERAL_KEYS, name)) {
+    return SEVERAL_KEYS[name]!(client, words.slice(1));
+  }
+  if (keys.length === 0 || !command.isWrite) return runHere(client, await readAll(client, keys), [words])[0]!;
+  if (!command.isStore) {
+    throw new ReplyError(
+      `ERR ${name.toUpperCase()} is not supported for several keys: a step is atomic for one key`,
+    );
+  }
+  const inputs = await readAll(client, keys.slice(1));
+  return (await change(client, keys[0]!, [words], { inputs })).replies![0]!;
+}
+
+/**
+ * Runs commands that all use one key, as one atomic step. Returns their replies; null if the key has changed since
+ * `watched`.
+ */
+export async function runOnKey(
+  client: Session,
+  key: Uint8Array,
+  calls: readonly Arguments[],
+  options: StepOptions = {},
+): Promise<readonly RedisReply[] | null> {
+  const needsLead = options.watched !== undefined || calls.some((words) => findDataCommand(words)!.isWrite);
+  if (needsLead) return (await change(client, key, calls, options)).replies;
+  return runHere(client, await readAll(client, [key]), calls);
+}
+
+function writeWithTime(
+  client: Session,
+  name: string,
+  [key, value]: Arguments,
+  time: readonly [TimeOption, Uint8Array],
+) {
+  const expiresMs = parseExpiry(
+    {
+      get nowMs() {
+        return Math.trunc(client.server.wallMs());
+      },
+    },
+    name,
+    time,
+  );
+  return write(client, key!, value!, { expiresMs });
+}
+
+/**
+ * The most frequent commands skip the general way. A SET that does not depend on the present value is a plain write,
+ * which needs no lead. A shortcut returns undefined if it does not apply.
+ */
+const SHORTCUTS: Readonly<
+  Partial<Record<string, (client: Session, parameters: Arguments) => Promise<RedisReply> | undefined>>
+> = {
+  get: (client, [key]) =>
+    readAs(
+      client,
+      key!,
+      (found) => found && (redisTypeOf(found) === "string" ? found.value : new ReplyError(WRONG_TYPE)),
+    ),
+  set(client, parameters) {
+    const { time, ...others } = parameters.length === 2 ? {} : parseSetOptions(parameters.slice(2));
+    if (Object.keys(others).length > 0) return undefined;
+    return time
+      ? writeWithTime(client, "set", parameters, time)
+      : write(client, parameters[0]!, parameters[1]!);
+  },
+  setex: (client, [key, time, value]) => writeWithTime(client, "setex", [key!, value!], ["ex", time!]),
+  psetex: (client, [key, time, value]) => writeWithTime(client, "psetex", [key!, value!], ["px", time!]),
+};
