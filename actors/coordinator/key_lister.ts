@@ -158,7 +158,9 @@ class KeyLister {
     }
   }
 
-  async list({ place, prefix, within, most, timeoutMs }: NarrowedRequest): Promise<Listed | Failure> {
+  async list(
+    { place, prefix, database, within, most, timeoutMs }: NarrowedRequest,
+  ): Promise<Listed | Failure> {
     const { ring } = this.options;
     const deadline = this.#now() + timeoutMs;
     const keys: Named[] = [];
@@ -179,7 +181,7 @@ class KeyLister {
       const answers = await Promise.all(
         Array.from({ length }, (_, i) => {
           if (empty?.has(from + i)) return NOTHING;
-          const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null));
+          const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null, database));
           return this.#readAll({ partition: from + i, most: missing, deadline }, ranges);
         }),
       );

@@ -143,7 +143,7 @@ export function named(parts: readonly KeyBatch<Pick<FoundKey, "key">>[]): KeyBat
 
 /** Maps an item, such as a hash field, to the stored key of its parent. Other stored keys are returned unchanged. */
 function nameOf(stored: Uint8Array): Uint8Array {
-  return storedKeyOf(clientKeyOf(stored));
+  return isItemKey(stored) ? storedKeyOf(clientKeyOf(stored)) : stored;
 }
 
 /** Concatenates the keys of successive partitions. Stops at the first partition that has more keys to read. */

@@ -19,7 +19,7 @@ export interface KeyRange {
 
 const ALL: KeyRange = { after: null, upTo: null };
 const ITEMS: KeyRange = rangeOf(itemsPrefixOf(new Uint8Array(0)));
-/** Only the keys of terms lie between this key and the items. */
+/** Only the keys of terms and of the databases 1 to 15 lie between this key and the items. */
 const BEFORE_TERMS: Cut = keyBefore(termKeyOf(0));
 
 /**
@@ -28,16 +28,20 @@ const BEFORE_TERMS: Cut = keyBefore(termKeyOf(0));
  * key, its items are skipped. If `after` is an item, the scan continues with the next item of the same key.
  * No range contains the key of a term. So a term is never listed, and never becomes a cursor.
  */
-export function rangesAfter(prefix: Uint8Array, after: Cut): readonly KeyRange[] {
+export function rangesAfter(prefix: Uint8Array, after: Cut, database = 0): readonly KeyRange[] {
   const last = after && (readStoredKey(after) ?? { key: after });
   const afterItems = last && filledUp(itemKeyOf(last.key, 0xff, new Uint8Array(0)));
   const lastItem = last?.item === undefined ? afterItems : after;
-  const keys = both(rangeOf(storedKeyOf(prefix)), { after: last && storedKeyOf(last.key), upTo: null });
-  return [
+  const keys = both(rangeOf(storedKeyOf(prefix, database)), {
+    after: last && storedKeyOf(last.key, database),
+    upTo: null,
+  });
+  const ranges = database > 0 ? [keys] : [
     both(keys, { after: null, upTo: BEFORE_TERMS }),
     both(rangeOf(itemsPrefixOf(prefix)), { after: lastItem, upTo: null }),
     both(keys, { after: ITEMS.upTo, upTo: null }),
-  ].filter(({ after, upTo }) => after === null || upTo === null || compareBytes(after, upTo) < 0);
+  ];
+  return ranges.filter(({ after, upTo }) => after === null || upTo === null || compareBytes(after, upTo) < 0);
 }
 
 function both(a: KeyRange, b: KeyRange): KeyRange {

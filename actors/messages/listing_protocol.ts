@@ -17,6 +17,8 @@ export type ListRequest = {
   readonly place: ListPosition | null;
   /** Only keys that begin with these bytes are listed. */
   readonly prefix: Uint8Array;
+  /** The Redis database whose keys are listed. Default 0, the key space of all ports. */
+  readonly database?: number;
   /** The maximum number of keys in the answer. A number above {@link MOST_LISTED} counts as that limit. */
   readonly most: number;
   /** When this time is over, the node stops searching and answers with the keys that it has found so far. */

@@ -23,6 +23,13 @@ function parseName(argument: Uint8Array, what: string): string {
   return name;
 }
 
+/** Reads the number of a database. @throws {ReplyError} if there is no such database */
+export function parseDatabase(argument: Uint8Array): number {
+  const database = parseInteger(argument);
+  if (database < 0 || database >= LIMITS.databases) throw new ReplyError("ERR DB index is out of range");
+  return database;
+}
+
 function logIn(client: Session, name: string, password: string): void {
   const { server } = client;
   if (!server.options.hasUsers) {
@@ -88,9 +95,9 @@ function hello(client: Session, [version, ...options]: Arguments): RedisReply {
 
 /** Returns the line that describes a client in CLIENT LIST. */
 function describeClient(client: Session): string {
-  const { id, remote, name, idleMs, protocol, user, library } = client;
+  const { id, remote, name, idleMs, protocol, user, library, database } = client;
   const idleS = Math.floor(idleMs / 1_000);
-  return `id=${id} addr=${remote} name=${name} idle=${idleS} flags=N db=0 resp=${protocol} ` +
+  return `id=${id} addr=${remote} name=${name} idle=${idleS} flags=N db=${database} resp=${protocol} ` +
     `user=${user?.name ?? "default"} lib-name=${library.get("lib-name") ?? ""} ` +
     `lib-ver=${library.get("lib-ver") ?? ""}`;
 }
@@ -194,15 +201,21 @@ export const CONNECTION: Commands = {
     client.transaction = null;
     client.protocol = 2;
     client.name = "";
+    client.database = 0;
     client.setUser(null);
     client.subscriptions.channels.clear();
     client.subscriptions.patterns.clear();
     return "RESET";
   }),
-  select: keyless(2, "Chooses the database 0, the only one.", (_, [index]) => {
-    if (parseInteger(index, "ERR invalid DB index") === 0) return "OK";
-    throw new ReplyError("ERR DB index is out of range: denamo has only the database 0");
-  }),
+  select: {
+    arity: 2,
+    runsAlone: true,
+    summary: "Chooses the database of the later commands, from 0 to 15.",
+    run(client, [index]) {
+      client.database = parseDatabase(index!);
+      return "OK";
+    },
+  },
   client: container("client", "Tells about connections, and names them.", CLIENT),
   subscribe: subscription("channels", "subscribe", true),
   unsubscribe: subscription("channels", "unsubscribe", false),

@@ -12,7 +12,7 @@ import {
   SYNTAX_ERROR,
   word,
 } from "../../actors/datatypes/arguments.ts";
-import { type Commands, keyless, type RedisCommand } from "./resp_command.ts";
+import { type Commands, type RedisCommand } from "./resp_command.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { gather } from "./gather.ts";
 import { matches, prefixOf } from "../../actors/datatypes/glob.ts";
@@ -28,14 +28,14 @@ const ENOUGH = 10_000;
 
 /** Returns a page of the keys that match a pattern, and the place where the next page begins. */
 async function page(
-  { server, user }: Session,
+  { server, user, database }: Session,
   pattern: Uint8Array,
   place: ListPosition | null,
   most: number,
 ) {
   const prefix = prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
-  const { keys, next } = unwrap(await server.kv.list(user, { place, prefix, most, timeoutMs }));
+  const { keys, next } = unwrap(await server.kv.list(user, { place, prefix, database, most, timeoutMs }));
   return { keys: keys.filter(({ key, hasValue }) => hasValue && matches(pattern, key)), next };
 }
 
@@ -128,14 +128,14 @@ function alone(arity: number, summary: string, run: RedisCommand["run"]): RedisC
 }
 
 export const KEYSPACE: Commands = {
-  scan: keyless(
+  scan: alone(
     -2,
     "Returns some keys of the whole cluster, and a cursor for the next call. Options: MATCH, COUNT, TYPE.",
     scan,
   ),
   keys: alone(2, "Returns all keys that match a pattern.", keys),
   dbsize: alone(1, "Returns the number of keys. If there are very many, it is an estimate.", size),
-  randomkey: keyless(1, "Returns a random key.", randomKey),
+  randomkey: alone(1, "Returns a random key.", randomKey),
   flushdb: { ...alone(-1, "Deletes all keys that it finds.", inSteps(removeAll)), isWrite: true },
   flushall: { ...alone(-1, "The same as FLUSHDB.", inSteps(removeAll)), isWrite: true },
 };

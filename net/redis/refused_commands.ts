@@ -34,6 +34,11 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     commands: ["wait", "waitaof", "save", "bgsave", "bgrewriteaof", "lastsave"],
   },
   {
+    reason:
+      "the database is a part of each stored key, so a swap would have to rewrite all keys at one moment",
+    commands: ["swapdb"],
+  },
+  {
     reason: "use the command line: denamo help",
     commands: words(
       "shutdown replicaof slaveof failover debug monitor acl migrate dump restore object memory slowlog latency",

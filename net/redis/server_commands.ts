@@ -1,6 +1,7 @@
 /** Commands that ask about the node and its commands. */
 
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { type Arguments, parsePattern, word } from "../../actors/datatypes/arguments.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import { matches } from "../../actors/datatypes/glob.ts";
@@ -50,7 +51,7 @@ const CONFIG = {
   save: "",
   appendonly: "yes",
   appendfsync: "always",
-  databases: "1",
+  databases: String(LIMITS.databases),
   maxmemory: "0",
   "maxmemory-policy": "noeviction",
 };

@@ -75,6 +75,7 @@ const REQUESTS = {
         }),
       ),
       prefix: bytes(LIMITS.keyBytes),
+      database: optional(integer(0, LIMITS.databases - 1)),
       most: integer(1),
       timeoutMs: integer(1, LIMITS.deadlineMs),
     }),
