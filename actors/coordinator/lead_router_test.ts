@@ -1,4 +1,5 @@
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { commands } from "../dynamo/atomic/testing/commands.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { AtomicOutcome, Setback } from "../dynamo/atomic/lead.ts";
 import { leadStage, OWNERS } from "./testing/lead_stage.ts";
@@ -98,6 +99,6 @@ Deno.test("router: if the disks of all owners are full, only a change without a 
     "read 1",
     "to a1 with reserve",
   ]]);
-  assertEquals([await change({ change: { kind: "delete" } }), steps.at(-1)], ["done", "to b2 with reserve"]);
+  assertEquals([await change({ change: commands("DEL k") }), steps.at(-1)], ["done", "to b2 with reserve"]);
   await system.stop();
 });

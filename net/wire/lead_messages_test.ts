@@ -5,6 +5,7 @@ import { type Schema, schema, SchemaError } from "../../storage/util/schema.ts";
 import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { ChangeBatch } from "../../actors/dynamo/atomic/batch.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
+import { commands } from "../../actors/dynamo/atomic/testing/commands.ts";
 import { put } from "../../actors/dynamo/atomic/testing/versions.ts";
 import { merge } from "../../actors/dynamo/object/merge.ts";
 import { CONTROL } from "./registry.ts";
@@ -24,12 +25,15 @@ Deno.test("lead's messages: every kind of change reaches the lead with all its f
   const changes: { [Kind in AtomicChange["kind"]]: Omit<Required<AtomicChange & { kind: Kind }>, "kind"> } = {
     read: {},
     compareAndSet: { value: null, context: value, ttlMs: 1, expiresMs: 0, contentType: "a/b" },
-    set: { value, when: "absent", ifEqual: value, keepsExpiry: true, expiresMs: 5, contentType: "a/b" },
-    delete: { ifEqual: new Uint8Array(0) },
-    append: { value },
-    overwrite: { offset: 3, value },
     increment: { amount: "-1.5", isWhole: false, ttlMs: LIMITS.ttlMs },
-    expire: { expiresMs: 5, only: ["some", "later"] },
+    commands: {
+      ...{ calls: value, protocol: 3, seed: 0xffff_ffff, mayWrite: true },
+      inputs: [{ name: value, held: { value, expiresMs: 5, contentType: "a/b" } }, {
+        name: value,
+        held: null,
+      }],
+      watched: { context: value, exists: true },
+    },
   };
   for (const [kind, fields] of Object.entries(changes)) {
     const sent = { ...APPLY, change: { kind, ...fields } };
@@ -53,9 +57,12 @@ Deno.test("lead's messages: an outcome reaches the sender with its siblings, and
 Deno.test("lead's messages: a change that is almost right is refused before the lead sees it", () => {
   const changes = [
     { kind: "drop" },
-    { kind: "append", value: new Uint8Array(LIMITS.valueBytes + 1) },
-    { kind: "overwrite", offset: -1, value },
-    { kind: "expire", expiresMs: 1.5, only: [] },
+    { kind: "compareAndSet", value: new Uint8Array(LIMITS.valueBytes + 1), context: value },
+    { ...commands("GET k"), calls: new Uint8Array(LIMITS.stepBytes + 1) },
+    { ...commands("GET k"), protocol: 4 },
+    { ...commands("GET k"), seed: -1 },
+    { ...commands("GET k"), inputs: [{ name: value, held: { value, expiresMs: 1.5 } }] },
+    { ...commands("GET k"), watched: { context: value } },
     { kind: "increment", amount: "1", isWhole: true, ttlMs: 0 },
   ];
   const others = [{ key: new Uint8Array(0) }, { lead: "ab" }, { timeoutMs: LIMITS.deadlineMs + 1 }];

@@ -186,7 +186,9 @@ function decideWrite(call: AtomicCall, found: ModelValue | null): boolean | null
   if (call.found !== undefined && textOf(call.found) !== textOf(found)) return null;
   if (kind === "cas") return isWritten ?? isExpected;
   if (kind === "del") return found !== null && (isWritten !== false || null);
-  const writes = kind === "nx" ? found === null : kind === "expire" ? found !== null : kind !== "get";
+  // PERSIST writes only if the value has a time to live.
+  const isTimed = found !== null && Math.min(found.expiresAt, call.value.expiresAt) < Infinity;
+  const writes = kind === "nx" ? found === null : kind === "expire" ? isTimed : kind !== "get";
   return (isWritten ?? writes) === writes ? writes : null;
 }
 

@@ -7,12 +7,14 @@
  * unused entries from version vectors.
  */
 
+import { encodeCalls } from "../../actors/datatypes/step.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome, StepResult, Steps } from "../../actors/dynamo/atomic/lead.ts";
 import { isFinal } from "../../actors/dynamo/atomic/reading.ts";
 import { seenByReader, type Shown, shownValues, winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts";
 import { NOTHING, type SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { clientKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -111,6 +113,7 @@ class ModelClient {
     const { kind, key, value: { text, expiresAt } } = call;
     const value = encodeUtf8(text);
     const expiry = expiresAt < Infinity ? { expiresMs: msOf(expiresAt) } : {};
+    const time = Object.values(expiry).map(String);
     switch (kind) {
       case "get":
       case "peek":
@@ -122,10 +125,14 @@ class ModelClient {
       case "replace":
         return this.#write(call, { value: kind === "erase" ? null : value, ...expiry });
       case "nx":
-      case "swap": {
-        const when = kind === "nx" ? "absent" : "always";
-        return this.#change(call, { kind: "set", value, when, keepsExpiry: false, ...expiry });
-      }
+      case "swap":
+        return this.#command(
+          call,
+          "SET",
+          text,
+          ...kind === "nx" ? ["NX"] : [],
+          ...time.length > 0 ? ["PXAT", ...time] : [],
+        );
       case "cas":
         return this.#change(call, {
           kind: "compareAndSet",
@@ -134,12 +141,22 @@ class ModelClient {
           ...expiry,
         });
       case "append":
-        return this.#change(call, { kind: "append", value: encodeUtf8(`+${text}`) });
+        return this.#command(call, "APPEND", `+${text}`);
       case "del":
-        return this.#change(call, { kind: "delete" });
+        return this.#command(call, "DEL");
       case "expire":
-        return this.#change(call, { kind: "expire", only: [], ...expiry });
+        return this.#command(call, time.length > 0 ? "PEXPIREAT" : "PERSIST", ...time);
     }
+  }
+
+  /** Runs a Redis command on the key of the call. */
+  #command(call: AtomicCall, name: string, ...parameters: string[]): Steps<StepResult<object>> {
+    const calls = encodeCalls([[
+      encodeUtf8(name),
+      clientKeyOf(KEYS[call.key]!),
+      ...parameters.map((one) => encodeUtf8(one)),
+    ]]);
+    return this.#change(call, { kind: "commands", calls, protocol: 2, seed: 0, mayWrite: true });
   }
 
   /** Runs a task at a node, and waits for its result until the tick `until`. */
@@ -214,7 +231,8 @@ class ModelClient {
     call.shown = read.values.map(toModel);
     call.isWritten = isWritten;
     // A value whose time to live has already passed is gone at once.
-    const winner = outcome.sizeBytes === 0 ? null : isWritten ? applyCall(call, call.found) : call.found;
+    const left = isWritten ? applyCall(call, call.found) : call.found;
+    const winner = left && msOf(left.expiresAt) > outcome.nowMs! ? left : null;
     const values = call.kind === "cas" && !isWritten ? outcome.values.map(toModel) : winner ? [winner] : [];
     this.#known[call.key] = { context, winner, values };
     if (call.kind === "cas") this.world.count(`compare-and-set: ${isWritten ? "written" : "refused"}`);

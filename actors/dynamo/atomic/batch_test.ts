@@ -9,6 +9,7 @@ import type { StoredObject } from "../object/object.ts";
 import { type BatchKey, ChangeBatch, type ChangeSuccess } from "./batch.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
+import { commands } from "./testing/commands.ts";
 import { change, expire, newDot, put, rewrite, termNumber, textsOf } from "./testing/versions.ts";
 
 const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings" };
@@ -40,27 +41,15 @@ const contextOf = (read: StoredObject | null) => run(read, READ).successes[0]!.c
 const matches = (read: StoredObject | null, context: Uint8Array) => run(read, swap("new", context)).wrote[0];
 
 Deno.test("batch: its replies and its one version are those of the same changes made one by one", () => {
-  const value = fc.constantFrom("", "1", "x").map(encodeUtf8);
+  const lines = fc.constantFrom(
+    ...["SET k 1", "SET k x NX", "SET k 2 XX KEEPTTL", "APPEND k 1", "APPEND k ", "GET k", "DEL k"],
+    ...[`PEXPIREAT k ${NOW_MS}`, `PEXPIREAT k ${NOW_MS + 1}`, "PERSIST k", "PTTL k", "GET other"],
+    ...["HSET k f 1", "HDEL k f", "HGETALL k", "RPUSH k a b", "LPOP k", "ZINCRBY k 1 m"],
+  );
   const changes = fc.array(
     fc.oneof(
-      fc.constantFrom<AtomicChange>(
-        READ,
-        ADD,
-        { ...ADD, ttlMs: 5 },
-        { kind: "delete" },
-        swap("2"),
-        swap(null),
-      ),
-      fc.record({ kind: fc.constant("append" as const), value }),
-      fc.record({
-        ...{ kind: fc.constant("set" as const), value, keepsExpiry: fc.boolean() },
-        when: fc.constantFrom("always" as const, "absent" as const, "present" as const),
-      }),
-      fc.constantFrom(NOW_MS, NOW_MS + 1).map((expiresMs) => ({
-        kind: "expire" as const,
-        expiresMs,
-        only: [],
-      })),
+      fc.constantFrom<AtomicChange>(READ, ADD, { ...ADD, ttlMs: 5 }, swap("2"), swap(null)),
+      fc.array(lines, { minLength: 1, maxLength: 3 }).map((step) => commands(...step)),
     ),
     { maxLength: 8 },
   );
@@ -72,10 +61,10 @@ Deno.test("batch: its replies and its one version are those of the same changes 
   ];
   const visible = (outcome: ReturnType<typeof run>["outcomes"][number]) => {
     if (!outcome.ok) return outcome.code;
-    const { isWritten, answer, sizeBytes, values, isDeleted = false, winner = 0 } = outcome;
+    const { isWritten, answer, values, isDeleted = false, winner = 0 } = outcome;
     assert(values.every((one) => one.crc32c === crc32c(one.value)));
     const won = isDeleted ? undefined : values[winner];
-    return [isWritten, answer, sizeBytes, textsOf(values), won?.value, won?.expiresMs];
+    return [isWritten, answer, textsOf(values), won?.value, won?.expiresMs, won?.contentType];
   };
   fc.assert(
     fc.property(fc.constantFrom(...starts), changes, (start, changes) => {
@@ -164,7 +153,7 @@ Deno.test("batch: under last-write-wins a change sees only the winner", () => {
 });
 
 Deno.test("batch: it leaves further changes to the next batch before the copies of a large value fill the memory", () => {
-  const appends = new Array<AtomicChange>(256).fill({ kind: "append", value: Uint8Array.of(1) });
+  const appends = new Array<AtomicChange>(256).fill(commands("APPEND k 1"));
   const large = put(null, "", { value: new Uint8Array(LIMITS.valueBytes - 256) });
   assertEquals([large, null].map((read) => new ChangeBatch(OF, read, NOW_MS, appends).size), [5, 256]);
 });

@@ -2,101 +2,94 @@ import fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
+import type { KeyValue } from "../../datatypes/key_value.ts";
 import {
   type AtomicChange,
   type ChangeInput,
   decideEffect,
-  type ExpiryCondition,
   ImpossibleChange,
-  type KeyValue,
   needsNoSpace,
   needsTime,
 } from "./change.ts";
+import { commands, repliesOf } from "./testing/commands.ts";
 
 const OLD = { value: encodeUtf8("old"), expiresMs: 7_000 };
-const set = { kind: "set", value: encodeUtf8("new"), when: "always", keepsExpiry: false } as const;
-
+const NEW = encodeUtf8("new");
 const NO_CONTEXT = new Uint8Array(0);
 
 function decide(change: AtomicChange, current: KeyValue | null, more: Partial<ChangeInput> = {}) {
-  return decideEffect(change, { current, hasSiblings: false, nowMs: 100, matches: () => true, ...more });
+  const usual = {
+    name: encodeUtf8("k"),
+    hasSiblings: false,
+    nowMs: 100,
+    matches: () => true,
+    isUnwritten: () => true,
+  };
+  return decideEffect(change, { ...usual, current, ...more });
 }
 
 /** Returns what a change writes and answers, with its values as texts. */
 function written(...input: Parameters<typeof decide>) {
   const { next, answer } = decide(...input);
   const write = next && { ...next, value: decodeUtf8(next.value) };
-  return { ...(write !== undefined && { write }), answer: answer && decodeUtf8(answer) };
+  const read = input[0].kind === "commands" ? repliesOf : decodeUtf8;
+  return { ...(write !== undefined && { write }), answer: answer && read(answer) };
 }
 
-Deno.test("a set with the condition `present` writes only if the key exists, and with `absent` only if it does not", () => {
-  const done = { write: { value: "new" }, answer: "old" };
-  assertEquals(written(set, OLD), done);
-  assertEquals(written({ ...set, when: "present" }, OLD), done);
-  assertEquals(written({ ...set, when: "absent" }, OLD), { answer: "old" });
-  assertEquals(written({ ...set, when: "absent" }, null), { ...done, answer: null });
-  assertEquals(written({ ...set, when: "present" }, null), { answer: null });
+Deno.test("SET with XX writes only if the key exists, and with NX only if it does not", () => {
+  const done = { write: { value: "new" }, answer: "+OK" };
+  assertEquals(written(commands("SET k new"), OLD), done);
+  assertEquals(written(commands("SET k new XX"), OLD), done);
+  assertEquals(written(commands("SET k new NX GET"), OLD), { answer: "$3 old" });
+  assertEquals(written(commands("SET k new NX"), null), done);
+  assertEquals(written(commands("SET k new XX"), null), { answer: "$-1" });
 });
 
-Deno.test("a new value expires at the given time or, with `keepsExpiry`, when the old value would have expired", () => {
-  assertEquals(written({ ...set, expiresMs: 9 }, OLD).write, { value: "new", expiresMs: 9 });
-  assertEquals(written({ ...set, keepsExpiry: true }, OLD).write, { value: "new", expiresMs: 7_000 });
-  assertEquals(written({ ...set, keepsExpiry: true }, null).write, { value: "new" });
-  assertEquals(written({ kind: "append", value: encodeUtf8("er") }, OLD).write, {
-    value: "older",
-    expiresMs: 7_000,
-  });
+Deno.test("a new value expires at the given time or, with KEEPTTL, when the old value would have expired", () => {
+  assertEquals(written(commands("SET k new PX 9"), OLD).write, { value: "new", expiresMs: 109 });
+  assertEquals(written(commands("SET k new KEEPTTL"), OLD).write, { value: "new", expiresMs: 7_000 });
+  assertEquals(written(commands("SET k new KEEPTTL"), null).write, { value: "new" });
+  assertEquals(written(commands("APPEND k er"), OLD).write, { value: "older", expiresMs: 7_000 });
 });
 
 Deno.test("a value keeps its content type when a part of it is changed, and loses it when it is replaced", () => {
   const typed = { ...OLD, contentType: "text/plain" };
-  const value = encodeUtf8("er");
-  const typeAfter = (change: AtomicChange) => decide(change, typed).next!.contentType;
-  assertEquals(typeAfter({ kind: "append", value }), "text/plain");
-  assertEquals(typeAfter({ kind: "overwrite", offset: 1, value }), "text/plain");
-  assertEquals(typeAfter(set), undefined);
-  assertEquals(typeAfter({ ...set, contentType: "image/png" }), "image/png");
+  const typeAfter = (line: string) => decide(commands(line), typed).next!.contentType;
+  assertEquals(["APPEND k er", "SETRANGE k 1 er", "SET k new"].map(typeAfter), [
+    "text/plain",
+    "text/plain",
+    undefined,
+  ]);
 });
 
 Deno.test("a change is refused if no replica could decode its content type", () => {
-  const swap = { kind: "compareAndSet", value: set.value, context: NO_CONTEXT } as const;
-  for (const change of [set, swap]) {
-    for (const contentType of ["", "text/\nplain", "téxt", "a".repeat(256)]) {
-      assertThrows(() => decide({ ...change, contentType }, OLD), ImpossibleChange, "content type");
-    }
+  const swap = { kind: "compareAndSet", value: NEW, context: NO_CONTEXT } as const;
+  for (const contentType of ["", "text/\nplain", "téxt", "a".repeat(256)]) {
+    assertThrows(() => decide({ ...swap, contentType }, OLD), ImpossibleChange, "content type");
   }
 });
 
 Deno.test("a delete of a missing key writes nothing", () => {
-  assertEquals(written({ kind: "delete" }, OLD), { write: null, answer: "old" });
-  assertEquals(written({ kind: "delete" }, null), { answer: null });
+  assertEquals(written(commands("DEL k"), OLD), { write: null, answer: ":1" });
+  assertEquals(written(commands("DEL k"), null), { answer: ":0" });
 });
 
 Deno.test("a delete removes the siblings of a key whose winner is gone", () => {
-  assertEquals(written({ kind: "delete" }, null, { hasSiblings: true }), { write: null, answer: null });
+  assertEquals(written(commands("DEL k"), null, { hasSiblings: true }), { write: null, answer: ":0" });
 });
 
-Deno.test("with `ifEqual`, a set and a delete write only if the key has exactly this value", () => {
+Deno.test("with IFEQ, a set and a delete write only if the key has exactly this value", () => {
   const EMPTY = { value: encodeUtf8("") };
-  for (const change of [set, { kind: "delete" }] as const) {
+  for (const line of ["SET k new", "DELEX k"]) {
     const writes = (expected: string, current: KeyValue | null) =>
-      decide({ ...change, ifEqual: encodeUtf8(expected) }, current, { hasSiblings: true }).next !== undefined;
+      decide(commands(`${line} IFEQ ${expected}`), current, { hasSiblings: true }).next !== undefined;
     assertEquals([writes("old", OLD), writes("", EMPTY)], [true, true]);
     assertEquals([writes("ol", OLD), writes("", OLD), writes("", null)], [false, false, false]);
   }
 });
 
-Deno.test("a set with `greater` or `less` compares numbers, and writes a missing key", () => {
-  const writes = (when: "greater" | "less") =>
-    ["9", "10", "11", null].map((held) => {
-      const current = held === null ? null : { value: encodeUtf8(held) };
-      return decide({ ...set, value: encodeUtf8("10"), when }, current).next !== undefined;
-    });
-  assertEquals([writes("greater"), writes("less")], [[true, false, false, true], [false, false, true, true]]);
-});
-
 Deno.test("a compare-and-set writes if its context matches, and otherwise shows the values", () => {
-  const swap = { kind: "compareAndSet", value: set.value, context: NO_CONTEXT } as const;
+  const swap = { kind: "compareAndSet", value: NEW, context: NO_CONTEXT } as const;
   assertEquals(written(swap, OLD), { write: { value: "new" }, answer: null });
   assertEquals(written({ ...swap, ttlMs: 5 }, OLD).write, { value: "new", expiresMs: 105 });
   assertEquals(written({ ...swap, value: null }, OLD).write, null);
@@ -104,25 +97,25 @@ Deno.test("a compare-and-set writes if its context matches, and otherwise shows 
   assertEquals(decide(swap, OLD, { matches: () => false }), { answer: null, showsValues: true });
 });
 
-Deno.test("only a change that overwrites or deletes the key replaces its siblings", () => {
-  const { value } = set;
-  const changes: AtomicChange[] = [
-    ...[set, { kind: "delete" }, { kind: "compareAndSet", value, context: NO_CONTEXT }] as const,
-    ...[{ kind: "append", value }, { kind: "overwrite", offset: 0, value }] as const,
-    ...[{ kind: "increment", amount: "1", isWhole: true }, { kind: "expire", only: [] }] as const,
-  ];
-  const replacing = changes.filter((change) => decide(change, { value: encodeUtf8("1") }).replacesAll);
-  assertEquals(replacing.map(({ kind }) => kind), ["set", "delete", "compareAndSet"]);
+Deno.test("a compare-and-set replaces the siblings of the key, and an increment does not", () => {
+  const changes = [
+    { kind: "compareAndSet", value: NEW, context: NO_CONTEXT },
+    { kind: "increment", amount: "1", isWhole: true },
+  ] as const;
+  assertEquals(changes.map((change) => decide(change, { value: encodeUtf8("1") }).replacesAll), [
+    true,
+    undefined,
+  ]);
 });
 
 Deno.test("reads and deletes need no disk space, and only a time to live needs the cluster's time", () => {
   const swap = { kind: "compareAndSet", value: null, context: NO_CONTEXT } as const;
   const changes = [
     { kind: "read" },
-    { kind: "delete" },
+    commands("DEL k"),
     swap,
-    { ...swap, value: set.value, ttlMs: 1 },
-    set,
+    { ...swap, value: NEW, ttlMs: 1 },
+    commands("SET k v"),
   ] as const;
   assertEquals(changes.map(needsNoSpace), [true, true, true, false, false]);
   assertEquals(changes.map(needsTime), [false, false, false, true, false]);
@@ -141,9 +134,10 @@ Deno.test("overwriting a value at an offset gives the same bytes as Array.splice
     fc.property(
       fc.uint8Array({ maxLength: 20 }),
       fc.nat(30),
-      fc.uint8Array({ maxLength: 20 }),
-      (held, offset, value) => {
-        const { next } = decide({ kind: "overwrite", offset, value }, { value: held });
+      fc.stringMatching(/^[a-z]{0,20}$/),
+      (held, offset, text) => {
+        const value = encodeUtf8(text);
+        const { next } = decide(commands(`SETRANGE k ${offset} ${text}`), { value: held });
         const twin = Array.from(held);
         if (value.length > 0) { while (twin.length < offset) twin.push(0); }
         twin.splice(offset, value.length, ...value);
@@ -154,8 +148,8 @@ Deno.test("overwriting a value at an offset gives the same bytes as Array.splice
 });
 
 Deno.test("a change that would make a value too large is refused before memory is allocated", () => {
-  const change = { kind: "overwrite", offset: 2 ** 50, value: encodeUtf8("x") } as const;
-  assertThrows(() => decide(change, null), ImpossibleChange, `the limit is ${LIMITS.valueBytes}`);
+  const { write, answer } = written(commands(`SETRANGE k ${2 ** 50} x`), null);
+  assertEquals([write, answer!.endsWith(`the limit is ${LIMITS.valueBytes}`)], [undefined, true]);
 });
 
 Deno.test("an integer increment is refused if the old value or the sum is not a 64-bit integer", () => {
@@ -171,33 +165,22 @@ Deno.test("an integer increment is refused if the old value or the sum is not a 
   assertEquals(sum("1.5", "0.5", false), "2");
 });
 
-Deno.test("setting a new expiry time keeps the value, and obeys conditions such as `later` and `sooner`", () => {
+Deno.test("setting a new expiry time keeps the value, and obeys conditions such as GT and LT", () => {
   const forever = { value: OLD.value };
-  const allowed = (
-    only: ExpiryCondition | readonly ExpiryCondition[],
-    current: KeyValue,
-    expiresMs?: number,
-  ) => {
-    const change = {
-      kind: "expire",
-      only: [only].flat(),
-      ...(expiresMs !== undefined && { expiresMs }),
-    } as const;
-    return decide(change, current).next !== undefined;
-  };
-  assertEquals(decide({ kind: "expire", only: [], expiresMs: 9 }, { ...OLD, contentType: "a/b" }), {
-    next: { value: OLD.value, expiresMs: 9, contentType: "a/b" },
-    answer: OLD.value,
+  const allowed = (rest: string, current: KeyValue) =>
+    decide(commands(`PEXPIREAT k ${rest}`), current).next !== undefined;
+  assertEquals(written(commands("PEXPIREAT k 900"), { ...OLD, contentType: "a/b" }), {
+    write: { value: "old", expiresMs: 900, contentType: "a/b" },
+    answer: ":1",
   });
-  assertEquals(written({ kind: "expire", only: [] }, null), { answer: null });
-  assertEquals([allowed("none", OLD, 9), allowed("none", forever, 9)], [false, true]);
-  assertEquals([allowed("some", OLD, 9), allowed("some", forever, 9)], [true, false]);
-  assertEquals([allowed("later", OLD, 7_001), allowed("later", OLD, 7_000), allowed("later", OLD)], [
+  assertEquals(written(commands("PEXPIREAT k 900", "PERSIST k"), null), { answer: ":0, :0" });
+  assertEquals([allowed("900 NX", OLD), allowed("900 NX", forever)], [false, true]);
+  assertEquals([allowed("900 XX", OLD), allowed("900 XX", forever)], [true, false]);
+  assertEquals([allowed("7001 GT", OLD), allowed("7000 GT", OLD), allowed("900 GT", forever)], [
     true,
     false,
-    true,
+    false,
   ]);
-  assertEquals([allowed("later", forever, 9), allowed("sooner", forever, 9)], [false, true]);
-  assertEquals([allowed("sooner", OLD, 6_999), allowed("sooner", OLD, 7_000)], [true, false]);
-  assertEquals([allowed("sooner", forever, 9), allowed(["some", "sooner"], forever, 9)], [true, false]);
+  assertEquals([allowed("6999 LT", OLD), allowed("7000 LT", OLD)], [true, false]);
+  assertEquals([allowed("900 LT", forever), allowed("900 XX LT", forever)], [true, false]);
 });

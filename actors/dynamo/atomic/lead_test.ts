@@ -12,6 +12,7 @@ import { NOTHING, type StoredObject } from "../object/object.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
 import { decideBatch, Leadership, type LeadHost, type Setback, type Steps } from "./lead.ts";
+import { commands, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
 
 const READ = { kind: "read" } as const;
@@ -101,7 +102,9 @@ class ScriptedHost implements LeadHost {
         deadline: change.deadline ?? DEADLINE,
         done(outcome) {
           const text = outcome.ok
-            ? outcome.answer ? decodeUtf8(outcome.answer) : textsOf(outcome.values).join()
+            ? outcome.answer
+              ? (change.kind === "commands" ? repliesOf : decodeUtf8)(outcome.answer)
+              : textsOf(outcome.values).join()
             : `${outcome.code}${outcome.definite ? "" : ", in doubt"}${outcome.declined ? ", declined" : ""}`;
           answers[index]!.push(text);
         },
@@ -174,12 +177,11 @@ Deno.test("lead: it writes a plain value back to a majority before it builds on 
 });
 
 Deno.test("lead: before an answer without a write, it rewrites a change of an older term or of a minority", () => {
-  const taken = { kind: "set", value: encodeUtf8("mine"), when: "absent", keepsExpiry: false } as const;
-  for (const one of [READ, taken]) {
+  for (const [one, old] of [[READ, "old"], [commands("SET k mine NX GET"), "$3 old"]] as const) {
     const host = new ScriptedHost(change(null, "old", { term: termNumber(0) }));
-    assertEquals([host.run(one), host.run(one)], [["read create key", "old"], ["read claim", "old"]]);
+    assertEquals([host.run(one), host.run(one)], [["read create key", old], ["read claim", old]]);
     host.isEqual = false;
-    assertEquals(host.run(one), ["read create key", "old"]);
+    assertEquals(host.run(one), ["read create key", old]);
     host.script.key = [NO_MAJORITY];
     assertEquals(host.run(one), ["read create key", "quorum-unmet, declined"]);
   }
@@ -204,6 +206,15 @@ Deno.test("lead: without the cluster's time it declines the changes that depend 
   assertEquals(run(put(null, "5", { expiresMs: 1 })), ["read", declined, declined]);
 });
 
+Deno.test("lead: it declines a step that turns out to need the time, so that another owner can run it", () => {
+  const host = Object.assign(new ScriptedHost(put(null, "5")), { clusterMs: null });
+  assertEquals(host.run(commands("INCR k", "EXPIRE k 9"), commands("INCR k")), [
+    "read create key",
+    "unavailable, declined",
+    ":6",
+  ]);
+});
+
 Deno.test("lead: it makes no change whose caller has stopped waiting, and takes no term for it", () => {
   const host: ScriptedHost = new ScriptedHost(null, { read: [() => host.nowMs = 10] });
   assertEquals(host.run({ ...ADD, deadline: 10 }, ADD), ["read create key", "overloaded", "1"]);
@@ -219,7 +230,7 @@ Deno.test("lead: against a rival that always wins, it pauses between its attempt
 Deno.test("lead: changes that are too large for one batch go into the next, in their order", () => {
   const host = new ScriptedHost(put(null, "", { value: new Uint8Array(LIMITS.valueBytes - 8) }));
   const [steps] = host.run(
-    ...[..."1234567"].map((text) => ({ kind: "append", value: encodeUtf8(text) } as const)),
+    ...[..."1234567"].map((text) => commands(`APPEND k ${text}`)),
   );
   assertEquals(steps, "read create key read create key");
   assertEquals(decodeUtf8(host.held!.siblings[0]!.value.subarray(-7)), "1234567");

@@ -81,7 +81,7 @@ export class FakeStore implements Pick<Kv, "getAsync" | "putAsync" | "change"> {
       await (isWritten
         ? this.putAsync(user, key, change.value, { replace: true, ...(trace && { trace }) })
         : this.getAsync(user, key));
-    return outcome.ok ? { values: [], ...outcome, isWritten, answer: null, sizeBytes: 0, nowMs: 0 } : outcome;
+    return outcome.ok ? { values: [], ...outcome, isWritten, answer: null, nowMs: 0 } : outcome;
   }
 
   #beforeWrite(): void {
