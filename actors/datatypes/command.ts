@@ -24,6 +24,8 @@ export interface CommandSignature {
   readonly keys?: KeyPositions;
   /** The position of an argument that says how many keys follow it, as in `EVAL script 1 key`. */
   readonly keyCountAt?: number;
+  /** Finds a key that an option names, as in `SORT key STORE destination`. It counts as the first key. */
+  readonly findDestination?: (words: Arguments) => Uint8Array | undefined;
   /** Whether the command may change keys. */
   readonly isWrite?: boolean;
   readonly summary: string;
@@ -63,8 +65,12 @@ export function fitsArity({ arity }: CommandSignature, words: Arguments): boolea
 }
 
 /** Returns the arguments that are keys. `words` begins with the name of the command, and must fit its arity. */
-export function keysOf({ keys, keyCountAt }: CommandSignature, words: Arguments): Uint8Array[] {
-  const found: Uint8Array[] = [];
+export function keysOf(
+  { keys, keyCountAt, findDestination }: CommandSignature,
+  words: Arguments,
+): Uint8Array[] {
+  const destination = findDestination?.(words);
+  const found = destination === undefined ? [] : [destination];
   if (keys !== undefined) {
     const [first, last, step] = keys;
     for (let at = first; at <= (last < 0 ? words.length + last : last); at += step) found.push(words[at]!);

@@ -17,30 +17,39 @@
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type Arguments, word, wrongArity } from "./arguments.ts";
+import { BIT_COMMANDS } from "./bit_commands.ts";
 import { type DataCommand, type DataCommands, fitsArity } from "./command.ts";
 import { encodeEntries, Entries } from "./entries.ts";
 import { EXPIRY_COMMANDS } from "./expiry_commands.ts";
 import { GENERIC_COMMANDS } from "./generic_commands.ts";
 import { HASH_COMMANDS } from "./hash_commands.ts";
+import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
 import { type KeySpace, StepAborted } from "./key_space.ts";
 import { LIST_COMMANDS } from "./list_commands.ts";
 import { type RedisReply, ReplyError, ReplyWriter } from "./reply.ts";
 import { SCRIPT_COMMANDS } from "./script_commands.ts";
 import { SET_COMMANDS } from "./set_commands.ts";
+import { SORT_COMMANDS } from "./sort_commands.ts";
 import { SORTED_SET_COMMANDS } from "./sorted_set_commands.ts";
 import { SORTED_SET_OPERATIONS } from "./sorted_set_operations.ts";
 import { STRING_COMMANDS } from "./string_commands.ts";
+import { LCS } from "./subsequence.ts";
 
 /** The commands, in the groups of Redis's documentation. */
 export const DATA_GROUPS = {
-  string: STRING_COMMANDS,
+  string: { ...STRING_COMMANDS, lcs: LCS },
+  bitmap: BIT_COMMANDS,
+  hyperloglog: HYPERLOGLOG_COMMANDS,
   hash: HASH_COMMANDS,
   set: SET_COMMANDS,
   "sorted-set": { ...SORTED_SET_COMMANDS, ...SORTED_SET_OPERATIONS },
   list: LIST_COMMANDS,
-  generic: { ...GENERIC_COMMANDS, ...EXPIRY_COMMANDS },
+  generic: { ...GENERIC_COMMANDS, ...EXPIRY_COMMANDS, ...SORT_COMMANDS },
   scripting: SCRIPT_COMMANDS,
 } as const satisfies Record<string, DataCommands>;
+
+/** The work of a command besides its arguments and the members that it looks at. */
+const COMMAND_UNITS = 16;
 
 const COMMANDS = new Map(Object.values(DATA_GROUPS).flatMap((group) => Object.entries(group)));
 
@@ -61,7 +70,7 @@ export function runCommand(space: KeySpace, words: Arguments): RedisReply {
   if (command.isWrite && !space.setting.mayWrite) {
     return new ReplyError("NOPERM this user may not write this key");
   }
-  space.spend(words.length);
+  space.spend(words.reduce((units, { length }) => units + 1 + length / 64, COMMAND_UNITS));
   let reply: RedisReply;
   try {
     reply = command.run(space, words.slice(1));

@@ -25,9 +25,7 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
   },
   {
     reason: "read the values, and compute it in the client",
-    commands: words(`
-      bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfmerge lcs sort sort_ro digest
-      geoadd geodist geohash geopos geosearch geosearchstore`),
+    commands: words("digest geoadd geodist geohash geopos geosearch geosearchstore"),
   },
   {
     reason: "a write is on the disks of a majority of the key's owners when its reply arrives",
