@@ -1,9 +1,60 @@
 /** The messages of the actor `redis_port`. */
 
 import { hostAndPort } from "../../storage/env/address.ts";
-import { bytes, integer, nullable, type ProtocolOf, record, text } from "../../storage/util/schema.ts";
+import {
+  bytes,
+  flag,
+  type Infer,
+  integer,
+  list,
+  nullable,
+  oneOf,
+  type ProtocolOf,
+  record,
+  text,
+} from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { PortProtocol } from "./coordinator_protocol.ts";
+import { MOST_PREFIXES } from "./users.ts";
+
+/** The most messages in one batch of `published`. */
+export const MOST_PUBLICATIONS = 256;
+/** The most channels that one query of `subscriptions` may name. */
+export const MOST_COUNTED = 4_096;
+
+const channel = bytes(LIMITS.keyBytes);
+
+const publication = record({ channel, payload: bytes(LIMITS.valueBytes), isSharded: flag });
+/** A message of PUBLISH, or of SPUBLISH if `isSharded` is set. */
+export type Publication = Infer<typeof publication>;
+
+const batch = record({
+  /** A random number that identifies the queue from which the batch comes. */
+  sender: integer(0),
+  /** Counts the batches of this queue, from 1. */
+  serial: integer(1),
+  messages: list(publication, MOST_PUBLICATIONS),
+});
+/** Published messages on their way to another node. */
+export type PublishedBatch = Infer<typeof batch>;
+
+const query = record({
+  kind: oneOf("channel", "pattern", "shard"),
+  /** Only these names are wanted; null for all. */
+  names: nullable(list(channel, MOST_COUNTED)),
+  /** Only names that match this pattern are wanted; null for all. */
+  pattern: nullable(channel),
+  /** The prefixes of the user who asks. Only names with one of them are wanted; empty for all. */
+  prefixes: list(text(LIMITS.keyBytes), MOST_PREFIXES),
+});
+/** Asks a node to which channels or patterns its clients have subscribed. */
+export type SubscriptionQuery = Infer<typeof query>;
+
+const report = record({
+  found: nullable(list(record({ name: channel, count: integer(1) }), 2 * LIMITS.subscriptions)),
+});
+/** The names that a query has found, each with its number of subscribers; null if the query was too costly. */
+export type SubscriptionReport = Infer<typeof report>;
 
 export const REDIS_PORT_MESSAGES = {
   /** Return the address of this Redis port, `host:port`. */
@@ -13,6 +64,10 @@ export const REDIS_PORT_MESSAGES = {
     body: record({ cursor: integer(0, Number.MAX_SAFE_INTEGER), user: nullable(text(LIMITS.nameBytes)) }),
     reply: record({ after: nullable(bytes(LIMITS.storedKeyBytes)) }),
   },
+  /** Pass messages to this node's subscribers. Return how many got each message (`net/redis/relay.ts`). */
+  published: { body: batch, reply: record({ receivers: list(integer(0), MOST_PUBLICATIONS) }) },
+  /** Return subscriptions of this node's clients, for the command PUBSUB. */
+  subscriptions: { body: query, reply: report },
 };
 
 export type RedisPortProtocol = PortProtocol & ProtocolOf<typeof REDIS_PORT_MESSAGES> & {

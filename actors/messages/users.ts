@@ -59,7 +59,11 @@ function isNewer(user: User, than: User | undefined): boolean {
 }
 
 /** Whether a user has at least the role `needed` and access to `key`, or to all keys if `key` is absent. */
-export function mayDo({ role, prefixes }: User, needed: Role, key?: Uint8Array): boolean {
+export function mayDo(
+  { role, prefixes }: Pick<User, "role" | "prefixes">,
+  needed: Role,
+  key?: Uint8Array,
+): boolean {
   if (role === null || ROLES.indexOf(role) < ROLES.indexOf(needed)) return false;
   if (prefixes.length === 0) return true;
   return key !== undefined &&

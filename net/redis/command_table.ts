@@ -8,6 +8,7 @@ import { fitsArity, keysOf } from "../../actors/datatypes/command.ts";
 import { DATA_GROUPS } from "../../actors/datatypes/step.ts";
 import { DENAMO } from "./denamo_commands.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
+import { PUBSUB } from "./pubsub_commands.ts";
 import { SENTINEL } from "./sentinel_commands.ts";
 import { SERVER } from "./server_commands.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
@@ -18,6 +19,7 @@ export const GROUPS: Readonly<Record<string, Commands>> = {
   ...Object.fromEntries(Object.entries(DATA_GROUPS).map(([group, commands]) => [group, served(commands)])),
   generic: { ...served(DATA_GROUPS.generic), ...KEYSPACE },
   transactions: TRANSACTIONS,
+  pubsub: PUBSUB,
   connection: CONNECTION,
   server: SERVER,
   sentinel: SENTINEL,

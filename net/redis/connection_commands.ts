@@ -5,7 +5,8 @@ import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "../../actors/datatypes/arguments.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
-import { bulk, fields, Push, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { isListening } from "./pubsub_commands.ts";
 import type { Session } from "./session.ts";
 
 /** The version of Redis whose commands this port follows. Some clients refuse older ones. */
@@ -132,51 +133,15 @@ const CLIENT: Commands = {
   "no-touch": keyless(3, "Does nothing: reads leave no trace.", onOrOff),
 };
 
-/** The maximum number of channels, and also of patterns, to which a connection can subscribe. */
-const MOST_SUBSCRIPTIONS = 1_000;
-
-type SubscriptionKind = keyof Session["subscriptions"];
-
-/** Make the command that adds channels or patterns to the subscriptions, or removes them. */
-function subscription(kind: SubscriptionKind, verb: string, isWanted: boolean): RedisCommand {
-  return {
-    arity: isWanted ? -2 : -1,
-    runsAlone: true,
-    summary: isWanted
-      ? "Is accepted, because Sentinel clients need it. Nothing is ever published."
-      : `Ends ${verb.replace("un", "").toUpperCase()}.`,
-    run(client, names) {
-      const { subscriptions } = client;
-      if (names.some(({ length }) => length > LIMITS.keyBytes)) {
-        throw new ReplyError(`ERR the name of a channel may have at most ${LIMITS.keyBytes} bytes`);
-      }
-      const all = names.length > 0 ? names.map(decodeUtf8) : [...subscriptions[kind]];
-      if (isWanted && subscriptions[kind].size + all.length > MOST_SUBSCRIPTIONS) {
-        throw new ReplyError(`ERR a connection can subscribe to at most ${MOST_SUBSCRIPTIONS} ${kind}`);
-      }
-      // The client gets a separate confirmation for each channel or pattern.
-      const confirmations = (all.length > 0 ? all : [null]).map((name) => {
-        if (name !== null) subscriptions[kind][isWanted ? "add" : "delete"](name);
-        const total = subscriptions.channels.size + subscriptions.patterns.size;
-        return new Push([bulk(verb), name === null ? null : bulk(name), total]);
-      });
-      const last = confirmations.pop()!;
-      for (const confirmation of confirmations) client.answer(confirmation);
-      return last;
-    },
-  };
-}
-
 /** Make a command, such as AUTH, that runs as soon as it arrives: even before a login, or between MULTI and EXEC. */
 function immediate(arity: number, summary: string, run: RedisCommand["run"]): RedisCommand {
   return { arity, isOpen: true, isImmediate: true, runsAlone: true, summary, run };
 }
 
 export const CONNECTION: Commands = {
-  ping: keyless(-1, "Returns PONG, or its argument.", ({ protocol, subscriptions }, [text, ...others]) => {
+  ping: keyless(-1, "Returns PONG, or its argument.", (client, [text, ...others]) => {
     if (others.length > 0) throw new ReplyError("ERR wrong number of arguments for 'ping' command");
-    const { channels, patterns } = subscriptions;
-    if (protocol === 2 && channels.size + patterns.size > 0) return [bulk("pong"), text ?? bulk("")];
+    if (isListening(client)) return [bulk("pong"), text ?? bulk("")];
     return text ?? "PONG";
   }),
   echo: keyless(2, "Returns its argument.", (_, [text]) => text!),
@@ -203,8 +168,7 @@ export const CONNECTION: Commands = {
     client.name = "";
     client.database = 0;
     client.setUser(null);
-    client.subscriptions.channels.clear();
-    client.subscriptions.patterns.clear();
+    client.server.subscriptions.removeAll(client);
     return "RESET";
   }),
   select: {
@@ -217,10 +181,6 @@ export const CONNECTION: Commands = {
     },
   },
   client: container("client", "Tells about connections, and names them.", CLIENT),
-  subscribe: subscription("channels", "subscribe", true),
-  unsubscribe: subscription("channels", "unsubscribe", false),
-  psubscribe: subscription("patterns", "psubscribe", true),
-  punsubscribe: subscription("patterns", "punsubscribe", false),
   readonly: keyless(1, "Does nothing: every node takes every command.", () => "OK"),
   readwrite: keyless(1, "Does nothing: every node takes every command.", () => "OK"),
 };

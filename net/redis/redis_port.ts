@@ -15,7 +15,9 @@ import type { About } from "../../actors/dynamo/gossip/facts.ts";
 import { Cursors } from "./cursors.ts";
 import type { RedisTls } from "./redis_tls.ts";
 import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { Relay } from "./relay.ts";
 import { Session } from "./session.ts";
+import { Subscriptions } from "./subscriptions.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
 
@@ -75,6 +77,14 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
         abandoned: () => server.kv.abandon(),
         address: () => ({ address: formatAddress(server.own) }),
         recall: (query) => ({ after: server.cursors.recall(query) }),
+        published: (batch, from) => ({
+          receivers: server.relay.receive(
+            batch,
+            from?.node,
+            (message) => server.subscriptions.deliver(message),
+          ),
+        }),
+        subscriptions: (query) => server.subscriptions.report(query),
         drain() {
           socket.close();
           return { waiting: server.drain() };
@@ -91,6 +101,8 @@ export class RedisServer {
   readonly log;
   readonly kv: Kv;
   readonly cursors: Cursors;
+  readonly subscriptions: Subscriptions;
+  readonly relay: Relay;
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
   readonly own: RedisPort;
@@ -122,6 +134,12 @@ export class RedisServer {
         })
           .then(({ after }) => after, () => null),
     });
+    this.subscriptions = new Subscriptions(
+      (user) => options.access.isCurrent(user),
+      ({ remote, unreadBytes }) =>
+        log.warn("closed a Redis subscriber that reads too slowly", { remote, unreadBytes }),
+    );
+    this.relay = new Relay(context, () => this.#others());
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
     const isEverywhere = host === "0.0.0.0" || host === "::";
     this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };
@@ -142,6 +160,7 @@ export class RedisServer {
       await session.run();
     } finally {
       this.sessions.delete(session);
+      this.subscriptions.forget(session);
     }
   }
 
@@ -169,6 +188,8 @@ export class RedisServer {
    */
   sweep(): void {
     this.kv.sweep();
+    this.relay.sweep();
+    this.subscriptions.sweep();
     const couldServe = this.#canServe;
     this.#canServe = this.options.about().refusing === null;
     if (couldServe && !this.#canServe) this.drain();
@@ -194,14 +215,19 @@ export class RedisServer {
     throw new ReplyError("TRYAGAIN this node does not know the cluster's time yet");
   }
 
+  #others(): NodeId[] {
+    return this.options.ring().members.map(({ id }) => id).filter((id) => id !== this.own.node);
+  }
+
   async #askPorts(): Promise<readonly RedisPort[]> {
-    const others = this.options.ring().members.map(({ id }) => id).filter((id) => id !== this.own.node);
-    const found = await Promise.all(others.map(async (node) => {
-      const member = this.context.ref({ node, actor: "redis_port" });
-      const answer = await member.ask("address", {}, { timeoutMs: ANSWER_MS }).catch((): null => null);
-      const endpoint = answer && parseAddress(answer.address);
-      return endpoint && { node, ...endpoint };
-    }));
+    const found = await Promise.all(
+      this.#others().map(async (node) => {
+        const member = this.context.ref({ node, actor: "redis_port" });
+        const answer = await member.ask("address", {}, { timeoutMs: ANSWER_MS }).catch((): null => null);
+        const endpoint = answer && parseAddress(answer.address);
+        return endpoint && { node, ...endpoint };
+      }),
+    );
     return [this.own, ...found.filter((port) => port !== null)];
   }
 }

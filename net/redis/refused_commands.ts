@@ -18,7 +18,6 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
       "xadd xread xreadgroup xrange xrevrange xlen xdel xack xgroup xinfo xpending xclaim xautoclaim xtrim",
     ),
   },
-  { reason: "denamo stores data and passes on no messages", commands: ["publish", "spublish", "ssubscribe"] },
   {
     reason: "denamo runs no scripts",
     commands: words("evalsha evalsha_ro script fcall fcall_ro function"),

@@ -18,6 +18,7 @@ import { gather, MOST_KEYS } from "./gather.ts";
 import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
+import { subscriptionConflict } from "./pubsub_commands.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { type RedisReply, ReplyError, ReplyWriter } from "../../actors/datatypes/reply.ts";
 import { type CommandCall, findCommand } from "./command_table.ts";
@@ -55,8 +56,6 @@ export class Session {
   name = "";
   /** The client's library, as the client has reported it: `lib-name` and `lib-ver`. */
   readonly library = new Map<string, string>();
-  /** The channels and patterns to which the client has subscribed. Nothing is ever published. */
-  readonly subscriptions = { channels: new Set<string>(), patterns: new Set<string>() };
   transaction: Transaction | null = null;
   /** Whether to close the connection as soon as the commands that have begun are answered. */
   isQuitting = false;
@@ -92,6 +91,10 @@ export class Session {
   /** Whether the client has used up its time for logging in. */
   get isLoginOverdue(): boolean {
     return this.#allowance !== null && this.server.environment.clock.now() >= this.#allowance.deadline;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   get protocol(): 2 | 3 {
@@ -199,6 +202,11 @@ export class Session {
         return new ReplyError("NOAUTH this user was changed or removed after logging in");
       }
     }
+    const conflict = subscriptionConflict(this, call);
+    if (conflict !== null) {
+      if (this.transaction !== null) this.transaction.isBroken = true;
+      return conflict;
+    }
     if (call.command.isImmediate) return this.#run(call);
     if (this.transaction === null) return this.#start(call, this.#order);
     this.transaction.sizeBytes += sizeOf(words);
@@ -218,7 +226,7 @@ export class Session {
   ): RedisReply | Promise<RedisReply> {
     // If the client does not read its replies, its further commands wait, so that replies do not fill the memory. If
     // the client then disconnects, the waiting commands that only read keys are skipped.
-    const hasRoom = () => this.#unreadBytes < LIMITS.clientOutputBytes;
+    const hasRoom = () => this.unreadBytes < LIMITS.clientOutputBytes;
     const run = () => this.#isClosed && !call.command.isWrite ? null : this.#run(call);
     return order.run(keys, () => hasRoom() ? run() : this.#until(hasRoom).then(run));
   }
@@ -261,13 +269,18 @@ export class Session {
     else fill(reply);
   }
 
+  /** Send a published message or the confirmation of a subscription, ahead of the replies that are not ready. */
+  push(message: RedisReply): void {
+    this.#send(message);
+  }
+
   /** Whether the next command may begin. False if too many commands are running, or too many replies are unread. */
   #hasRoom(keyCount: number): boolean {
-    return !this.#inFlight.isFull(MOST_KEYS + 1 - keyCount, this.#unreadBytes);
+    return !this.#inFlight.isFull(MOST_KEYS + 1 - keyCount, this.unreadBytes);
   }
 
   /** The size of all unsent replies. `#spare` contains the replies that are being sent, `#writer` the later ones. */
-  get #unreadBytes(): number {
+  get unreadBytes(): number {
     return this.#writer.length + this.#spare.length;
   }
 

@@ -87,6 +87,16 @@ export const LIMITS = {
   clientOutputBytes: 4 * MIB,
   /** Bytes of answers that a client has not read. Above this limit, its read requests fail with `overloaded`. */
   clientOutputMaxBytes: 32 * MIB,
+  /** Bytes that a Redis subscriber has not read. It is disconnected if a message would exceed this limit. */
+  subscriberOutputBytes: 32 * MIB,
+  /** Bytes that all Redis subscribers of a node have not read. At the limit the slowest ones are disconnected. */
+  allSubscribersOutputBytes: 256 * MIB,
+  /** Subscriptions of all Redis clients of a node, to channels and to patterns. */
+  subscriptions: 100_000,
+  /** The cost of all patterns to which the clients of a node subscribe: 1 each, plus the bytes after the first `*`. */
+  patternCost: 16_384,
+  /** Bytes of published messages that wait for one member. */
+  relayBytes: 64 * MIB,
   /** Bytes that wait to be sent to one peer. At the limit further messages to the peer are dropped and counted. */
   peerOutputBytes: 64 * MIB,
   /** Client requests that one coordinator handles at the same time. Further requests are answered with `overloaded`. */

@@ -1,0 +1,206 @@
+/**
+ * Commands that publish messages and subscribe to them. `subscriptions.ts` delivers a message at this node, and
+ * `relay.ts` carries it to the others. Channels have nothing to do with keys or databases, but a user's prefixes
+ * limit them in the same way.
+ */
+
+import { type Arguments, parsePattern, word } from "../../actors/datatypes/arguments.ts";
+import { bulk, EncodedReply, Push, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { MOST_COUNTED, type SubscriptionQuery } from "../../actors/messages/redis_port_protocol.ts";
+import { mayDo, type Role } from "../../actors/messages/users.ts";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { CommandCall } from "./command_table.ts";
+import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
+import { isSentinelEvent } from "./sentinel_commands.ts";
+import type { Session } from "./session.ts";
+import type { SubscriptionKind } from "./subscriptions.ts";
+
+/** The reply of a command that has pushed its confirmations. */
+const NO_REPLY = new EncodedReply(new Uint8Array(0));
+
+/** Whether a client speaks RESP2 and has subscriptions. It could not tell most replies from messages. */
+export function isListening(client: Session): boolean {
+  return client.protocol === 2 && client.server.subscriptions.countOf(client) > 0;
+}
+
+/** Returns the error for a command that subscriptions rule out, or for a subscription in a transaction; else null. */
+export function subscriptionConflict(
+  client: Session,
+  { command, words, parameters }: CommandCall,
+): ReplyError | null {
+  if (command.pushesReplies) {
+    return client.transaction === null
+      ? null
+      : new ReplyError("ERR Command not allowed inside a transaction");
+  }
+  if (!isListening(client)) return null;
+  const name = words.slice(0, words.length - parameters.length).map(word).join("|");
+  if (["ping", "quit", "reset"].includes(name)) return null;
+  return new ReplyError(
+    `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +
+      "context",
+  );
+}
+
+function checkLength(name: Uint8Array): void {
+  if (name.length > LIMITS.keyBytes) {
+    throw new ReplyError(`ERR the name of a channel may have at most ${LIMITS.keyBytes} bytes`);
+  }
+}
+
+function checkChannel({ user }: Session, role: Role, channel: Uint8Array): void {
+  checkLength(channel);
+  if (user === null || mayDo(user, role, channel) || role === "read" && isSentinelEvent(channel)) return;
+  throw new ReplyError(
+    `NOPERM user ${user.name} may not ${role === "read" ? "read" : "publish to"} this channel`,
+  );
+}
+
+function publishing(isSharded: boolean, summary: string): RedisCommand {
+  return {
+    arity: 3,
+    runsAlone: true,
+    summary,
+    run(client, parameters) {
+      const [channel, payload] = parameters as [Uint8Array, Uint8Array];
+      checkChannel(client, "write", channel);
+      if (isSentinelEvent(channel)) {
+        throw new ReplyError(
+          "NOPERM this channel is reserved for the events of Sentinel, which clients trust",
+        );
+      }
+      if (payload.length > LIMITS.valueBytes) {
+        throw new ReplyError(`ERR a message may have at most ${LIMITS.valueBytes} bytes`);
+      }
+      const { relay, subscriptions } = client.server;
+      const message = { channel, payload, isSharded };
+      const elsewhere = relay.send(message);
+      const here = subscriptions.deliver(message);
+      return Promise.all(elsewhere).then((counts) => counts.reduce((sum, count) => sum + count, here));
+    },
+  };
+}
+
+/** Tell a client that a subscription has begun or ended. Redis counts shard channels apart from the others. */
+function confirm(client: Session, verb: string, kind: SubscriptionKind, name: Uint8Array | null): void {
+  const { subscriptions } = client.server;
+  const shards = subscriptions.countOf(client, "shard");
+  client.push(
+    new Push([bulk(verb), name, kind === "shard" ? shards : subscriptions.countOf(client) - shards]),
+  );
+}
+
+function subscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand {
+  return {
+    arity: -2,
+    runsAlone: true,
+    pushesReplies: true,
+    summary,
+    async run(client, names) {
+      const { relay, subscriptions } = client.server;
+      // Every user may name every pattern, and gets only the messages of the channels that the user may read.
+      for (const name of names) kind === "pattern" ? checkLength(name) : checkChannel(client, "read", name);
+      await relay.introduce();
+      if (client.isClosed) return NO_REPLY;
+      subscriptions.checkRoom(client, kind, names);
+      for (const name of names) {
+        subscriptions.add(client, kind, name);
+        confirm(client, verb, kind, name);
+      }
+      return NO_REPLY;
+    },
+  };
+}
+
+function unsubscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand {
+  return {
+    arity: -1,
+    runsAlone: true,
+    pushesReplies: true,
+    summary,
+    run(client, given) {
+      const { subscriptions } = client.server;
+      const names = given.length > 0 ? given : subscriptions.namesOf(client, kind);
+      if (names.length === 0) confirm(client, verb, kind, null);
+      for (const name of names) {
+        subscriptions.remove(client, kind, name);
+        confirm(client, verb, kind, name);
+      }
+      return NO_REPLY;
+    },
+  };
+}
+
+/** Returns the topics of the whole cluster that match a query and that the user may read, by their names in Latin-1. */
+async function survey(
+  { server, user }: Session,
+  wanted: Pick<SubscriptionQuery, "kind"> & Partial<SubscriptionQuery>,
+): Promise<ReadonlyMap<string, { readonly name: Uint8Array; readonly count: number }>> {
+  const query = { names: null, pattern: null, ...wanted, prefixes: user?.prefixes ?? [] };
+  const topics = new Map<string, { name: Uint8Array; count: number }>();
+  for (const { found } of [server.subscriptions.report(query), ...await server.relay.survey(query)]) {
+    if (found === null) {
+      throw new ReplyError("ERR a node has too many channels for this query; narrow the pattern");
+    }
+    for (const { name, count } of found) {
+      const id = decodeLatin1(name);
+      topics.set(id, { name, count: count + (topics.get(id)?.count ?? 0) });
+    }
+  }
+  return topics;
+}
+
+function listing(kind: SubscriptionKind, summary: string): RedisCommand {
+  return keyless(-2, summary, async (client, [pattern, ...others]) => {
+    if (others.length > 0) {
+      const name = kind === "shard" ? "SHARDCHANNELS" : "CHANNELS";
+      throw new ReplyError(
+        `ERR unknown subcommand or wrong number of arguments for '${name}'. Try PUBSUB HELP.`,
+      );
+    }
+    const topics = await survey(client, {
+      kind,
+      pattern: pattern === undefined ? null : parsePattern(pattern),
+    });
+    return [...topics.values()].map(({ name }) => name);
+  });
+}
+
+function counting(kind: SubscriptionKind, summary: string): RedisCommand {
+  return keyless(-2, summary, async (client, names: Arguments): Promise<RedisReply> => {
+    if (names.length > MOST_COUNTED) {
+      throw new ReplyError(`ERR ask for at most ${MOST_COUNTED} channels at once`);
+    }
+    for (const name of names) checkChannel(client, "read", name);
+    const topics = await survey(client, { kind, names });
+    return names.flatMap((name) => [name, topics.get(decodeLatin1(name))?.count ?? 0]);
+  });
+}
+
+/** A survey runs alone, so that one connection cannot fill the memory with the answers to many. */
+const alone = (command: RedisCommand): RedisCommand => ({ ...command, runsAlone: true });
+
+export const PUBSUB: Commands = {
+  publish: publishing(false, "Sends a message to the subscribers at all nodes. Returns their number."),
+  subscribe: subscribing("subscribe", "channel", "Receives the messages of channels."),
+  unsubscribe: unsubscribing("unsubscribe", "channel", "Ends SUBSCRIBE."),
+  psubscribe: subscribing(
+    "psubscribe",
+    "pattern",
+    "Receives the messages of the channels that match patterns.",
+  ),
+  punsubscribe: unsubscribing("punsubscribe", "pattern", "Ends PSUBSCRIBE."),
+  spublish: publishing(true, "Like PUBLISH, for a shard channel. Every node serves every shard channel."),
+  ssubscribe: subscribing("ssubscribe", "shard", "Receives the messages of shard channels."),
+  sunsubscribe: unsubscribing("sunsubscribe", "shard", "Ends SSUBSCRIBE."),
+  pubsub: container("pubsub", "Tells about the subscriptions at all nodes.", {
+    channels: alone(listing("channel", "Returns the channels that have subscribers. Option: a pattern.")),
+    numsub: alone(counting("channel", "Returns how many subscribers each channel has in the cluster.")),
+    numpat: alone(keyless(2, "Returns the number of different patterns in the cluster.", async (client) => {
+      return (await survey(client, { kind: "pattern" })).size;
+    })),
+    shardchannels: alone(listing("shard", "Like CHANNELS, for shard channels.")),
+    shardnumsub: alone(counting("shard", "Like NUMSUB, for shard channels.")),
+  }),
+};

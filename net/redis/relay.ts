@@ -1,0 +1,235 @@
+/**
+ * Carries published messages to the Redis ports of the other members: at most once, and in order.
+ *
+ * Each member has a queue. One batch from this queue is on its way at a time, so the batches arrive in order, and they
+ * grow with the load. The member answers how many of its clients got each message. The network may duplicate a batch,
+ * or deliver it after this node has given up waiting. So the batches have rising numbers, and a member ignores a batch
+ * unless its number is the highest so far. No batch is sent again.
+ *
+ * A member that leaves a batch unanswered for {@link PATIENCE_MS} is late. It still gets its batches, but publishers
+ * do not wait for it until it answers in time again. Messages that do not fit its queue are dropped.
+ *
+ * A member without a Redis port says so in its first answer, and gets nothing more. If it is restarted with a port, it
+ * sends every member an empty batch before it confirms its first subscription.
+ */
+
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
+import {
+  MOST_PUBLICATIONS,
+  type Publication,
+  type PublishedBatch,
+  type SubscriptionQuery,
+  type SubscriptionReport,
+} from "../../actors/messages/redis_port_protocol.ts";
+import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { Mailbox } from "../../actors/runtime/mailbox.ts";
+import { AskError } from "../../actors/runtime/messages.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+
+/** How long publishers wait for a member's answer to a batch. */
+export const PATIENCE_MS = 1_000;
+/** A batch takes no further message when it has this size. */
+const BATCH_BYTES = 1024 * 1024;
+/** The memory that a waiting message takes besides its channel and its payload. */
+const MESSAGE_OVERHEAD_BYTES = 512;
+/** For how many senders a port remembers the last batch. Each restart of a member's port makes a new sender. */
+const MOST_SENDERS = 4 * LIMITS.members;
+
+type RelayContext = Pick<NodeContext, "ref" | "environment" | "crash">;
+
+/** A message in the queue of a member. */
+interface Waiting {
+  readonly message: Publication;
+  /** Tells the publisher how many clients of the member got the message. Only the first call counts. */
+  readonly settle: (receivers: number) => void;
+}
+
+export class Relay {
+  readonly #links = new Map<NodeId, Link>();
+  /** The last batch of each sender, with its answer. The sender that was silent longest comes first. */
+  readonly #received = new Map<number, { readonly serial: number; readonly receivers: readonly number[] }>();
+
+  /** @param others returns the other members of the cluster */
+  constructor(readonly context: RelayContext, readonly others: () => readonly NodeId[]) {}
+
+  /**
+   * Send a message to all other members. Each result is the number of receivers at one member.
+   * @throws {ReplyError} if the queue of a member that answers in time is full. Nothing is sent then.
+   */
+  send(message: Publication): Promise<number>[] {
+    const links = this.#ports();
+    if (links.some((link) => link.isFull && !link.isLate)) {
+      throw new ReplyError(`TRYAGAIN ${LIMITS.relayBytes} bytes of published messages wait for another node`);
+    }
+    return links.map((link) => link.send(message));
+  }
+
+  /** Resolves when every member that answers in time knows that this node has a Redis port. */
+  async introduce(): Promise<void> {
+    await Promise.all(this.#ports().map((link) => link.introduce()));
+  }
+
+  /** Returns the reports of all other members that answer in time. */
+  async survey(query: SubscriptionQuery): Promise<SubscriptionReport[]> {
+    const reports = await Promise.all(this.#ports().map((link) => link.survey(query)));
+    return reports.filter((report) => report !== null);
+  }
+
+  /** Pass each message of a batch to `deliver`, unless the batch is old. Returns the results of `deliver`. */
+  receive(
+    { sender, serial, messages }: PublishedBatch,
+    from: NodeId | undefined,
+    deliver: (message: Publication) => number,
+  ): readonly number[] {
+    if (from !== undefined) this.#links.get(from)?.onHeard();
+    const last = this.#received.get(sender);
+    // The answer to a duplicate may arrive first, so it must be the same.
+    if (last !== undefined && serial <= last.serial) return serial === last.serial ? last.receivers : [];
+    const receivers = messages.map(deliver);
+    this.#received.delete(sender);
+    this.#received.set(sender, { serial, receivers });
+    if (this.#received.size > MOST_SENDERS) this.#received.delete(this.#received.keys().next().value!);
+    return receivers;
+  }
+
+  /** Forget former members, and find out whether late members answer again. */
+  sweep(): void {
+    if (this.#links.size === 0) return;
+    const members = new Set(this.others());
+    for (const [node, link] of this.#links) {
+      if (!members.has(node)) this.#links.delete(node);
+      else if (link.isLate && link.hasPort) link.flush();
+    }
+  }
+
+  /** Returns the links to the members that may have a Redis port. */
+  #ports(): Link[] {
+    return this.others().map((node) => this.#links.get(node) ?? this.#link(node)).filter((link) =>
+      link.hasPort
+    );
+  }
+
+  #link(node: NodeId): Link {
+    const link = new Link(this.context, node);
+    this.#links.set(node, link);
+    return link;
+  }
+}
+
+/** The queue of one member. */
+class Link {
+  /** False if the member has answered that it has no Redis port. */
+  hasPort = true;
+  /** Whether the member has left its last batch or survey unanswered. */
+  isLate = false;
+  readonly #port;
+  readonly #sender: number;
+  #serial = 0;
+  readonly #queue = new Mailbox<Waiting>(Infinity);
+  #queuedBytes = 0;
+  /** The messages in the queue whose publishers still wait. */
+  readonly #awaited = new Set<Waiting>();
+  /** Resolves when the batch that is on its way is answered or given up. Null if there is no such batch. */
+  #sending: Promise<void> | null = null;
+  #isIntroduced = false;
+  /** How many batches the member has sent to this node. */
+  #heardCount = 0;
+
+  constructor(readonly context: RelayContext, node: NodeId) {
+    const { random } = context.environment;
+    this.#port = context.ref({ node, actor: "redis_port" });
+    this.#sender = random.integer(2 ** 21) * 2 ** 32 + random.integer(2 ** 32);
+  }
+
+  get isFull(): boolean {
+    return this.#queuedBytes >= LIMITS.relayBytes;
+  }
+
+  send(message: Publication): Promise<number> {
+    if (this.isFull) return Promise.resolve(0);
+    return new Promise((settle) => {
+      const waiting = { message, settle };
+      this.#queue.force(waiting);
+      this.#queuedBytes += sizeOf(message);
+      if (this.isLate) settle(0);
+      else this.#awaited.add(waiting);
+      this.flush();
+    });
+  }
+
+  async introduce(): Promise<void> {
+    if (this.#isIntroduced || this.isLate) return;
+    this.flush();
+    await this.#sending;
+  }
+
+  async survey(query: SubscriptionQuery): Promise<SubscriptionReport | null> {
+    return this.isLate
+      ? null
+      : await this.#answerOf(this.#port.ask("subscriptions", query, { timeoutMs: PATIENCE_MS }));
+  }
+
+  onHeard(): void {
+    this.#heardCount++;
+    this.hasPort = true;
+  }
+
+  /** Send the next batch, even an empty one, unless a batch is on its way. */
+  flush(): void {
+    this.#sending ??= this.#sendBatch().then(() => {
+      this.#sending = null;
+      if (this.#queue.length > 0) this.flush();
+    }, this.context.crash);
+  }
+
+  async #sendBatch(): Promise<void> {
+    const batch: Waiting[] = [];
+    const leftBytes = Math.max(0, this.#queuedBytes - BATCH_BYTES);
+    while (this.#queuedBytes > leftBytes && batch.length < MOST_PUBLICATIONS) {
+      batch.push(this.#queue.take()!);
+      this.#queuedBytes -= sizeOf(batch.at(-1)!.message);
+    }
+    const body = {
+      sender: this.#sender,
+      serial: ++this.#serial,
+      messages: batch.map(({ message }) => message),
+    };
+    // A node drops a request whose time is over. The long timeout lets a member that has paused deliver the batch.
+    const answer = await this.#answerOf(
+      this.#port.ask("published", body, { timeoutMs: LIMITS.peerSilentMs }),
+    );
+    this.#isIntroduced ||= answer !== null;
+    for (const [at, waiting] of batch.entries()) {
+      waiting.settle(answer?.receivers[at] ?? 0);
+      this.#awaited.delete(waiting);
+    }
+  }
+
+  /** Returns the member's answer if it arrives in time. Otherwise returns null, and releases all publishers. */
+  async #answerOf<T>(asked: Promise<T>): Promise<T | null> {
+    const heardCount = this.#heardCount;
+    const { promise, resolve, reject } = Promise.withResolvers<T | AskError | null>();
+    const timer = this.context.environment.clock.after(PATIENCE_MS, () => resolve(null));
+    asked.then(resolve, (error) => error instanceof AskError ? resolve(error) : reject(error));
+    const answer = await promise;
+    timer.cancel();
+    if (answer !== null && !(answer instanceof AskError)) {
+      this.isLate = false;
+      return answer;
+    }
+    const isPortless = answer instanceof AskError && answer.code === "dead";
+    // If the member has sent a batch meanwhile, it has opened its port after this answer.
+    if (isPortless && heardCount === this.#heardCount) this.hasPort = false;
+    this.isLate = !isPortless;
+    if (this.isLate) {
+      for (const { settle } of this.#awaited) settle(0);
+      this.#awaited.clear();
+    }
+    return null;
+  }
+}
+
+function sizeOf({ channel, payload }: Publication): number {
+  return channel.length + payload.length + MESSAGE_OVERHEAD_BYTES;
+}

@@ -1,0 +1,228 @@
+/** The subscriptions of this node's Redis clients, and the delivery of published messages to them. */
+
+import { matches } from "../../actors/datatypes/glob.ts";
+import {
+  bulk,
+  EncodedReply,
+  Push,
+  type RedisReply,
+  ReplyError,
+  ReplyWriter,
+} from "../../actors/datatypes/reply.ts";
+import type {
+  Publication,
+  SubscriptionQuery,
+  SubscriptionReport,
+} from "../../actors/messages/redis_port_protocol.ts";
+import { mayDo, type User } from "../../actors/messages/users.ts";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { Session } from "./session.ts";
+
+/** SUBSCRIBE names a `channel`, PSUBSCRIBE a `pattern`, and SSUBSCRIBE a `shard` channel. */
+export type SubscriptionKind = SubscriptionQuery["kind"];
+
+/** The parts of a client's connection that its subscriptions use. */
+export type Receiver = Pick<Session, "user" | "protocol" | "unreadBytes" | "remote" | "push" | "close">;
+
+/** A channel or a pattern that has subscribers. */
+interface Topic {
+  readonly name: Uint8Array;
+  readonly receivers: Set<Receiver>;
+}
+
+/** A connection gets this many subscriptions even if others have used up the node's limits: Sentinel clients need some. */
+const GRANTED_SUBSCRIPTIONS = 16;
+/** How many bytes a query of PUBSUB CHANNELS may compare at one node. That takes less than a second. */
+const MOST_QUERY_STEPS = 100_000_000;
+const STAR = 42;
+const MESSAGE = bulk("message"), PATTERN_MESSAGE = bulk("pmessage"), SHARD_MESSAGE = bulk("smessage");
+
+export class Subscriptions {
+  /** The topics of each kind, by their names in Latin-1. */
+  readonly #topics: Record<SubscriptionKind, Map<string, Topic>> = {
+    channel: new Map(),
+    pattern: new Map(),
+    shard: new Map(),
+  };
+  /** The topics of each open connection that has ever subscribed. */
+  readonly #receivers = new Map<Receiver, Record<SubscriptionKind, Set<Topic>>>();
+  #count = 0;
+  /** The sum of {@link costOf} over all patterns. */
+  #patternCost = 0;
+  /** The unread bytes of all subscribers when they were last counted, plus the bytes of all messages since then. */
+  #unreadBytes = 0;
+
+  /**
+   * @param isCurrent whether a user is unchanged since the login
+   * @param onSlow called before a subscriber is disconnected because it has too many unread bytes
+   */
+  constructor(readonly isCurrent: (user: User) => boolean, readonly onSlow: (client: Receiver) => void) {}
+
+  /** Returns the number of a client's subscriptions of one kind, or of all kinds. */
+  countOf(client: Receiver, kind?: SubscriptionKind): number {
+    const own = this.#receivers.get(client);
+    if (own === undefined) return 0;
+    return kind === undefined ? own.channel.size + own.pattern.size + own.shard.size : own[kind].size;
+  }
+
+  namesOf(client: Receiver, kind: SubscriptionKind): Uint8Array[] {
+    return [...this.#receivers.get(client)?.[kind] ?? []].map(({ name }) => name);
+  }
+
+  /** @throws {ReplyError} if these further subscriptions of a client would exceed a limit of the node */
+  checkRoom(client: Receiver, kind: SubscriptionKind, names: readonly Uint8Array[]): void {
+    const topics = this.#topics[kind];
+    const added = [...new Map(names.map((name) => [decodeLatin1(name), name]))]
+      .filter(([id]) => !topics.get(id)?.receivers.has(client));
+    const costs = kind === "pattern"
+      ? added.filter(([id]) => !topics.has(id)).map(([, name]) => costOf(name))
+      : [];
+    const isGranted = this.countOf(client) + added.length <= GRANTED_SUBSCRIPTIONS;
+    if (added.length === 0 || isGranted && costs.every((cost) => cost === 1)) return;
+    if (this.#count + added.length > LIMITS.subscriptions) {
+      throw new ReplyError(
+        `ERR the clients of a node may have at most ${LIMITS.subscriptions} subscriptions`,
+      );
+    }
+    if (costs.length > 0 && costs.reduce((sum, cost) => sum + cost, this.#patternCost) > LIMITS.patternCost) {
+      throw new ReplyError(
+        `ERR the patterns of a node may cost at most ${LIMITS.patternCost}: ` +
+          "each pattern costs 1, and 1 more for each byte after its first *",
+      );
+    }
+  }
+
+  add(client: Receiver, kind: SubscriptionKind, name: Uint8Array): void {
+    let own = this.#receivers.get(client);
+    if (own === undefined) {
+      this.#receivers.set(client, own = { channel: new Set(), pattern: new Set(), shard: new Set() });
+    }
+    const id = decodeLatin1(name);
+    let topic = this.#topics[kind].get(id);
+    if (topic === undefined) {
+      this.#topics[kind].set(id, topic = { name, receivers: new Set() });
+      if (kind === "pattern") this.#patternCost += costOf(name);
+    }
+    if (!topic.receivers.has(client)) this.#count++;
+    topic.receivers.add(client);
+    own[kind].add(topic);
+  }
+
+  remove(client: Receiver, kind: SubscriptionKind, name: Uint8Array): void {
+    const id = decodeLatin1(name);
+    const topic = this.#topics[kind].get(id);
+    if (!topic?.receivers.delete(client)) return;
+    this.#count--;
+    this.#receivers.get(client)![kind].delete(topic);
+    if (topic.receivers.size > 0) return;
+    this.#topics[kind].delete(id);
+    if (kind === "pattern") this.#patternCost -= costOf(name);
+  }
+
+  removeAll(client: Receiver): void {
+    for (const kind of ["channel", "pattern", "shard"] as const) {
+      for (const name of this.namesOf(client, kind)) this.remove(client, kind, name);
+    }
+  }
+
+  /** Forget a client whose connection is closed. */
+  forget(client: Receiver): void {
+    this.removeAll(client);
+    this.#receivers.delete(client);
+  }
+
+  /** Send a message to its subscribers at this node. Returns how many subscriptions got it. */
+  deliver({ channel, payload, isSharded }: Publication): number {
+    const topic = this.#topics[isSharded ? "shard" : "channel"].get(decodeLatin1(channel));
+    let count = topic
+      ? this.#push(topic, channel, [isSharded ? SHARD_MESSAGE : MESSAGE, channel, payload])
+      : 0;
+    if (isSharded) return count;
+    for (const pattern of this.#topics.pattern.values()) {
+      if (!matches(pattern.name, channel)) continue;
+      count += this.#push(pattern, channel, [PATTERN_MESSAGE, pattern.name, channel, payload]);
+    }
+    return count;
+  }
+
+  /** Returns the topics that a query asks for, each with the number of its subscribers. */
+  report({ kind, names, pattern, prefixes }: SubscriptionQuery): SubscriptionReport {
+    const topics = this.#topics[kind];
+    const asked = names?.flatMap((name) => topics.get(decodeLatin1(name)) ?? []) ?? topics.values();
+    const stepsPerByte = pattern === null ? 0 : costOf(pattern);
+    const found = [];
+    let steps = 0, sizeBytes = 0;
+    for (const { name, receivers } of new Set(asked)) {
+      if (!mayDo({ role: "read", prefixes }, "read", name)) continue;
+      steps += stepsPerByte * name.length;
+      if (steps > MOST_QUERY_STEPS || sizeBytes > LIMITS.valueBytes) return { found: null };
+      if (pattern !== null && !matches(pattern, name)) continue;
+      found.push({ name, count: receivers.size });
+      sizeBytes += name.length;
+    }
+    return { found };
+  }
+
+  /** Disconnect the subscribers whose users were changed or removed. */
+  sweep(): void {
+    for (const client of this.#receivers.keys()) {
+      if (client.user !== null && this.countOf(client) > 0 && !this.isCurrent(client.user)) {
+        this.#drop(client);
+      }
+    }
+  }
+
+  #push({ receivers }: Topic, channel: Uint8Array, items: readonly RedisReply[]): number {
+    const encoded: (EncodedReply | undefined)[] = [];
+    let count = 0;
+    for (const client of receivers) {
+      const { user, protocol } = client;
+      if (user !== null && !(this.isCurrent(user) && mayDo(user, "read", channel))) continue;
+      const message = encoded[protocol] ??= encode(new Push(items), protocol);
+      if (client.unreadBytes + message.bytes.length > LIMITS.subscriberOutputBytes) {
+        this.#dropSlow(client);
+        continue;
+      }
+      client.push(message);
+      count++;
+      this.#unreadBytes += message.bytes.length;
+      if (this.#unreadBytes > LIMITS.allSubscribersOutputBytes) this.#dropSlowest();
+    }
+    return count;
+  }
+
+  /** Count the unread bytes. Disconnect the slowest subscribers until a quarter of the limit is free. */
+  #dropSlowest(): void {
+    const clients = [...this.#receivers.keys()].sort((a, b) => a.unreadBytes - b.unreadBytes);
+    this.#unreadBytes = clients.reduce((sum, { unreadBytes }) => sum + unreadBytes, 0);
+    while (this.#unreadBytes > LIMITS.allSubscribersOutputBytes * 3 / 4) {
+      const slowest = clients.pop()!;
+      this.#unreadBytes -= slowest.unreadBytes;
+      this.#dropSlow(slowest);
+    }
+  }
+
+  #dropSlow(client: Receiver): void {
+    this.onSlow(client);
+    this.#drop(client);
+  }
+
+  #drop(client: Receiver): void {
+    this.forget(client);
+    client.close();
+  }
+}
+
+/** Returns how often a match may look at each byte of a channel: it tries the part after a `*` at every position. */
+function costOf(pattern: Uint8Array): number {
+  const star = pattern.indexOf(STAR);
+  return star < 0 ? 1 : pattern.length - star;
+}
+
+function encode(push: Push, protocol: 2 | 3): EncodedReply {
+  const writer = new ReplyWriter();
+  writer.protocol = protocol;
+  writer.write(push);
+  return new EncodedReply(writer.result);
+}
