@@ -37,9 +37,7 @@ export class RedisHash {
   /** Returns whether the field is new. */
   set(field: Uint8Array, value: Uint8Array): boolean {
     const [index, isFound] = locate(this.entries, fieldOf, field);
-    const entry = new Uint8Array(varintBytes(field.length) + field.length + value.length);
-    putBytes(entry, putBytes(entry, putVarint(entry, 0, field.length), field), value);
-    this.entries.splice(index, Number(isFound), [entry]);
+    this.entries.splice(index, Number(isFound), [encodeField(field, value)]);
     return !isFound;
   }
 
@@ -49,6 +47,13 @@ export class RedisHash {
     this.entries.splice(index, Number(isFound));
     return isFound;
   }
+}
+
+/** Returns an entry of a hash. */
+export function encodeField(field: Uint8Array, value: Uint8Array): Uint8Array {
+  const entry = new Uint8Array(varintBytes(field.length) + field.length + value.length);
+  putBytes(entry, putBytes(entry, putVarint(entry, 0, field.length), field), value);
+  return entry;
 }
 
 function fieldOf(entry: Uint8Array): Uint8Array {
@@ -150,10 +155,7 @@ export class RedisSortedSet {
 
   /** Adds a member that the set does not have. The score must not be NaN. */
   insert(scored: ScoredMember): void {
-    const entry = new Uint8Array(SCORE_BYTES + scored.member.length);
-    SCRATCH.setFloat64(0, scored.score);
-    putBytes(entry, putBytes(entry, 0, SCRATCH_BYTES), scored.member);
-    this.entries.splice(this.#placeOf(scored), 0, [entry]);
+    this.entries.splice(this.#placeOf(scored), 0, [encodeScored(scored)]);
     this.#scores?.set(decodeLatin1(scored.member), scored.score);
   }
 
@@ -176,6 +178,14 @@ export class RedisSortedSet {
 
 const SCRATCH_BYTES = new Uint8Array(SCORE_BYTES);
 const SCRATCH = new DataView(SCRATCH_BYTES.buffer);
+
+/** Returns an entry of a sorted set. */
+export function encodeScored({ member, score }: ScoredMember): Uint8Array {
+  const entry = new Uint8Array(SCORE_BYTES + member.length);
+  SCRATCH.setFloat64(0, score);
+  putBytes(entry, putBytes(entry, 0, SCRATCH_BYTES), member);
+  return entry;
+}
 
 function decodeScored(entry: Uint8Array): ScoredMember {
   for (let at = 0; at < SCORE_BYTES; at++) SCRATCH_BYTES[at] = entry[at]!;

@@ -46,7 +46,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { AskError, type AskKind, type Body, type Ref } from "../runtime/messages.ts";
 import type { Traced } from "../runtime/tracing.ts";
 import type { RequestMetrics } from "./request_metrics.ts";
-import { validateChecksum, validateKey, validateValue } from "./validate.ts";
+import { validateChecksum, validateCollection, validateKey, validateValue } from "./validate.ts";
 import { ContextSeal } from "./context_seal.ts";
 import type { Ticket } from "./pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
@@ -177,7 +177,8 @@ export class Kv {
     const request = this.#begin(true, options, reply);
     const context = options.context ? this.#seal.open(options.context) : null;
     const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
-      validateChecksum(value, options.crc32c) ?? (options.context && context === null ? BAD_CONTEXT : null);
+      validateChecksum(value, options.crc32c) ?? validateCollection(value, options.contentType) ??
+      (options.context && context === null ? BAD_CONTEXT : null);
     if (refusal !== null) request.answer(refusal);
     else if (options.isExpiry) request.answer(NO_EXPIRY);
     else if (options.replace && !this.options.clientsManageWrites) {
@@ -213,7 +214,9 @@ export class Kv {
     const isWrite = change.kind === "commands" ? change.mayWrite : change.kind !== "read";
     const opened = this.#opened(change);
     const outcome = this.#refusalOf(user, isWrite ? "write" : "read", key) ??
-      ("value" in change ? validateValue(change.value) : null) ??
+      ("value" in change
+        ? validateValue(change.value) ?? validateCollection(change.value, change.contentType)
+        : null) ??
       (opened === null ? BAD_CONTEXT : await this.#askLead(
         key,
         opened,

@@ -1,5 +1,7 @@
 /** Validates arguments of requests, in the client and again in the node. Each function returns null, or the failure. */
 
+import { redisTypeOf } from "../datatypes/key_value.ts";
+import { findFlaw } from "../datatypes/readable.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -22,6 +24,23 @@ export function validateKey(stored: Uint8Array): Failure | null {
 /** Check the size of a value. Null is valid: it stands for a delete. */
 export function validateValue(value: Uint8Array | null): Failure | null {
   return value && validateSize("value", value, LIMITS.valueBytes);
+}
+
+/** Matches the content types of collections, also with another case, a suffix or a parameter. */
+const LIKE_A_COLLECTION = /^application\/vnd\.denamo\.(hash|set|zset|list)\b/i;
+
+/** Check that a value with the content type of a Redis collection is one. Other values are not looked at. */
+export function validateCollection(
+  value: Uint8Array | null,
+  contentType: string | undefined,
+): Failure | null {
+  if (contentType === undefined || value === null || !LIKE_A_COLLECTION.test(contentType)) return null;
+  const type = redisTypeOf({ contentType });
+  if (type === "string") return definitely("bad-request", `the content type ${contentType} is reserved`);
+  const flaw = findFlaw(type, value);
+  if (flaw === null) return null;
+  const advice = "change a collection with Redis commands, or replace it by a value of another content type";
+  return definitely("bad-request", `the value is no valid Redis ${type}: ${flaw}; ${advice}`);
 }
 
 /** Check a value against the CRC-32C that its client has sent, if any. The checksum of a delete is 0. */

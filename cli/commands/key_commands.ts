@@ -6,7 +6,8 @@ import { optional, required, toggled, type Values } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo, type NodeClient } from "../common/node_client.ts";
 import { TRACE, traced } from "../common/trace.ts";
-import { shownBytes } from "../../storage/util/shown_bytes.ts";
+import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { showValue } from "../../actors/datatypes/readable.ts";
 
 const REQUEST = {
   ...WHERE,
@@ -124,6 +125,7 @@ export const get = command({
   summary: "Read a key: its values and the context to write it back with",
   details:
     "Prints JSON. A value that is not UTF-8 is shown as value_base64. Exits 3 if the list of values is empty.\n" +
+    "A Redis collection is shown as hash, set, zset or list, and cannot be read with --raw.\n" +
     "--raw prints a single value, byte for byte. If there are several, it prints none of them, and exits 4.",
   examples: ["get -p 3001 -k foo", "get -k photo --raw > photo.jpg"],
   flags: {
@@ -134,11 +136,16 @@ export const get = command({
   },
   rivals: [["strict", "sloppy", "linearizable"], ["r", "linearizable"]],
   async run(flags, context) {
-    const values = await request("get", flags, context, async (client, how) => {
+    const { values, contentTypes } = await request("get", flags, context, async (client, how) => {
       const found = await client.get(flags.key, how);
       if (!flags.raw) answer(context, shownFound(found));
-      return found.values;
+      return found;
     });
+    const type = redisTypeOf({ contentType: contentTypes[0] ?? "" });
+    // `put` would write the bytes of a collection back as a string.
+    if (flags.raw && values.length === 1 && type !== "string") {
+      throw new CommandError(`the key holds a Redis ${type}: read it without --raw, or copy it with export`);
+    }
     // Print a raw value last, after the request's trace, because the value may not end with a line break.
     if (flags.raw && values.length === 1) context.terminal.outBytes(values[0]!);
     else if (flags.raw && values.length > 1) {
@@ -149,8 +156,11 @@ export const get = command({
   },
 });
 
-export function shownFound({ values, checksums, context }: GetResult) {
-  const shown = values.map((bytes, at) => ({ ...shownBytes("value", bytes), crc32c: checksums[at]! }));
+export function shownFound({ values, checksums, contentTypes, context }: GetResult) {
+  const shown = values.map((bytes, at) => ({
+    ...showValue(bytes, contentTypes[at]),
+    crc32c: checksums[at]!,
+  }));
   return { values: shown, context: context.toHex() };
 }
 

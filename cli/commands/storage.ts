@@ -9,6 +9,7 @@ import { optional } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { brief, counted, type Paint, paint, size } from "../common/paint.ts";
 import { Progress } from "../common/progress.ts";
+import { showCollection, showValue } from "../../actors/datatypes/readable.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { disk } from "./status.ts";
 
@@ -137,7 +138,7 @@ export const storageDump = command({
   details:
     "Changes nothing. Prints one line of JSON per key, or per item of a key: its clock, and all versions. Each\n" +
     "version has a dot, and either a value or the mark of a delete. Keys and values that are not UTF-8 are shown as\n" +
-    "key_base64 and value_base64. Exits 1 if a record is damaged.",
+    "key_base64 and value_base64, and a Redis collection as hash, set, zset or list. Exits 1 if a record is damaged.",
   examples: ["storage dump ./denamo-data/3001", "storage dump ./denamo-data/3001 --partition 17 | head"],
   words: ["PATH"],
   flags: { partition: optional(kind.integer(0, 65_535, "N"), "Only keys of this partition"), ...JSON_FLAG },
@@ -174,8 +175,8 @@ function formatKey(dumped: DumpedKey): Record<string, unknown> {
   return { ...named, clock: object.vector, siblings: object.siblings.map(formatSibling) };
 }
 
-function formatSibling({ dot, requestId, tombstone, value, crc32c, wallMs, ballot }: Sibling) {
-  const content = tombstone ? { tombstone } : { ...shownBytes("value", value), crc32c };
+function formatSibling({ dot, requestId, tombstone, value, contentType, crc32c, wallMs, ballot }: Sibling) {
+  const content = tombstone ? { tombstone } : { ...showValue(value, contentType), crc32c };
   return { dot, request: requestId, wallMs, ...(ballot && { ballot }), ...content };
 }
 
@@ -186,10 +187,12 @@ function showKey(dumped: DumpedKey, paint: Paint): string {
   const ofItem = type === undefined ? "" : `  ${type} ${formatText(name)}`;
   const head = `${paint.bold(formatText(key))}${ofItem}  ${paint.dim(`partition ${partition}`)}`;
   if ("damaged" in object) return `${head}  ${paint.red(object.damaged)}\n`;
-  const lines = object.siblings.map(({ dot, tombstone, value }) => {
+  const lines = object.siblings.map(({ dot, tombstone, value, contentType }) => {
     const name = paint.dim(`${brief(dot.writerId)}:${dot.counter}`);
     if (tombstone) return `  ${name}  ${paint.yellow("deleted")}\n`;
-    return `  ${name}  ${formatText(shownBytes("value", value))}  ${paint.dim(size(value.length))}\n`;
+    const collection = showCollection(value, contentType);
+    const text = collection ? shorten(JSON.stringify(collection)) : formatText(shownBytes("value", value));
+    return `  ${name}  ${text}  ${paint.dim(size(value.length))}\n`;
   });
   return `${head}\n${lines.join("")}`;
 }
@@ -199,6 +202,10 @@ const SHOWN_CHARACTERS = 60;
 
 function formatText(shown: Record<string, string>): string {
   const [[name, text]] = Object.entries(shown) as [[string, string]];
-  const part = text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)}…` : text;
+  const part = shorten(text);
   return name.endsWith("_base64") ? `base64 ${part}` : JSON.stringify(part);
+}
+
+function shorten(text: string): string {
+  return text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)}…` : text;
 }

@@ -1,3 +1,4 @@
+import { showCollection } from "../../actors/datatypes/readable.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { type Outcome, unwrap } from "./errors.ts";
@@ -44,14 +45,20 @@ export class GetResult {
     return this.#isAtomic && this.#isDeleted ? undefined : this.values[this.#winner];
   }
 
-  /** {@link GetResult.value} as text. */
+  /** {@link GetResult.value} as text. A collection of the Redis port is JSON, such as `{"set":["a","b"]}`. */
   text(): string | undefined {
-    return this.value && decodeUtf8(this.value);
+    return this.value && this.#textAt(this.#winner);
   }
 
   /** {@link GetResult.values} as text. */
   texts(): string[] {
-    return this.values.map(decodeUtf8);
+    return this.values.map((_, index) => this.#textAt(index));
+  }
+
+  #textAt(index: number): string {
+    const value = this.values[index]!;
+    const collection = showCollection(value, this.contentTypes[index]);
+    return collection === null ? decodeUtf8(value) : JSON.stringify(collection);
   }
 }
 

@@ -28,6 +28,7 @@ import {
 } from "./client_options.ts";
 import { type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
+import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { KeyQueue, type Turn, type TurnKind } from "../../storage/util/key_queue.ts";
 import type { ChangeAnswer, ClientChange } from "../wire/messages/key_messages.ts";
@@ -278,9 +279,13 @@ function chooseExpiry(
   return latest > 0 && latest < Infinity ? { expiresAtMs: latest } : {};
 }
 
-/** Returns the content type for an updated value. The old type is kept if all replaced values have the same type. */
-function chooseContentType(
-  { contentTypes: [first = null, ...others] }: GetResult,
-): Pick<WriteOptions, "contentType"> {
+/**
+ * Returns the content type for an updated value. The old type is kept if all replaced values have the same type. The
+ * type of a Redis collection is always kept, so the node refuses an update that would turn a collection into text.
+ */
+function chooseContentType({ contentTypes }: GetResult): Pick<WriteOptions, "contentType"> {
+  const collection = contentTypes.find((type) => type && redisTypeOf({ contentType: type }) !== "string");
+  if (collection) return { contentType: collection };
+  const [first = null, ...others] = contentTypes;
   return first === null || others.some((type) => type !== first) ? {} : { contentType: first };
 }

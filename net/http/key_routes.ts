@@ -8,8 +8,9 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import { checkAccess, type Kv, type PutRequestOptions } from "../../actors/kv/kv.ts";
-import { shownBytes } from "../../storage/util/shown_bytes.ts";
+import { showValue } from "../../actors/datatypes/readable.ts";
 import { selectRange } from "./byte_range.ts";
+import { fromBody, toBody } from "./collection_bodies.ts";
 import { entityTagOf, meetsIfMatch, meetsIfNoneMatch, parsePreconditions, writeIfMet } from "./conditions.ts";
 import type { HttpAnswer, HttpRequest } from "./http_message.ts";
 import { accepts, failed, json, refusal } from "./http_message.ts";
@@ -148,7 +149,8 @@ export function keyRoutes(
         "A single value is sent as it was written, byte for byte and with its content type. Writes that were " +
         "made at the same time are all kept: then there are several values, and the status is 300. To resolve " +
         "them, write one value with the context of this answer. With `Accept: application/json` the answer " +
-        "is always JSON.",
+        "is always JSON. A Redis collection is sent in its readable form, with a content type such as " +
+        "`application/vnd.denamo.hash+json`; `Accept: application/octet-stream` gets its stored bytes.",
       item: ITEM,
       query: { ...READ_OPTIONS, linearizable: LINEARIZABLE },
       headers: READ_HEADERS,
@@ -188,7 +190,9 @@ export function keyRoutes(
     }),
     route("PUT /v1/keys/{key}", {
       summary: "Write a key",
-      description: `The body is the value. It keeps its content type; without one, it is ${BINARY}.`,
+      description:
+        `The body is the value. It keeps its content type; without one, it is ${BINARY}. A body with ` +
+        "the content type of a Redis collection must be a valid collection, in either form that a read returns.",
       item: ITEM,
       query: { ...WRITE_OPTIONS, ttl: TTL },
       headers: WRITE_HEADERS,
@@ -198,12 +202,12 @@ export function keyRoutes(
         const refused = checkAccess(call.user, "write", storedKeyOf(parseKey(call.item)));
         if (refused !== null) return failed(refused);
         const { ttl, ...query } = call.query;
-        const options = {
-          ...parseRequestOptions(query),
+        const options = { ...parseRequestOptions(query), ...(ttl !== undefined && { ttlMs: ttl * 1000 }) };
+        const { value, ...typed } = fromBody({
           ...contentTypeOf(call.request.headers["content-type"]),
-          ...(ttl !== undefined && { ttlMs: ttl * 1000 }),
-        };
-        return await write(kv, clock, call, await call.request.body("value", LIMITS.valueBytes), options);
+          value: await call.request.body("value", LIMITS.valueBytes),
+        });
+        return await write(kv, clock, call, value, { ...options, ...typed });
       },
     }),
     route("DELETE /v1/keys/{key}", {
@@ -293,7 +297,7 @@ function versionHeaders(context: Uint8Array): Record<string, string> {
 export function shownValues({ context, values }: Pick<GetSuccess, "context" | "values">): object {
   return {
     context: contextText(context),
-    values: values.map(({ value, ...more }) => ({ ...shownBytes("value", value), ...more })),
+    values: values.map(({ value, ...more }) => ({ ...showValue(value, more.contentType), ...more })),
   };
 }
 
@@ -311,15 +315,13 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   if (!meetsIfMatch(conditions, tag)) return conditionFailed(tag, context);
   const isSingle = values.length === 1;
   const wantsParts = accept?.includes("multipart/") ?? false;
-  const { contentType = BINARY } = first;
-  if (isSingle && (wantsParts || !wantsJson(accept, contentType))) {
+  if (isSingle && (wantsParts || !wantsJson(accept, first.contentType ?? BINARY))) {
     const dated = { ...headers, etag: tag, "last-modified": formatDate(first) };
     if (!meetsIfNoneMatch(conditions, tag)) return { status: 304, headers: dated };
+    const { value, contentType = BINARY } = toBody(first, accept);
     const typed = { ...dated, "content-type": contentType, "accept-ranges": "bytes" };
     const isPart = range !== undefined && (rangeTag ?? tag) === tag;
-    return isPart
-      ? selectRange(first.value, range, typed)
-      : { status: 200, headers: typed, body: first.value };
+    return isPart ? selectRange(value, range, typed) : { status: 200, headers: typed, body: value };
   }
   if (isSingle && range !== undefined) {
     throw refusal("bad-request", "Range applies to the bytes of a value, and not to JSON: send Accept: */*");
@@ -329,7 +331,7 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   return {
     status: 300,
     headers: { ...headers, "content-type": `multipart/mixed; boundary=${boundary}` },
-    body: multipart(values, boundary),
+    body: multipart(values.map((one) => toBody(one, accept)), boundary),
   };
 }
 

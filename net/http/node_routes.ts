@@ -177,8 +177,14 @@ export const JSON_BYTES = 2 * LIMITS.valueBytes;
 const JSON_PARTS = 16 * MOST_OPERATIONS;
 
 export async function readJson({ body }: HttpRequest): Promise<unknown> {
-  const bytes = await body("body", JSON_BYTES);
-  if (!hasFewParts(bytes)) throw refusal("too-large", `the body has more than ${JSON_PARTS} JSON values`);
+  return parseJson(await body("body", JSON_BYTES), JSON_PARTS);
+}
+
+/** Parses a body with at most `mostParts` commas and opening brackets. @throws {HttpError} */
+export function parseJson(bytes: Uint8Array, mostParts: number): unknown {
+  if (!hasFewParts(bytes, mostParts)) {
+    throw refusal("too-large", `the body has more than ${mostParts} JSON values`);
+  }
   let text: string;
   let parsed: unknown;
   try {
@@ -193,17 +199,17 @@ export async function readJson({ body }: HttpRequest): Promise<unknown> {
 }
 
 /**
- * Whether a JSON text has at most {@link JSON_PARTS} commas and brackets. `JSON.parse` needs many seconds for millions
+ * Whether a JSON text has at most `mostParts` commas and brackets. `JSON.parse` needs many seconds for millions
  * of values, and the node could not do anything else meanwhile.
  */
-function hasFewParts(json: Uint8Array): boolean {
+function hasFewParts(json: Uint8Array, mostParts: number): boolean {
   let parts = 0;
   let isText = false;
   for (let at = 0; at < json.length; at++) {
     const byte = json[at]!;
     if (byte === BACKSLASH) at++;
     else if (byte === QUOTE) isText = !isText;
-    else if (!isText && (byte === COMMA || byte === BRACKET || byte === BRACE) && ++parts > JSON_PARTS) {
+    else if (!isText && (byte === COMMA || byte === BRACKET || byte === BRACE) && ++parts > mostParts) {
       return false;
     }
   }

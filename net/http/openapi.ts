@@ -44,8 +44,17 @@ const member = { id: string, address: string, zone: string, weight: number };
 const liveness: JsonSchema = { enum: ["alive", "suspect", "down"] };
 const context = described(string, "The context in hexadecimal. Send it with the next write of the key.");
 
+const textOrBase64: JsonSchema = { anyOf: [string, record({ base64: string })] };
+const score: JsonSchema = { anyOf: [number, { enum: ["inf", "-inf", "-0"] }] };
+const pairs = (second: JsonSchema): JsonSchema =>
+  list({ type: "array", prefixItems: [textOrBase64, second], minItems: 2, maxItems: 2 });
+
 const value = record({ crc32c: integer, writtenMs: integer }, {
   ...bytes("value", "The value"),
+  hash: described(pairs(textOrBase64), "In place of `value`: the fields of a Redis hash, with their values."),
+  set: described(list(textOrBase64), "In place of `value`: the members of a Redis set."),
+  zset: described(pairs(score), "In place of `value`: the members of a Redis sorted set, with their scores."),
+  list: described(list(textOrBase64), "In place of `value`: the elements of a Redis list."),
   expiresMs: integer,
   contentType: string,
 });

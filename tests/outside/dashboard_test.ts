@@ -2,7 +2,8 @@
 
 import { type Browser, chromium, type Page } from "playwright-core";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { Client } from "../../mod.ts";
+import { readCollection } from "../../actors/datatypes/readable.ts";
+import { Client, Node } from "../../mod.ts";
 import { SCENES } from "../../net/http/page/testing/made_up.ts";
 import { keyText } from "../../net/http/page/words.js";
 import { percentDecode } from "../../net/http/parameters.ts";
@@ -167,6 +168,39 @@ test("dashboard: for a key with fields instead of a value, it says what the key 
   await page.getByRole("search").getByRole("button").click();
   await page.getByText("This key is a hash.").waitFor();
   assertEquals([await page.locator(".replicas li").count(), errors], [0, []]);
+});
+
+test("dashboard: a Redis collection is a table of its first members, and stays a collection when it is kept", async () => {
+  using scratch = new Scratch();
+  const [port] = freePorts(1);
+  const storage = { path: scratch.path, reserveBytes: 0 };
+  await using node = await Node.start({ port: 0, http: { port: port! }, storage, logLevel: "silent" });
+  await using client = await Client.connect(node.address);
+  const many = Array.from({ length: 5_000 }, (_, n) => [`player ${n}`, n / 2]);
+  const zset = readCollection("zset", [[{ base64: "/wA=" }, "-inf"], ...many]);
+  const hash = readCollection("hash", [["__proto__", "<b>bold</b>"], ["name", "Ann"], [
+    "story",
+    "word ".repeat(99),
+  ]]);
+  for (const { value, contentType } of [hash, zset]) await client.put("both", value, { contentType });
+  await using shown = await open(`http://127.0.0.1:${port}/`);
+  const { page, errors } = shown;
+  await find(page, "both");
+  const scores = page.locator("figure", { hasText: "A sorted set with 5,001 members" });
+  assertEquals(await scores.locator("tbody tr").count(), 100);
+  assertEquals(await scores.locator("tbody tr").first().locator("td").allInnerTexts(), [
+    "\\xff\\x00",
+    "-inf",
+  ]);
+  const cells = await page.locator("figure", { hasText: "A hash with 3 fields" }).locator("td")
+    .allInnerTexts();
+  assertEquals([cells.slice(0, 2), cells[5]!.length], [["__proto__", "<b>bold</b>"], 201]);
+  await scores.getByRole("button", { name: "Keep this value" }).click();
+  await until("one value", async () => await page.locator(".values figure").count() === 1);
+  const { values, contentTypes } = await client.get("both");
+  assertEquals([values.map((one) => one.toHex()), contentTypes, errors], [[zset.value.toHex()], [
+    zset.contentType,
+  ], []]);
 });
 
 test("dashboard: hostile names of keys are shown exactly, and do nothing", async () => {

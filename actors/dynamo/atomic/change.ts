@@ -19,7 +19,7 @@ import {
 } from "../../../storage/util/schema.ts";
 import { encodeEntries } from "../../datatypes/entries.ts";
 import { KeySpace, type ScriptRunner, StepAborted } from "../../datatypes/key_space.ts";
-import { expiryOf, type KeyValue } from "../../datatypes/key_value.ts";
+import { expiryOf, type KeyValue, redisTypeOf } from "../../datatypes/key_value.ts";
 import { decodeCalls, findDataCommand, runStep } from "../../datatypes/step.ts";
 import { isContentType } from "../object/object.ts";
 import { formatDecimal, isTooLarge, parseInt64, parseUnits } from "../../datatypes/decimal.ts";
@@ -139,6 +139,8 @@ export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEf
     }
     case "increment": {
       const { amount, isWhole, ttlMs } = change;
+      const type = redisTypeOf(current ?? {});
+      if (type !== "string") throw new ImpossibleChange("not-a-number", `the key holds a Redis ${type}`);
       const sum = encodeUtf8(
         (isWhole ? addWhole : addDecimal)(answer === null ? "0" : decodeUtf8(answer), amount),
       );

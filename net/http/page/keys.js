@@ -3,7 +3,7 @@
 import { html, useEffect, useRef, useState } from "./preact.js";
 import { ask } from "./api.js";
 import { Mark } from "./ring.js";
-import { clock, duration, sentence, size } from "./words.js";
+import { clock, counted, duration, sentence, size } from "./words.js";
 import { fromBase64, keyOf, keyPath, keyText, piecesOf, valueText } from "./words.js";
 
 const ANSWERS = {
@@ -110,14 +110,17 @@ async function itemsOf(name, partition) {
   return first !== undefined && keyText(bytesOf(first)) === keyText(name) ? first.items ?? null : null;
 }
 
-function Found({ found, marks, onPoint, onWritten }) {
-  const { name, place, items, values: { values, context, error } } = found;
-  // Bytes that cannot be shown are written as `\xHH`, and look different.
-  const pieces = piecesOf(name).map(({ text, isEscaped }) =>
+/** Shows bytes as text. Bytes that cannot be shown are written as `\xHH`, and look different. */
+function escaped(bytes) {
+  return piecesOf(bytes).map(({ text, isEscaped }) =>
     isEscaped ? html`<span class="escaped">${text}</span>` : text
   );
+}
+
+function Found({ found, marks, onPoint, onWritten }) {
+  const { name, place, items, values: { values, context, error } } = found;
   return html`
-    <h3><code class="key">${pieces}</code></h3>
+    <h3><code class="key">${escaped(name)}</code></h3>
     ${place.error
       ? html`<p class="warning">The replicas cannot be shown. ${place.error}</p>`
       : items
@@ -189,42 +192,77 @@ function Replica({ replica, isFresh, mark, onPoint }) {
 }
 
 /** One value of a key. If there are several, a button keeps this one instead of all. */
-function Value(
-  {
-    value: { value, value_base64: base64, writtenMs, expiresMs, contentType },
-    context,
-    name,
-    isSibling,
-    onWritten,
-  },
-) {
+function Value({ value: shown, context, name, isSibling, onWritten }) {
+  const { value, value_base64: base64, writtenMs, expiresMs, contentType } = shown;
+  const type = Object.keys(COLLECTIONS).find((one) => one in shown);
   const [error, setError] = useState("");
   const bytes = bytesOf({ key: value, key_base64: base64 });
   const { text, isCut } = valueText(bytes);
   const keep = async () => {
     try {
-      const headers = {
-        "x-denamo-context": context,
-        "content-type": contentType ?? "application/octet-stream",
-      };
+      // The node turns the readable form of a collection back into the collection.
+      const [body, bodyType] = type
+        ? [JSON.stringify({ [type]: shown[type] }), `${contentType}+json`]
+        : [bytes, contentType ?? "application/octet-stream"];
+      const headers = { "x-denamo-context": context, "content-type": bodyType };
       // The time to live stays as it is, in whole seconds.
       const ttl = expiresMs > 0 ? `&ttl=${Math.max(1, Math.ceil((expiresMs - Date.now()) / 1_000))}` : "";
-      await ask(`keys/?key=${keyPath(name)}${ttl}`, { method: "PUT", headers, body: bytes });
+      await ask(`keys/?key=${keyPath(name)}${ttl}`, { method: "PUT", headers, body });
       onWritten();
     } catch (error) {
       setError(sentence(error.message));
     }
   };
+  const { title, noun } = COLLECTIONS[type] ?? {};
+  const summary = type ? `${title} with ${counted(shown[type].length, noun)}` : size(bytes.length);
   return html`
     <figure>
-      <figcaption>${size(bytes.length)}${writtenMs > 0 &&
+      <figcaption>${summary}${writtenMs > 0 &&
         `, ${dateOf(writtenMs)}`}
         ${expiresMs > 0 && `, expires in ${duration(Math.max(0, expiresMs - Date.now()))}`}
-        ${contentType && `, ${contentType}`}</figcaption>
-      <pre tabindex="0">${text}${isCut && "\n…"}</pre>
+        ${!type && contentType && `, ${contentType}`}</figcaption>
+      ${type
+        ? html`<${Collection} type=${type} members=${shown[type]} />`
+        : html`<pre tabindex="0">${text}${isCut && "\n…"}</pre>`}
       ${isSibling && html`<button onClick=${keep}>Keep this value</button>`}
       ${error && html`<p class="error">${error}</p>`}
     </figure>
+  `;
+}
+
+/** The collections of the Redis port, by the name of their field in an answer. */
+const COLLECTIONS = {
+  hash: { title: "A hash", noun: "field", headings: ["Field", "Value"] },
+  set: { title: "A set", noun: "member", headings: ["Member"] },
+  zset: { title: "A sorted set", noun: "member", headings: ["Member", "Score"] },
+  list: { title: "A list", noun: "element", headings: ["Index", "Element"] },
+};
+/** The table of a collection has at most so many rows, and shows so many bytes in a cell. */
+const MOST_ROWS = 100, MOST_CELL_BYTES = 200;
+
+function Collection({ type, members }) {
+  const { title, noun, headings } = COLLECTIONS[type];
+  const rows = members.slice(0, MOST_ROWS)
+    .map((member, index) => type === "list" ? [index, member] : type === "set" ? [member] : member);
+  const cell = (shown) => {
+    const bytes = bytesOf({ key: String(shown), key_base64: shown.base64 });
+    return html`<td><code>${escaped(bytes.subarray(0, MOST_CELL_BYTES))}${
+      bytes.length > MOST_CELL_BYTES && "…"
+    }</code></td>`;
+  };
+  return html`
+    <div class="collection" tabindex="0" role="group" aria-label=${title}>
+      <table>
+        <thead>
+          <tr>${headings.map((heading) => html`<th scope="col">${heading}</th>`)}</tr>
+        </thead>
+        <tbody>${rows.map((row) => html`<tr>${row.map(cell)}</tr>`)}</tbody>
+      </table>
+    </div>
+    ${members.length > MOST_ROWS &&
+      html`<p><small>These are the first ${
+        counted(MOST_ROWS, noun)
+      }. <code>denamo get</code> prints all.</small></p>`}
   `;
 }
 
