@@ -101,7 +101,11 @@ function move(space: KeySpace, [source, destination, member]: Arguments): RedisR
   if (!space.key(source!).exists) return 0;
   const [from, to] = [setOf(space.key(source!)), setOf(space.key(destination!))];
   if (!from.has(member!)) return 0;
-  if (from !== to && from.delete(member!)) to.add(member!);
+  if (from === to) return 1;
+  from.delete(member!);
+  to.add(member!);
+  // The destination is written even if it had the member. `net/redis/several_keys.ts` says why.
+  space.key(destination!).isChanged = true;
   return 1;
 }
 

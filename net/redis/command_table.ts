@@ -11,13 +11,14 @@ import { KEYSPACE } from "./keyspace_commands.ts";
 import { PUBSUB } from "./pubsub_commands.ts";
 import { SENTINEL } from "./sentinel_commands.ts";
 import { SERVER } from "./server_commands.ts";
+import { BETWEEN_DATABASES } from "./several_keys.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
 import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { REFUSALS } from "./refused_commands.ts";
 
 export const GROUPS: Readonly<Record<string, Commands>> = {
   ...Object.fromEntries(Object.entries(DATA_GROUPS).map(([group, commands]) => [group, served(commands)])),
-  generic: { ...served(DATA_GROUPS.generic), ...KEYSPACE },
+  generic: { ...served(DATA_GROUPS.generic), ...BETWEEN_DATABASES, ...KEYSPACE },
   transactions: TRANSACTIONS,
   pubsub: PUBSUB,
   connection: CONNECTION,

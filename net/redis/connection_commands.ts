@@ -163,7 +163,7 @@ export const CONNECTION: Commands = {
     },
   },
   reset: immediate(1, "Puts the connection into the state that it had at its beginning.", (client) => {
-    client.transaction = null;
+    client.transaction = client.watched = null;
     client.protocol = 2;
     client.name = "";
     client.database = 0;

@@ -6,17 +6,36 @@
  * also a source loses no concurrent write. `several_keys.ts` has the commands that write several keys.
  */
 
-import type { Arguments } from "../../actors/datatypes/arguments.ts";
-import { type DataCommand, type DataCommands, keysOf } from "../../actors/datatypes/command.ts";
+import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
+import {
+  type CommandSignature,
+  type DataCommand,
+  type DataCommands,
+  keysOf,
+} from "../../actors/datatypes/command.ts";
 import { parseExpiry, type TimeOption } from "../../actors/datatypes/expiry_commands.ts";
 import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
 import { bulk, type RedisReply, ReplyError, WRONG_TYPE } from "../../actors/datatypes/reply.ts";
 import { findDataCommand } from "../../actors/datatypes/step.ts";
 import { parseSetOptions } from "../../actors/datatypes/string_commands.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { checkAccess } from "../../actors/kv/kv.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import type { CommandCall } from "./command_table.ts";
 import type { Commands, RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 import { SEVERAL_KEYS } from "./several_keys.ts";
-import { change, distinct, readAll, readAs, runHere, type StepOptions, write } from "./store.ts";
+import {
+  change,
+  distinct,
+  invitesRepeat,
+  readAll,
+  readAs,
+  RequestFailed,
+  runHere,
+  type StepOptions,
+  write,
+} from "./store.ts";
 
 /** Returns the commands of the port for these functions. */
 export function served(commands: DataCommands): Commands {
@@ -29,7 +48,8 @@ function serve(name: string, command: DataCommand): RedisCommand {
   const shortcut = SHORTCUTS[name];
   const run: RedisCommand["run"] = (client, parameters) =>
     shortcut?.(client, parameters) ?? place(client, name, command, [first, ...parameters]);
-  return { ...signature, isData: true, run };
+  // With the option DB, COPY uses two keys of the same name.
+  return { ...signature, isData: name !== "copy", isShared: shortcut === undefined, run };
 }
 
 async function place(
@@ -39,18 +59,70 @@ async function place(
   words: Arguments,
 ): Promise<RedisReply> {
   const keys = distinct(keysOf(command, words));
-  if (keys.length === 1) return (await runOnKey(client, keys[0]!, [words]))![0]!;
-  if (keys.length > 1 && Object.hasOwn(SEVERAL_KEYS, name)) {
+  if (keys.length === 1 && name !== "copy") return (await runOnKey(client, keys[0]!, [words]))![0]!;
+  checkCall(client, command, words);
+  if (keys.length > 0 && Object.hasOwn(SEVERAL_KEYS, name)) {
     return SEVERAL_KEYS[name]!(client, words.slice(1));
   }
   if (keys.length === 0 || !command.isWrite) return runHere(client, await readAll(client, keys), [words])[0]!;
-  if (!command.isStore) {
+  const inputs = await readAll(client, keys.slice(1));
+  return (await change(client, keys[0]!, [words], { inputs })).replies![0]!;
+}
+
+/**
+ * Checks a command that takes several steps, or is a part of a transaction, before anything changes.
+ *
+ * @throws {ReplyError} if a key is invalid or forbidden to the user, or if the command is refused for several keys
+ */
+export function checkCall(client: Session, command: CommandSignature, words: Arguments): void {
+  const name = word(words[0]);
+  const keys = keysOf(command, words);
+  const isStore = findDataCommand(words)?.isStore ?? false;
+  for (const [index, key] of keys.entries()) {
+    const isSource = isStore ? index > 0 : name === "copy" && index === 0;
+    const role = command.isWrite && !isSource ? "write" : "read";
+    const failure = checkAccess(client.user, role, storedKeyOf(key, client.database));
+    if (failure !== null) throw new RequestFailed(failure);
+  }
+  const isScript = name.startsWith("eval");
+  if (
+    (isScript || command.isWrite && !isStore && !Object.hasOwn(SEVERAL_KEYS, name)) &&
+    distinct(keys).length > 1
+  ) {
     throw new ReplyError(
       `ERR ${name.toUpperCase()} is not supported for several keys: a step is atomic for one key`,
     );
   }
-  const inputs = await readAll(client, keys.slice(1));
-  return (await change(client, keys[0]!, [words], { inputs })).replies![0]!;
+}
+
+/** Returns the only key of a command that can be a part of a step; null for all other commands. */
+export function stepKeyOf({ command, keys }: CommandCall): Uint8Array | null {
+  const [key] = keys;
+  return (command.isData || command.toData) && key && keys.every((one) => equalBytes(one, key)) ? key : null;
+}
+
+/** Like {@link stepKeyOf}, for a command that may share a step with others of its pipeline. */
+export function sharedKeyOf(call: CommandCall): Uint8Array | null {
+  return call.command.isShared ? stepKeyOf(call) : null;
+}
+
+/**
+ * Runs commands of a pipeline that use the same key. They try it as one step, which costs one sync. The client has not
+ * asked for atomicity, so if one command stops that step, each command runs on its own.
+ */
+export async function runTogether(
+  client: Session,
+  calls: readonly CommandCall[],
+): Promise<readonly RedisReply[]> {
+  try {
+    return (await runOnKey(client, calls[0]!.keys[0]!, calls.map(({ words }) => words)))!;
+  } catch (error) {
+    if (!(error instanceof RequestFailed)) throw error;
+    if (calls.length === 1 || !error.failure.definite || invitesRepeat(error)) return calls.map(() => error);
+  }
+  const replies: RedisReply[] = [];
+  for (const call of calls) replies.push(...await runTogether(client, [call]));
+  return replies;
 }
 
 /**
@@ -63,7 +135,9 @@ export async function runOnKey(
   calls: readonly Arguments[],
   options: StepOptions = {},
 ): Promise<readonly RedisReply[] | null> {
-  const needsLead = options.watched !== undefined || calls.some((words) => findDataCommand(words)!.isWrite);
+  const { watched, database = client.database } = options;
+  const needsLead = watched !== undefined || database !== client.database ||
+    calls.some((words) => findDataCommand(words)!.isWrite);
   if (needsLead) return (await change(client, key, calls, options)).replies;
   return runHere(client, await readAll(client, [key]), calls);
 }

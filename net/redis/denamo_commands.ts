@@ -57,7 +57,7 @@ async function put(
   return bulk(toHex(written.context));
 }
 
-export const DENAMO: Commands = {
+const COMMANDS: Commands = {
   "denamo.get": readsKey(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
   "denamo.put": writesKey(
     -3,
@@ -70,3 +70,9 @@ export const DENAMO: Commands = {
     (client, [key, ...options]) => put(client, key!, null, options),
   ),
 };
+
+const notInTransaction = "it cannot be a part of an atomic step";
+
+export const DENAMO: Commands = Object.fromEntries(
+  Object.entries(COMMANDS).map(([name, command]) => [name, { ...command, notInTransaction }]),
+);

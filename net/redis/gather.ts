@@ -1,5 +1,5 @@
 import { LIMITS } from "../../storage/util/limits.ts";
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { EncodedReply, ReplyError } from "../../actors/datatypes/reply.ts";
 
 /** The maximum number of keys that one connection's commands use at the same time. It limits the memory for values. */
 export const MOST_KEYS = 32;
@@ -20,7 +20,7 @@ export async function gather<T, R>(items: readonly T[], ask: (item: T) => R | Pr
       const place = next++;
       try {
         const reply = replies[place] = await ask(items[place]!);
-        sizeBytes += sizeOf(reply);
+        sizeBytes += replyBytesOf(reply);
         if (sizeBytes > LIMITS.messageBytes) {
           throw new ReplyError(
             `ERR the reply has more than ${LIMITS.messageBytes} bytes; ask for fewer values at once`,
@@ -38,10 +38,12 @@ export async function gather<T, R>(items: readonly T[], ask: (item: T) => R | Pr
   return replies;
 }
 
-function sizeOf(reply: unknown): number {
+/** Returns about how much memory the values in a reply take. */
+export function replyBytesOf(reply: unknown): number {
   if (reply instanceof Uint8Array) return reply.length;
-  if (reply instanceof Map) return sizeOf([...reply.values()]);
+  if (reply instanceof EncodedReply) return reply.bytes.length;
+  if (reply instanceof Map) return replyBytesOf([...reply.values()]);
   let sizeBytes = 0;
-  for (const part of Array.isArray(reply) ? reply : []) sizeBytes += sizeOf(part);
+  for (const part of Array.isArray(reply) ? reply : []) sizeBytes += replyBytesOf(part);
   return sizeBytes;
 }

@@ -14,7 +14,8 @@ import { Kv } from "../../actors/kv/kv.ts";
 import type { About } from "../../actors/dynamo/gossip/facts.ts";
 import { Cursors } from "./cursors.ts";
 import type { RedisTls } from "./redis_tls.ts";
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import { RequestFailed } from "./store.ts";
 import { Relay } from "./relay.ts";
 import { Session } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
@@ -208,11 +209,11 @@ export class RedisServer {
     for (const session of this.sessions) session.close();
   }
 
-  /** @throws {ReplyError} while this node does not know the time of the cluster */
+  /** @throws {RequestFailed} TRYAGAIN while this node does not know the time of the cluster */
   wallMs(): number {
     const nowMs = this.options.wallMs();
     if (nowMs !== null) return nowMs;
-    throw new ReplyError("TRYAGAIN this node does not know the cluster's time yet");
+    throw new RequestFailed(definitely("overloaded", "this node does not know the cluster's time yet"));
   }
 
   #others(): NodeId[] {

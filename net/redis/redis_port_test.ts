@@ -62,7 +62,7 @@ Deno.test("strings behave as in Redis, whichever node is asked", async () => {
       client = client === a ? b : a;
     }
     assertEquals(await a.ask("INCRBYFLOAT f 1e999"), "-ERR value is not a valid float");
-    assertMatch(await a.ask("LPUSH q x") as string, /^-ERR LPUSH is not supported: denamo has no lists/);
+    assertMatch(await a.ask("BLPOP q 0") as string, /^-ERR BLPOP is not supported: a queue/);
   });
 });
 
@@ -70,7 +70,7 @@ Deno.test("FAULTS 21: commands that set or read a time to live have the same lim
   await simulated(2, async (connect, cluster) => {
     const client = await connect(0);
     const invalid = (command: string) => `-ERR invalid expire time in '${command}' command`;
-    for (const time of ["0", "-1", "9007199254740991"]) {
+    for (const time of ["0", "-1", "9223372036854775807"]) {
       assertEquals(await client.ask(`SET k v EX ${time}`), invalid("set"));
       assertEquals(await client.ask(`SETEX k ${time} v`), invalid("setex"));
     }
@@ -306,7 +306,7 @@ Deno.test("if a node dies, clients of the other nodes get their replies within h
     const [client, other] = [await connect(0), await connect(0)];
     const keys = Array.from({ length: 200 }, (_, i) => `k${i}`);
     const replies = client.pipeline(keys.map((key) => `INCR ${key}`));
-    const found = other.pipeline(keys.map((key) => `EXISTS other:${key}`)); // looks for items
+    const found = other.pipeline(keys.map((key) => `EXISTS other:${key}`));
     await cluster.sleep(5);
     cluster.kill(1);
     const killedAt = cluster.simulation!.now();
@@ -333,7 +333,7 @@ Deno.test("FAULTS 10: a key or value that is too large gets the same error as at
         "-ERR the key has 1025 bytes, the limit is 1024",
         "-ERR the key has 1025 bytes, the limit is 1024",
         "-ERR the value has 8388609 bytes, the limit is 8388608",
-        "-ERR the value has 8388609 bytes, the limit is 8388608",
+        "-ERR string exceeds maximum allowed size: the value would have 8388609 bytes, the limit is 8388608",
       ],
     );
     assertEquals(await client.ask("EXISTS k"), 0);

@@ -5,10 +5,6 @@ const words = (text: string) => text.trim().split(/\s+/);
 /** Each reason is the end of the error reply, after "NAME is not supported: ". */
 export const REFUSALS: readonly { readonly reason: string; readonly commands: readonly string[] }[] = [
   {
-    reason: "use GET, and then SET or DELEX with IFEQ",
-    commands: ["watch"],
-  },
-  {
     reason: "a queue that rewrites its backlog on every push is a trap, so denamo has no commands that block",
     commands: words("blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop"),
   },

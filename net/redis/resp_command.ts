@@ -10,6 +10,15 @@ import type { Session } from "./session.ts";
 export interface RedisCommand extends CommandSignature {
   /** Whether the command is a pure function of its keys (`actors/datatypes/`), so that it can be a part of a step. */
   readonly isData?: boolean;
+  /** Whether the command may travel in one step with its neighbours in a pipeline. `run` is then not called. */
+  readonly isShared?: boolean;
+  /**
+   * Returns the data command that this command stands for, as EVALSHA stands for EVAL. Then the command can be a part of
+   * a transaction's step. `words` begins with the name of the command. @throws {ReplyError} the reply to the command
+   */
+  toData?(client: Session, words: Arguments): Arguments | Promise<Arguments>;
+  /** Why the command is refused between MULTI and EXEC. Absent if it is allowed there. */
+  readonly notInTransaction?: string;
   /** Whether the command also runs before the client has logged in. */
   readonly isOpen?: boolean;
   /** Whether the command runs as soon as it arrives, even between MULTI and EXEC. */

@@ -2,8 +2,9 @@
  * The connection of one Redis client.
  *
  * Clients send many commands without waiting for the replies (a pipeline). Commands with different keys then run side
- * by side, because each takes several messages between nodes. Commands with the same key run one after the other. The
- * replies are always sent in the order of the commands.
+ * by side, because each takes several messages between nodes. Commands with the same key run one after the other, and
+ * those that had to wait travel as one step. The replies are always sent in the order of the commands. A command that
+ * changes the database, the protocol or the user runs alone, so each command has those of its place in the pipeline.
  *
  * A reply waits in memory until the replies to all earlier commands are sent. To limit this memory, the commands under
  * way use at most {@link MOST_KEYS} keys together, and further commands wait. A command with more keys runs alone.
@@ -14,7 +15,7 @@
 import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { gather, MOST_KEYS } from "./gather.ts";
+import { MOST_KEYS } from "./gather.ts";
 import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
@@ -22,6 +23,9 @@ import { subscriptionConflict } from "./pubsub_commands.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { type RedisReply, ReplyError, ReplyWriter } from "../../actors/datatypes/reply.ts";
 import { type CommandCall, findCommand } from "./command_table.ts";
+import { runTogether, sharedKeyOf } from "./data_commands.ts";
+import type { Transaction, WatchedKey } from "./transaction.ts";
+import { TRANSACTIONS } from "./transaction_commands.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
 interface ReplySlot {
@@ -29,14 +33,6 @@ interface ReplySlot {
   readonly sizeBytes: number;
   /** The number of keys that the command uses. All commands under way may use at most {@link MOST_KEYS} together. */
   readonly keyCount: number;
-}
-
-/** The commands between MULTI and EXEC. */
-interface Transaction {
-  readonly calls: CommandCall[];
-  sizeBytes: number;
-  /** Whether a command of the transaction was refused. EXEC then runs none of its commands. */
-  isBroken: boolean;
 }
 
 /** What a client may still use before it has to be logged in. */
@@ -56,7 +52,10 @@ export class Session {
   name = "";
   /** The client's library, as the client has reported it: `lib-name` and `lib-ver`. */
   readonly library = new Map<string, string>();
+  /** The commands since MULTI. */
   transaction: Transaction | null = null;
+  /** The key of WATCH, until the next EXEC, DISCARD or UNWATCH. */
+  watched: WatchedKey | null = null;
   /** Whether to close the connection as soon as the commands that have begun are answered. */
   isQuitting = false;
   /** How often commands of this connection may have changed a key. */
@@ -71,7 +70,7 @@ export class Session {
   #lastActiveAt: number;
   /** Null if the client has logged in, or need not log in. */
   #allowance: Allowance | null = null;
-  readonly #order = new TaskOrder();
+  readonly #order = new TaskOrder<CommandCall, RedisReply>();
   /** The replies that cannot be sent yet, in order. */
   readonly #replies: ReplySlot[] = [];
   readonly #inFlight = new InFlight();
@@ -149,10 +148,13 @@ export class Session {
           continue;
         }
         const call = findCommand(words);
-        const keyCount = keyCountOf(call);
+        const ended = call instanceof ReplyError || call.command !== TRANSACTIONS.exec
+          ? null
+          : this.transaction;
+        const keyCount = keyCountOf(call, ended);
         if (!this.#hasRoom(keyCount)) await this.#until(() => this.#hasRoom(keyCount));
         if (this.#isClosed) break;
-        this.answer(this.#take(call, words), sizeOf(words), keyCount);
+        this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount);
       }
       await this.#until(() => !this.isBusy);
     } catch (error) {
@@ -177,14 +179,15 @@ export class Session {
     this.#wake();
   }
 
-  /** Run the commands of a transaction. Returns their replies. */
-  async execute(calls: readonly CommandCall[]): Promise<readonly RedisReply[]> {
-    const order = new TaskOrder();
-    return await gather(calls, (call) => {
-      const { command, keys } = call;
-      const reply = this.#start(call, order, command.runsAlone || keys.length > 1 ? null : keys);
-      return reply instanceof Promise ? reply.catch((error) => this.#errorReplyOf(error)) : reply;
-    });
+  /**
+   * Run `work` after the earlier commands that use the same keys. If the client does not read its replies, `work` waits
+   * for that too, so that replies do not fill the memory.
+   */
+  inTurn(
+    keys: readonly Uint8Array[],
+    work: () => RedisReply | Promise<RedisReply>,
+  ): RedisReply | Promise<RedisReply> {
+    return this.#order.run(keys, () => this.#whenRead(work));
   }
 
   // --- commands ---------------------------------------------------------------------------------------------
@@ -208,27 +211,26 @@ export class Session {
       return conflict;
     }
     if (call.command.isImmediate) return this.#run(call);
-    if (this.transaction === null) return this.#start(call, this.#order);
-    this.transaction.sizeBytes += sizeOf(words);
-    if (this.transaction.sizeBytes > LIMITS.requestBytesPerConnection) {
-      this.transaction.isBroken = true;
-      return new ReplyError(`ERR a transaction may have at most ${LIMITS.requestBytesPerConnection} bytes`);
-    }
-    this.transaction.calls.push(call);
-    return "QUEUED";
+    return this.transaction === null ? this.#start(call) : this.transaction.add(call, sizeOf(words));
   }
 
-  /** Run a command after the earlier ones that use the same keys. If `keys` is null, run it after all earlier ones. */
-  #start(
-    call: CommandCall,
-    order: TaskOrder,
-    keys: readonly Uint8Array[] | null = call.keys,
-  ): RedisReply | Promise<RedisReply> {
-    // If the client does not read its replies, its further commands wait, so that replies do not fill the memory. If
-    // the client then disconnects, the waiting commands that only read keys are skipped.
-    const hasRoom = () => this.unreadBytes < LIMITS.clientOutputBytes;
-    const run = () => this.#isClosed && !call.command.isWrite ? null : this.#run(call);
-    return order.run(keys, () => hasRoom() ? run() : this.#until(hasRoom).then(run));
+  /** Run a command in its turn. If the client has disconnected by then, a command that only reads keys is skipped. */
+  #start(call: CommandCall): RedisReply | Promise<RedisReply> {
+    const key = sharedKeyOf(call);
+    if (key !== null) return this.#order.share(key, call, this.#runTogether);
+    return this.inTurn(call.keys, () => this.#isClosed && !call.command.isWrite ? null : this.#run(call));
+  }
+
+  readonly #runTogether = async (calls: readonly CommandCall[]): Promise<readonly RedisReply[]> =>
+    await this.#whenRead(() =>
+      this.#isClosed && !calls.some(({ command }) => command.isWrite)
+        ? calls.map(() => null)
+        : runTogether(this, calls)
+    );
+
+  #whenRead<T>(work: () => T | Promise<T>): T | Promise<T> {
+    if (this.unreadBytes < LIMITS.clientOutputBytes) return work();
+    return this.#until(() => this.unreadBytes < LIMITS.clientOutputBytes).then(work);
   }
 
   /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */
@@ -333,11 +335,14 @@ export class Session {
   }
 }
 
-/** Returns the number of keys that a command uses, from 1 to the connection's limit {@link MOST_KEYS}. */
-function keyCountOf(call: CommandCall | ReplyError): number {
+/**
+ * Returns the number of keys that a command uses, from 1 to the connection's limit {@link MOST_KEYS}. `ended` is the
+ * transaction that the command runs, if it is EXEC.
+ */
+function keyCountOf(call: CommandCall | ReplyError, ended: Transaction | null): number {
   if (call instanceof ReplyError) return 1;
-  const { command, keys } = call;
-  const count = command.runsAlone ? MOST_KEYS : keys.length;
+  const keys = ended !== null ? ended.keys() : call.command.runsAlone ? null : call.keys;
+  const count = keys?.length ?? MOST_KEYS;
   return Math.min(Math.max(count, 1), MOST_KEYS);
 }
 

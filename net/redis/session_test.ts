@@ -1,8 +1,9 @@
 import type { GetOutcome } from "../../actors/messages/coordinator_protocol.ts";
-import { concatBytes, decodeUtf8 } from "../../storage/util/bytes.ts";
+import { concatBytes, decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Connection } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { encodeEntries } from "../../actors/datatypes/entries.ts";
 import type { Requester } from "../../actors/kv/kv.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import type { RedisServer } from "./redis_port.ts";
@@ -45,6 +46,7 @@ function served(commands: readonly string[], more: object = {}) {
   const server = {
     environment: fake().environment,
     options: { hasUsers: false },
+    subscriptions: { countOf: () => 0 },
     kv: { get, getAsync, ...more },
   };
   const replies = new Session(1, connection, server as unknown as RedisServer).run().then(() => received);
@@ -113,11 +115,11 @@ Deno.test("a client that closes only its sending side of the connection still ge
 });
 
 // Found by seed 7610000.
-Deno.test("if DEL fails after it has deleted some of a key's data, the error says that the command may have taken effect", async () => {
+Deno.test("if DEL fails after it has deleted one of its keys, the error says that the command may have taken effect", async () => {
   const failure = { ok: false, code: "quorum-unmet", message: "too few replicas", definite: true };
-  const { replies } = served(["DEL key"], {
-    change: () => Promise.resolve({ ok: true, isWritten: true, answer: new Uint8Array() }),
-    firstItem: () => Promise.resolve(failure),
+  const deleted = { ok: true, isWritten: true, answer: encodeEntries([encodeUtf8(":1\r\n")]) };
+  const { replies } = served(["DEL a b"], {
+    change: (_: null, key: Uint8Array) => Promise.resolve(decodeUtf8(key) === "a" ? deleted : failure),
   });
   assertEquals(
     await replies,

@@ -1,16 +1,47 @@
-/** The commands that take one step for each of several keys. Other clients may see a part of their steps. */
+/**
+ * The commands that take one step for each of several keys. Other clients may see a part of their steps.
+ *
+ * RENAME, MOVE and SMOVE first copy, and then remove the source if it has not changed since they read it. So the data is
+ * never under neither key, and of several callers only one succeeds.
+ */
 
-import { type Arguments, NO_SUCH_KEY, wrongArity } from "../../actors/datatypes/arguments.ts";
-import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
-import { bulk, ReplyError } from "../../actors/datatypes/reply.ts";
-import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import {
+  type Arguments,
+  NO_SUCH_KEY,
+  parseInteger,
+  SYNTAX_ERROR,
+  word,
+  wrongArity,
+} from "../../actors/datatypes/arguments.ts";
+import { checkStringSize } from "../../actors/datatypes/key_space.ts";
+import { type KeyValue, redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { bulk, type EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { parseDatabase } from "./connection_commands.ts";
 import { gather } from "./gather.ts";
-import type { RedisCommand } from "./resp_command.ts";
+import { type Commands, type RedisCommand, writesKey } from "./resp_command.ts";
 import type { Session } from "./session.ts";
-import { change, distinct, inSteps, readAs, remove, watch, write } from "./store.ts";
+import {
+  change,
+  distinct,
+  inSteps,
+  isOne,
+  readAs,
+  remove,
+  RequestFailed,
+  type StepOptions,
+  watch,
+  write,
+} from "./store.ts";
 
-const CHANGED_MEANWHILE =
-  "ERR the key changed during the rename; its earlier value was copied, and it was not deleted";
+const SOURCE_CHANGED =
+  "ERR another client changed the key meanwhile; its earlier value was copied, and this command did not delete it";
+const SET_CHANGED =
+  "ERR another client changed the sets meanwhile; the member was copied, and this command did not remove it";
+const SAME_OBJECT = "ERR source and destination objects are the same";
+const TOO_BUSY = definitely("overloaded", "other clients keep changing the keys; nothing was changed");
 
 const countTrue = (flags: readonly boolean[]) => flags.filter(Boolean).length;
 
@@ -32,25 +63,124 @@ function getAll(client: Session, keys: Arguments): Promise<(Uint8Array | null)[]
 const setAll = inSteps(async (client, words) => {
   if (words.length % 2 > 0) throw wrongArity("mset");
   const places = Array.from({ length: words.length / 2 }, (_, index) => 2 * index);
+  for (const at of places) checkStringSize(words[at + 1]!.length);
   // If a key is given twice, the last value counts.
   const last = new Map(places.map((at) => [decodeLatin1(words[at]!), at]));
   await gather([...last.values()], (at) => write(client, words[at]!, words[at + 1]!));
   return "OK";
 });
 
-/** Copies the value, and then deletes the version that was copied. A write that has come since stays. */
+/** Returns a function that says whether a command which begins now may still try again. */
+function patience({ server: { environment: { clock } } }: Session): () => boolean {
+  const deadline = clock.now() + LIMITS.defaultDeadlineMs;
+  return () => clock.now() < deadline;
+}
+
+/** Writes a value under a key. Returns whether it has; null if the key has changed since `options.watched`. */
+async function place(
+  client: Session,
+  value: KeyValue,
+  key: Uint8Array,
+  replaces: boolean,
+  options: StepOptions,
+) {
+  // A step finds its keys by name, and a source in another database may have the same name. No key has the empty name.
+  const alias = new Uint8Array(0);
+  const words = [bulk("copy"), alias, key, ...(replaces ? [bulk("replace")] : [])];
+  const { replies } = await change(client, key, [words], { ...options, inputs: [[alias, value]] });
+  return replies && isOne(replies[0]!);
+}
+
+/** Moves a value to a key of a database. Returns whether it has; null if the source does not exist. */
+async function transfer(
+  client: Session,
+  from: Uint8Array,
+  to: Uint8Array,
+  database: number,
+  replaces: boolean,
+) {
+  for (const mayTry = patience(client); mayTry();) {
+    // Another caller may finish the same RENAME, and then write the destination. A late copy must not replace that
+    // write. So the copy needs the destination as it was before the source was seen to exist.
+    const target = await watch(client, to, database);
+    const { found, watched } = await watch(client, from);
+    if (found === null) return null;
+    const isPlaced = await place(client, found, to, replaces, { database, watched: target.watched });
+    if (isPlaced === null) continue;
+    if (!isPlaced) return false;
+    const { replies } = await change(client, from, [[bulk("del"), from]], { watched });
+    if (replies === null) throw new ReplyError(SOURCE_CHANGED);
+    return true;
+  }
+  throw new RequestFailed(TOO_BUSY);
+}
+
 function renaming(replaces: boolean): RedisCommand["run"] {
   return inSteps(async (client, [from, to]) => {
-    const { found, watched } = await watch(client, from!);
-    if (found === null) throw new ReplyError(NO_SUCH_KEY);
-    const copy = [bulk("copy"), from!, to!, ...(replaces ? [bulk("replace")] : [])];
-    if (!(await change(client, to!, [copy], { inputs: [[from!, found]] })).isWritten && !replaces) return 0;
-    const { replies } = await change(client, from!, [[bulk("del"), from!]], { watched });
-    if (replies === null) throw new ReplyError(CHANGED_MEANWHILE);
-    return replaces ? "OK" : 1;
+    const isMoved = await transfer(client, from!, to!, client.database, replaces);
+    if (isMoved === null) throw new ReplyError(NO_SUCH_KEY);
+    return replaces ? "OK" : Number(isMoved);
   });
 }
 
+const move = inSteps(async (client, [key, index]) => {
+  const database = parseDatabase(index!);
+  if (database === client.database) throw new ReplyError(SAME_OBJECT);
+  return Number(await transfer(client, key!, key!, database, false));
+});
+
+/** Runs COPY, also for one key: the option DB makes two keys of it. */
+async function copy(client: Session, [from, to, ...options]: Arguments): Promise<RedisReply> {
+  let [database, replaces] = [client.database, false];
+  for (let at = 0; at < options.length; at++) {
+    if (word(options[at]) === "replace") replaces = true;
+    else if (word(options[at]) === "db" && at + 1 < options.length) database = parseDatabase(options[++at]!);
+    else throw new ReplyError(SYNTAX_ERROR);
+  }
+  if (database === client.database && equalBytes(from!, to!)) throw new ReplyError(SAME_OBJECT);
+  const found = await readAs(client, from!, (found) => found);
+  return Number(found !== null && await place(client, found, to!, replaces, { database }));
+}
+
+/**
+ * SMOVE writes the destination even if it has the member. Otherwise two moves in opposite directions could each find the
+ * member at its destination, and then remove it from its source. A change of another member only makes it try again.
+ */
+const moveMember = inSteps(async (client, parameters) => {
+  const [from, to, member] = parameters as [Uint8Array, Uint8Array, Uint8Array];
+  let hasAdded = false;
+  for (let isFirst = true, mayTry = patience(client); mayTry(); isFirst = false) {
+    const { found, watched } = await watch(client, from);
+    const calls = [[bulk("sismember"), to, member], [bulk("smove"), ...parameters]];
+    const [had, moved] = (await change(client, to, calls, { inputs: [[from, found]] })).replies!;
+    if (!isOne(moved!)) {
+      if (!hasAdded) return moved!;
+      break;
+    }
+    // Another client has taken the copy of an earlier try, so the member has now arrived twice.
+    if (!isOne(had!) && !isFirst) break;
+    hasAdded ||= !isOne(had!);
+    if ((await change(client, from, [[bulk("srem"), from, member]], { watched })).replies !== null) return 1;
+  }
+  throw new ReplyError(SET_CHANGED);
+});
+
+const isNull = ({ bytes }: EncodedReply) => ["*-1", "_\r\n"].includes(decodeLatin1(bytes.subarray(0, 3)));
+
+/** Makes LMPOP or ZMPOP, which try one key after the other. */
+function popping(name: string): RedisCommand["run"] {
+  return async (client, [given, ...words]) => {
+    const count = parseInteger(given);
+    let reply: EncodedReply | undefined;
+    for (const key of distinct(words.slice(0, count))) {
+      reply = (await change(client, key, [[bulk(name), bulk("1"), key, ...words.slice(count)]])).replies![0]!;
+      if (!isNull(reply)) break;
+    }
+    return reply!;
+  };
+}
+
+/** How the data commands run if they name several keys. */
 export const SEVERAL_KEYS: Readonly<Record<string, RedisCommand["run"]>> = {
   del: removeAll,
   unlink: removeAll,
@@ -60,8 +190,13 @@ export const SEVERAL_KEYS: Readonly<Record<string, RedisCommand["run"]>> = {
   mset: setAll,
   rename: renaming(true),
   renamenx: renaming(false),
-  copy: async (client, [from, to, ...options]) => {
-    const inputs = [[from!, await readAs(client, from!, (found) => found)] as const];
-    return (await change(client, to!, [[bulk("copy"), from!, to!, ...options]], { inputs })).replies![0]!;
-  },
+  copy,
+  smove: moveMember,
+  lmpop: popping("lmpop"),
+  zmpop: popping("zmpop"),
+};
+
+/** The commands that use two databases, and so are no functions of a step. */
+export const BETWEEN_DATABASES: Commands = {
+  move: writesKey(3, "Like RENAMENX, to the same key of another database.", move),
 };

@@ -3,13 +3,14 @@
  * majorities, or one atomic change. A command whose write depends on the present value must use {@link change}.
  */
 
-import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { Arguments } from "../../actors/datatypes/arguments.ts";
 import { Entries } from "../../actors/datatypes/entries.ts";
 import { KeySpace, StepAborted, type StepSetting } from "../../actors/datatypes/key_space.ts";
 import { type Expiry, expiryOf, type KeyValue } from "../../actors/datatypes/key_value.ts";
 import { encodeCalls, runStep } from "../../actors/datatypes/step.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
@@ -41,6 +42,11 @@ export class RequestFailed extends ReplyError {
     const unsure = mayHaveWritten ? "; the command may have taken effect nevertheless" : "";
     super(`${isInDoubt ? "TIMEOUT" : code} ${failure.message}${unsure}`);
   }
+}
+
+/** Whether an error makes Cluster clients repeat their command, or their whole transaction. */
+export function invitesRepeat({ message }: ReplyError): boolean {
+  return /^(CLUSTERDOWN|TRYAGAIN) /.test(message);
 }
 
 /**
@@ -95,8 +101,8 @@ export interface WatchedVersion {
 }
 
 /** Reads a key for a later {@link change} with the option `watched`. */
-export async function watch(client: Session, key: Uint8Array) {
-  const outcome = unwrap(await client.server.kv.getAsync(client.user, storedKeyOf(key, client.database)));
+export async function watch(client: Session, key: Uint8Array, database = client.database) {
+  const outcome = unwrap(await client.server.kv.getAsync(client.user, storedKeyOf(key, database)));
   const found = winningValue(outcome);
   const watched: WatchedVersion = { context: outcome.context, exists: found !== null };
   return { found, watched };
@@ -139,12 +145,20 @@ export function write(
   });
 }
 
+/** What a key that a step reads counts besides its name and value. This also limits the number of such keys. */
+const INPUT_OVERHEAD_BYTES = 512;
+
 const DEL = bulk("del");
-const ONE = ":1\r\n";
+const ONE = bulk(":1\r\n");
+
+/** Whether the reply of a step is the integer 1. */
+export function isOne({ bytes }: EncodedReply): boolean {
+  return equalBytes(bytes, ONE);
+}
 
 /** Delete a key. Returns whether it existed. */
 export async function remove(client: Session, key: Uint8Array): Promise<boolean> {
-  return decodeLatin1((await change(client, key, [[DEL, key]])).replies![0]!.bytes) === ONE;
+  return isOne((await change(client, key, [[DEL, key]])).replies![0]!);
 }
 
 /** Runs commands that only read, on values that were read before. Returns their replies. */
@@ -166,6 +180,8 @@ export function runHere(client: Session, keys: FoundKeys, calls: readonly Argume
 }
 
 export interface StepOptions {
+  /** The database of the key. Default: that of the connection. */
+  readonly database?: number;
   /** The other keys that the commands read. */
   readonly inputs?: FoundKeys;
   /** The commands run only if the key has not changed since this read. */
@@ -182,13 +198,15 @@ export async function change(
   client: Session,
   key: Uint8Array,
   calls: readonly Arguments[],
-  { inputs, watched }: StepOptions = {},
+  { inputs, watched, database = client.database }: StepOptions = {},
 ): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
   const { user, protocol, server: { kv, environment: { random } } } = client;
-  const stored = storedKeyOf(key, client.database);
+  const stored = storedKeyOf(key, database);
+  const encoded = encodeCalls(calls);
+  checkStepSize(encoded, inputs);
   const outcome = await kv.change(user, stored, {
     kind: "commands",
-    calls: encodeCalls(calls),
+    calls: encoded,
     protocol,
     seed: random.integer(2 ** 32),
     mayWrite: user === null || checkAccess(user, "write", stored) === null,
@@ -202,6 +220,19 @@ export async function change(
     isWritten,
     replies: answer && Entries.decode(answer)!.slice().map((bytes) => new EncodedReply(bytes)),
   };
+}
+
+/** A message to another node has this limit. The port checks it, so that the answer is the same whichever node leads. */
+function checkStepSize(calls: Uint8Array, inputs: FoundKeys = []): void {
+  let sizeBytes = calls.length;
+  for (const [name, found] of inputs) {
+    sizeBytes += name.length + (found?.value.length ?? 0) + INPUT_OVERHEAD_BYTES;
+  }
+  if (sizeBytes <= LIMITS.stepBytes) return;
+  const sizes = `${sizeBytes} bytes, the limit is ${LIMITS.stepBytes}`;
+  throw new RequestFailed(
+    definitely("too-large", `the step and its other keys have ${sizes}; nothing was changed`),
+  );
 }
 
 /** Leaves out what a read tells besides the value. */

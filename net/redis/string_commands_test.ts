@@ -47,7 +47,7 @@ Deno.test("RENAME destroys no concurrent write of the old key, and only one of t
       await a.ask(`MSET k${i} old j${i} old`);
       const later = cluster.sleep(i).then(() => b.ask(`SET k${i} new`));
       const [reply] = await Promise.all([a.ask(`RENAME k${i} moved${i}`), later]);
-      if (String(reply).startsWith("-ERR the key changed during the rename")) refused++;
+      if (String(reply).startsWith("-ERR another client changed the key")) refused++;
       assert((await a.ask(`MGET k${i} moved${i}`) as string[]).includes("new"), `round ${i}`);
       const replies = await Promise.all([a.ask(`RENAME j${i} a${i}`), b.ask(`RENAME j${i} b${i}`)]);
       assertEquals(replies.filter((one) => one === "OK").length, 1);

@@ -1,40 +1,62 @@
 import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
 
-interface Task {
+interface Task<I, R> {
   /** For how many of its turns the task still waits. */
   waitsFor: number;
   /** Begins the task. Null if the task never had to wait. */
   begin: (() => void) | null;
+  /** The items of a shared task, and their results. Later items join while the task waits. */
+  shared: { readonly items: I[]; readonly results: Promise<readonly R[]> } | null;
 }
 
-/** The only key in the queue of the tasks that use all keys. */
-const ALL = new Uint8Array(0);
+/**
+ * Runs tasks with the same key one after the other, and tasks with different keys side by side. A shared task has items
+ * of the type `I`, and a result of the type `R` for each.
+ */
+export class TaskOrder<I, R> {
+  readonly #keys = new KeyQueue<Task<I, R>>(({ value: task }) => {
+    if (--task.waitsFor === 0) task.begin!();
+  });
 
-function onBegin({ value: task }: Turn<Task>): void {
-  if (--task.waitsFor === 0) task.begin!();
-}
+  /** Run a task after all earlier tasks that use the same keys. */
+  run<T>(keys: readonly Uint8Array[], work: () => T | Promise<T>): T | Promise<T> {
+    const task: Task<I, R> = { waitsFor: 0, begin: null, shared: null };
+    const turns = keys.map((key) => this.#keys.join(key, "write", task));
+    // A task that names a key twice must not wait for itself.
+    for (const turn of turns) if (turn.before?.value === task) this.#keys.leave(turn);
+    return this.#begin(task, turns, work);
+  }
 
-/** Runs tasks with the same key one after the other, and tasks with different keys side by side. */
-export class TaskOrder {
-  readonly #keys = new KeyQueue(onBegin);
-  /** A task that uses all keys is a write in this queue. The tasks that arrive behind it are reads. */
-  readonly #all = new KeyQueue(onBegin);
-
-  /** Run a task after all earlier tasks that use the same keys. If `keys` is null, the task uses all keys. */
-  run<T>(keys: readonly Uint8Array[] | null, work: () => T | Promise<T>): T | Promise<T> {
-    const task: Task = { waitsFor: 0, begin: null };
-    const turns = (keys ?? this.#keys.keys()).map((key) => this.#keys.join(key, "write", task));
-    for (const turn of turns) {
-      // A task that names a key twice must not wait for itself.
-      if (turn.before?.value === task) this.#keys.leave(turn);
-      else if (turn.state === "waiting") task.waitsFor++;
+  /**
+   * Like {@link run}, for one item. If the last task of the key is shared and still waits, the item joins it. `work`
+   * gets the items in their order, and returns a result for each.
+   */
+  share(key: Uint8Array, item: I, work: (items: readonly I[]) => Promise<readonly R[]>): Promise<R> {
+    const task: Task<I, R> = { waitsFor: 0, begin: null, shared: null };
+    const turn = this.#keys.join(key, "write", task);
+    let shared = turn.before?.state === "waiting" ? turn.before.value.shared : null;
+    if (shared !== null) {
+      this.#keys.leave(turn);
+      shared.items.push(item);
+    } else {
+      const items = [item];
+      shared = task.shared = {
+        items,
+        results: Promise.resolve(this.#begin(task, [turn], () => work(items))),
+      };
     }
-    const isFree = keys !== null && this.#all.isEmpty;
-    const barrier = isFree ? null : this.#all.join(ALL, keys === null ? "write" : "read", task);
-    if (barrier?.state === "waiting") task.waitsFor++;
+    const index = shared.items.length - 1;
+    return shared.results.then((results) => results[index]!);
+  }
+
+  #begin<T>(
+    task: Task<I, R>,
+    turns: readonly Turn<Task<I, R>>[],
+    work: () => T | Promise<T>,
+  ): T | Promise<T> {
+    for (const turn of turns) if (turn.state === "waiting") task.waitsFor++;
     const leave = () => {
       for (const turn of turns) this.#keys.leave(turn);
-      if (barrier !== null) this.#all.leave(barrier);
     };
     let done: T | Promise<T> | undefined;
     try {

@@ -1,44 +1,74 @@
-/** Commands for transactions: MULTI and EXEC. They are not isolated: other clients may see a part of the changes. */
+/** The commands that begin and end a transaction. `transaction.ts` runs it. */
 
-import { type Commands, keyless } from "./resp_command.ts";
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import type { Arguments } from "../../actors/datatypes/arguments.ts";
+import { ALL_KEYS } from "../../actors/datatypes/command.ts";
+import { type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { type Commands, keyless, type RedisCommand } from "./resp_command.ts";
+import type { Session } from "./session.ts";
+import { watch } from "./store.ts";
+import { Transaction, type WatchedKey } from "./transaction.ts";
+
+const SECOND_KEY = "WATCH is not supported for several keys: a transaction is atomic for one key";
+
+/** WATCH runs as soon as it arrives, so that it belongs to the next EXEC. Only its read waits for the key's turn. */
+function beginWatch(client: Session, keys: Arguments): RedisReply | Promise<RedisReply> {
+  if (client.transaction !== null) throw new ReplyError("ERR WATCH inside MULTI is not allowed");
+  const { database, watched: earlier } = client;
+  const key = keys[0]!;
+  const watched: WatchedKey = client.watched ??= { key, database, seen: null, refusal: null };
+  // Libraries do not send UNWATCH after a WATCH that failed. They must get as far as EXEC, which ends the refusal.
+  const first = watched.refusal === null ? watched : { key, database };
+  if (first.database !== database || keys.some((one) => !equalBytes(one, first.key))) {
+    watched.refusal = SECOND_KEY;
+    throw new ReplyError(`ERR ${SECOND_KEY}`);
+  }
+  if (earlier !== null) return "OK";
+  return client.inTurn([key], async () => {
+    const atMs = client.server.environment.clock.now();
+    try {
+      watched.seen = { version: (await watch(client, key)).watched, atMs };
+      return "OK";
+    } catch (error) {
+      watched.refusal = "WATCH has failed";
+      throw error;
+    }
+  });
+}
+
+/** Ends the transaction and the watch of a connection, and returns the transaction. */
+function endTransaction(client: Session, name: string): Transaction {
+  const { transaction } = client;
+  if (transaction === null) throw new ReplyError(`ERR ${name} without MULTI`);
+  client.transaction = client.watched = null;
+  return transaction;
+}
+
+function immediate(summary: string, run: RedisCommand["run"]): RedisCommand {
+  return { arity: 1, isImmediate: true, summary, run };
+}
 
 export const TRANSACTIONS: Commands = {
-  multi: {
-    arity: 1,
-    isImmediate: true,
-    summary: "Begins a batch: the next commands wait for EXEC.",
-    run(client) {
-      if (client.transaction !== null) throw new ReplyError("ERR MULTI calls can not be nested");
-      client.transaction = { calls: [], sizeBytes: 0, isBroken: false };
-      return "OK";
-    },
+  multi: immediate("Begins a transaction: the next commands wait for EXEC.", (client) => {
+    if (client.transaction !== null) throw new ReplyError("ERR MULTI calls can not be nested");
+    client.transaction = new Transaction(client);
+    return "OK";
+  }),
+  exec: immediate(
+    "Runs the commands of a transaction. On one key, they are one atomic step.",
+    (client) => endTransaction(client, "EXEC").execute(),
+  ),
+  discard: immediate("Forgets the commands of a transaction, and ends WATCH.", (client) => {
+    endTransaction(client, "DISCARD");
+    return "OK";
+  }),
+  watch: {
+    ...immediate("Lets the next EXEC run only if this one key has not changed.", beginWatch),
+    arity: -2,
+    keys: ALL_KEYS,
   },
-  exec: {
-    arity: 1,
-    isImmediate: true,
-    runsAlone: true,
-    summary:
-      "Runs the commands of a batch, and returns their replies. Nothing is undone if one of them fails.",
-    run(client) {
-      const { transaction } = client;
-      client.transaction = null;
-      if (transaction === null) throw new ReplyError("ERR EXEC without MULTI");
-      if (transaction.isBroken) {
-        throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
-      }
-      return client.execute(transaction.calls);
-    },
-  },
-  discard: {
-    arity: 1,
-    isImmediate: true,
-    summary: "Forgets the commands of a batch.",
-    run(client) {
-      if (client.transaction === null) throw new ReplyError("ERR DISCARD without MULTI");
-      client.transaction = null;
-      return "OK";
-    },
-  },
-  unwatch: keyless(1, "Does nothing, because WATCH is refused.", () => "OK"),
+  unwatch: keyless(1, "Ends WATCH.", (client) => {
+    client.watched = null;
+    return "OK";
+  }),
 };

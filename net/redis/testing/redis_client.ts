@@ -1,5 +1,6 @@
 /** A small Redis client for tests. It runs in a simulation. */
 
+import { ReplyWriter } from "../../../actors/datatypes/reply.ts";
 import { concatBytes, decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Connection, Endpoint, Network } from "../../../storage/env/environment.ts";
 
@@ -8,11 +9,15 @@ export type Answer = string | number | bigint | null | readonly Answer[];
 
 /** Write a command as an array of bulk strings. */
 export function encodeCommand(words: readonly (string | Uint8Array)[]): Uint8Array<ArrayBuffer> {
-  const parts = words.flatMap((word) => {
-    const bytes = typeof word === "string" ? encodeUtf8(word) : word;
-    return [encodeUtf8(`$${bytes.length}\r\n`), bytes, encodeUtf8("\r\n")];
-  });
-  return concatBytes(encodeUtf8(`*${words.length}\r\n`), ...parts);
+  return encodeCommands([words]);
+}
+
+function encodeCommands(commands: readonly (readonly (string | Uint8Array)[])[]): Uint8Array<ArrayBuffer> {
+  const writer = new ReplyWriter();
+  for (const words of commands) {
+    writer.write(words.map((word) => typeof word === "string" ? encodeUtf8(word) : word));
+  }
+  return new Uint8Array(writer.result);
 }
 
 /** A connection to a Redis port. */
@@ -36,11 +41,7 @@ export class RedisClient {
 
   /** Send several commands at once, and return their replies. */
   async pipeline(commands: readonly (string | readonly (string | Uint8Array)[])[]): Promise<Answer[]> {
-    await this.write(
-      concatBytes(
-        ...commands.map((one) => encodeCommand(typeof one === "string" ? one.split(" ") : one)),
-      ),
-    );
+    await this.write(encodeCommands(commands.map((one) => typeof one === "string" ? one.split(" ") : one)));
     const answers: Answer[] = [];
     while (answers.length < commands.length) answers.push(await this.read());
     return answers;
@@ -75,7 +76,7 @@ export class RedisClient {
       const count = size(this.#waiting);
       if (count > 0 && count <= this.#waiting.length) {
         const taken = this.#waiting.subarray(0, count);
-        this.#waiting = this.#waiting.slice(count);
+        this.#waiting = this.#waiting.subarray(count);
         return taken;
       }
       const read = await this.#connection.read(this.#buffer);
