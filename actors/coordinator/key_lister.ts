@@ -8,13 +8,17 @@
  *
  * If fewer than R owners can answer, the request fails: no key is left out silently. But if a new key was written while
  * its owners were down, only stand-ins have it. The list lacks this key until they have delivered their hints.
+ *
+ * The Redis port asks for strict listings, which must agree with linearizable reads. They ask a majority of the owners,
+ * whatever R is, and leave the keys on which the owners differ to such a read (`keepWinners`).
  */
 
+import { majorityOf } from "../dynamo/atomic/reading.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { clientKeyOf, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import { type ReadKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { Questions } from "../kv/pending_requests.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
@@ -24,6 +28,7 @@ import { concatBytes } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type AskOptions } from "../runtime/messages.ts";
 import {
+  type Candidate,
   first,
   type FoundKey,
   hasAll,
@@ -31,6 +36,7 @@ import {
   isEmpty,
   joined,
   keepExisting,
+  keepWinners,
   type KeyBatch,
   type KeyToFetch,
   lookahead,
@@ -41,8 +47,6 @@ import {
   type OwnerPage,
 } from "./key_pages.ts";
 import {
-  type FirstItem,
-  type FirstItemRequest,
   type ItemsRequest,
   type KeyListerProtocol,
   type Listed,
@@ -51,7 +55,7 @@ import {
   MOST_LISTED,
   type NarrowedRequest,
 } from "../messages/listing_protocol.ts";
-import { allItems, itemRange, type KeyRange, rangesAfter } from "./range.ts";
+import { isOfItems, itemRange, type KeyRange, rangesAfter } from "./range.ts";
 
 export interface KeyListerOptions {
   readonly node: NodeId;
@@ -85,7 +89,6 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
       return {
         list: (request) => lister.limited(() => lister.list(request)),
         items: (request) => lister.limited(() => lister.items(request)),
-        firstItem: (request) => lister.limited(() => lister.firstItem(request)),
         peerLost: ({ node }) => lister.questions.onPeerLost(node),
       };
     },
@@ -97,6 +100,14 @@ interface ReadTask {
   readonly range: KeyRange;
   readonly most: number;
   readonly deadline: number;
+}
+
+/** A page of keys, and the objects that their owners have sent. */
+interface Fetched {
+  readonly part: KeyBatch<KeyToFetch>;
+  readonly objects: readonly OwnerObjects[];
+  /** The cluster's time when the read began. Expiry is judged at this time, as for a single key. */
+  readonly begunMs: number | null;
 }
 
 class KeyLister {
@@ -124,13 +135,13 @@ class KeyLister {
     }
   }
 
-  async items({ key, type, from, to, most, timeoutMs }: ItemsRequest): Promise<ListedItems | Failure> {
+  async items({ key, from, to, most, timeoutMs }: ItemsRequest): Promise<ListedItems | Failure> {
     const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
-    const range = itemRange(key, type, from, to);
+    const range = itemRange(key, from, to);
     const deadline = this.#now() + timeoutMs;
-    const part = await this.#read({ partition, range, most: Math.min(most, MOST_LISTED), deadline });
+    const part = await this.#readExisting({ partition, range, most: Math.min(most, MOST_LISTED), deadline });
     if ("ok" in part) return part;
-    const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!.name;
+    const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!;
     const { clusterId } = this.options.ring();
     const items = part.keys.map(({ key, object: { vector }, values, winner }) => {
       const context = encodeContext({ vector }, key, clusterId);
@@ -140,26 +151,8 @@ class KeyLister {
     return { ok: true, items, next: part.next && concatBytes(nameOf(part.next), Uint8Array.of(0)) };
   }
 
-  async firstItem({ key, timeoutMs }: FirstItemRequest): Promise<FirstItem | Failure> {
-    const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
-    const deadline = this.#now() + timeoutMs;
-    const range = allItems(key);
-    // Look for the first item that is not deleted. Start with a batch of one item, and make each further batch larger.
-    for (let { after } = range, most = 1;; most = Math.min(8 * most, MOST_LISTED)) {
-      const part = await this.#read({ partition, range: { ...range, after }, most, deadline });
-      if ("ok" in part) return part;
-      const [found] = part.keys;
-      if (found !== undefined) {
-        const { values, winner = 0 } = found;
-        return { ok: true, item: { type: readStoredKey(found.key)!.item!.type, values, winner } };
-      }
-      if (part.next === null) return { ok: true, item: null };
-      after = part.next;
-    }
-  }
-
   async list(
-    { place, prefix, database, within, most, timeoutMs }: NarrowedRequest,
+    { place, prefix, database, within, isStrict = false, most, timeoutMs }: NarrowedRequest,
   ): Promise<Listed | Failure> {
     const { ring } = this.options;
     const deadline = this.#now() + timeoutMs;
@@ -182,7 +175,7 @@ class KeyLister {
         Array.from({ length }, (_, i) => {
           if (empty?.has(from + i)) return NOTHING;
           const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null, database));
-          return this.#readAll({ partition: from + i, most: missing, deadline }, ranges);
+          return this.#readAll({ partition: from + i, most: missing, deadline }, ranges, isStrict);
         }),
       );
       const parts: KeyBatch<Named>[] = [];
@@ -233,33 +226,49 @@ class KeyLister {
   async #readAll(
     task: Omit<ReadTask, "range">,
     ranges: readonly KeyRange[],
+    isStrict: boolean,
   ): Promise<KeyBatch<Named> | Failure> {
-    const parts: KeyBatch<FoundKey>[] = [];
-    for (const part of await Promise.all(ranges.map((range) => this.#read({ ...task, range })))) {
+    const read = async (range: KeyRange): Promise<KeyBatch<Candidate> | Failure> => {
+      if (!isStrict) return await this.#readExisting({ ...task, range });
+      if (isOfItems(range)) return NOTHING;
+      const fetched = await this.#read({ ...task, range }, majorityOf);
+      return "ok" in fetched ? fetched : keepWinners(fetched.part, fetched.objects, fetched.begunMs);
+    };
+    const parts: KeyBatch<Candidate>[] = [];
+    for (const part of await Promise.all(ranges.map(read))) {
       if ("ok" in part) return part;
       parts.push(part);
     }
     return named(parts);
   }
 
-  /** Reads a range of keys. If this fails, tries again for a while. */
-  async #read(task: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
+  async #readExisting(task: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
+    const { r, conflicts } = this.options;
+    const fetched = await this.#read(task, (owners) => Math.min(r, owners));
+    if ("ok" in fetched) return fetched;
+    return keepExisting(fetched.part, fetched.objects, conflicts, () => fetched.begunMs);
+  }
+
+  /** Reads a range of keys from as many owners as `quorumOf` returns. If this fails, tries again for a while. */
+  async #read(task: ReadTask, quorumOf: (owners: number) => number): Promise<Fetched | Failure> {
     const { clock } = this.context.environment;
     const until = Math.min(task.deadline, clock.now() + PATIENCE_MS);
     for (;;) {
-      const part = await this.#tryToRead(task);
-      if (!("ok" in part) || clock.now() >= until) return part;
+      const fetched = await this.#tryToRead(task, quorumOf);
+      if (!("ok" in fetched) || clock.now() >= until) return fetched;
       await sleep(clock, PAUSE_MS);
     }
   }
 
-  async #tryToRead({ partition, range, most }: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
-    const { r, conflicts, wallMs } = this.options;
-    const begunMs = wallMs(); // expiry is judged at the time when the read begins, as for a single key
+  async #tryToRead(
+    { partition, range, most }: ReadTask,
+    quorumOf: (owners: number) => number,
+  ): Promise<Fetched | Failure> {
+    const begunMs = this.options.wallMs();
     const ring = this.options.ring();
-    if (partition >= ring.partitions) return NOTHING;
+    if (partition >= ring.partitions) return { part: NOTHING, objects: [], begunMs };
     const owners = preferenceList(ring, partition).map(({ id }) => id);
-    const needed = Math.min(r, owners.length);
+    const needed = quorumOf(owners.length);
     const stretch = { partition, epoch: ring.epoch, ...range, most };
     const pages: OwnerPage[] = [];
     for (const waiting = this.#ranked(owners); pages.length < needed && waiting.length > 0;) {
@@ -270,8 +279,9 @@ class KeyLister {
     if (pages.length < needed) return shortage(partition, pages.length, needed, owners.length);
     const part = first(mergePages(pages), most);
     const objects = await this.#objectsOf(part, stretch);
-    if (objects === null) return shortage(partition, needed - 1, needed, owners.length);
-    return keepExisting(part, objects, conflicts, () => begunMs);
+    return objects === null
+      ? shortage(partition, needed - 1, needed, owners.length)
+      : { part, objects, begunMs };
   }
 
   /** The order in which the owners are asked: first this node, last those that have failed. */
@@ -344,7 +354,8 @@ class KeyLister {
 }
 
 function listed({ key, ...more }: Named): ListedKey {
-  return { key: clientKeyOf(key), ...more };
+  const { key: name, database }: ReadKey = readStoredKey(key) ?? { key };
+  return { key: name, ...(database !== undefined && { database }), ...more };
 }
 
 function shortage(partition: number, answered: number, needed: number, owners: number): Failure {

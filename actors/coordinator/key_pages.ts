@@ -6,12 +6,14 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { clientKeyOf, isItemKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
-import { decodeDigest } from "../dynamo/merkle/digest.ts";
+import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
+import { chooseWinner } from "../dynamo/object/winner.ts";
+import { decodeDigest, isWithin } from "../dynamo/merkle/digest.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { Objects } from "../messages/tree_protocol.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import { compareBytes, equalBytes, toHex } from "../../storage/util/bytes.ts";
-import type { ListPosition } from "../messages/listing_protocol.ts";
+import type { ListedKey, ListPosition } from "../messages/listing_protocol.ts";
 
 /** The keys of one owner of a partition, in order, each with the hash of its object. */
 export interface OwnerPage extends Pick<KeyPage, "keys" | "next"> {
@@ -22,6 +24,8 @@ export interface KeyToFetch {
   readonly key: Uint8Array;
   /** The owners from which to fetch the key's object: one owner for each distinct version of the object. */
   readonly owners: readonly NodeId[];
+  /** The hash of the object, if all owners that were asked have the same one. */
+  readonly commonHash?: Uint8Array;
 }
 
 /** A key that exists, with the values that a reader gets. */
@@ -29,11 +33,11 @@ export interface FoundKey extends KeyToFetch, Shown {
   readonly object: StoredObject;
 }
 
-export interface Named {
-  readonly key: Uint8Array;
-  readonly hasValue: boolean;
-  readonly itemType?: number;
-}
+/** A key of a listing, in its stored form. */
+export type Named = Omit<ListedKey, "database">;
+
+/** A stored key that a listing has found. */
+export type Candidate = Pick<Named, "key" | "agreed">;
 
 /** A part of an ordered list of keys. The next part begins after the key `next`; null if this is the last part. */
 export interface KeyBatch<K> {
@@ -65,16 +69,25 @@ export function mergePages(pages: readonly OwnerPage[]): KeyBatch<KeyToFetch> {
     .flatMap(({ owner, keys }) => keys.map((one) => ({ ...one, owner })))
     .filter(({ key }) => next === null || compareBytes(key, next) <= 0)
     .sort((a, b) => compareBytes(a.key, b.key));
-  const keys: { key: Uint8Array; owners: NodeId[]; hashes: Uint8Array[] }[] = [];
+  const keys: { key: Uint8Array; owners: NodeId[]; hashes: Uint8Array[]; same: number }[] = [];
   for (const { key, hash, owner } of all) {
     const last = keys.at(-1);
-    if (last === undefined || !equalBytes(last.key, key)) keys.push({ key, owners: [owner], hashes: [hash] });
+    if (last === undefined || !equalBytes(last.key, key)) {
+      keys.push({ key, owners: [owner], hashes: [hash], same: 1 });
+    } else if (equalBytes(last.hashes[0]!, hash)) last.same++;
     else if (!last.hashes.some((known) => equalBytes(known, hash))) {
       last.owners.push(owner);
       last.hashes.push(hash);
     }
   }
-  return { keys: keys.map(({ key, owners }) => ({ key, owners })), next };
+  return {
+    keys: keys.map(({ key, owners, hashes, same }) => ({
+      key,
+      owners,
+      ...same === pages.length && { commonHash: hashes[0]! },
+    })),
+    next,
+  };
 }
 
 export function first<K extends { readonly key: Uint8Array }>(
@@ -91,8 +104,7 @@ export function keepExisting(
   policy: ConflictPolicy,
   wallMs: () => number | null,
 ): KeyBatch<FoundKey> {
-  const ends = answers.map(({ asked, done }) => done < asked.length ? asked[done - 1]! : null);
-  const next = earliest([part.next, ...ends]);
+  const next = endOf(part, answers);
   const objects = new Map<string, StoredObject>();
   for (const { key, object } of answers.flatMap(({ entries }) => entries)) {
     const name = toHex(key);
@@ -102,7 +114,7 @@ export function keepExisting(
   }
   const keys = part.keys.flatMap((candidate) => {
     const { key } = candidate;
-    const object = next === null || compareBytes(key, next) <= 0 ? objects.get(toHex(key)) : undefined;
+    const object = isWithin(key, next) ? objects.get(toHex(key)) : undefined;
     if (object === undefined) return [];
     const shown = shownValues(policy, object, wallMs);
     return shown.values.length === 0 ? [] : [{ ...candidate, object, ...shown }];
@@ -111,37 +123,75 @@ export function keepExisting(
 }
 
 /**
- * Merges the stored keys of several key ranges (see `rangesAfter`) into one ordered list of clients' keys. A key
- * appears only once, even if it has several items, such as hash fields.
+ * Like {@link keepExisting}, for a strict listing. It drops a key only if the owners agree that its winner is a delete
+ * or has expired. A merge of different answers would not do: it may show a write that has reached one owner and never
+ * takes effect. Such a key stays, without `agreed`. So does a key that can expire while the time is unknown.
  */
-export function named(parts: readonly KeyBatch<Pick<FoundKey, "key">>[]): KeyBatch<Named> {
+export function keepWinners(
+  part: KeyBatch<KeyToFetch>,
+  answers: readonly OwnerObjects[],
+  wallMs: number | null,
+): KeyBatch<Candidate> {
+  const next = endOf(part, answers);
+  const records = new Map(
+    answers.flatMap(({ entries }) => entries).map(({ key, object }) => [toHex(key), object]),
+  );
+  const keys = part.keys.filter(({ key }) => isWithin(key, next)).flatMap(
+    ({ key, commonHash }): Candidate[] => {
+      const record = commonHash && records.get(toHex(key));
+      // The object may have changed since its owner has sent the hash.
+      if (!record || !equalBytes(encodeHash(objectHash(key, record)), commonHash)) return [{ key }];
+      const winner = chooseWinner(decodeObject(record).siblings);
+      if (winner === undefined || winner.tombstone) return [];
+      const { contentType, expiresMs } = winner;
+      if (expiresMs !== undefined && wallMs === null) return [{ key }];
+      if (expiresMs !== undefined && expiresMs <= wallMs!) return [];
+      const agreed = {
+        ...contentType !== undefined && { contentType },
+        ...expiresMs !== undefined && { expiresMs },
+      };
+      return [{ key, agreed }];
+    },
+  );
+  return { keys, next };
+}
+
+/** The last key of `part` for which all owners have answered; null if nothing follows. */
+function endOf(part: KeyBatch<KeyToFetch>, answers: readonly OwnerObjects[]): Uint8Array | null {
+  const ends = answers.map(({ asked, done }) => done < asked.length ? asked[done - 1]! : null);
+  return earliest([part.next, ...ends]);
+}
+
+/**
+ * Merges the stored keys of several key ranges (see `rangesAfter`) into one ordered list of clients' keys. A key
+ * appears only once, even if it has several items.
+ */
+export function named(parts: readonly KeyBatch<Candidate>[]): KeyBatch<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
-    // If one range ends at a key and another at one of that key's items (such as a hash field), resume at the item.
+    // If one range ends at a key and another at one of that key's items, resume at the item.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
   );
   const end = next && nameOf(next);
-  const found = parts.flatMap(({ keys }) => keys.map(({ key }) => ({ key, name: nameOf(key) })))
-    .filter(({ name }) => end === null || compareBytes(name, end) <= 0)
-    .sort((a, b) => compareBytes(a.name, b.name) || compareBytes(a.key, b.key));
+  const found = parts.flatMap(({ keys }) =>
+    keys.map(({ key, agreed }) => ({ key, agreed, name: nameOf(key) }))
+  )
+    .filter(({ key, name }) => isWithin(name, end) && !(isItemKey(key) && readStoredKey(key)?.isRetired))
+    .sort((a, b) => compareBytes(a.name, b.name));
   const keys: Named[] = [];
-  for (const { key, name } of found) {
-    const itemType = readStoredKey(key)?.item?.type;
-    const last = keys.at(-1);
-    const isSame = last !== undefined && equalBytes(last.key, name);
-    if (!isSame) {
-      keys.push(
-        itemType === undefined ? { key: name, hasValue: true } : { key: name, hasValue: false, itemType },
-      );
-    } else if (itemType === undefined) keys[keys.length - 1] = { ...last, hasValue: true };
-    else if (last.itemType === undefined) keys[keys.length - 1] = { ...last, itemType };
+  for (const { key, agreed, name } of found) {
+    const isSame = keys.length > 0 && equalBytes(keys.at(-1)!.key, name);
+    const known = isSame ? keys.pop()! : { key: name, hasValue: false, hasItems: false };
+    keys.push(
+      isItemKey(key) ? { ...known, hasItems: true } : { ...known, hasValue: true, ...agreed && { agreed } },
+    );
   }
   const last = keys.at(-1);
-  // If the page ends among the items (such as hash fields) of a key that is already listed, resume after that key.
-  const isDone = end !== null && last?.itemType !== undefined && equalBytes(last.key, end);
+  // If the page ends among the items of a key that is already listed, resume after that key.
+  const isDone = end !== null && last?.hasItems && equalBytes(last.key, end);
   return { keys, next: isDone ? end : next };
 }
 
-/** Maps an item, such as a hash field, to the stored key of its parent. Other stored keys are returned unchanged. */
+/** Maps an item to the stored key of its parent. Other stored keys are returned unchanged. */
 function nameOf(stored: Uint8Array): Uint8Array {
   return isItemKey(stored) ? storedKeyOf(clientKeyOf(stored)) : stored;
 }

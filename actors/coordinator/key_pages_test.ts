@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { encodeObject } from "../dynamo/object/codec.ts";
+import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
@@ -11,6 +12,7 @@ import {
   first,
   joined,
   keepExisting,
+  keepWinners,
   type KeyBatch,
   lookahead,
   mergePages,
@@ -105,7 +107,40 @@ Deno.test("listing: if a replica has sent only some of the requested objects, th
   assertEquals(found.next, keyOf(4));
 });
 
-Deno.test("listing: each key that holds a value or a Redis collection is listed once, and in order", () => {
+Deno.test("strict listing: only agreeing owners decide about a key, and a winner that is deleted or expired drops it", () => {
+  const live = objectOf("a", "value");
+  const deleted = objectOf("b", null, live);
+  const withTime = (expiresMs: number) => ({ ...live, siblings: [{ ...live.siblings[0]!, expiresMs }] });
+  /** The listing of one key. The owners name `held`, and then the first owner sends `sent`. */
+  const listed = (held: (StoredObject | null)[], nowMs: number | null = 100, sent = held[0]!) => {
+    const key = keyOf(1);
+    const pages = held.map((object, i) => ({
+      owner: `${i}`,
+      keys: object === null ? [] : [{ key, hash: encodeHash(objectHash(key, encodeObject(object))) }],
+      next: null,
+    }));
+    const { keys } = keepWinners(mergePages(pages), [answer([1], { 1: encodeObject(sent) })], nowMs);
+    return keys.map(({ agreed }) => agreed ?? "unknown");
+  };
+  assertEquals(listed([live, live]), [{}]);
+  assertEquals(listed([withTime(101), withTime(101)]), [{ expiresMs: 101 }]);
+  // The concurrent delete wins, although the other ports still get the value.
+  for (const gone of [deleted, withTime(100), merge(live, objectOf("f", null))]) {
+    assertEquals(listed([gone, gone]), []);
+  }
+  for (const held of [[deleted, live], [live, deleted], [live, null], [deleted, deleted, live]]) {
+    assertEquals(listed(held), ["unknown"]);
+  }
+  assertEquals(listed([live, live], 100, deleted), ["unknown"]);
+  assertEquals(listed([withTime(100), withTime(100)], null), ["unknown"]);
+});
+
+Deno.test("listing: a retired item does not make its key appear, and the listing goes on behind it", () => {
+  const retired = Uint8Array.of(255, 1, 7, 0, 1, 2, 9);
+  assertEquals(named([{ keys: [{ key: retired }], next: retired }]), { keys: [], next: retired });
+});
+
+Deno.test("listing: each key that holds a value or items is listed once, and in order", () => {
   const byte = fc.constantFrom(0, 1, 2, 254, 255);
   const clientKey = fc.array(byte, { minLength: 1, maxLength: 2 }).map((bytes) => Uint8Array.from(bytes));
   const entry = fc.record({ key: clientKey, item: fc.option(fc.nat({ max: 3 })), isDeleted: fc.boolean() });
@@ -115,7 +150,7 @@ Deno.test("listing: each key that holds a value or a Redis collection is listed 
       fc.integer({ min: 1, max: 4 }),
       (entries, page) => {
         const stored = entries.map(({ key, item, isDeleted }) => ({
-          ...{ key: item === null ? storedKeyOf(key) : itemKeyOf(key, 2, keyOf(item)), isDeleted },
+          ...{ key: item === null ? storedKeyOf(key) : itemKeyOf(key, keyOf(item)), isDeleted },
         })).sort((a, b) => compareBytes(a.key, b.key));
         const list = (after: Uint8Array | null) =>
           named(

@@ -1,6 +1,7 @@
 /** Computes ranges of stored keys (`actors/dynamo/object/stored_key.ts`). */
 
 import {
+  isItemKey,
   itemKeyOf,
   itemsPrefixOf,
   readStoredKey,
@@ -8,6 +9,7 @@ import {
   termKeyOf,
 } from "../dynamo/object/stored_key.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
+import { OTHER_DATABASES } from "../messages/listing_protocol.ts";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
@@ -24,24 +26,40 @@ const BEFORE_TERMS: Cut = keyBefore(termKeyOf(0));
 
 /**
  * Returns the key ranges that remain to be scanned for keys that begin with `prefix`. The scan has reached `after`.
- * The engine also stores the items of a key, such as hash fields, and the ranges include them. If `after` is a plain
- * key, its items are skipped. If `after` is an item, the scan continues with the next item of the same key.
- * No range contains the key of a term. So a term is never listed, and never becomes a cursor.
+ * The ranges of database 0 include the items of its keys. If `after` is a plain key, its items are skipped. If `after`
+ * is an item, the scan continues with the next item of the same key.
+ * No range contains the key of a term, or a key of another database. So these are never listed, and never become a
+ * cursor.
  */
 export function rangesAfter(prefix: Uint8Array, after: Cut, database = 0): readonly KeyRange[] {
+  const ranges = database === 0
+    ? withItemsAfter(prefix, after)
+    : databaseRanges(prefix, database).map((range) => both(range, { after, upTo: null }));
+  return ranges.filter(({ after, upTo }) => after === null || upTo === null || compareBytes(after, upTo) < 0);
+}
+
+function withItemsAfter(prefix: Uint8Array, after: Cut): KeyRange[] {
   const last = after && (readStoredKey(after) ?? { key: after });
-  const afterItems = last && filledUp(itemKeyOf(last.key, 0xff, new Uint8Array(0)));
+  // The prefix of the items ends with the byte before their names. Without that byte, it covers retired items too.
+  const afterItems = last && filledUp(itemKeyOf(last.key, new Uint8Array(0)).subarray(0, -1));
   const lastItem = last?.item === undefined ? afterItems : after;
-  const keys = both(rangeOf(storedKeyOf(prefix, database)), {
-    after: last && storedKeyOf(last.key, database),
-    upTo: null,
-  });
-  const ranges = database > 0 ? [keys] : [
+  const keys = both(rangeOf(storedKeyOf(prefix)), { after: last && storedKeyOf(last.key), upTo: null });
+  return [
     both(keys, { after: null, upTo: BEFORE_TERMS }),
     both(rangeOf(itemsPrefixOf(prefix)), { after: lastItem, upTo: null }),
     both(keys, { after: ITEMS.upTo, upTo: null }),
   ];
-  return ranges.filter(({ after, upTo }) => after === null || upTo === null || compareBytes(after, upTo) < 0);
+}
+
+function databaseRanges(prefix: Uint8Array, database: number): KeyRange[] {
+  if (database !== OTHER_DATABASES) return [rangeOf(storedKeyOf(prefix, database))];
+  const ranges = Array.from({ length: LIMITS.databases - 1 }, (_, i) => rangeOf(storedKeyOf(prefix, i + 1)));
+  return prefix.length > 0 ? ranges : [{ after: ranges[0]!.after, upTo: ranges.at(-1)!.upTo }];
+}
+
+/** Whether a range of {@link rangesAfter} contains items. Such a range contains nothing else. */
+export function isOfItems({ upTo }: KeyRange): boolean {
+  return upTo !== null && isItemKey(upTo);
 }
 
 function both(a: KeyRange, b: KeyRange): KeyRange {
@@ -54,17 +72,12 @@ export function rangeOf(prefix: Uint8Array): KeyRange {
   return prefix.length === 0 ? ALL : { after: keyBefore(prefix), upTo: filledUp(prefix) };
 }
 
-export function allItems(parent: Uint8Array): KeyRange {
-  const [before, behind] = [0, 0xff].map((type) => itemKeyOf(parent, type, new Uint8Array(0)));
-  return { after: before!.subarray(0, -1), upTo: behind! };
-}
-
-/** The range of a key's items, such as hash fields, with names from `from` on and before `to`. Null: no limit. */
-export function itemRange(parent: Uint8Array, type: number, from: Cut, to: Cut): KeyRange {
-  const all = itemKeyOf(parent, type, new Uint8Array(0));
+/** The range of a key's items with names from `from` on and before `to`. Null: no limit. */
+export function itemRange(parent: Uint8Array, from: Cut, to: Cut): KeyRange {
+  const all = itemKeyOf(parent, new Uint8Array(0));
   return {
-    after: keyBefore(from === null ? all : itemKeyOf(parent, type, from)),
-    upTo: to === null ? filledUp(all) : keyBefore(itemKeyOf(parent, type, to)),
+    after: keyBefore(from === null ? all : itemKeyOf(parent, from)),
+    upTo: to === null ? filledUp(all) : keyBefore(itemKeyOf(parent, to)),
   };
 }
 

@@ -4,10 +4,9 @@
  * user's rights, opens and seals contexts, begins traces, and counts the outcomes. Only Kv sends the requests of
  * clients to the coordinator, the lead and the key lister; `tests/tidy_test.ts` checks that no port does.
  *
- * A client's key can have items, such as the fields of a hash. Each item is stored under a key of its own. So
- * {@link Kv.get} and the methods for writes take a stored key: `storedKeyOf(key)` stands for the client's key
- * itself, and `itemKeyOf(key, ITEM_TYPES.hash, field)` for one of its items. {@link Kv.items} takes the client's
- * key, and lists its items.
+ * A client's key can have items. Each item is stored under a key of its own. So {@link Kv.get} and the methods for
+ * writes take a stored key: `storedKeyOf(key)` stands for the client's key itself, and `itemKeyOf(key, name)` for one
+ * of its items. {@link Kv.items} takes the client's key, and lists its items.
  */
 
 import { mayDo, type Role, type User } from "../messages/users.ts";
@@ -32,8 +31,6 @@ import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
 import type { LeadProtocol } from "../messages/lead_protocol.ts";
 import { Coalescer, type Done } from "./coalescer.ts";
 import type {
-  FirstItem,
-  FirstItemRequest,
   ItemsRequest,
   KeyListerProtocol,
   Listed,
@@ -238,22 +235,19 @@ export class Kv {
     return context && { ...change, context };
   }
 
-  /** List keys. A user gets only keys that this user may read. */
+  /** List keys. A user gets only keys that this user may read. At a strict port, the listing is strict. */
   async list(user: User | null, request: ListRequest): Promise<Listed | Failure> {
     if (this.isDraining) return STOPPING;
     const own = narrowed(user, request);
-    return "ok" in own ? own : await this.#askLister("list", own);
+    return "ok" in own
+      ? own
+      : await this.#askLister("list", this.options.isStrict ? { ...own, isStrict: true } : own);
   }
 
   async items(user: User | null, request: ItemsRequest): Promise<ListedItems | Failure> {
     const listed = this.#refusalOf(user, "read", storedKeyOf(request.key)) ??
       await this.#askLister("items", request);
     return listed.ok ? { ...listed, items: listed.items.map((item) => this.#seal.sealed(item)) } : listed;
-  }
-
-  async firstItem(user: User | null, request: FirstItemRequest): Promise<FirstItem | Failure> {
-    const refusal = this.#refusalOf(user, "read", storedKeyOf(request.key));
-    return refusal ?? await this.#askLister("firstItem", request);
   }
 
   /** Handles the coordinator's message `answer`. */

@@ -14,11 +14,11 @@ import { definitely } from "../messages/coordinator_protocol.ts";
  */
 export function validateKey(stored: Uint8Array): Failure | null {
   const read = readStoredKey(stored);
-  if (read === null) return definitely("bad-request", "the key of an item is not valid");
+  if (read === null || read.isRetired) return definitely("bad-request", "the stored key is not valid");
   const { key, item } = read;
   if (key.length === 0) return definitely("bad-request", "the key is empty; it needs at least 1 byte");
   return validateSize("key", key, LIMITS.keyBytes) ??
-    (item === undefined ? null : validateSize("name of the item", item.name, LIMITS.keyBytes));
+    (item === undefined ? null : validateSize("name of the item", item, LIMITS.keyBytes));
 }
 
 /** Check the size of a value. Null is valid: it stands for a delete. */

@@ -11,13 +11,19 @@ export type ListPosition = {
   readonly after: Uint8Array | null;
 };
 
+/** As the `database` of a listing: the databases 1 to 15 together. One listing of them costs less than fifteen. */
+export const OTHER_DATABASES = -1;
+
+/** The listings with these values of `database` return the keys of all databases. */
+export const ALL_DATABASES: readonly number[] = [0, OTHER_DATABASES];
+
 /** Asks for the next keys of a listing. */
 export type ListRequest = {
   /** Where the listing continues: the field `next` of the previous answer. Null to begin a listing. */
   readonly place: ListPosition | null;
   /** Only keys that begin with these bytes are listed. */
   readonly prefix: Uint8Array;
-  /** The Redis database whose keys are listed. Default 0, the key space of all ports. */
+  /** The Redis database whose keys are listed, or -1 for the databases 1 to 15 together. Default 0. */
   readonly database?: number;
   /** The maximum number of keys in the answer. A number above {@link MOST_LISTED} counts as that limit. */
   readonly most: number;
@@ -32,14 +38,22 @@ export type ListRequest = {
 export type NarrowedRequest = ListRequest & {
   /** The prefixes that are searched instead of `prefix`. The answer does not depend on any other key. */
   readonly within?: readonly Uint8Array[];
+  /** Whether to list the keys as linearizable reads see them: by majorities and winners, and without items. */
+  readonly isStrict?: boolean;
 };
 
-/** A key in a listing. The key has a value, items (such as the fields of a hash), or both. */
+/** A key in a listing. The key has a value, items, or both. */
 export type ListedKey = {
   readonly key: Uint8Array;
+  /** The Redis database of the key. Absent for database 0. */
+  readonly database?: number;
   readonly hasValue: boolean;
-  /** The type of the key's first item, one of `ITEM_TYPES`. Absent if the key has no items. */
-  readonly itemType?: number;
+  readonly hasItems: boolean;
+  /**
+   * Only in a strict listing: the attributes of the value on which a majority of the owners agree. If it is absent
+   * there, the key may exist or not, and only a linearizable read can tell.
+   */
+  readonly agreed?: Pick<SiblingValue, "contentType" | "expiresMs">;
 };
 
 /** The next keys of a listing. `keys` may be empty although more keys follow. */
@@ -53,11 +67,9 @@ export type Listed = {
 
 export const MOST_LISTED = 1000;
 
-/** Asks for the next items of a key, such as the fields of a hash (`actors/dynamo/object/stored_key.ts`). */
+/** Asks for the next items of a key (`actors/dynamo/object/stored_key.ts`). */
 export type ItemsRequest = {
   readonly key: Uint8Array;
-  /** The type of the items, one of `ITEM_TYPES`. */
-  readonly type: number;
   /** The first item name that may be in the answer: `next` of the previous answer. Null: begin with the first item. */
   readonly from: Uint8Array | null;
   /** The item name before which the listing stops. Null: list up to the last item. */
@@ -66,7 +78,7 @@ export type ItemsRequest = {
   readonly timeoutMs: number;
 };
 
-/** An item of a key, such as a field of a hash, with its values. */
+/** An item of a key, with its values. */
 export type ListedItem = {
   readonly item: Uint8Array;
   /** The item's values. There may be several after concurrent writes. */
@@ -77,20 +89,12 @@ export type ListedItem = {
   readonly context: Uint8Array;
 };
 
-/** The next items of a key, such as the fields of a hash, in order. `items` may be empty although more follow. */
+/** The next items of a key, in order. `items` may be empty although more follow. */
 export type ListedItems = {
   readonly ok: true;
   readonly items: readonly ListedItem[];
   /** The item name from which to continue; null if there are no more items. */
   readonly next: Uint8Array | null;
-};
-
-export type FirstItemRequest = Pick<ItemsRequest, "key" | "timeoutMs">;
-
-/** The first item of a key, such as a field of a hash. `item` is null if the key has no items. */
-export type FirstItem = {
-  readonly ok: true;
-  readonly item: Pick<ListedItem, "values" | "winner"> & { readonly type: number } | null;
 };
 
 export type KeyListerProtocol = {
@@ -101,7 +105,6 @@ export type KeyListerProtocol = {
    */
   list: [NarrowedRequest, Listed | Failure];
   items: [ItemsRequest, ListedItems | Failure];
-  firstItem: [FirstItemRequest, FirstItem | Failure];
   /** Reports that the connection to a member broke. This message is only sent within a node. */
   peerLost: [{ node: NodeId }, void];
 };

@@ -1,7 +1,7 @@
 import type { Compactions, DirectorySummary, Verification } from "../../actors/node/offline/inspect.ts";
 import type { DumpedKey } from "../../actors/node/offline/dump.ts";
 import type { Sibling } from "../../actors/dynamo/object/object.ts";
-import { ITEM_TYPES, readStoredKey } from "../../actors/dynamo/object/stored_key.ts";
+import { type ReadKey, readStoredKey } from "../../actors/dynamo/object/stored_key.ts";
 import { DiskError, type Environment } from "../../storage/env/environment.ts";
 import { type Damage, EngineError, type OnProgress } from "../../storage/engine/engine.ts";
 import { command, CommandError, type Context, EXIT, JSON_FLAG, show, wantsJson } from "../common/command.ts";
@@ -161,11 +161,18 @@ export const storageDump = command({
   },
 });
 
-/** Decode a storage key into the key that clients use. For an item (e.g. a Redis hash field), add its type and name. */
-function decodeNames({ key: stored }: DumpedKey): Record<string, string> {
-  const { key, item } = readStoredKey(stored) ?? { key: stored };
-  const [type] = Object.entries(ITEM_TYPES).find(([, type]) => type === item?.type) ?? [String(item?.type)];
-  return { ...shownBytes("key", key), ...(item && { type, ...shownBytes("item", item.name) }) };
+/** Decode a storage key into the key that clients use, with its Redis database or the name of its item. */
+function decodeNames({ key: stored }: DumpedKey): Record<string, unknown> {
+  const { key, database, item, isRetired } = readKey(stored);
+  return {
+    ...(database !== undefined && { database }),
+    ...shownBytes("key", key),
+    ...(item && shownBytes(isRetired ? "retired_item" : "item", item)),
+  };
+}
+
+function readKey(stored: Uint8Array): ReadKey {
+  return readStoredKey(stored) ?? { key: stored };
 }
 
 function formatKey(dumped: DumpedKey): Record<string, unknown> {
@@ -182,10 +189,12 @@ function formatSibling({ dot, requestId, tombstone, value, contentType, crc32c, 
 
 function showKey(dumped: DumpedKey, paint: Paint): string {
   const { partition, object } = dumped;
-  const { type, item, item_base64, ...key } = decodeNames(dumped);
-  const name = item === undefined ? { item_base64: item_base64 ?? "" } : { item };
-  const ofItem = type === undefined ? "" : `  ${type} ${formatText(name)}`;
-  const head = `${paint.bold(formatText(key))}${ofItem}  ${paint.dim(`partition ${partition}`)}`;
+  const { key, database, item, isRetired } = readKey(dumped.key);
+  const ofItem = item
+    ? `  ${isRetired ? "retired item" : "item"} ${formatText(shownBytes("item", item))}`
+    : "";
+  const place = `${database === undefined ? "" : `database ${database}, `}partition ${partition}`;
+  const head = `${paint.bold(formatText(shownBytes("key", key)))}${ofItem}  ${paint.dim(place)}`;
   if ("damaged" in object) return `${head}  ${paint.red(object.damaged)}\n`;
   const lines = object.siblings.map(({ dot, tombstone, value, contentType }) => {
     const name = paint.dim(`${brief(dot.writerId)}:${dot.counter}`);

@@ -1,7 +1,7 @@
 /** `denamo export` and `import`. Unlike a backup, an exported file fits any cluster, and other programs can read it. */
 
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
-import { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
+import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
@@ -70,9 +70,13 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
   const progress = new Progress(terminal);
   const sum = { keys: 0, values: 0, sizeBytes: 0 };
   const read = async ({ found, ...name }: ExportEntry) => (
-    { name, found: found ?? await patiently(clock, () => client.get(name.key, REQUEST)) }
+    {
+      name,
+      found: found ??
+        await patiently(clock, () => client.get(name.key, { ...REQUEST, database: name.database ?? 0 })),
+    }
   );
-  let last: Uint8Array | null = null;
+  let last: ExportedName | null = null;
   // The size of a key is unknown before it is read. So begin with one read, and judge by the recent lines.
   let weight = MOST_AT_ONCE;
   try {
@@ -85,11 +89,12 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
       const line = `${formatLine(name, found)}\n`;
       out(line);
       weight = Math.max(requestsFor(line), weight >> 1);
-      if (last === null || !equalBytes(last, key)) sum.keys++;
-      last = key;
+      if (!isSameKey(last, name)) sum.keys++;
+      last = name;
       sum.values += found.values.length;
       sum.sizeBytes += new TextEncoder().encode(line).length;
       // The keys are listed partition by partition, so the partition of this key shows the progress.
+      // It begins again for the databases 1 to 15, which are listed together.
       const done = partitionOf(key, partitions) / partitions;
       progress.show(done, `${counted(sum.keys, "key")}, ${size(sum.sizeBytes)}`);
     }
@@ -100,7 +105,7 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
 }
 
 /**
- * One thing to export: a key, or an item of a key (such as a Redis hash field). The listing of items already returns
+ * One thing to export: a key, or an item of a key. The listing of items already returns
  * their values, in `found`. The values of a key have to be read separately.
  */
 interface ExportEntry extends ExportedName {
@@ -109,15 +114,19 @@ interface ExportEntry extends ExportedName {
 
 async function* listEntries(client: NodeClient, prefix: string): AsyncGenerator<ExportEntry, void> {
   const options = { timeoutMs: PATIENCE_MS };
-  for await (const { key, hasValue, itemType = Infinity } of client.listed({ prefix, ...options })) {
-    if (hasValue) yield { key };
-    for (const [type, number] of Object.entries(ITEM_TYPES) as [ItemType, number][]) {
-      if (number < itemType) continue;
-      for await (const found of client.items(key, type).range(options)) {
-        yield { key, item: { type, name: found.item }, found };
-      }
+  for (const databases of ALL_DATABASES) {
+    const listing = client.listed({ prefix, database: databases, ...options });
+    for await (const { key, database = 0, hasValue, hasItems } of listing) {
+      if (hasValue) yield { key, database };
+      if (!hasItems) continue;
+      for await (const found of client.items(key).range(options)) yield { key, item: found.item, found };
     }
   }
+}
+
+/** Whether two lines belong to the same key. */
+function isSameKey(one: ExportedName | null, other: ExportedName): boolean {
+  return one !== null && (one.database ?? 0) === (other.database ?? 0) && equalBytes(one.key, other.key);
 }
 
 export const importKeys = command({
@@ -141,7 +150,7 @@ export const importKeys = command({
     const progress = new Progress(terminal);
     const sum = { lines: skip, keys: 0, values: 0, expired: 0 }; // `lines` includes the skipped lines
     let isStopped = false;
-    let last: Uint8Array | null = null;
+    let last: ExportedName | null = null;
     const forget = terminal.onStop(() => {
       if (isStopped) terminal.exit(EXIT.failed); // a second signal ends the process at once
       isStopped = true;
@@ -154,8 +163,8 @@ export const importKeys = command({
         const written of inOrder(numbered(lines, skip, () => isStopped), MOST_AT_ONCE, write, weightOf)
       ) {
         sum.lines++;
-        if (written.values > 0 && (last === null || !equalBytes(last, written.key))) sum.keys++;
-        if (written.values > 0) last = written.key;
+        if (written.values > 0 && !isSameKey(last, written)) sum.keys++;
+        if (written.values > 0) last = written;
         sum.values += written.values;
         sum.expired += written.expired;
         progress.show(lines.readBytes / (lines.sizeBytes ?? Infinity), counted(sum.keys, "key"));
@@ -199,34 +208,35 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
   } catch (error) {
     throw new CommandError(`line ${number}: ${reasonOf(error)}`);
   }
-  const { key, item } = line;
+  const { key, database = 0, item } = line;
   const nowMs = clock.wall();
   const live = line.values.filter(({ expiresMs }) => expiresMs === null || expiresMs > nowMs);
   const expired = line.values.length - live.length;
   const values = live.filter(({ value }) => value !== null).length;
   // A delete hides only the values before it, so one that comes first means nothing.
   const [first, ...others] = live.slice(live.findIndex(({ value }) => value !== null));
-  if (values === 0) return { key, values, expired };
+  if (values === 0) return { key, database, values, expired };
   const terms = ({ expiresMs, contentType }: typeof live[number]) => ({
     ...REQUEST,
+    database,
     ...(expiresMs !== null && { expiresAtMs: expiresMs }),
     ...(contentType !== null && { contentType }),
   });
-  const [target, name] = item === undefined ? [client, key] : [client.items(key, item.type), item.name];
+  const [target, name] = item === undefined ? [client, key] : [client.items(key), item];
   // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.
   await patiently(clock, async () => {
     await target.set(name, first!.value!, terms(first!));
     for (const other of others) {
       // An empty context covers no value, so the delete becomes a sibling.
       if (other.value === null) {
-        await target.delete(name, { ...REQUEST, context: new Uint8Array(0), isImport: true });
+        await target.delete(name, { ...REQUEST, database, context: new Uint8Array(0), isImport: true });
       } else await target.put(name, other.value, { ...terms(other), isImport: true });
     }
   }).catch((error) => {
     if (isRequestFailure(error)) error.message += ` (line ${number})`;
     throw error;
   });
-  return { key, values, expired };
+  return { key, database, values, expired };
 }
 
 /** How many of the `MOST_AT_ONCE` requests a line counts as. */

@@ -60,17 +60,18 @@ async function thereAndBack(scratch: string): Promise<void> {
   await client.put("siblings", Uint8Array.of(0, 255));
   await client.set(Uint8Array.of(255, 10, 13), "");
   await client.delete("key 0");
+  for (const database of [1, 15]) await client.set("key 29", `in ${database}`, { database });
   await client.set("page", "<p>", { contentType: "text/html" });
   await client.increment("counter", 5);
   await client.increment("counter", -2);
-  await client.items("cart", "hash").set("book", "2");
-  await client.items("cart", "set").set(Uint8Array.of(255), "");
+  await client.items("cart").set("book", "2");
+  await client.items("cart").set(Uint8Array.of(255), "");
   await client.items("page").set("note", "own type", { contentType: "text/plain" });
 
   const exported = await denamo(["export", first, "-p", port]);
   assertEquals([exported.code, exported.stderr], [0, ""]);
   const { keys, values, sizeBytes } = JSON.parse(exported.stdout);
-  assertEquals([keys, values], [304, 308]);
+  assertEquals([keys, values], [306, 310]);
   const text = Deno.readTextFileSync(first);
   assertEquals(sizeBytes, text.length);
   assert(text.includes('{"key_base64":"/woN","values":[{"value":""}]}\n'));
@@ -80,17 +81,18 @@ async function thereAndBack(scratch: string): Promise<void> {
 
   assert(text.includes('{"key":"counter","values":[{"value":"3"}]}\n'));
   assert(text.includes('{"key":"page","values":[{"value":"<p>","contentType":"text/html"}]}\n'));
-  assert(text.includes('{"key":"cart","type":"hash","item":"book","values":[{"value":"2"}]}\n'));
+  assert(text.includes('{"key":"cart","item":"book","values":[{"value":"2"}]}\n'));
+  assert(text.includes('{"database":15,"key":"key 29","values":[{"value":"in 15"}]}\n'));
 
   const again = await denamo(["export", first, "-p", port]);
   assertEquals(again.code, 2);
   assertMatch(again.stderr, /first.jsonl exists: remove it first/);
   const some = await denamo(["export", "-p", port, "--prefix", "key 29"]);
-  assertEquals(some.stdout.split("\n").length - 1, 11);
+  assertEquals(some.stdout.split("\n").length - 1, 13);
 
   const imported = await denamo(["import", first, "-p", otherPort]);
   assertEquals(imported.code, 0);
-  assertEquals(JSON.parse(imported.stdout), { lines: 306, keys: 304, values: 308, expired: 0 });
+  assertEquals(JSON.parse(imported.stdout), { lines: 308, keys: 306, values: 310, expired: 0 });
   assertEquals((await denamo(["import", first, "-p", otherPort])).code, 0);
   assertEquals((await denamo(["export", second, "-p", otherPort])).code, 0);
   assertEquals(Deno.readTextFileSync(second), text);
@@ -133,7 +135,7 @@ Deno.test("import takes two concurrent values of 7 MiB, which replicas hold afte
 
 Deno.test("import takes more than 100 siblings of a key or an item, which replicas hold after a partition", async () => {
   const values = Array.from({ length: 120 }, (_, n) => ({ value: `${n}` }));
-  await assertRoundTrip([{ key: "many", values }, { key: "many", type: "hash", item: "field", values }]);
+  await assertRoundTrip([{ key: "many", values }, { key: "many", item: "field", values }]);
 });
 
 Deno.test("import and export keep unusual keys, items, values and times of expiry", async () => {
@@ -141,9 +143,9 @@ Deno.test("import and export keep unusual keys, items, values and times of expir
   await assertRoundTrip([
     ...["\ufeff", "\0", "k".repeat(1024)].map((key) => ({ key, values })),
     ...["/w==", "/wA=", "/wE="].map((key_base64) => ({ key_base64, values })),
-    ...["items", "hash", "set", "sortedSet"].flatMap((type) =>
-      ["", "i".repeat(1024)].map((item) => ({ key: "\0".repeat(1024), type, item, values }))
-    ),
+    ...["", "i".repeat(1024)].map((item) => ({ key: "\0".repeat(1024), item, values })),
+    ...[1, 2, 15].flatMap((database) => ["\0", "k".repeat(1024)].map((key) => ({ database, key, values }))),
+    { database: 3, key: "deleted", values: [{ value: "a" }, { value: "b" }, { deleted: true }] },
   ]);
 });
 
@@ -200,7 +202,9 @@ Deno.test("import: a line that is not valid ends the import, which says how to g
     [line("e", { value: "x", ttl: 5 }), /line 5: values\[0\]\.ttl: expected no field but value/],
     [line("e", { value: "x", expiresMs: "soon" }), /line 5: values\[0\]\.expiresMs: expected a whole number/],
     [`{"key":"e","key_base64":"ZQ==","values":[]}\n`, /line 5: expected either "key"/],
-    [`{"key":"e","item":"field","values":[{"value":"x"}]}\n`, /line 5: an item needs a "type"/],
+    [`{"key":"e","type":"hash","item":"field","values":[{"value":"x"}]}\n`, /line 5: .*type/],
+    [`{"database":1,"key":"e","item":"","values":[{"value":"x"}]}\n`, /line 5: only the keys of database 0/],
+    [`{"database":16,"key":"e","values":[{"value":"x"}]}\n`, /line 5: .*database/],
     [line("e", { value: "x", deleted: true }), /line 5: a delete has no other field/],
   ];
   for (const [bad, says] of cases) {

@@ -3,31 +3,34 @@
  *
  *     {"key":"user:1","values":[{"value":"ann"}]}
  *     {"key":"session:7","values":[{"value":"old","expiresMs":1767225600000},{"value_base64":"/wA="}]}
- *     {"key":"cart:7","type":"hash","item":"book","values":[{"value":"2"}]}
+ *     {"key":"cart:7","item":"book","values":[{"value":"2"}]}
+ *     {"database":1,"key":"user:1","values":[{"value":"bob"}]}
  *
+ * `database` is the Redis database of the key, and is left out for database 0.
  * A key, item or value that is not UTF-8 is in `key_base64`, `item_base64` or `value_base64`. `expiresMs` is the time
  * at which a value expires, in milliseconds since 1970. A key can have items, which are named values: each item has a
- * line of its own, with its type. The values are in the order in which they were written, but the winner comes last,
+ * line of its own. The values are in the order in which they were written, but the winner comes last,
  * so that it still wins after an import. `{"deleted":true}` among the values is a delete that did not know the values
  * before it. They still exist, but Redis clients do not see them.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
-import { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
-import { exact, flag, integer, list, oneOf, optional, schema, text } from "../../storage/util/schema.ts";
+import { exact, flag, integer, list, optional, schema, text } from "../../storage/util/schema.ts";
 import type { GetResult } from "../../net/client/found.ts";
 import { readShownBytes, shownBytes } from "../../storage/util/shown_bytes.ts";
 
 export interface ExportedName {
   readonly key: Uint8Array;
-  readonly item?: { readonly type: ItemType; readonly name: Uint8Array };
+  /** The Redis database of the key. Default 0. */
+  readonly database?: number;
+  readonly item?: Uint8Array;
 }
 
 export type ExportedKey = ReturnType<typeof readLine>;
 
 /** Formats a key or an item, with its values, as one JSON line of an export file. Adds no line break. */
 export function formatLine(
-  { key, item }: ExportedName,
+  { key, database, item }: ExportedName,
   { values, expiresMs, writtenMs, contentTypes, ranking: { winner, isDeleted } }: GetResult,
 ): string {
   const rank = (at: number) => at === winner ? Number.MAX_SAFE_INTEGER : writtenMs[at]!;
@@ -38,8 +41,12 @@ export function formatLine(
     ...(contentTypes[at] !== null && { contentType: contentTypes[at] }),
   }));
   if (isDeleted) shown.push({ deleted: true });
-  const shownItem = item && { type: item.type, ...shownBytes("item", item.name) };
-  return JSON.stringify({ ...shownBytes("key", key), ...shownItem, values: shown });
+  const name = {
+    ...(database && { database }),
+    ...shownBytes("key", key),
+    ...(item && shownBytes("item", item)),
+  };
+  return JSON.stringify({ ...name, values: shown });
 }
 
 const anyText = text(LIMITS.messageBytes);
@@ -51,9 +58,9 @@ const VALUE = exact({
   deleted: optional(flag),
 });
 const LINE = exact({
+  database: optional(integer(0, LIMITS.databases - 1)),
   key: optional(anyText),
   key_base64: optional(anyText),
-  type: optional(oneOf(...Object.keys(ITEM_TYPES) as ItemType[])),
   item: optional(anyText),
   item_base64: optional(anyText),
   values: list(VALUE, LIMITS.importedSiblings),
@@ -71,12 +78,15 @@ export function readLine(line: string) {
     const { expiresMs = null, contentType = null } = one;
     return { value: deleted ? null : parseBytes("value", one), expiresMs, contentType };
   });
-  const { type } = fields;
-  if (type === undefined && (fields.item ?? fields.item_base64) !== undefined) {
-    throw new Error('an item needs a "type"');
-  }
-  const item = type && { type, name: parseBytes("item", fields) };
-  return { key: parseBytes("key", fields), ...(item && { item }), values };
+  const { database = 0 } = fields;
+  const item = (fields.item ?? fields.item_base64) === undefined ? undefined : parseBytes("item", fields);
+  if (item !== undefined && database !== 0) throw new Error("only the keys of database 0 have items");
+  return {
+    key: parseBytes("key", fields),
+    ...(database !== 0 && { database }),
+    ...(item && { item }),
+    values,
+  };
 }
 
 function parseBytes(name: string, fields: Readonly<Record<string, unknown>>): Uint8Array {

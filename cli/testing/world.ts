@@ -210,9 +210,10 @@ export class CliWorld implements Context, Terminal {
       items: () => {
         throw new Error("the keys of this test have no items");
       },
-      async *listed({ prefix = "" }) {
+      async *listed({ prefix = "", database = 0 }) {
+        if (database !== 0) return;
         const keys = [...store.keys()].filter((key) => key.startsWith(text(prefix)));
-        for (const key of keys) yield { key: bytes(key), hasValue: true };
+        for (const key of keys) yield { key: bytes(key), hasValue: true, hasItems: false };
       },
       submitGet: (key, _, done) => {
         const values = (this.store.get(text(key)) ?? []).map((value) => ({ value, crc32c: 0, writtenMs: 0 }));

@@ -63,7 +63,6 @@ export type { HeldLock } from "../client/lock.ts";
 export type { Merge } from "../client/retrier.ts";
 export type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 export type { FailureCode } from "../../actors/dynamo/quorum/failure.ts";
-export { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
 export type { Shown } from "../../actors/dynamo/object/conflicts.ts";
 export type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 export type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";

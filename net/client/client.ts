@@ -27,7 +27,7 @@ import {
   type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
-import { type ItemType, storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Home } from "./home.ts";
 import { readAdminBody, readOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";
@@ -118,7 +118,10 @@ export class Client implements AsyncDisposable {
   /** Read a key. With `linearizable: true`, the read is ordered with the atomic changes of the key. */
   async get(key: Bytes, options: GetOptions = {}): Promise<GetResult> {
     options = readOptions("get", options);
-    return new GetResult(unwrap(await this.#verbs.get(keyOf(key), options)), options.linearizable);
+    return new GetResult(
+      unwrap(await this.#verbs.get(keyOf(key, options.database), options)),
+      options.linearizable,
+    );
   }
 
   /**
@@ -128,20 +131,20 @@ export class Client implements AsyncDisposable {
   async set(key: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
     options = readOptions("set", options);
     const requestOptions = { ...options, replace: true };
-    return written(await this.#verbs.write(keyOf(key), toBytes(value), requestOptions));
+    return written(await this.#verbs.write(keyOf(key, options.database), toBytes(value), requestOptions));
   }
 
   /** Delete a key. With the `context` of a read, deletes only the values that were read: a concurrent write stays. */
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<Written> {
     options = readOptions("delete", options);
     const requestOptions = options.context ? options : { ...options, replace: true };
-    return written(await this.#verbs.write(keyOf(key), null, requestOptions));
+    return written(await this.#verbs.write(keyOf(key, options.database), null, requestOptions));
   }
 
   /** Write a key, and replace only the values that were read with the `context`. Others stay as siblings. */
   async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<Written> {
     options = readOptions("put", options);
-    return written(await this.#verbs.write(keyOf(key), toBytes(value), options));
+    return written(await this.#verbs.write(keyOf(key, options.database), toBytes(value), options));
   }
 
   /**
@@ -221,9 +224,9 @@ export class Client implements AsyncDisposable {
     return await this.#locks.acquire(toBytes(name), options);
   }
 
-  /** The items of a key: named values, sorted by name. Redis clients write the types `hash`, `set` and `sortedSet`. */
-  items(key: Bytes, type: ItemType = "items"): Items {
-    return new Items(this.#verbs, toBytes(key), type);
+  /** The items of a key: named values, sorted by name. Redis clients do not see them. */
+  items(key: Bytes): Items {
+    return new Items(this.#verbs, toBytes(key));
   }
 
   /**
@@ -240,14 +243,19 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Like {@link Client.keys}, but also tells whether each key has a plain value, items (such as hash fields), or both.
+   * Like {@link Client.keys}, but also tells whether each key has a plain value, items, or both. It can list the
+   * keys of the other Redis databases, too: see `ListRequest`.
    *
    * @ignore
    */
-  async *listed({ prefix = "", ...options }: KeysOptions): AsyncIterableIterator<ListedKey> {
+  async *listed(
+    { prefix = "", database = 0, ...options }: KeysOptions & { readonly database?: number },
+  ): AsyncIterableIterator<ListedKey> {
     let place: ListPosition | null = null;
     do {
-      const { keys, next }: Listed = unwrap(await this.#verbs.list(place, toBytes(prefix), options));
+      const { keys, next }: Listed = unwrap(
+        await this.#verbs.list({ place, prefix: toBytes(prefix), database }, options),
+      );
       yield* keys;
       place = next;
     } while (place !== null);
@@ -311,6 +319,6 @@ export class Client implements AsyncDisposable {
   }
 }
 
-function keyOf(key: Bytes): Uint8Array {
-  return storedKeyOf(toBytes(key));
+function keyOf(key: Bytes, database = 0): Uint8Array {
+  return storedKeyOf(toBytes(key), database);
 }

@@ -64,6 +64,8 @@ export interface GetOptions extends CallOptions {
    * older value. It needs a majority of the key's owners, and cannot be combined with `r` or `sloppy`. Default false.
    */
   readonly linearizable?: boolean;
+  /** @ignore Only for `denamo export` and `import`: the Redis database of the key, from 0 to 15. Default 0. */
+  readonly database?: number;
 }
 
 /** Options of `set`. */
@@ -78,6 +80,8 @@ export interface SetOptions extends CallOptions {
   readonly w?: number;
   /** Whether stand-ins for unreachable replicas count towards `w`. Default: the cluster's setting. */
   readonly sloppy?: boolean;
+  /** @ignore See {@link GetOptions.database}. */
+  readonly database?: number;
 }
 
 /** Options of `delete`. */
@@ -101,7 +105,8 @@ export interface PutOptions extends SetOptions {
 }
 
 /** Options of `update`. */
-export interface UpdateOptions extends Omit<SetOptions, "ttlMs" | "expiresAtMs" | "contentType"> {
+export interface UpdateOptions
+  extends Omit<SetOptions, "ttlMs" | "expiresAtMs" | "contentType" | "database"> {
   /** How many replicas must answer the read. Default: the cluster's R. */
   readonly r?: number;
   /** The new value expires after this many milliseconds; null: never. Default: when the old value would expire. */
@@ -109,7 +114,7 @@ export interface UpdateOptions extends Omit<SetOptions, "ttlMs" | "expiresAtMs" 
 }
 
 /** Options of `compareAndSet`. The result of a read may stand in their place, and gives its context. */
-export interface CompareAndSetOptions extends Omit<SetOptions, "w" | "sloppy"> {
+export interface CompareAndSetOptions extends Omit<SetOptions, "w" | "sloppy" | "database"> {
   /** The context of an earlier read or write. The key must be unchanged since then. Default: the key must be absent. */
   readonly context?: Uint8Array | null;
 }

@@ -1,5 +1,5 @@
 import type { ItemsRequest, ListedItem, ListedItems } from "../../actors/messages/listing_protocol.ts";
-import { ITEM_TYPES, itemKeyOf, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
+import { itemKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import {
   type Bytes,
@@ -63,42 +63,37 @@ export class Item extends GetResult {
 export class Items {
   readonly #verbs: ItemRequests;
   readonly #key: Uint8Array;
-  readonly #type: number;
 
   /** @ignore */
-  constructor(verbs: ItemRequests, key: Uint8Array, type: ItemType) {
-    if (typeof type !== "string" || !Object.hasOwn(ITEM_TYPES, type)) {
-      refuse(`items has no type ${String(type)}; it knows ${Object.keys(ITEM_TYPES).join(", ")}`);
-    }
+  constructor(verbs: ItemRequests, key: Uint8Array) {
     this.#verbs = verbs;
     this.#key = key;
-    this.#type = ITEM_TYPES[type];
   }
 
   /** Read an item; see `Client.get`. */
   async get(item: Bytes, options: GetOptions = {}): Promise<GetResult> {
     options = readOptions("get", options);
-    return new GetResult(unwrap(await this.#verbs.get(this.#storedOf(item), options)));
+    return new GetResult(unwrap(await this.#verbs.get(this.#storedOf(item, options), options)));
   }
 
   /** Write the value with the name `item` under this key. It replaces earlier writes, as `Client.set` does. */
   async set(item: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
     options = readOptions("set", options);
     const requestOptions = { ...options, replace: true };
-    return written(await this.#verbs.write(this.#storedOf(item), toBytes(value), requestOptions));
+    return written(await this.#verbs.write(this.#storedOf(item, options), toBytes(value), requestOptions));
   }
 
   /** Write an item and resolve siblings yourself; see `Client.put`. */
   async put(item: Bytes, value: Bytes, options: PutOptions = {}): Promise<Written> {
     options = readOptions("put", options);
-    return written(await this.#verbs.write(this.#storedOf(item), toBytes(value), options));
+    return written(await this.#verbs.write(this.#storedOf(item, options), toBytes(value), options));
   }
 
   /** Delete an item; see `Client.delete`. */
   async delete(item: Bytes, options: DeleteOptions = {}): Promise<Written> {
     options = readOptions("delete", options);
     const requestOptions = options.context ? options : { ...options, replace: true };
-    return written(await this.#verbs.write(this.#storedOf(item), null, requestOptions));
+    return written(await this.#verbs.write(this.#storedOf(item, options), null, requestOptions));
   }
 
   /** List items by name. An item that exists during the whole loop is returned exactly once. */
@@ -115,7 +110,7 @@ export class Items {
     let next: Uint8Array | null = compareBytes(from, begin) > 0 ? from : begin;
     let left = limit;
     while (next !== null && left > 0 && (last === null || compareBytes(next, last) < 0)) {
-      const request = { key: this.#key, type: this.#type, from: next, to: last };
+      const request = { key: this.#key, from: next, to: last };
       const listed: ListedItems = unwrap(await this.#verbs.items(request, rest));
       for (const item of listed.items.slice(0, left)) yield new Item(item);
       left -= listed.items.length;
@@ -123,8 +118,9 @@ export class Items {
     }
   }
 
-  #storedOf(item: Bytes): Uint8Array {
-    return itemKeyOf(this.#key, this.#type, toBytes(item));
+  #storedOf(item: Bytes, { database = 0 }: GetOptions | SetOptions): Uint8Array {
+    if (database !== 0) refuse("only the keys of database 0 have items");
+    return itemKeyOf(this.#key, toBytes(item));
   }
 }
 

@@ -57,6 +57,7 @@ const someBytes = satisfying<Bytes>(
 const someContext = satisfying<Uint8Array>("the bytes of a context", (value) => value instanceof Uint8Array);
 const bytes: Schema<Uint8Array> = (value, path) => toBytes(someBytes(value, path));
 const context = nullable((value, path) => toBytes(someContext(value, path)));
+const database = integer(0, LIMITS.databases - 1);
 
 /** One schema for each option, so that the compiler reports an option that has none. */
 type Schemas<Options> = { readonly [Name in keyof Options]-?: Schema<Options[Name]> };
@@ -76,6 +77,7 @@ const SET: Schemas<SetOptions> = {
   contentType: text,
   w: number,
   sloppy: flag,
+  database,
 };
 
 /** The options that each method of the client accepts. */
@@ -94,9 +96,11 @@ const KNOWN = {
     ),
     protocolVersion: satisfying("a protocol version", hasMembers("major", "minor")),
   } satisfies Schemas<ConnectOptions>,
-  get: { ...CALL, r: number, sloppy: flag, linearizable: flag } satisfies Schemas<GetOptions>,
+  get: { ...CALL, r: number, sloppy: flag, linearizable: flag, database } satisfies Schemas<GetOptions>,
   set: SET,
-  delete: { ...CALL, w: number, sloppy: flag, context, isImport: flag } satisfies Schemas<DeleteOptions>,
+  delete: { ...CALL, w: number, sloppy: flag, context, isImport: flag, database } satisfies Schemas<
+    DeleteOptions
+  >,
   put: { ...SET, context, isImport: flag } satisfies Schemas<PutOptions>,
   update: { ...CALL, ttlMs: nullable(number), w: number, sloppy: flag, r: number } satisfies Schemas<
     UpdateOptions

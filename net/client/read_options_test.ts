@@ -65,8 +65,11 @@ Deno.test("increment adds numbers that JavaScript writes with an exponent", () =
 const wrong = (value: unknown) => value as never;
 
 const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, RegExp]>> = {
-  "an unknown type of items": [(c) => c.items("k", wrong("zset")), /no type zset; it knows .*sortedSet/],
-  "a method of objects as the type of items": [(c) => c.items("k", wrong("toString")), /no type toString/],
+  "an item in a Redis database": [
+    (c) => c.items("k").get("a", { database: 1 }),
+    /only the keys of database 0/,
+  ],
+  "a database that does not exist": [(c) => c.get("k", { database: 16 }), /database: expected/],
   "text as sloppy": [(c) => c.set("k", "v", wrong({ sloppy: "false" })), /sloppy: expected true or false/],
   "text as timeoutMs": [(c) => c.get("k", wrong({ timeoutMs: "50" })), /timeoutMs: expected a number/],
   "a timeoutMs above the limit": [(c) => c.get("k", { timeoutMs: 60_001 }), /at most 60000/],

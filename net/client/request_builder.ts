@@ -143,7 +143,7 @@ export class RequestBuilder {
     });
   }
 
-  /** Read one page of a listing of keys, or of a key's items (such as hash fields). Prefers a node that owns `key`. */
+  /** Read one page of a listing of keys, or of a key's items. Prefers a node that owns `key`. */
   list<T extends Listed | ListedItems>(
     kind: "keys" | "items",
     request: ListRequest | ItemsRequest,

@@ -8,7 +8,6 @@ import {
   type ItemsRequest,
   type Listed,
   type ListedItems,
-  type ListPosition,
   type ListRequest,
   MOST_LISTED,
 } from "../../actors/messages/listing_protocol.ts";
@@ -144,8 +143,8 @@ export class Retrier {
     return this.#list("items", request, storedKeyOf(request.key), options);
   }
 
-  list(place: ListPosition | null, prefix: Uint8Array, options: CallOptions): Promise<Outcome<Listed>> {
-    return this.#list("keys", { place, prefix }, place?.after ?? prefix, options);
+  list(request: PageRequest<ListRequest>, options: CallOptions): Promise<Outcome<Listed>> {
+    return this.#list("keys", request, request.place?.after ?? request.prefix, options);
   }
 
   async #list<T extends Listed | ListedItems>(

@@ -1,5 +1,4 @@
 import { type ListPosition, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
-import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
@@ -56,10 +55,10 @@ export function listRoute(kv: Pick<Kv, "list">): Route {
       if (!listed.ok) return failed(listed);
       const { keys, next } = listed;
       return json({
-        keys: keys.map(({ key, itemType }) => {
-          const [items] = Object.entries(ITEM_TYPES).find(([, type]) => type === itemType) ?? [];
-          return { ...shownBytes("key", key), ...(items !== undefined && { items }) };
-        }),
+        keys: keys.map(({ key, hasItems }) => ({
+          ...shownBytes("key", key),
+          ...(hasItems && { items: true }),
+        })),
         cursor: next === null ? null : formatCursor(next),
       });
     },

@@ -1,6 +1,5 @@
 import fc from "fast-check";
 import type { ListRequest } from "../../actors/messages/listing_protocol.ts";
-import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
@@ -28,15 +27,15 @@ Deno.test("keys are listed page by page, and the listing ends when the cursor is
       return Promise.resolve({
         ok: true,
         keys: [
-          { key: encodeUtf8("a"), hasValue: false, itemType: ITEM_TYPES.hash },
-          { key: Uint8Array.of(255), hasValue: true },
+          { key: encodeUtf8("a"), hasValue: false, hasItems: true },
+          { key: Uint8Array.of(255), hasValue: true, hasItems: false },
         ],
         next,
       });
     },
   })]);
   const first = JSON.parse((await send("GET", "/v1/keys?prefix=a%FF&limit=2")).text);
-  assertEquals(first, { keys: [{ key: "a", items: "hash" }, { key_base64: "/w==" }], cursor: "3.YQ" });
+  assertEquals(first, { keys: [{ key: "a", items: true }, { key_base64: "/w==" }], cursor: "3.YQ" });
   const last = JSON.parse((await send("GET", `/v1/keys?cursor=${first.cursor}`)).text);
   assertEquals(last.cursor, null);
   assertEquals(asked, [

@@ -4,7 +4,6 @@
  * describes all fields in the answers. A test compares the schemas with real answers.
  */
 
-import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
 import type { BodyDescription, Route } from "./route.ts";
 
 export type JsonSchema = Readonly<Record<string, unknown>>;
@@ -111,8 +110,8 @@ export const SCHEMAS = {
     keys: list(record({}, {
       ...bytes("key", "The key"),
       items: described(
-        { enum: Object.keys(ITEM_TYPES) },
-        "Present if the key has items, such as the fields of a hash. `GET /v1/keys/{key}` does not return them.",
+        boolean,
+        "True if the key has items (`client.items`), and otherwise absent. `GET /v1/keys/{key}` does not return them.",
       ),
     })),
     cursor: described(orNull(string), "Send it to get the next keys. Null after the last one."),

@@ -8,9 +8,9 @@ const MIB = 1024 * KIB;
 
 /** All limits. The end of a name tells the unit: `Bytes` for sizes, `Ms` for milliseconds. The others are counts. */
 export const LIMITS = {
-  /** Maximum size of a key, and of a field name in a Redis hash. Some engines keep all keys in memory. */
+  /** Maximum size of a key, and of the name of an item. Some engines keep all keys in memory. */
   keyBytes: 1 * KIB,
-  /** Size of a key in the storage engine. The stored key of a Redis hash field combines the key and the field name. */
+  /** Size of a key in the storage engine. The stored key of an item combines the key and the name. */
   storedKeyBytes: 3 * KIB + 5,
   /** Maximum size of one value. */
   valueBytes: 8 * MIB,

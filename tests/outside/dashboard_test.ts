@@ -166,7 +166,7 @@ test("dashboard: for a key with fields instead of a value, it says what the key 
   const { page, errors } = shown;
   await page.getByRole("search").getByRole("combobox").fill("profile:7");
   await page.getByRole("search").getByRole("button").click();
-  await page.getByText("This key is a hash.").waitFor();
+  await page.getByText("This key has items.").waitFor();
   assertEquals([await page.locator(".replicas li").count(), errors], [0, []]);
 });
 

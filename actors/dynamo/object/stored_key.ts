@@ -1,33 +1,20 @@
 /**
  * The keys under which stores keep objects. Most are the keys of clients themselves.
  *
- * A key can also have items: the fields of a hash, the members of a set, or whatever a program keeps under one name
- * (`client.items`). Each item is an object of its own, so that a change of one item does not write the others. All
- * items of a key are in the key's partition, one after the other and in the order of their bytes.
+ * A key can also have items: values that a program keeps under one name (`client.items`). Each item is an object of its
+ * own, so that a change of one item does not write the others. All items of a key are in the key's partition, one after
+ * the other and in the order of their bytes.
  *
  * The key of an item begins with the bytes ff 01, and no other key does: if a client's key begins with ff 00 or ff 01,
  * a byte 00 is inserted after the ff. `storage/FORMAT.md`, "Keys", has the layout.
+ *
+ * The keys of the Redis databases 1 to 15 begin with ff 00 03 and the number of the database. They have no items.
  *
  * Each partition has one more key, which no client can name: the key of its term (`actors/dynamo/atomic/term.ts`).
  */
 
 import { concatBytes } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-
-/** The kinds of items (named values within a key, such as hash fields). One key can have items of several kinds. */
-export const ITEM_TYPES = {
-  /** Items that a program stores through the client API `client.items`. */
-  items: 0,
-  /** Fields of a Redis hash. */
-  hash: 1,
-  /** Members of a Redis set. */
-  set: 2,
-  /** Members of a Redis sorted set. */
-  sortedSet: 3,
-} as const;
-
-/** The kind of collection that a key holds, for example a Redis `hash` or `set`. */
-export type ItemType = keyof typeof ITEM_TYPES;
 
 const SPECIAL = 0xff;
 const ESCAPE = 0;
@@ -38,15 +25,19 @@ const TERM = 2;
 const DATABASE = 3;
 /** In the key of an item, 00 01 marks the end of the parent's key. A byte 00 in the parent's key becomes 00 ff. */
 const END = 1;
+/** This byte precedes the name of an item. The bytes 1 to 3 are retired. */
+const NAME = 0;
 
-/** A decoded storage key: the key that the client uses, and the item (such as a hash field), if there is one. */
+/** A decoded storage key: the key that the client uses, and the item, if there is one. */
 export interface ReadKey {
   /** The client's key, or the key that the item belongs to. */
   readonly key: Uint8Array;
   /** The Redis database of the key. Absent for database 0, which is the key space of all ports. */
   readonly database?: number;
-  /** The item within the key, such as a field of a hash or a member of a set. Absent for a plain key. */
-  readonly item?: { readonly type: number; readonly name: Uint8Array };
+  /** The name of the item within the key. Absent for a plain key. */
+  readonly item?: Uint8Array;
+  /** Marks a part of a Redis collection that an unreleased build has stored. No client can list, read or write it. */
+  readonly isRetired?: true;
 }
 
 /** Returns the key under which the object of a client's key is stored. */
@@ -57,25 +48,25 @@ export function storedKeyOf(key: Uint8Array, database = 0): Uint8Array {
 }
 
 /**
- * Returns the key under which an item is stored. `type` is one of {@link ITEM_TYPES}.
+ * Returns the key under which an item is stored.
  *
  * @example
  * ```ts
- * import { ITEM_TYPES, itemKeyOf, readStoredKey } from "./stored_key.ts";
+ * import { itemKeyOf, readStoredKey } from "./stored_key.ts";
  * import { encodeUtf8 } from "../../../storage/util/bytes.ts";
  * import { assertEquals } from "@std/assert";
  *
  * const [cart, book] = [encodeUtf8("cart"), encodeUtf8("book")];
- * const stored = itemKeyOf(cart, ITEM_TYPES.hash, book);
- * assertEquals(stored.toHex(), "ff01" + "63617274" + "0001" + "01" + "626f6f6b");
- * assertEquals(readStoredKey(stored), { key: cart, item: { type: ITEM_TYPES.hash, name: book } });
+ * const stored = itemKeyOf(cart, book);
+ * assertEquals(stored.toHex(), "ff01" + "63617274" + "0001" + "00" + "626f6f6b");
+ * assertEquals(readStoredKey(stored), { key: cart, item: book });
  * ```
  */
-export function itemKeyOf(parent: Uint8Array, type: number, item: Uint8Array): Uint8Array {
-  return concatBytes(itemsPrefixOf(parent), Uint8Array.of(0, END, type), item);
+export function itemKeyOf(parent: Uint8Array, item: Uint8Array): Uint8Array {
+  return concatBytes(itemsPrefixOf(parent), Uint8Array.of(0, END, NAME), item);
 }
 
-/** Returns the storage key prefix shared by all items (such as hash fields) of the keys that begin with `prefix`. */
+/** Returns the storage key prefix shared by all items of the keys that begin with `prefix`. */
 export function itemsPrefixOf(prefix: Uint8Array): Uint8Array {
   const zeros = prefix.reduce((count, byte) => byte === 0 ? count + 1 : count, 0);
   const stored = new Uint8Array(2 + prefix.length + zeros);
@@ -106,7 +97,8 @@ export function readStoredKey(stored: Uint8Array): ReadKey | null {
     if (byte === 0) {
       const next = stored[++at];
       if (next === END && at + 1 < stored.length) {
-        return { key: Uint8Array.from(key), item: { type: stored[at + 1]!, name: stored.subarray(at + 2) } };
+        const read = { key: Uint8Array.from(key), item: stored.subarray(at + 2) };
+        return stored[at + 1] === NAME ? read : { ...read, isRetired: true };
       }
       if (next !== SPECIAL) return null;
     }
@@ -125,7 +117,7 @@ export function isTermKey(stored: Uint8Array): boolean {
   return stored[0] === SPECIAL && stored[1] === ESCAPE && stored[2] === TERM && stored.length === 5;
 }
 
-/** Whether a stored key belongs to an item, such as a hash field. */
+/** Whether a stored key belongs to an item. */
 export function isItemKey(stored: Uint8Array): boolean {
   return stored[0] === SPECIAL && stored[1] === ITEM;
 }

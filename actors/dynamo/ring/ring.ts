@@ -93,7 +93,7 @@ export function createRing({ clusterId, cluster, n, partitions, member }: RingSe
   return ring;
 }
 
-/** Returns the partition of a key. All fields of one Redis hash map to the same partition. */
+/** Returns the partition of a key. All items of a key are in the partition of this key. */
 export function partitionOf(key: Uint8Array, partitions: number): number {
   if (isTermKey(key)) return u16At(key, 3) % partitions;
   return Math.floor(murmur3(clientKeyOf(key)) * partitions / 0x1_0000_0000);

@@ -59,7 +59,7 @@ export function Keys({ marks, found, onFound, onPoint }) {
       error: sentence(error.message),
     }));
     const [where, values] = await Promise.all([place, valuesOf(name)]);
-    const items = values.values.length > 0 || where.error ? null : await itemsOf(name, where.partition);
+    const items = values.values.length === 0 && !where.error && await hasItems(name, where.partition);
     // Another key may have been asked for in the meantime.
     if (number === latest.current) onFound({ name, place: where, values, items });
   };
@@ -100,14 +100,12 @@ async function valuesOf(name) {
   });
 }
 
-const ITEMS = { hash: "a hash", set: "a set", sortedSet: "a sorted set", items: "a list of items" };
-
-/** The type of a key's items, such as `hash`; null if it has none. A listing with the key as prefix begins with it. */
-async function itemsOf(name, partition) {
+/** Whether a key has items. A listing with the key as prefix begins with this key. */
+async function hasItems(name, partition) {
   const { keys: [first] } = await ask(
     `keys?limit=1&timeout=1000&cursor=${partition}&prefix=${keyPath(name)}`,
   ).catch(() => ({ keys: [] }));
-  return first !== undefined && keyText(bytesOf(first)) === keyText(name) ? first.items ?? null : null;
+  return first !== undefined && keyText(bytesOf(first)) === keyText(name) && first.items === true;
 }
 
 /** Shows bytes as text. Bytes that cannot be shown are written as `\xHH`, and look different. */
@@ -124,8 +122,8 @@ function Found({ found, marks, onPoint, onWritten }) {
     ${place.error
       ? html`<p class="warning">The replicas cannot be shown. ${place.error}</p>`
       : items
-      ? html`<p>Partition ${place.partition}. This key is ${ITEMS[items]}.${" "}
-        <code>denamo export</code> shows what is in it.</p>`
+      ? html`<p>Partition ${place.partition}. This key has items.${" "}
+        <code>denamo export</code> shows them.</p>`
       : html`<${Replicas} ...${{ place, marks, onPoint }} />`}
     ${error && html`<p class="error">The value cannot be read. ${error}</p>`}
     ${values.length > 1 && html`<p>

@@ -5,6 +5,7 @@
 
 import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/messages/users.ts";
 import { CONFLICT_POLICIES } from "../../../actors/dynamo/object/conflicts.ts";
+import { OTHER_DATABASES } from "../../../actors/messages/listing_protocol.ts";
 import type { OperatorProtocol } from "../../../actors/messages/operator_protocol.ts";
 import { isGuessable } from "../../../storage/util/guessable.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -75,7 +76,7 @@ const REQUESTS = {
         }),
       ),
       prefix: bytes(LIMITS.keyBytes),
-      database: optional(integer(0, LIMITS.databases - 1)),
+      database: optional(integer(OTHER_DATABASES, LIMITS.databases - 1)),
       most: integer(1),
       timeoutMs: integer(1, LIMITS.deadlineMs),
     }),
@@ -84,7 +85,6 @@ const REQUESTS = {
   items: {
     body: exact({
       key: bytes(LIMITS.keyBytes, 1),
-      type: integer(0, 255),
       from: nullable(bytes(LIMITS.keyBytes + 1)),
       to: nullable(bytes(LIMITS.keyBytes)),
       most: integer(1),

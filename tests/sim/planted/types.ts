@@ -113,7 +113,7 @@ export const TYPE_BUGS: readonly Bug[] = [
     plant: () =>
       substituteMethod(PeerTable.prototype, "placeOf", (placeOf) =>
         function (this: PeerTable, key) {
-          return placeOf.call(this, readStoredKey(key)?.item?.name ?? key);
+          return placeOf.call(this, readStoredKey(key)?.item ?? key);
         }),
   },
   {
