@@ -57,8 +57,8 @@ const report = record({
 export type SubscriptionReport = Infer<typeof report>;
 
 export const REDIS_PORT_MESSAGES = {
-  /** Return the address of this Redis port, `host:port`. */
-  address: { body: record({}), reply: record({ address: hostAndPort }) },
+  /** Return the address of this Redis port, `host:port`, and whether this node can serve requests for keys. */
+  address: { body: record({}), reply: record({ address: hostAndPort, canServe: flag }) },
   /** Return the key after which a SCAN continues, if this node has made the cursor for this user (`cursors.ts`). */
   recall: {
     body: record({ cursor: integer(0, Number.MAX_SAFE_INTEGER), user: nullable(text(LIMITS.nameBytes)) }),

@@ -1,39 +1,42 @@
 /**
- * Answers clients that use Redis Cluster. Redis Cluster divides the keys into 16,384 slots, and each node serves some
- * of them. Here every node serves every key. So the slots only spread the clients over the living nodes, and no client
- * is ever sent to another node.
+ * Answers clients that use Redis Cluster. Redis Cluster divides the keys into 16,384 slots, and each master serves some
+ * of them. A client sends SCAN, KEYS and DBSIZE to every master, and adds up the replies. Here every node serves every
+ * key, so several masters would show each key several times. Therefore one node is named as the master of all slots,
+ * and the others as its replicas. A client that has lost the master asks them for the new one.
+ *
+ * The master has no other meaning. No client is ever sent to another node, so it does no harm if two nodes name
+ * different masters for a moment.
  */
 
-import { type Commands, container, keyless } from "./resp_command.ts";
+import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import type { RedisPort } from "./redis_port.ts";
 import { bulk, fields, type RedisReply } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 
 const SLOTS = 16_384;
 
-interface Share {
-  readonly first: number;
-  readonly last: number;
-  readonly port: RedisPort;
+/** Returns the nodes that can serve, in the order of their ids. The first is the master. If none can, returns this one. */
+async function shard({ server }: Session): Promise<readonly RedisPort[]> {
+  const ports = await server.findPorts();
+  const serving = ports.filter(({ canServe }) => canServe).sort((a, b) => a.node < b.node ? -1 : 1);
+  return serving.length > 0 ? serving : ports.slice(0, 1);
 }
 
-/** Divides the slots among the living nodes. Every node returns the same result. */
-async function shares({ server }: Session): Promise<readonly Share[]> {
-  const ports = [...await server.findPorts()].sort((a, b) => a.node < b.node ? -1 : 1);
-  const boundary = (index: number) => Math.floor(index * SLOTS / ports.length);
-  return ports.map((port, index) => ({ first: boundary(index), last: boundary(index + 1) - 1, port }));
+/** Whether a Cluster client has opened this connection to one of the nodes that it takes for replicas. */
+export async function isToReplica(client: Session): Promise<boolean> {
+  return client.saidReadOnly && (await shard(client))[0]!.node !== client.server.own.node;
 }
 
 /** Returns a node's id, padded with zeros from 32 hex digits to the 40 that Redis clients expect. */
-const idOf = ({ node }: RedisPort) => node.padEnd(40, "0");
+const idOf = ({ node }: Pick<RedisPort, "node">) => node.padEnd(40, "0");
 
-function describeNode({ port }: Share): RedisReply {
+function describeNode(port: RedisPort, index: number): RedisReply {
   return fields({
     id: bulk(idOf(port)),
     port: port.port,
     ip: bulk(port.host),
     endpoint: bulk(port.host),
-    role: bulk("master"),
+    role: bulk(index === 0 ? "master" : "replica"),
     "replication-offset": 0,
     health: bulk("online"),
   });
@@ -56,32 +59,40 @@ export function slotOf(key: Uint8Array): number {
 }
 
 const COMMANDS: Commands = {
-  slots: keyless(2, "Returns the slots of each living node.", async (client) => {
-    return (await shares(client)).map(({ first, last, port }) => {
-      return [first, last, [bulk(port.host), port.port, bulk(idOf(port)), []]];
-    });
+  slots: keyless(
+    2,
+    "Names one living node as the master of all slots, and the others as replicas.",
+    async (client) => {
+      const ports = await shard(client);
+      return [[
+        0,
+        SLOTS - 1,
+        ...ports.map((port) => [bulk(port.host), port.port, bulk(idOf(port)), new Map()]),
+      ]];
+    },
+  ),
+  shards: keyless(2, "Like SLOTS, with more details.", async (client) => {
+    return [fields({ slots: [0, SLOTS - 1], nodes: (await shard(client)).map(describeNode) })];
   }),
-  shards: keyless(2, "Returns the slots of each living node, with more details.", async (client) => {
-    const found = await shares(client);
-    return found.map((share) => fields({ slots: [share.first, share.last], nodes: [describeNode(share)] }));
-  }),
-  nodes: keyless(2, "Returns the slots of each living node as text.", async (client) => {
-    const lines = (await shares(client)).map(({ first, last, port }) => {
-      const flags = port.node === client.server.own.node ? "myself,master" : "master";
-      const address = `${port.host}:${port.port}@${port.port}`;
-      return `${idOf(port)} ${address} ${flags} - 0 0 1 connected ${first}-${last}\n`;
+  nodes: keyless(2, "Like SLOTS, as text.", async (client) => {
+    const ports = await shard(client);
+    const lines = ports.map((port, index) => {
+      const myself = port.node === client.server.own.node ? "myself," : "";
+      const [role, slots] = index === 0 ? ["master -", ` 0-${SLOTS - 1}`] : [`slave ${idOf(ports[0]!)}`, ""];
+      return `${
+        idOf(port)
+      } ${port.host}:${port.port}@${port.port} ${myself}${role} 0 0 1 connected${slots}\n`;
     });
     return bulk(lines.join(""));
   }),
   info: keyless(2, "Describes the cluster.", async (client) => {
-    const { length } = await shares(client);
     const lines = {
       cluster_enabled: 1,
-      cluster_state: client.server.options.about().refusing === null ? "ok" : "fail",
+      cluster_state: client.server.canServe ? "ok" : "fail",
       cluster_slots_assigned: SLOTS,
       cluster_slots_ok: SLOTS,
-      cluster_known_nodes: length,
-      cluster_size: length,
+      cluster_known_nodes: (await shard(client)).length,
+      cluster_size: 1,
     };
     return bulk(Object.entries(lines).map(([name, value]) => `${name}:${value}\r\n`).join(""));
   }),
@@ -89,7 +100,21 @@ const COMMANDS: Commands = {
   keyslot: keyless(3, "Returns the slot of a key.", (_, [key]) => slotOf(key!)),
 };
 
+function marking(isReadOnly: boolean, summary: string): RedisCommand {
+  return {
+    arity: 1,
+    runsAlone: true,
+    summary,
+    run(client) {
+      client.saidReadOnly = isReadOnly;
+      return "OK";
+    },
+  };
+}
+
 export const CLUSTER: Commands = {
   cluster: container("cluster", "Lets Cluster clients find the living nodes.", COMMANDS),
   asking: keyless(1, "Does nothing: no slot ever moves.", () => "OK"),
+  readonly: marking(true, "Marks a connection to a replica. Every node still takes every command."),
+  readwrite: marking(false, "Undoes READONLY."),
 };

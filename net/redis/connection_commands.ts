@@ -166,6 +166,7 @@ export const CONNECTION: Commands = {
     client.transaction = client.watched = null;
     client.protocol = 2;
     client.name = "";
+    client.saidReadOnly = false;
     client.database = 0;
     client.setUser(null);
     client.server.subscriptions.removeAll(client);
@@ -181,6 +182,4 @@ export const CONNECTION: Commands = {
     },
   },
   client: container("client", "Tells about connections, and names them.", CLIENT),
-  readonly: keyless(1, "Does nothing: every node takes every command.", () => "OK"),
-  readwrite: keyless(1, "Does nothing: every node takes every command.", () => "OK"),
 };

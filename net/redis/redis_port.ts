@@ -58,6 +58,8 @@ export interface RedisPortOptions {
 /** The Redis port of a living node. */
 export interface RedisPort extends Endpoint {
   readonly node: NodeId;
+  /** Whether the node can serve requests for keys. */
+  readonly canServe: boolean;
 }
 
 /** Make the actor that serves Redis clients. Its start rejects if the port is in use. */
@@ -76,7 +78,7 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
       return {
         answer: (answer) => server.kv.onAnswer(answer),
         abandoned: () => server.kv.abandon(),
-        address: () => ({ address: formatAddress(server.own) }),
+        address: () => ({ address: formatAddress(server.own), canServe: server.canServe }),
         recall: (query) => ({ after: server.cursors.recall(query) }),
         published: (batch, from) => ({
           receivers: server.relay.receive(
@@ -106,12 +108,13 @@ export class RedisServer {
   readonly relay: Relay;
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
-  readonly own: RedisPort;
+  readonly own: Omit<RedisPort, "canServe">;
   /** When the port was opened, on the monotonic clock. */
   readonly startedAt: number;
   /** Returns the Redis ports of all living nodes, this one first. */
   readonly findPorts: () => Promise<readonly RedisPort[]>;
-  #canServe = false;
+  /** Whether this node could serve at the last sweep. */
+  #couldServe = false;
   connectionCount = 0;
   commandCount = 0;
 
@@ -146,6 +149,11 @@ export class RedisServer {
     this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };
     this.startedAt = environment.clock.now();
     this.findPorts = cached(environment.clock, FRESH_MS, () => this.#askPorts());
+  }
+
+  /** Whether this node can serve requests for keys. */
+  get canServe(): boolean {
+    return this.options.about().refusing === null;
   }
 
   async serve(connection: Connection): Promise<void> {
@@ -191,9 +199,9 @@ export class RedisServer {
     this.kv.sweep();
     this.relay.sweep();
     this.subscriptions.sweep();
-    const couldServe = this.#canServe;
-    this.#canServe = this.options.about().refusing === null;
-    if (couldServe && !this.#canServe) this.drain();
+    const { canServe } = this;
+    if (this.#couldServe && !canServe) this.drain();
+    this.#couldServe = canServe;
     for (const session of this.sessions) {
       if (session.isLoginOverdue || session.isFlushing && session.idleMs > LIMITS.idleMs) session.close();
     }
@@ -226,9 +234,9 @@ export class RedisServer {
         const member = this.context.ref({ node, actor: "redis_port" });
         const answer = await member.ask("address", {}, { timeoutMs: ANSWER_MS }).catch((): null => null);
         const endpoint = answer && parseAddress(answer.address);
-        return endpoint && { node, ...endpoint };
+        return endpoint && { node, ...endpoint, canServe: answer.canServe };
       }),
     );
-    return [this.own, ...found.filter((port) => port !== null)];
+    return [{ ...this.own, canServe: this.canServe }, ...found.filter((port) => port !== null)];
   }
 }

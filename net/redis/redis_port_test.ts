@@ -245,8 +245,6 @@ Deno.test("a Sentinel client finds the living nodes after one was killed", async
     const [host, port] = await client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME any") as string[];
     assertEquals(port, String(PORT));
     assert(cluster.addresses[0]!.startsWith(host!));
-    const slots = await client.ask("CLUSTER SLOTS") as number[][];
-    assertEquals([slots[0]![0], slots[0]![1]! + 1, slots[1]![0], slots[1]![1]], [0, 8192, 8192, 16383]);
     assertEquals(await client.ask("SET still here"), "OK");
   });
 });

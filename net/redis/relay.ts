@@ -62,7 +62,8 @@ export class Relay {
     if (links.some((link) => link.isFull && !link.isLate)) {
       throw new ReplyError(`TRYAGAIN ${LIMITS.relayBytes} bytes of published messages wait for another node`);
     }
-    return links.map((link) => link.send(message));
+    const kept = { ...message, channel: unshared(message.channel), payload: unshared(message.payload) };
+    return links.map((link) => link.send(kept));
   }
 
   /** Resolves when every member that answers in time knows that this node has a Redis port. */
@@ -228,6 +229,11 @@ class Link {
     }
     return null;
   }
+}
+
+/** Copy bytes that were cut from a slab, so that a queue does not keep the whole slab in memory. */
+function unshared(bytes: Uint8Array): Uint8Array {
+  return bytes.length < bytes.buffer.byteLength ? bytes.slice() : bytes;
 }
 
 function sizeOf({ channel, payload }: Publication): number {

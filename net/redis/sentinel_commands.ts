@@ -45,11 +45,9 @@ async function master({ server }: Session, name: string): Promise<RedisReply> {
   });
 }
 
-function addressOf({ node, host, port }: RedisPort) {
+function addressOf({ node, host, port }: Omit<RedisPort, "canServe">) {
   return { ip: bulk(host), port: bulk(String(port)), runid: bulk(node) };
 }
-
-const canServe = ({ server }: Session) => server.options.about().refusing === null;
 
 const COMMANDS: Commands = {
   "get-master-addr-by-name": keyless(
@@ -57,18 +55,20 @@ const COMMANDS: Commands = {
     "Returns the address of this node, whatever the name, or nothing if the node cannot serve.",
     (client) => {
       const { host, port } = client.server.own;
-      return canServe(client) ? [bulk(host), bulk(String(port))] : null;
+      return client.server.canServe ? [bulk(host), bulk(String(port))] : null;
     },
   ),
   master: keyless(3, "Describes this node as the master.", (client, [name]) => {
-    if (canServe(client)) return master(client, decodeLatin1(name!));
+    if (client.server.canServe) return master(client, decodeLatin1(name!));
     throw new ReplyError("ERR No such master with that name"); // the error message of Redis
   }),
   masters: keyless(
     2,
     "Describes this node as the master, under the names that clients look for.",
     (client) => {
-      const names = canServe(client) ? [...new Set([COMMON_NAME, client.server.options.ring().cluster])] : [];
+      const names = client.server.canServe
+        ? [...new Set([COMMON_NAME, client.server.options.ring().cluster])]
+        : [];
       return Promise.all(names.map((name) => master(client, name)));
     },
   ),

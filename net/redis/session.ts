@@ -52,6 +52,8 @@ export class Session {
   name = "";
   /** The client's library, as the client has reported it: `lib-name` and `lib-ver`. */
   readonly library = new Map<string, string>();
+  /** Whether the client has sent READONLY, as Cluster clients do on their connections to replicas. */
+  saidReadOnly = false;
   /** The commands since MULTI. */
   transaction: Transaction | null = null;
   /** The key of WATCH, until the next EXEC, DISCARD or UNWATCH. */

@@ -101,7 +101,8 @@ export class Subscriptions {
     const id = decodeLatin1(name);
     let topic = this.#topics[kind].get(id);
     if (topic === undefined) {
-      this.#topics[kind].set(id, topic = { name, receivers: new Set() });
+      // The name is copied, because it would keep its whole slab in memory.
+      this.#topics[kind].set(id, topic = { name: name.slice(), receivers: new Set() });
       if (kind === "pattern") this.#patternCost += costOf(name);
     }
     if (!topic.receivers.has(client)) this.#count++;
