@@ -19,25 +19,25 @@ import type { SubscriptionKind } from "./subscriptions.ts";
 
 /** The reply of a command that has pushed its confirmations. */
 const NO_REPLY = new EncodedReply(new Uint8Array(0));
+/** A command that pushes confirmations runs alone, so that they come after the replies to all earlier commands. */
+const CONFIRMED = {
+  runsAlone: true,
+  notInTransaction: "its confirmations do not fit into the reply to EXEC",
+};
 
 /** Whether a client speaks RESP2 and has subscriptions. It could not tell most replies from messages. */
 export function isListening(client: Session): boolean {
   return client.protocol === 2 && client.server.subscriptions.countOf(client) > 0;
 }
 
-/** Returns the error for a command that subscriptions rule out, or for a subscription in a transaction; else null. */
-export function subscriptionConflict(
+/** Returns the error for a command that a client may not send while it {@link isListening}; otherwise null. */
+export function refusalWhileListening(
   client: Session,
-  { command, words, parameters }: CommandCall,
+  { words, parameters }: CommandCall,
 ): ReplyError | null {
-  if (command.pushesReplies) {
-    return client.transaction === null
-      ? null
-      : new ReplyError("ERR Command not allowed inside a transaction");
-  }
   if (!isListening(client)) return null;
   const name = words.slice(0, words.length - parameters.length).map(word).join("|");
-  if (["ping", "quit", "reset"].includes(name)) return null;
+  if (/^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name)) return null;
   return new ReplyError(
     `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +
       "context",
@@ -61,7 +61,7 @@ function checkChannel({ user }: Session, role: Role, channel: Uint8Array): void 
 function publishing(isSharded: boolean, summary: string): RedisCommand {
   return {
     arity: 3,
-    runsAlone: true,
+    publishes: true,
     summary,
     run(client, parameters) {
       const [channel, payload] = parameters as [Uint8Array, Uint8Array];
@@ -95,8 +95,7 @@ function confirm(client: Session, verb: string, kind: SubscriptionKind, name: Ui
 function subscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand {
   return {
     arity: -2,
-    runsAlone: true,
-    pushesReplies: true,
+    ...CONFIRMED,
     summary,
     async run(client, names) {
       const { relay, subscriptions } = client.server;
@@ -117,8 +116,7 @@ function subscribing(verb: string, kind: SubscriptionKind, summary: string): Red
 function unsubscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand {
   return {
     arity: -1,
-    runsAlone: true,
-    pushesReplies: true,
+    ...CONFIRMED,
     summary,
     run(client, given) {
       const { subscriptions } = client.server;

@@ -1,14 +1,10 @@
-import { ActorSystem } from "../../actors/runtime/system.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
-import { addressOf, idOf, ringOf } from "../testing/harness.ts";
-import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
-import { redisPort } from "./redis_port.ts";
 import { DIALOGUE } from "./testing/dialogue.ts";
+import { Ports } from "./testing/ports.ts";
 import { encodeCommand, RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
 
@@ -16,31 +12,10 @@ const ANN: User = { name: "ann", role: "read", prefixes: [], verifier: "", versi
 
 /** Start a Redis port whose clients must log in, without the other actors of a node. */
 async function lonePort(logIn: (name: string, password: string) => User | null = () => null) {
-  const simulation = new Simulation({ seed: 1 });
-  const environment = simulation.environment("n1");
-  const about = { clusterId: "", refusing: null, members: [] };
-  const port = redisPort({
-    endpoint: { host: "127.0.0.1", port: PORT },
-    network: environment.network,
-    node: idOf(1),
-    version: "1",
-    ring: () => ringOf(1),
-    address: addressOf(1),
-    hasUsers: true,
-    access: { logIn, isCurrent: () => true },
-    sealKeys: () => [],
-    metrics: new RequestMetrics(),
-    wallMs: () => 0,
-    about: () => about,
-    memoryBytes: () => 0,
-  });
-  const intensity = { restarts: 1, withinMs: 1_000 };
-  const system = new ActorSystem({ node: idOf(1), environment });
-  await simulation.complete(
-    system.start({ name: "node", strategy: "one-for-one", intensity, children: [port] }),
-  );
-  const { network } = simulation.environment("c");
-  const connect = () => simulation.complete(RedisClient.connect(network, { host: "n1", port: PORT }));
+  const ports = new Ports(1, { logIn, isCurrent: () => true });
+  const { simulation } = ports;
+  await simulation.complete(ports.start(1));
+  const connect = () => simulation.complete(ports.connect(1));
   return { simulation, connect };
 }
 

@@ -28,8 +28,11 @@ export interface RedisCommand extends CommandSignature {
    * A command must run alone if it uses all keys, or changes the connection's state, for example the logged-in user.
    */
   readonly runsAlone?: boolean;
-  /** Whether the command sends its replies with `Session.push`. It must run alone, and cannot be in a transaction. */
-  readonly pushesReplies?: boolean;
+  /**
+   * Whether the command publishes a message. It begins when all earlier commands of its connection have ended, so that
+   * subscribers find what those have written. It does not wait for earlier messages, because they keep their order.
+   */
+  readonly publishes?: boolean;
   /** The subcommands. If there are some, `run` is called only when the client names no subcommand. */
   readonly subcommands?: Commands;
   /** Run the command. It may return an error reply, throw it, or reject with it. */

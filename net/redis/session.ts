@@ -19,7 +19,7 @@ import { MOST_KEYS } from "./gather.ts";
 import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
-import { subscriptionConflict } from "./pubsub_commands.ts";
+import { refusalWhileListening } from "./pubsub_commands.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { type RedisReply, ReplyError, ReplyWriter } from "../../actors/datatypes/reply.ts";
 import { type CommandCall, findCommand } from "./command_table.ts";
@@ -68,6 +68,8 @@ export class Session {
   /** Whether there are replies that the client has not read. */
   isFlushing = false;
   #isClosed = false;
+  /** Whether the last command was a PUBLISH. */
+  #hasPublished = false;
   /** When the client last sent something, or read a part of a reply. */
   #lastActiveAt: number;
   /** Null if the client has logged in, or need not log in. */
@@ -154,7 +156,11 @@ export class Session {
           ? null
           : this.transaction;
         const keyCount = keyCountOf(call, ended);
-        if (!this.#hasRoom(keyCount)) await this.#until(() => this.#hasRoom(keyCount));
+        // A PUBLISH waits until all earlier commands have ended, unless only other PUBLISH commands are under way.
+        const publishes = !(call instanceof ReplyError) && call.command.publishes === true;
+        const room = publishes && !this.#hasPublished ? MOST_KEYS : keyCount;
+        this.#hasPublished = publishes;
+        if (!this.#hasRoom(room)) await this.#until(() => this.#hasRoom(room));
         if (this.#isClosed) break;
         this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount);
       }
@@ -207,17 +213,15 @@ export class Session {
         return new ReplyError("NOAUTH this user was changed or removed after logging in");
       }
     }
-    const conflict = subscriptionConflict(this, call);
-    if (conflict !== null) {
-      if (this.transaction !== null) this.transaction.isBroken = true;
-      return conflict;
-    }
+    const refusal = refusalWhileListening(this, call);
+    if (refusal !== null) return refusal;
     if (call.command.isImmediate) return this.#run(call);
     return this.transaction === null ? this.#start(call) : this.transaction.add(call, sizeOf(words));
   }
 
   /** Run a command in its turn. If the client has disconnected by then, a command that only reads keys is skipped. */
   #start(call: CommandCall): RedisReply | Promise<RedisReply> {
+    if (call.command.publishes) return this.#run(call);
     const key = sharedKeyOf(call);
     if (key !== null) return this.#order.share(key, call, this.#runTogether);
     return this.inTurn(call.keys, () => this.#isClosed && !call.command.isWrite ? null : this.#run(call));

@@ -1,0 +1,66 @@
+/** Redis ports whose clients must log in, without the other actors of their nodes. They run in a simulation. */
+
+import type { Access } from "../../../actors/admin/access.ts";
+import { RequestMetrics } from "../../../actors/kv/request_metrics.ts";
+import type { NodeDirectory, NodeSystem } from "../../../actors/messages/directory.ts";
+import type { Envelope } from "../../../actors/runtime/messages.ts";
+import { ActorSystem } from "../../../actors/runtime/system.ts";
+import { Simulation } from "../../../actors/simulated/simulation.ts";
+import { addressOf, idOf, ringOf } from "../../testing/harness.ts";
+import { redisPort } from "../redis_port.ts";
+import { RedisClient } from "./redis_client.ts";
+import { PORT } from "./simulated.ts";
+
+/** The nodes have the numbers from 1 on. */
+export class Ports {
+  readonly simulation = new Simulation({ seed: 1 });
+  /** All messages that the nodes have sent to each other. */
+  readonly sent: Envelope[] = [];
+  /** Returns after how many milliseconds each copy of a message arrives. */
+  delaysOf: (envelope: Envelope) => readonly number[] = () => [1];
+  readonly #systems = new Map<string, NodeSystem>();
+  readonly #ring;
+
+  constructor(count: number, readonly access: Pick<Access, "logIn" | "isCurrent">) {
+    this.#ring = ringOf(count);
+  }
+
+  /** Start a node, or start it again. */
+  async start(number: number, { hasPort = true } = {}): Promise<void> {
+    const node = idOf(number);
+    const environment = this.simulation.environment(`n${number}`);
+    const about = { clusterId: "", refusing: null, members: [] };
+    const port = redisPort({
+      endpoint: { host: "127.0.0.1", port: PORT },
+      network: environment.network,
+      node,
+      version: "1",
+      ring: () => this.#ring,
+      address: addressOf(number),
+      hasUsers: true,
+      access: this.access,
+      sealKeys: () => [],
+      metrics: new RequestMetrics(),
+      wallMs: () => 0,
+      about: () => about,
+      memoryBytes: () => 0,
+    });
+    // A deadline means nothing on the clock of another node.
+    const send = ({ deadline: _, ...envelope }: Envelope) => {
+      this.sent.push(envelope);
+      for (const delayMs of this.delaysOf(envelope)) {
+        environment.clock.after(delayMs, () => this.#systems.get(envelope.to.node)?.deliver(envelope));
+      }
+      return true;
+    };
+    await this.#systems.get(node)?.stop();
+    const system = new ActorSystem<NodeDirectory>({ node, environment, transport: { send } });
+    this.#systems.set(node, system);
+    const intensity = { restarts: 1, withinMs: 1_000 };
+    await system.start({ name: "node", strategy: "one-for-one", intensity, children: hasPort ? [port] : [] });
+  }
+
+  connect(number: number): Promise<RedisClient> {
+    return RedisClient.connect(this.simulation.environment("c").network, { host: `n${number}`, port: PORT });
+  }
+}
