@@ -39,7 +39,8 @@ async function runCommand(command: Command, rest: readonly string[], context: Co
   const problem = problems[0] ?? garbled(rest, command) ??
     (parsed.ok ? wordsProblem(parsed.words, command) ?? rivalry(parsed.values, command) : parsed.problem);
   if (problem !== undefined || !parsed.ok) {
-    terminal.err(`denamo ${command.name}: ${problem}\ndenamo ${command.name} --help lists the flags\n`);
+    const shown = problem?.replace(/:\/\/.*@/s, "://…@"); // a URL may contain a password
+    terminal.err(`denamo ${command.name}: ${shown}\ndenamo ${command.name} --help lists the flags\n`);
     return EXIT.usage;
   }
   try {
@@ -149,7 +150,7 @@ ${lines.join("\n")}
 denamo COMMAND --help tells more. Exit codes:
 0 done, 1 failed, 2 usage, 3 not found, 4 siblings where one value was asked for,
 5 quorum unmet or timed out; from health, status and cluster-state: requests fail, 6 cannot connect,
-7 the condition of put --if-absent or --if-context did not hold
+7 the condition of put --if-absent or --if-context did not hold, 8 import --from has left keys out
 `;
 }
 

@@ -4,7 +4,6 @@ import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { Clock } from "../../storage/env/environment.ts";
-import { sleep } from "../../storage/env/sleep.ts";
 import type { GetResult } from "../../net/client/found.ts";
 import {
   command,
@@ -22,18 +21,12 @@ import { inOrder } from "../common/in_order.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
 import { counted, size } from "../common/paint.ts";
+import { PATIENCE_MS, patiently, REQUEST } from "../common/patiently.ts";
 import { Progress } from "../common/progress.ts";
 
 const MOST_AT_ONCE = 32;
 /** A line counts as one more request for each this many characters, so that few large requests run at once. */
 const CHARACTERS_PER_REQUEST = 256 * 1024;
-/** The time limit of one request. A key with large siblings needs more than the default. */
-const REQUEST = { timeoutMs: 30_000 };
-/** A request that fails with a temporary error is repeated for this long. */
-const PATIENCE_MS = 60_000;
-const PAUSE_MS = 500;
-/** The codes of permanent errors. The same request would fail again, so it is not repeated. */
-const FINAL = new Set(["bad-request", "too-large", "forbidden", "bad-context", "too-many-siblings"]);
 
 export const exportKeys = command({
   name: "export",
@@ -131,19 +124,35 @@ function isSameKey(one: ExportedName | null, other: ExportedName): boolean {
 
 export const importKeys = command({
   name: "import",
-  summary: "Write the keys of an exported file to the cluster",
+  summary: "Write the keys of an exported file, or of a running Redis, to the cluster",
   details:
     "FILE comes from denamo export; - reads standard input. A key that exists gets the values of the file in place\n" +
     "of its own. Other keys stay as they are. Values that have expired are left out. If the import ends early, it\n" +
-    "says with which --skip it can go on. You may also begin again: it does no harm to import a line twice.",
-  examples: ["import keys.jsonl -p 3001", "import keys.jsonl --skip 120000", "import - < keys.jsonl"],
-  words: ["FILE"],
+    "says with which --skip it can go on. You may also begin again: it does no harm to import a line twice.\n" +
+    "--from copies a Redis with its types, databases and times to live; a URL that ends with /2 copies only\n" +
+    "database 2. Keys that cannot be copied are listed on standard error, and the exit code is then 8.",
+  examples: [
+    "import keys.jsonl -p 3001",
+    "import keys.jsonl --skip 120000",
+    "import - < keys.jsonl",
+    "import --from redis://127.0.0.1:6379 -p 3001",
+  ],
+  words: ["[FILE]"],
   flags: {
     ...WHERE,
+    from: optional(
+      kind.text("URL"),
+      "redis://[[USER]:PASSWORD@]HOST[:PORT] or rediss://…; - reads it from standard input",
+    ),
     skip: defaulted(kind.integer(0, Number.MAX_SAFE_INTEGER, "LINES"), 0, "Lines to skip at the beginning"),
     ...JSON_FLAG,
   },
-  async run({ skip, ...flags }, context, [path]) {
+  async run({ skip, from, ...flags }, context, [path]) {
+    checkSource(path, from, skip);
+    if (from !== undefined) {
+      Deno.env.delete("DEBUG"); // with this variable, ioredis would log the password
+      return await (await import("./redis_import.ts")).importFromRedis(from, flags, context);
+    }
     const { terminal } = context;
     const lines = terminal.readLines(path!);
     await using client = await connectTo(flags, context);
@@ -183,8 +192,17 @@ export const importKeys = command({
       const rest = expired === 0 ? "" : `; ${counted(expired, "value")} had expired`;
       return `${paint.green("●")} imported ${counted(keys, "key")} with ${counted(values, "value")}${rest}\n`;
     });
+    return EXIT.done;
   },
 });
+
+/** Checks that an import has one source. No message repeats an argument, because a URL may contain a password. */
+function checkSource(path: string | undefined, from: string | undefined, skip: number): void {
+  const refuse = (message: string) => new CommandError(message, EXIT.usage);
+  if ((path === undefined) === (from === undefined)) throw refuse("expected either FILE or --from");
+  if (from !== undefined && skip > 0) throw refuse("--skip is only for a file");
+  if (path?.includes("://")) throw refuse("write --from before the URL of a Redis");
+}
 
 /** Returns the lines after the first `skip` lines, each with its line number, until `isStopped` returns true. */
 async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: () => boolean) {
@@ -242,16 +260,4 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
 /** How many of the `MOST_AT_ONCE` requests a line counts as. */
 function requestsFor(line: string): number {
   return Math.min(MOST_AT_ONCE, 1 + Math.floor(line.length / CHARACTERS_PER_REQUEST));
-}
-
-/** Repeat a request while it fails with a temporary error. */
-async function patiently<T>(clock: Clock, request: () => Promise<T>): Promise<T> {
-  for (const until = clock.now() + PATIENCE_MS;;) {
-    try {
-      return await request();
-    } catch (error) {
-      if (!isRequestFailure(error) || FINAL.has(error.code) || clock.now() >= until) throw error;
-      await sleep(clock, PAUSE_MS);
-    }
-  }
 }

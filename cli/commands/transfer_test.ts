@@ -228,7 +228,8 @@ Deno.test("import: imported values overwrite a key's existing values, and expire
     line("two", { value: "a" }, { value: "b", expiresMs: 5000 }, { value: "c", expiresMs: 1000 });
   const world = await importing(text, { environment });
   assertEquals(JSON.parse(world.stdout), { lines: 2, keys: 1, values: 2, expired: 2 });
-  assertEquals(world.asked, [["set", "two", { timeoutMs: 30_000 }], ["put", "two", {
+  assertEquals(world.asked, [["set", "two", { timeoutMs: 30_000, database: 0 }], ["put", "two", {
+    database: 0,
     timeoutMs: 30_000,
     expiresAtMs: 5000,
     isImport: true,
@@ -313,5 +314,21 @@ Deno.test("export: large values are read a few at a time, and small values many 
       most = Math.max(most, world.asked.filter(([kind]) => kind === "get").length - written++);
     };
     assertEquals([(await denamo(["export"], world)).code, written, most], [0, keys, expected]);
+  }
+});
+
+Deno.test("import refuses a line whose collection is not valid, and writes none of its values", async () => {
+  const cases = [
+    ['{"set":["a","a"]}', "the set is not valid: a member occurs twice"],
+    ['{"list":[]}', "the list is not valid: it is empty"],
+    ['{"zset":[["a",null]]}', "expected each score as a finite number"],
+    ['{"set":["a"],"list":["a"]}', 'a value with "set" has no "list"'],
+    ['{"set":["a"],"value":"a"}', 'a value with "set" has no "value"'],
+    ['{"value":"a","contentType":"application/vnd.denamo.hash"}', "the hash is not valid"],
+  ] as const;
+  for (const [value, message] of cases) {
+    const world = new CliWorld({ files: { f: `{"key":"k","values":[{"value":"first"},${value}]}` } });
+    const { code, stderr, store } = await denamo(["import", "f"], world);
+    assertEquals([code, stderr.includes(`line 1: ${message}`), store.size], [1, true, 0], stderr);
   }
 });

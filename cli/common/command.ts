@@ -20,6 +20,8 @@ export const EXIT = {
   connect: 6,
   /** The condition of a write did not hold, so nothing was written. */
   condition: 7,
+  /** An import from Redis has come to its end, but has not copied every key. */
+  partial: 8,
 } as const;
 
 export type RunningNode = Pick<Node, "endpoint" | "terminated" | "stop" | "renew">;

@@ -3,6 +3,7 @@
  *
  *     {"key":"user:1","values":[{"value":"ann"}]}
  *     {"key":"session:7","values":[{"value":"old","expiresMs":1767225600000},{"value_base64":"/wA="}]}
+ *     {"key":"scores","values":[{"zset":[["ann",1.5],["bob",2]]}]}
  *     {"key":"cart:7","item":"book","values":[{"value":"2"}]}
  *     {"database":1,"key":"user:1","values":[{"value":"bob"}]}
  *
@@ -12,10 +13,19 @@
  * line of its own. The values are in the order in which they were written, but the winner comes last,
  * so that it still wins after an import. `{"deleted":true}` among the values is a delete that did not know the values
  * before it. They still exist, but Redis clients do not see them.
+ *
+ * A Redis collection has the form of `actors/datatypes/readable.ts`, which takes the place of its content type.
  */
 
+import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import {
+  COLLECTION_TYPES,
+  findFlaw,
+  readCollection,
+  showCollection,
+} from "../../actors/datatypes/readable.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { exact, flag, integer, list, optional, schema, text } from "../../storage/util/schema.ts";
+import { exact, flag, type Infer, integer, list, optional, schema, text } from "../../storage/util/schema.ts";
 import type { GetResult } from "../../net/client/found.ts";
 import { readShownBytes, shownBytes } from "../../storage/util/shown_bytes.ts";
 
@@ -35,11 +45,14 @@ export function formatLine(
 ): string {
   const rank = (at: number) => at === winner ? Number.MAX_SAFE_INTEGER : writtenMs[at]!;
   const order = values.map((_, at) => at).sort((a, b) => rank(a) - rank(b));
-  const shown: object[] = order.map((at) => ({
-    ...shownBytes("value", values[at]!),
-    ...(expiresMs[at] !== null && { expiresMs: expiresMs[at] }),
-    ...(contentTypes[at] !== null && { contentType: contentTypes[at] }),
-  }));
+  const shown: object[] = order.map((at) => {
+    const collection = showCollection(values[at]!, contentTypes[at]);
+    return {
+      ...collection ?? shownBytes("value", values[at]!),
+      ...(expiresMs[at] !== null && { expiresMs: expiresMs[at] }),
+      ...(collection === null && contentTypes[at] !== null && { contentType: contentTypes[at] }),
+    };
+  });
   if (isDeleted) shown.push({ deleted: true });
   const name = {
     ...(database && { database }),
@@ -50,9 +63,15 @@ export function formatLine(
 }
 
 const anyText = text(LIMITS.messageBytes);
+/** `readCollection` checks the members. */
+const members = optional((value) => value);
 const VALUE = exact({
   value: optional(anyText),
   value_base64: optional(anyText),
+  hash: members,
+  set: members,
+  zset: members,
+  list: members,
   expiresMs: optional(integer(1)),
   contentType: optional(text(255, 1)),
   deleted: optional(flag),
@@ -75,8 +94,8 @@ export function readLine(line: string) {
     if (deleted && Object.values(one).some((field) => field !== undefined)) {
       throw new Error("a delete has no other field");
     }
-    const { expiresMs = null, contentType = null } = one;
-    return { value: deleted ? null : parseBytes("value", one), expiresMs, contentType };
+    const { expiresMs = null, ...content } = one;
+    return { ...deleted ? { value: null, contentType: null } : parseValue(content), expiresMs };
   });
   const { database = 0 } = fields;
   const item = (fields.item ?? fields.item_base64) === undefined ? undefined : parseBytes("item", fields);
@@ -87,6 +106,22 @@ export function readLine(line: string) {
     ...(item && { item }),
     values,
   };
+}
+
+function parseValue(fields: Omit<Infer<typeof VALUE>, "deleted" | "expiresMs">) {
+  const type = COLLECTION_TYPES.find((one) => fields[one] !== undefined);
+  if (type !== undefined) {
+    const [other] = Object.entries(fields).find(([name, one]) => name !== type && one !== undefined) ?? [];
+    if (other !== undefined) throw new Error(`a value with "${type}" has no "${other}"`);
+    return readCollection(type, fields[type]);
+  }
+  const value = parseBytes("value", fields);
+  const { contentType = null } = fields;
+  // The node would refuse a flawed collection, too, but only after the values before it have replaced the key.
+  const claimed = redisTypeOf({ contentType: contentType ?? "" });
+  const flaw = claimed === "string" ? null : findFlaw(claimed, value);
+  if (flaw !== null) throw new Error(`the ${claimed} is not valid: ${flaw}`);
+  return { value, contentType };
 }
 
 function parseBytes(name: string, fields: Readonly<Record<string, unknown>>): Uint8Array {

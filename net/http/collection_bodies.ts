@@ -39,7 +39,7 @@ export function toBody<T extends TypedBytes>(stored: T, accept: string | undefin
 
 /** Returns a body as it is stored. @throws {HttpError} if it claims to be a collection in JSON, and is none */
 export function fromBody(body: TypedBytes): TypedBytes {
-  const mediaType = body.contentType?.split(";")[0]!.trim().toLowerCase();
+  const mediaType = body.contentType?.split(";")[0]?.trim().toLowerCase();
   const type = mediaType &&
     COLLECTION_TYPES.find((one) => `${COLLECTION_CONTENT_TYPES[one]}+json` === mediaType);
   if (!type) return body;

@@ -1,0 +1,134 @@
+/** `denamo import --from`: copies a running Redis into the cluster. `cli/common/redis_source.ts` reads the keys. */
+
+import type { Clock } from "../../storage/env/environment.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { shownBytes } from "../../storage/util/shown_bytes.ts";
+import { CommandError, type Context, EXIT, show } from "../common/command.ts";
+import { inOrder } from "../common/in_order.ts";
+import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
+import { counted, size } from "../common/paint.ts";
+import { patiently, REQUEST } from "../common/patiently.ts";
+import { Progress } from "../common/progress.ts";
+import { type LeftKey, type MeasuredKey, parseRedisUrl, RedisSource } from "../common/redis_source.ts";
+
+const MOST_AT_ONCE = 64;
+/** A key counts as one more key for each this many bytes, so that few large keys are in memory at once. */
+const BYTES_PER_KEY = 256 * 1024;
+/** The list of the keys that were not copied shows this much of each key. */
+const SHOWN_KEY_BYTES = LIMITS.keyBytes + 1;
+
+interface KeyToCopy {
+  readonly database: number;
+  readonly key: Uint8Array;
+  readonly measured: MeasuredKey | LeftKey;
+}
+
+/** Copies the Redis at `url`; `-` reads the URL from standard input. Returns the exit code. */
+export async function importFromRedis(
+  url: string,
+  flags: { readonly host: string; readonly port: number; readonly json: boolean },
+  context: Context,
+): Promise<number> {
+  const { terminal } = context;
+  using source = new RedisSource(
+    parseRedisUrl(url === "-" ? decodeUtf8(await terminal.readInput()).trim() : url),
+  );
+  const databases = await source.open();
+  await using client = await connectTo(flags, context);
+  const { clock } = await context.environment();
+  const progress = new Progress(terminal);
+  const total = databases.reduce((sum, { keys }) => sum + keys, 0);
+  const sum = { keys: 0, sizeBytes: 0, vanished: 0, notCopied: 0 };
+  const report = (keys: number, notCopied: object) => {
+    sum.notCopied += keys;
+    progress.clear();
+    terminal.err(`${JSON.stringify({ notCopied })}\n`);
+  };
+  const copy = async (one: KeyToCopy) => ({
+    key: one.key,
+    result: await copyKey(source, client, clock, one),
+  });
+  try {
+    for (const one of databases) {
+      const { database, keys } = one;
+      if (database >= LIMITS.databases) {
+        report(keys, {
+          database,
+          keys,
+          reason: `denamo has only the databases 0 to ${LIMITS.databases - 1}`,
+        });
+        continue;
+      }
+      const measure = async (key: Uint8Array) => ({
+        database,
+        key,
+        measured: checkKey(key) ?? await source.measure(key),
+      });
+      const measured = inOrder(source.keys(one), MOST_AT_ONCE, measure);
+      for await (const { key, result } of inOrder(measured, MOST_AT_ONCE, copy, weightOf)) {
+        if ("sizeBytes" in result) {
+          sum.keys++;
+          sum.sizeBytes += result.sizeBytes;
+        } else if (result.reason === null) sum.vanished++;
+        else report(1, { database, ...shownBytes("key", key.subarray(0, SHOWN_KEY_BYTES)), ...result });
+        const done = sum.keys + sum.vanished + sum.notCopied;
+        progress.show(
+          Math.min(1, done / total),
+          `${done} of ${counted(total, "key")}, ${size(sum.sizeBytes)}`,
+        );
+      }
+    }
+  } catch (error) {
+    if (error instanceof CommandError || isRequestFailure(error)) {
+      error.message += `; the import is incomplete after ${counted(sum.keys, "key")}, and may be run again`;
+    }
+    throw error;
+  } finally {
+    progress.clear();
+  }
+  show(flags, context, sum, ({ keys, sizeBytes, vanished, notCopied }, paint) => {
+    const parts = [`imported ${counted(keys, "key")}, ${size(sizeBytes)}`];
+    if (vanished > 0) parts.push(`${counted(vanished, "key")} expired or vanished meanwhile`);
+    if (notCopied > 0) parts.push(`${counted(notCopied, "key")} could not be copied`);
+    return `${notCopied > 0 ? paint.yellow("●") : paint.green("●")} ${parts.join("; ")}\n`;
+  });
+  return sum.notCopied > 0 ? EXIT.partial : EXIT.done;
+}
+
+function checkKey({ length }: Uint8Array): LeftKey | null {
+  if (length > 0 && length <= LIMITS.keyBytes) return null;
+  return { reason: `the key has ${length} bytes, and denamo takes 1 to ${LIMITS.keyBytes}` };
+}
+
+function weightOf({ measured }: KeyToCopy): number {
+  return "reason" in measured ? 1 : 1 + Math.floor(measured.memoryBytes / BYTES_PER_KEY);
+}
+
+/** Reads a key, and replaces the key of the cluster by it. Returns the size of its value, or why it is not copied. */
+async function copyKey(
+  source: RedisSource,
+  client: NodeClient,
+  clock: Clock,
+  { database, key, measured }: KeyToCopy,
+): Promise<{ readonly sizeBytes: number } | LeftKey> {
+  const fetched = await source.fetch(key, measured);
+  if ("reason" in fetched) return fetched;
+  const { value, ttlMs, ...typed } = fetched;
+  if (ttlMs !== null && ttlMs > LIMITS.ttlMs) return { reason: "the time to live exceeds 100 years" };
+  // The time to live is copied, and not the time of expiry, because the two stores may have different clocks.
+  const endMs = clock.now() + (ttlMs ?? Infinity);
+  try {
+    return await patiently(clock, async () => {
+      const restMs = Math.ceil(endMs - clock.now());
+      if (restMs <= 0) return { reason: null };
+      // A sloppy write could leave an older value of the key in place.
+      const options = { ...REQUEST, ...typed, database, sloppy: false };
+      await client.set(key, value, ttlMs === null ? options : { ...options, ttlMs: restMs });
+      return { sizeBytes: value.length };
+    });
+  } catch (error) {
+    if (!isRequestFailure(error) || error.code !== "forbidden") throw error;
+    return { reason: "the user of denamo may not write this key" };
+  }
+}

@@ -1,0 +1,307 @@
+/** `denamo import --from` copies a real redis-server into a real node. Skipped if Redis is not installed. */
+
+import { Buffer } from "node:buffer";
+import { Redis } from "ioredis";
+import type { NodeClient } from "../../cli/common/node_client.ts";
+import { findUnfitness, parseRedisUrl, RedisSource } from "../../cli/common/redis_source.ts";
+import { run } from "../../cli/run.ts";
+import { CliWorld, FakeRequestError } from "../../cli/testing/world.ts";
+import { Client, Node } from "../../mod.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { denoRun, freePorts, isInstalled, Running, Scratch, until } from "./harness.ts";
+
+const PASSWORD = "hunter2/@";
+const LOGIN = `:${encodeURIComponent(PASSWORD)}@`;
+const MIB = 1024 * 1024;
+const BINARY = Buffer.from([0, 255, 13, 10]);
+
+function test(name: string, fn: () => Promise<void>): void {
+  // ioredis keeps a timer after it has disconnected.
+  Deno.test({ name, ignore: !isInstalled("redis-server"), sanitizeOps: false, sanitizeResources: false, fn });
+}
+
+async function connect(port: number, password?: string): Promise<Redis> {
+  return await until(`a Redis at ${port}`, async () => {
+    const redis = new Redis({
+      port,
+      host: "127.0.0.1",
+      protocol: 2,
+      password,
+      lazyConnect: true,
+      retryStrategy: null,
+    });
+    await redis.on("error", () => {}).connect();
+    return redis;
+  });
+}
+
+async function startRedis(flags = "") {
+  const [port, busPort] = freePorts(2) as [number, number];
+  const scratch = new Scratch();
+  const server = `redis-server --port ${port} --save "" --requirepass ${PASSWORD} ${
+    flags.replace("BUS", `${busPort}`)
+  }`;
+  // Redis does not end with its standard input, so another process stops it.
+  const script = `exec 3<&0; (cat <&3; kill $$) >/dev/null 2>&1 & exec ${server}`;
+  const process = new Running({ program: "sh", args: ["-c", script], cwd: scratch.path });
+  const redis = await connect(port, PASSWORD);
+  const kill = () => process.signal("SIGKILL");
+  return {
+    redis,
+    kill,
+    at: `127.0.0.1:${port}`,
+    url: `redis://${LOGIN}127.0.0.1:${port}`,
+    async [Symbol.asyncDispose]() {
+      redis.disconnect();
+      await process.kill();
+      scratch[Symbol.dispose]();
+    },
+  };
+}
+
+async function startNode() {
+  const [port] = freePorts(1) as [number];
+  const scratch = new Scratch();
+  const storage = { path: scratch.path, reserveBytes: 0 };
+  const node = await Node.start({ port: 0, resp: { port }, storage, logLevel: "silent" });
+  const redis = await connect(port);
+  return {
+    redis,
+    where: ["-p", String(node.endpoint.port)],
+    async [Symbol.asyncDispose]() {
+      redis.disconnect();
+      await node[Symbol.asyncDispose]();
+      scratch[Symbol.dispose]();
+    },
+  };
+}
+
+class Reaching extends CliWorld {
+  override connect(addresses: string | string[]): Promise<NodeClient> {
+    return Client.connect(addresses);
+  }
+}
+
+/** Runs a command, and checks that it does not print the password. */
+async function denamo(words: readonly string[], world: CliWorld = new Reaching()) {
+  const code = await run(words, world);
+  const { stdout, stderr } = world;
+  assert(!`${stdout}${stderr}`.includes("hunter"), stderr);
+  return { code, stdout, stderr };
+}
+
+/** Returns a line for each key of these databases: its type, its content, and the minutes that it has to live. */
+async function contentOf(redis: Redis, databases: readonly number[]): Promise<string[]> {
+  const lines: string[] = [];
+  for (const database of databases) {
+    await redis.select(database);
+    await Promise.all((await redis.keysBuffer("*")).map(async (key) => {
+      const type = await redis.type(key);
+      const hex = (all: Buffer[]) => all.map((one) => one.toString("hex"));
+      const read: Record<string, () => Promise<string[]>> = {
+        string: async () => hex([(await redis.getBuffer(key))!]),
+        list: async () => hex(await redis.lrangeBuffer(key, 0, -1)),
+        set: async () => hex(await redis.smembersBuffer(key)).sort(),
+        hash: async () => {
+          const values = hex(await redis.hvalsBuffer(key));
+          return hex(await redis.hkeysBuffer(key)).map((field, at) => `${field}=${values[at]}`).sort();
+        },
+        zset: async () =>
+          (await redis.callBuffer("zrange", key, 0, -1, "withscores") as Buffer[])
+            .map((one, at) =>
+              at % 2 ? String(Number(`${one}`.replace("inf", "Infinity"))) : one.toString("hex")
+            ),
+      };
+      const ttlMs = await redis.pttl(key);
+      const minutes = ttlMs < 0 ? "never" : Math.round(ttlMs / 600_000) * 10;
+      lines.push(`${database} ${key.toString("hex")} ${type} ${minutes} ${await read[type]!()}`);
+    }));
+  }
+  return lines.sort();
+}
+
+test("import --from copies all types, databases and times to live, also twice; export and import keep them", async () => {
+  await using source = await startRedis();
+  await using target = await startNode();
+  const { redis } = source;
+  await Promise.all(Array.from({ length: 700 }, (_, n) => redis.set(`key ${n}`, n)));
+  for (const database of [0, 1, 15]) {
+    await redis.select(database);
+    await redis.set(Buffer.from([255, 1, 0]), BINARY, "EX", 3_600);
+    await redis.set("empty", "");
+    await redis.hset("hash", "__proto__", database, BINARY, BINARY, "", "");
+    await redis.sadd("set", "b", "", BINARY, 7);
+    await redis.zadd("zset", "inf", "top", "-inf", BINARY, 0.1, "b", 0.1, "a", 1e300, "big", 5e-324, "small");
+    await redis.rpush("list", "b", "a", "b", "", BINARY);
+    for (const key of ["hash", "list"]) await redis.expire(key, 7_200);
+  }
+  await redis.zadd("many", ...Array.from({ length: 3_000 }, (_, n) => [n % 7, `member ${n}`]).flat());
+  await target.redis.hset("hash", "old", "field");
+  await target.redis.rpush("set", "of another type");
+  await target.redis.set("zset", "with a time to live", "EX", 6_000);
+  const expected = await contentOf(redis, [0, 1, 15]);
+
+  const one = await denamo(["import", "--from", `${source.url}/1`, ...target.where]);
+  assertEquals([one.code, JSON.parse(one.stdout).keys], [0, 6]);
+  assertEquals(await contentOf(target.redis, [1, 15]), expected.filter((line) => line.startsWith("1 ")));
+  for (const from of [source.url, "-"]) {
+    const world = new Reaching({ input: encodeUtf8(`${source.url}\n`) });
+    const { code, stdout, stderr } = await denamo(["import", "--from", from, ...target.where], world);
+    assertEquals([code, stderr, JSON.parse(stdout).keys], [0, "", 719]);
+    assertEquals(await contentOf(target.redis, [0, 1, 15]), expected);
+  }
+
+  const shown = '"zset":[[{"base64":"AP8NCg=="},"-inf"],["small",5e-324],["a",0.1],["b",0.1],';
+  assert((await denamo(["get", "-k", "zset", ...target.where])).stdout.includes(shown));
+  const raw = await denamo(["get", "-k", "zset", "--raw", ...target.where]);
+  assertEquals([raw.code, raw.stderr.includes("the key holds a Redis zset")], [1, true]);
+  const { stdout } = await denamo(["export", ...target.where]);
+  assert(stdout.includes(shown));
+  await using other = await startNode();
+  const imported = await denamo(["import", "-", ...other.where], new Reaching({ input: encodeUtf8(stdout) }));
+  assertEquals([imported.code, await contentOf(other.redis, [0, 1, 15])], [0, expected]);
+});
+
+test("import --from lists what it cannot take, exits 8, and does not fetch a key that is far too large", async () => {
+  await using source = await startRedis("--databases 20");
+  const { redis } = source;
+  await redis.call("acl", "setuser", "mover", "on", `>${PASSWORD}`, "+@all", "~[^x]*", "~");
+  await redis.mset("", 1, "k".repeat(1025), 1, "x secret", 1, "forbidden", 1, "fine", 1);
+  await redis.xadd("stream", "*", "a", "b");
+  await redis.set("ancient", 1, "EX", 4e9);
+  await redis.setrange("string", 8 * MIB, "x");
+  await redis.setrange("largest", 8 * MIB - 1, "x");
+  const fill = "for n = 1, ARGV[1] do redis.call('rpush', KEYS[1], string.rep('x', ARGV[2])) end";
+  for (
+    const [key, count, sizeBytes] of [["over", 1, 8 * MIB - 8], ["long", 2_800, 10_000], [
+      "wide",
+      1,
+      40 * MIB,
+    ]]
+  ) {
+    await redis.eval(fill, 1, key!, count!, sizeBytes!);
+  }
+  await redis.select(16);
+  await redis.mset("a", 1, "b", 2);
+  const world = new CliWorld();
+  const honest = await world.connect([]);
+  const set: NodeClient["set"] = (key, ...rest) =>
+    decodeUtf8(key as Uint8Array) === "forbidden"
+      ? Promise.reject(new FakeRequestError("forbidden", true))
+      : honest.set(key, ...rest);
+  world.connect = () => Promise.resolve({ ...honest, set });
+
+  const { code, stdout, stderr } = await denamo(
+    ["import", "--from", `redis://mover${LOGIN}${source.at}`],
+    world,
+  );
+  assertEquals([code, JSON.parse(stdout)], [8, {
+    keys: 2,
+    sizeBytes: 8 * MIB + 1,
+    vanished: 0,
+    notCopied: 12,
+  }]);
+  const listed = stderr.trim().split("\n").map((line) => JSON.parse(line).notCopied);
+  const large = "the value has more than 8388608 bytes (8 MiB)";
+  assertEquals(
+    listed.map(({ database, key = "*", reason }) => `${database} ${key.slice(0, 9)}: ${reason}`).sort(),
+    [
+      "0 : the key has 0 bytes, and denamo takes 1 to 1024",
+      "0 ancient: the time to live exceeds 100 years",
+      "0 forbidden: the user of denamo may not write this key",
+      "0 kkkkkkkkk: the key has 1025 bytes, and denamo takes 1 to 1024",
+      `0 long: ${large}`,
+      `0 over: ${large}`,
+      "0 stream: denamo does not have the type stream",
+      `0 string: ${large}`,
+      `0 wide: ${large}`,
+      "0 x secret: the user of Redis may not read this key",
+      "16 *: denamo has only the databases 0 to 15",
+    ],
+  );
+  // The source has sent "largest", "over" twice, and "long" until it had proved too large.
+  const [, sent] = /total_net_output_bytes:(\d+)/.exec(await redis.info("stats"))!;
+  assert(Number(sent) < 45 * MIB, sent);
+});
+
+test("a key that changes between measuring and reading is read as it is then, also without MEMORY", async () => {
+  await using server = await startRedis('--rename-command MEMORY ""');
+  const { redis } = server;
+  using source = new RedisSource(parseRedisUrl(server.url));
+  await source.open();
+  const key = Buffer.from("k");
+  const fetchAfter = async (change: () => Promise<unknown>) => {
+    await redis.multi().del(key).hset(key, "a", "b").exec();
+    const measured = await source.measure(key);
+    await change();
+    return await source.fetch(key, measured);
+  };
+  assertEquals(await fetchAfter(() => redis.del(key)), { reason: null });
+  assertEquals(await fetchAfter(() => redis.set(key, "v")), { value: Buffer.from("v"), ttlMs: null });
+  const toStream = () => redis.multi().del(key).xadd(key, "*", "a", "b").exec();
+  assertEquals(await fetchAfter(toStream), { reason: "denamo does not have the type stream" });
+  const expiring = await fetchAfter(() => redis.expire(key, 600));
+  assert("ttlMs" in expiring && expiring.ttlMs! > 500_000);
+});
+
+test("import --from lists a hash whose fields expire, if Redis knows HEXPIRE", async () => {
+  await using source = await startRedis();
+  await Promise.all(["lasting", "expiring"].map((key) => source.redis.hset(key, "a", 1, "b", 2)));
+  const isKnown = await source.redis.call("hexpire", "expiring", 600, "fields", 1, "b").then(
+    () => true,
+    () => false,
+  );
+  const { code, stdout, stderr } = await denamo(["import", "--from", source.url], new CliWorld());
+  const outcome = [code, JSON.parse(stdout).keys, /"expiring".*a time to live of its own/.test(stderr)];
+  assertEquals(outcome, isKnown ? [8, 1, true] : [0, 2, false]);
+});
+
+test("import --from fails loudly if the source refuses, is a cluster, or dies; it never shows the password", async () => {
+  await using source = await startRedis();
+  await using cluster = await startRedis("--cluster-enabled yes --cluster-port BUS");
+  await source.redis.mset(Array.from({ length: 5_000 }, (_, n) => [`key ${n}`, "v"]).flat());
+  await source.redis.call("acl", "setuser", "weak", "on", `>${PASSWORD}`, "+@all", "-multi", "~*");
+  const cases: [words: string[], code: number, message: RegExp][] = [
+    [["--from", `redis://:hunter3@${source.at}`], 6, /refuses the user or the password/],
+    [["--from", `redis://${source.at}`], 6, /needs a password/],
+    [["--from", `redis://${LOGIN}127.0.0.1:${freePorts(1)}`], 6, /cannot reach .*ECONNREFUSED/],
+    [["--from", `redis://weak${LOGIN}${source.at}`], 1, /refuses MULTI: NOPERM/],
+    [["--from", `${source.url}/99`], 1, /refuses SELECT/],
+    [["--from", cluster.url], 1, /is a node of a Redis Cluster/],
+    [["--from", `redis://:${PASSWORD}@${source.at}`], 2, /percent-encode/],
+    [["--from", `${source.url}?db=1`], 2, /expected redis:/],
+    [["--from", source.url, "--skip", "1"], 2, /--skip is only for a file/],
+    [["--from", source.url, "file"], 2, /either FILE or --from/],
+    [[], 2, /either FILE or --from/],
+    [[source.url], 2, /write --from before/],
+    [["file", source.url], 2, /unexpected argument/],
+  ];
+  for (const [words, expected, message] of cases) {
+    const world = new CliWorld();
+    const { code, stdout, stderr } = await denamo(["import", ...words], world);
+    assertMatch(stderr, message);
+    assertEquals([code, stdout, world.store.size], [expected, "", 0]);
+  }
+  const world = new CliWorld();
+  world.asked.push = () => (source.kill(), 0);
+  const { code, stdout, stderr } = await denamo(["import", "--from", source.url], world);
+  assertMatch(stderr, /lost the Redis at .*; the import is incomplete after \d+ keys?/);
+  assertEquals([code, stdout], [6, ""]);
+});
+
+test("import --from runs with the permissions of the program, and DEBUG does not reveal the password", async () => {
+  await using source = await startRedis();
+  await using target = await startNode();
+  await source.redis.set("k", "v");
+  const args = [...denoRun(), "import", "--from", source.url, ...target.where];
+  const { code, stderr } = await new Deno.Command(Deno.execPath(), { args, env: { DEBUG: "*" } }).output();
+  assertEquals([code, decodeUtf8(stderr), await target.redis.get("k")], [0, "", "v"]);
+});
+
+Deno.test("a Sentinel, a replica without data and a server that lists no databases are no source", () => {
+  const infos = ["redis_mode:sentinel", "master_link_down_since_seconds:-1", "loading:1"];
+  for (const info of infos) assert(findUnfitness(`# Server\r\n${info}\r\n# Keyspace\r\n`) !== null);
+  assert(findUnfitness("# Server\r\n") !== null);
+  assertEquals(findUnfitness("async_loading:0\r\nloading:0\r\n# Keyspace\r\n"), null);
+});
