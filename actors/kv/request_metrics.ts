@@ -27,6 +27,8 @@ export class RequestMetrics {
   readonly writes: Record<string, number> = { ok: 0 };
   /** The number of reads that found several values, left by concurrent writes. */
   siblings = 0;
+  /** The number of keys that this node has deleted because they had expired. */
+  expiredKeys = 0;
   /** How long the coordinator of this node took for each request. */
   readonly durations: Histogram = new Histogram();
 

@@ -59,6 +59,8 @@ export interface NetworkActors
   extends Pick<NodeParts, "peers" | "listeners">, Pick<OperatorOptions, "dashboard" | "others"> {
   /** Called with the duration of each client request, for the metrics. */
   onRequest(elapsedMs: number): void;
+  /** Called for each expired key that this node has deleted, for the metrics. */
+  readonly onExpired: () => void;
   status(): Pick<NodeStatus, "openHttp" | "certificates" | "traces">;
 }
 
@@ -115,7 +117,7 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
     listeners: outside.listeners,
     lead: { node, ring, conflicts, wallMs },
     gossiper: gossiperOptions(materials),
-    expirer: { ring, wallMs, budget: expiryBudget(budget, reserve, env.clock) },
+    expirer: { ring, wallMs, budget: expiryBudget(budget, reserve, env.clock), onExpired: outside.onExpired },
     refiller: { node, budget, exchangeSteps: tuning.exchangeSteps },
     antiEntropy: { node, ring, budget, exchangeSteps: tuning.exchangeSteps },
     handoff: { node, ring, budget },

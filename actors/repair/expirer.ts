@@ -12,6 +12,7 @@
 
 import { type GetSuccess, MAJORITY } from "../messages/coordinator_protocol.ts";
 import { decodeSeen } from "../dynamo/object/context.ts";
+import { isItemKey } from "../dynamo/object/stored_key.ts";
 import { descends } from "../dynamo/object/version_vector.ts";
 import type { ExpiredKey } from "../messages/store_protocol.ts";
 import { CoordinatorClient } from "../kv/coordinator_client.ts";
@@ -39,6 +40,8 @@ export interface ExpirerOptions {
   /** The cluster's time: the median of the members' wall clocks (`cluster_clock.ts`). Null while it is unknown. */
   readonly wallMs: () => number | null;
   readonly budget: Throttle;
+  /** Called when an expired key has been deleted. Items do not count. */
+  readonly onExpired?: () => void;
 }
 
 const LOOK_MS = 1_000;
@@ -84,5 +87,8 @@ async function expire(
   const { clusterId } = options.ring();
   const read = await coordinator.get(key, { r: MAJORITY });
   const context = read.ok ? confirmExpiry(due, read, clusterId) : null;
-  if (context !== null) void coordinator.put(key, null, { context, isExpiry: true });
+  if (context === null) return;
+  void coordinator.put(key, null, { context, isExpiry: true }).then(({ ok }) => {
+    if (ok && !isItemKey(key)) options.onExpired?.();
+  });
 }

@@ -1,36 +1,256 @@
-import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import * as pagesModule from "../../actors/coordinator/key_pages.ts";
+import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { substitute, substituteIn, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { Cluster } from "../cluster/cluster.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import type { Session } from "./session.ts";
+import { type Answer, RedisClient } from "./testing/redis_client.ts";
+import { PORT } from "./testing/simulated.ts";
 
-/** Returns what DBSIZE says about a cluster with so many keys, and how many pages it has listed. */
-async function sizeOf(count: number) {
-  const partitions = 256;
-  const keys = Array.from({ length: count }, (_, i) => encodeUtf8(`key ${i}`))
-    .map((key) => ({ key, partition: partitionOf(storedKeyOf(key), partitions) }))
-    .sort((a, b) => a.partition - b.partition);
-  let pages = 0;
-  const kv = {
-    list(_user: null, { most }: { most: number }) {
-      const listed = keys.slice(pages * most, ++pages * most);
-      const next = keys[pages * most - 1];
-      return Promise.resolve({
-        ok: true,
-        keys: listed,
-        next: next ? { partition: next.partition, after: next.key } : null,
-      });
-    },
-  };
-  const client = { server: { kv, options: { ring: () => ({ partitions }) } }, user: null };
-  const size = Number(await KEYSPACE["dbsize"]!.run(client as unknown as Session, []));
-  return { size, pages };
+type Connect = (index: number) => Promise<RedisClient>;
+
+/** Runs a task with three nodes. They have few partitions, so that listings are cheap, and R is 1. */
+async function withCluster(task: (connect: Connect, cluster: Cluster) => Promise<void>): Promise<void> {
+  const node = { resp: { port: PORT }, partitions: 4, quorum: { r: 1 } };
+  await using cluster = await Cluster.inProcess({ seed: 1, node });
+  const { network } = cluster.simulation!.environment("redis");
+  const hosts = cluster.addresses.map((address) => address.split(":")[0]!);
+  await cluster.run(() =>
+    task((index) => RedisClient.connect(network, { host: hosts[index]!, port: PORT }), cluster)
+  );
 }
 
-Deno.test("DBSIZE is exact for few keys, and an estimate that takes bounded work for many", async () => {
-  assertEquals((await sizeOf(0)).size, 0);
-  assertEquals((await sizeOf(5_500)).size, 5_500);
-  const { size, pages } = await sizeOf(200_000);
-  assert(Math.abs(size / 200_000 - 1) < 0.05 && pages < 15, `${size} keys after ${pages} pages`);
+const send = (client: RedisClient, commands: string) => client.pipeline(commands.split("|"));
+const sorted = (keys: Answer) => (keys as string[]).toSorted();
+const names = (prefix: string, length: number) => Array.from({ length }, (_, n) => `${prefix}${n}`).sort();
+
+async function scanAll(client: RedisClient, options = "COUNT 3"): Promise<string[]> {
+  const found: string[] = [];
+  let cursor = "0";
+  do {
+    const [next, keys] = await client.ask(`SCAN ${cursor} ${options}`) as [string, string[]];
+    found.push(...keys);
+    cursor = next;
+  } while (cursor !== "0");
+  return found.sort();
+}
+
+/** Sends a command until it no longer fails, because nodes that have just started cannot serve. */
+async function patiently(
+  cluster: Cluster,
+  connect: Connect,
+  index: number,
+  command: string,
+): Promise<Answer> {
+  for (;; await cluster.sleep(200)) {
+    const answer = await connect(index).then((client) => client.ask(command)).catch(() => "-closed");
+    if (!String(answer).startsWith("-")) return answer;
+  }
+}
+
+Deno.test("SELECT takes effect in the order of a pipeline, and each database has its own keys", () =>
+  withCluster(async (connect) => {
+    const [a, b] = [await connect(0), await connect(1)];
+    assertEquals(
+      await send(a, "SET k zero|SELECT 1|GET k|SET k one|INCR n|SELECT 15|SADD k x|SELECT 0|GET k|GET n"),
+      ["OK", "OK", null, "OK", 1, "OK", 1, "OK", "zero", null],
+    );
+    const range = "-ERR DB index is out of range";
+    assertEquals(
+      await send(b, "SELECT 1|SELECT 16|SELECT -1|SELECT 01|GET k"),
+      ["OK", range, range, "-ERR value is not an integer or out of range", "one"],
+    );
+    assertMatch(await b.ask("CLIENT INFO") as string, / db=1 /);
+    assertEquals(await send(b, "RESET|GET k|CONFIG GET databases"), ["RESET", "zero", ["databases", "16"]]);
+    assertMatch(await b.ask("SWAPDB 0 1") as string, /^-ERR SWAPDB is not supported: /);
+    assertMatch((await b.pipeline([["SET", "", "v"]]))[0] as string, /^-ERR the key is empty/);
+  }));
+
+Deno.test("listings and FLUSHDB keep to their database, other ports see only database 0, and FLUSHALL empties all", () =>
+  withCluster(async (connect, cluster) => {
+    const client = await connect(0);
+    await using native = await cluster.connect();
+    await native.items("room").set("message", "hello");
+    const held = new Map([[0, names("a", 20)], [1, names("a", 7)], [2, names("b", 30)], [15, ["z"]]]);
+    for (const [database, keys] of held) {
+      await client.pipeline([`SELECT ${database}`, ...keys.map((key) => `SET ${key} v`)]);
+    }
+    const check = async () => {
+      for (const database of [0, 1, 2, 3, 15]) {
+        const keys = held.get(database) ?? [];
+        const [, all, size, any] = await send(client, `SELECT ${database}|KEYS *|DBSIZE|RANDOMKEY`);
+        assertEquals([sorted(all!), size, await scanAll(client)], [keys, keys.length, keys]);
+        assert(any === null ? keys.length === 0 : keys.includes(any as string));
+        assertEquals(await scanAll(client, "MATCH a1*"), keys.filter((key) => key.startsWith("a1")));
+      }
+      assertEquals(sorted(await Array.fromAsync(native.keys(), decodeUtf8)), [...held.get(0) ?? [], "room"]);
+    };
+    await check();
+    assertEquals(await send(client, "SELECT 1|FLUSHDB NOW|FLUSHDB SYNC"), ["OK", "-ERR syntax error", "OK"]);
+    held.delete(1);
+    await check();
+    assertEquals(await client.ask("FLUSHALL"), "OK");
+    held.clear();
+    await check();
+  }));
+
+Deno.test("the cursor of another database skips no key of its partition", () =>
+  withCluster(async (connect) => {
+    const client = await connect(0);
+    const fill = (prefix: string) => names(prefix, 40).map((key) => `SET ${key} v`);
+    await client.pipeline([...fill("a"), "SELECT 1", ...fill("z")]);
+    const [cursor] = await client.ask("SCAN 0 COUNT 1") as [string];
+    const [, page] = await send(client, `SELECT 0|SCAN ${cursor}`) as [string, [string, string[]]];
+    assertEquals(sorted(page[1]), names("a", 40));
+  }));
+
+Deno.test("SCAN and RANDOMKEY in a pipeline see the earlier writes of their connection, and none of the later ones", () =>
+  withCluster(async (connect) => {
+    const client = await connect(0);
+    for (const key of names("k", 10)) {
+      assertEquals(
+        await send(
+          client,
+          `SADD ${key} x|SCAN 0|DEL ${key}|SCAN 0|SADD ${key} x|RANDOMKEY|DEL ${key}|RANDOMKEY`,
+        ),
+        [1, ["0", [key]], 1, ["0", []], 1, key, 1, null],
+      );
+    }
+  }));
+
+Deno.test("SCAN filters by type, and lists no key that GET does not find", () =>
+  withCluster(async (connect, cluster) => {
+    const client = await connect(0);
+    await send(client, "SET string v|HSET hash a 1|SADD set a|ZADD zset 1 a|RPUSH list a|SET brief v PX 500");
+    await using native = await cluster.connect();
+    const { context } = await native.put("hidden", "seen");
+    await native.put("hidden", "not seen", { w: 3 });
+    await native.delete("hidden", { context, w: 3 }); // the delete wins, and the other value stays as a sibling
+    await cluster.sleep(500);
+    const types = ["hash", "list", "set", "string", "zset"];
+    assertEquals([await client.ask("EXISTS hidden brief"), await scanAll(client)], [0, types]);
+    for (const type of types) assertEquals(await scanAll(client, `TYPE ${type.toUpperCase()}`), [type]);
+    assertEquals(await send(client, "SCAN 0 TYPE stream|SCAN 0 TYPE items"), [
+      ["0", []],
+      "-ERR unknown type name 'items'",
+    ]);
+  }));
+
+/** Stops the repair in the background, so that only requests make the replicas equal. */
+async function pauseRepair(cluster: Cluster, indexes: readonly number[]): Promise<void> {
+  for (const index of indexes) {
+    await using client = await cluster.connect({ to: [index] });
+    await client.admin("background", { set: { mostBytesPerS: null, isPaused: true } });
+  }
+}
+
+function listAtReturnedNode(): Promise<void> {
+  return withCluster(async (connect, cluster) => {
+    await send(await connect(1), "SET old v|SET kept v");
+    await pauseRepair(cluster, [1, 2]);
+    await cluster.stop(0);
+    for (const command of ["DEL old", "HSET new a 1"]) await patiently(cluster, connect, 1, command);
+    await cluster.start(0);
+    await pauseRepair(cluster, [0]);
+    assertEquals(sorted(await patiently(cluster, connect, 0, "KEYS *")), ["kept", "new"], "stale listing");
+    assertEquals(await scanAll(await connect(0), "TYPE hash"), ["new"]);
+  });
+}
+
+Deno.test("a node that was away lists what a majority holds, although R is 1", listAtReturnedNode);
+
+testWithSubstitutes("planted bug is caught: a strict listing asks one owner", async () => {
+  substituteIn("coordinator/key_lister.ts", readingModule, { majorityOf: () => 1 });
+  await assertRejects(listAtReturnedNode, Error, "stale listing");
 });
+
+function flushBesideHalfDelete(): Promise<void> {
+  return withCluster(async (connect, cluster) => {
+    await using native = await cluster.connect({ to: [0], discover: false });
+    await native.set("key", "v", { w: 3 });
+    await pauseRepair(cluster, [0]);
+    for (const index of [1, 2]) await cluster.stop(index);
+    await native.delete("key", { context: (await native.get("key")).context, w: 1 });
+    await cluster.sleep(10_000);
+    await cluster.start(1);
+    await pauseRepair(cluster, [1]);
+    assertEquals(await patiently(cluster, connect, 0, "FLUSHDB"), "OK");
+    cluster.kill(0);
+    await cluster.start(2);
+    assertEquals(await patiently(cluster, connect, 1, "GET key"), null, "the key is back");
+  });
+}
+
+Deno.test(
+  "a key whose delete has reached only one owner does not return after FLUSHDB",
+  flushBesideHalfDelete,
+);
+
+testWithSubstitutes(
+  "planted bug is caught: a strict listing trusts the merge of different answers",
+  async () => {
+    substitute(pagesModule, ({ keepExisting }) => ({
+      keepWinners: (part, answers, wallMs) => keepExisting(part, answers, "last-write-wins", () => wallMs),
+    }));
+    await assertRejects(flushBesideHalfDelete, Error, "the key is back");
+  },
+);
+
+Deno.test("FLUSHDB deletes more keys than a page has, and ends although other clients keep writing", () =>
+  withCluster(async (connect) => {
+    const [client, writer] = [await connect(0), await connect(1)];
+    await client.pipeline(["SELECT 3", ...names("old", 1_100).map((key) => `SET ${key} v`)]);
+    assertEquals(await send(client, "DBSIZE"), [1_100]);
+    let isFlushed = false;
+    const flushed = client.ask("FLUSHDB").finally(() => isFlushed = true);
+    let rounds = 0;
+    for (; !isFlushed; rounds++) {
+      await send(writer, `SELECT 3|SET new${rounds} v|SELECT 0|SET safe${rounds} v`);
+    }
+    assertEquals([await flushed, await client.ask("KEYS old*"), await writer.ask("DBSIZE")], [
+      "OK",
+      [],
+      rounds,
+    ]);
+    assert(rounds > 1);
+  }));
+
+Deno.test("DBSIZE is exact, also for very many keys", async () => {
+  const keys = Array.from({ length: 1_000 }, () => ({ key: encodeUtf8("key"), agreed: {} }));
+  let pages = 0;
+  const list = () =>
+    Promise.resolve({ ok: true, keys, next: ++pages < 50 ? { partition: pages, after: null } : null });
+  const client = { server: { kv: { list } }, user: null, database: 0 } as unknown as Session;
+  assertEquals(await KEYSPACE["dbsize"]!.run(client, []), 50_000);
+});
+
+Deno.test("INFO counts the keys of each database, hits, misses and expired keys", () =>
+  withCluster(async (connect, cluster) => {
+    const clients = [await connect(0), await connect(1), await connect(2)];
+    const client = clients[0]!;
+    assertEquals(await client.ask("INFO keyspace"), "# Keyspace\r\n");
+    await send(client, "SET a v|SET b v EX 1000|SET c v EX 3000|SET brief v PX 1|SELECT 9|HSET h f v");
+    await cluster.sleep(5_000);
+    const [, , , , stats] = await send(client, "HGET h other|GET a|EXISTS h x y|INCR n|INFO stats");
+    assertMatch(stats as string, /keyspace_hits:2\r\nkeyspace_misses:3\r\n/);
+    assertMatch(
+      await client.ask("INFO") as string,
+      /age_seconds:0\r\n.*# Keyspace\r\ndb0:keys=3,expires=2,avg_ttl=199\d{4}\r\ndb9:keys=2,expires=0,avg_ttl=0\r\n$/s,
+    );
+    const texts = await Promise.all(clients.map((one) => one.ask("INFO stats")));
+    assertEquals(texts.map((text) => /expired_keys:(\d+)/.exec(text as string)![1]).sort(), ["0", "0", "1"]);
+  }));
+
+Deno.test("without a majority DBSIZE fails, and INFO answers soon and leaves the keyspace out", () =>
+  withCluster(async (connect, cluster) => {
+    const client = await connect(0);
+    await client.ask("SET a v");
+    for (const index of [1, 2]) cluster.kill(index, { power: true });
+    const { clock } = cluster.simulation!.environment("watch");
+    const begunAt = clock.now();
+    const text = await client.ask("INFO") as string;
+    assert(text.includes("keyspace_hits:0") && !text.includes("# Keyspace") && clock.now() - begunAt < 300);
+    assertMatch(await client.ask("DBSIZE") as string, /^-CLUSTERDOWN only 1 of 3 owners/);
+  }));

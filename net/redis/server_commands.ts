@@ -8,43 +8,7 @@ import { matches } from "../../actors/datatypes/glob.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 import { COMMANDS, findCommand, groupOf } from "./command_table.ts";
-import { REDIS_VERSION } from "./connection_commands.ts";
-
-/** The sections of INFO: their names and lines. */
-function sections({ server }: Session): Readonly<Record<string, Readonly<Record<string, string | number>>>> {
-  const { environment: { clock }, own, startedAt, sessions, connectionCount, commandCount } = server;
-  const { version, about, memoryBytes } = server.options;
-  const uptimeS = Math.floor((clock.now() - startedAt) / 1_000);
-  return {
-    server: {
-      redis_version: REDIS_VERSION,
-      redis_mode: "standalone",
-      denamo_version: version,
-      run_id: own.node,
-      tcp_port: own.port,
-      uptime_in_seconds: uptimeS,
-      uptime_in_days: Math.floor(uptimeS / 86_400),
-    },
-    clients: { connected_clients: sessions.size, blocked_clients: 0 },
-    memory: { used_memory: memoryBytes() },
-    stats: { total_connections_received: connectionCount, total_commands_processed: commandCount },
-    // Report `loading` while the node cannot serve, because clients such as ioredis then wait before they send.
-    persistence: { loading: Number(about().refusing !== null), aof_enabled: 1 },
-    replication: { role: "master", connected_slaves: 0 },
-    cluster: { cluster_enabled: 1 },
-  };
-}
-
-function info(client: Session, wanted: Arguments): RedisReply {
-  const names = wanted.map(word);
-  const isAll = names.length === 0 || names.some((name) => ["all", "default", "everything"].includes(name));
-  const texts = Object.entries(sections(client)).filter(([name]) => isAll || names.includes(name))
-    .map(([name, lines]) => {
-      const title = `# ${name[0]!.toUpperCase()}${name.slice(1)}`;
-      return [title, ...Object.entries(lines).map(([key, value]) => `${key}:${value}`), ""].join("\r\n");
-    });
-  return bulk(texts.join("\r\n"));
-}
+import { info } from "./info_command.ts";
 
 /** The Redis settings that CONFIG GET reports, because client libraries ask for them. */
 const CONFIG = {
@@ -127,7 +91,10 @@ export const SERVER: Commands = {
     arity: -1,
     run: () => Object.entries(COMMANDS).map(([name, command]) => description(name, command)),
   },
-  info: keyless(-1, "Describes the node.", info),
+  info: {
+    ...keyless(-1, "Describes the node, and counts the keys of each database.", info),
+    runsAlone: true,
+  },
   config: container("config", "Returns settings that Redis clients read.", {
     get: keyless(-3, "Returns the settings whose names match.", config),
   }),

@@ -118,8 +118,11 @@ export function readAs<T>(
     client.server.kv.get(client.user, storedKeyOf(key, client.database), undefined, {
       ignoresContext: true,
       answer(outcome) {
-        if (outcome.ok) resolve(shown(winningValue(outcome)));
-        else reject(new RequestFailed(outcome));
+        if (!outcome.ok) return reject(new RequestFailed(outcome));
+        const found = winningValue(outcome);
+        if (found === null) client.server.misses++;
+        else client.server.hits++;
+        resolve(shown(found));
       },
     });
   });
@@ -157,8 +160,8 @@ export function isOne({ bytes }: EncodedReply): boolean {
 }
 
 /** Delete a key. Returns whether it existed. */
-export async function remove(client: Session, key: Uint8Array): Promise<boolean> {
-  return isOne((await change(client, key, [[DEL, key]])).replies![0]!);
+export async function remove(client: Session, key: Uint8Array, database = client.database): Promise<boolean> {
+  return isOne((await change(client, key, [[DEL, key]], { database })).replies![0]!);
 }
 
 /** Runs commands that only read, on values that were read before. Returns their replies. */

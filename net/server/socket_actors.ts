@@ -77,6 +77,7 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
     others: otherNodes,
     onRequest: (elapsedMs) => metrics.durations.observe(elapsedMs),
+    onExpired: () => void metrics.expiredKeys++,
     status: () => ({
       openHttp,
       certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],

@@ -2,7 +2,7 @@
 
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
-import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { formatCursor } from "../../net/http/list_route.ts";
 import { Node } from "../../net/server/node.ts";
@@ -25,20 +25,35 @@ async function shopNode() {
   await root.admin("changeUser", { name: "shop", rights, password }, { timeoutMs: 30_000 });
   const authority = (await root.admin("users", {})).authority!;
   const shop = stack.use(await Client.connect(node.address, { user: "shop", password, authority }));
-  const redis = await RedisClient.connect(new RealNetwork(), { host: "127.0.0.1", port: resp });
-  stack.defer(() => redis.close());
-  await redis.ask(`AUTH shop ${password}`);
+  const boss = { name: "boss", rights: { role: "admin", prefixes: [] }, password } as const;
+  await root.admin("changeUser", boss, { timeoutMs: 30_000 });
+  const logIn = async (name: string) => {
+    const redis = await RedisClient.connect(new RealNetwork(), { host: "127.0.0.1", port: resp });
+    stack.defer(() => redis.close());
+    await redis.ask(`AUTH ${name} ${password}`);
+    return redis;
+  };
+  const [redis, admin] = [await logIn("shop"), await logIn("boss")];
   const get = async (path: string) => {
     const headers = { authorization: `Basic ${btoa(`shop:${password}`)}` };
     const response = await fetch(`http://127.0.0.1:${http}${path}`, { headers });
     return { status: response.status, text: await response.text() };
   };
-  return { root, shop, redis, get, [Symbol.asyncDispose]: () => stack.disposeAsync() };
+  return { root, shop, redis, admin, get, [Symbol.asyncDispose]: () => stack.disposeAsync() };
+}
+
+/** Sends INFO until its answer matches. A count of keys may take longer than INFO waits. */
+async function untilShown(redis: RedisClient, wanted: RegExp): Promise<string> {
+  for (const end = performance.now() + 30_000;;) {
+    const info = await redis.ask("INFO") as string;
+    if (wanted.test(info)) return info;
+    assert(performance.now() < end, info);
+  }
 }
 
 Deno.test("limited users: pages and cursors are the same with and without forbidden keys, at every port", async () => {
   await using node = await shopNode();
-  const { root, shop, redis, get } = node;
+  const { root, shop, redis, admin, get } = node;
   const timeoutMs = 30_000;
   const look = async () => {
     const seen: unknown[] = [];
@@ -58,14 +73,22 @@ Deno.test("limited users: pages and cursors are the same with and without forbid
       seen.push(keys);
       cursor = next;
     } while (cursor !== "0");
-    return [...seen, await redis.ask("DBSIZE"), await redis.ask("KEYS *")];
+    const inEach = ["DBSIZE", "KEYS *", "GET token:5"];
+    return [...seen, ...await redis.pipeline([...inEach, "SELECT 5", ...inEach, "SELECT 0"])];
   };
   const own = ["cart:1", "cart:2", "session:1"];
   for (const key of own) await root.set(key, "mine", { timeoutMs });
+  await root.set("cart:9", "mine", { timeoutMs, database: 5 });
   const alone = await look();
   for (const key of ["admin", "cart", "reset:7f", "token:5"]) await root.set(key, "hidden", { timeoutMs });
   await root.items("orders").set("one", "hidden", { timeoutMs });
+  for (const database of [5, 6]) await root.set("token:5", "hidden", { timeoutMs, database });
   assertEquals(await look(), alone);
+  assertEquals(alone.slice(-4, -1), [1, ["cart:9"], "-NOPERM user shop may not read this key"]);
+  // An administrator's count is the latest one of the node, but the limited user must not get it.
+  await untilShown(admin, /db6:keys=1/);
+  const info = await untilShown(redis, /# Keyspace/);
+  assertEquals(info.match(/^db\d+:keys=\d+|expired_keys/gm), ["db0:keys=3", "db5:keys=1"]);
   assertEquals(await Array.fromAsync(shop.keys(), decodeUtf8), own);
 });
 

@@ -1,0 +1,49 @@
+import { Simulation } from "../../actors/simulated/simulation.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { KeyCensus } from "./key_census.ts";
+
+/** A census whose counts take `tookMs`. The first count finds one key, the second two, and so on. */
+function censusOf(tookMs: number) {
+  const simulation = new Simulation({ seed: 1 });
+  const { clock } = simulation.environment("n1");
+  const census = new KeyCensus(clock);
+  const world = { counts: 0, isDown: false };
+  const count = async () => {
+    const keys = ++world.counts;
+    await sleep(clock, tookMs);
+    return world.isDown ? null : [{ keys, expires: 0, ttlSumMs: 0 }];
+  };
+  /** Asks after a pause. Returns the number of keys in the answer, and how long the answer took. */
+  const askAfter = async (pauseMs: number, isUrgent = false) => {
+    await simulation.runFor(pauseMs);
+    const begunAt = clock.now();
+    const latest = await simulation.complete(census.latest(count, isUrgent));
+    return [latest?.databases[0]!.keys ?? null, Math.round((clock.now() - begunAt) / 10) * 10];
+  };
+  return { world, askAfter };
+}
+
+Deno.test("census: a caller waits for a quick count, and only an urgent one skips the pause after it", async () => {
+  const { askAfter } = censusOf(100);
+  assertEquals(await askAfter(0), [1, 100]);
+  assertEquals(await askAfter(1_900), [1, 0]);
+  assertEquals(await askAfter(200), [2, 100]);
+  assertEquals(await askAfter(0, true), [3, 100]);
+});
+
+Deno.test("census: a large store is counted once in twenty-one times the duration, and nobody waits for it", async () => {
+  const { world, askAfter } = censusOf(10_000);
+  assertEquals(await askAfter(0), [null, 250]);
+  for (let n = 0; n < 20; n++) assertEquals(await askAfter(10_000, n % 2 === 0), [1, 0]);
+  assertEquals(world.counts, 1);
+  assertEquals(await askAfter(10_000), [1, 0]);
+  assertEquals(await askAfter(10_100), [2, 0]);
+});
+
+Deno.test("census: while counts fail, the last one is shown for five minutes", async () => {
+  const { world, askAfter } = censusOf(100);
+  await askAfter(0);
+  world.isDown = true;
+  assertEquals([await askAfter(290_000), await askAfter(20_000)], [[1, 100], [null, 100]]);
+});

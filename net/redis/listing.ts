@@ -1,0 +1,66 @@
+/**
+ * Lists the keys that Redis clients see. A listing agrees with GET: the key lister decides about each key on which a
+ * majority of its owners agree, and a linearizable read decides about the others.
+ */
+
+import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { matches, prefixOf } from "../../actors/datatypes/glob.ts";
+import { type ListPosition, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { gather } from "./gather.ts";
+import type { Session } from "./session.ts";
+import { unwrap } from "./store.ts";
+
+/** The user for whom keys are listed, and the database. That may also be `OTHER_DATABASES`. */
+export type KeyReader = Pick<Session, "server" | "user" | "database">;
+
+export interface ExistingKey extends Pick<SiblingValue, "contentType" | "expiresMs"> {
+  readonly key: Uint8Array;
+  readonly database: number;
+}
+
+export interface PageOptions {
+  /** Only keys that match this glob pattern are returned. Default: all keys. */
+  readonly pattern?: Uint8Array | undefined;
+  /** Default: the beginning. */
+  readonly place?: ListPosition | null;
+  /** How many keys to look at, at most. Default {@link MOST_LISTED}. */
+  readonly most?: number;
+}
+
+const NO_PREFIX = new Uint8Array(0);
+
+/** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
+export async function listPage(
+  { server: { kv }, user, database }: KeyReader,
+  { pattern, place = null, most = MOST_LISTED }: PageOptions,
+): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: ListPosition | null }> {
+  const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
+  const timeoutMs = LIMITS.defaultDeadlineMs;
+  const listed = unwrap(await kv.list(user, { place, prefix, database, most, timeoutMs }));
+  const wanted = listed.keys.filter(({ key }) => pattern === undefined || matches(pattern, key));
+  const keys: ExistingKey[] = wanted.flatMap(({ key, database = 0, agreed }) =>
+    agreed ? [{ key, database, ...agreed }] : []
+  );
+  await gather(wanted.filter(({ agreed }) => !agreed), async ({ key, database = 0 }) => {
+    const found = winningValue(unwrap(await kv.getAsync(user, storedKeyOf(key, database))));
+    if (found === null) return;
+    const { contentType, expiresMs } = found; // the value is not kept, because it may be large
+    keys.push({ key, database, ...contentType && { contentType }, ...expiresMs && { expiresMs } });
+  });
+  return { keys, next: listed.next };
+}
+
+/** Returns the keys up to the end of the listing, a page at a time. No key comes twice. @throws {RequestFailed} */
+export async function* listPages(
+  reader: KeyReader,
+  { place = null, ...options }: PageOptions = {},
+): AsyncGenerator<readonly ExistingKey[], void> {
+  do {
+    const page: Awaited<ReturnType<typeof listPage>> = await listPage(reader, { ...options, place });
+    yield page.keys;
+    place = page.next;
+  } while (place !== null);
+}
