@@ -183,6 +183,7 @@ Deno.test("a program that imports the client alone loads no node, no storage eng
       .test(path) ||
     path.startsWith("npm:") && !small.includes(shorten(path));
   assertEquals(loaded.filter(isForeign), []);
+  assert(!loaded.includes("actors/datatypes/command.ts"), "it shows collections without the Redis commands");
   assert(loadedBy("mod.ts").some(isForeign), "the whole package loads them");
 });
 
