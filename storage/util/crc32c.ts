@@ -5,12 +5,16 @@
  * The simplest algorithm handles one bit of the message in each step, and Sarwate's method one byte, with a table.
  * Slicing (Kounavis and Berry, "Novel Table Lookup-Based Algorithms for High-Performance CRC Generation", 2008) handles
  * eight bytes in each step. Each byte has its own table, so the processor can do the eight look-ups at the same time.
- * Sixteen bytes per step are not faster. WebAssembly was a fifth faster for long messages, but slower for short ones.
+ * Sixteen bytes per step are not faster. A long message is first folded into a short one (`crc_folding.ts`).
  */
+
+import { foldMessage } from "./crc_folding.ts";
 
 /** The Castagnoli polynomial, with its bits in reverse order. */
 const POLYNOMIAL = 0x82f63b78;
 const SLICES = 8;
+/** Folding pays from this size on. */
+const LONG_BYTES = 6 * 1024;
 
 /**
  * The eight lookup tables of the slicing-by-8 algorithm, in one array. `TABLE[256 * k + b]` is the CRC of the byte `b`
@@ -38,6 +42,17 @@ function buildTable(): Int32Array {
  * a view.
  */
 export function crc32c(bytes: Uint8Array, seed = 0, start = 0, end: number = bytes.length): number {
+  return end - start < LONG_BYTES ? bySlices(bytes, seed, start, end) : byFolding(bytes, seed, start, end);
+}
+
+function byFolding(bytes: Uint8Array, seed: number, start: number, end: number): number {
+  const blocksEnd = end - (end - start) % 16;
+  const folded = foldMessage(bytes, ~seed, start, blocksEnd);
+  if (folded === null) return bySlices(bytes, seed, start, end);
+  return bySlices(bytes, bySlices(folded, ~0, 0, folded.length), blocksEnd, end);
+}
+
+function bySlices(bytes: Uint8Array, seed: number, start: number, end: number): number {
   const t = TABLE;
   const lastStep = end - (SLICES - 1);
   let crc = ~seed;

@@ -51,3 +51,23 @@ Deno.test("crc32c: a single flipped bit always changes the checksum", () => {
     assertNotEquals(crc32c(damaged), crc32c(message));
   }));
 });
+
+Deno.test("crc32c: a long message has the checksum of its short pieces, at any offset and with any seed", () => {
+  let state = 1;
+  const noise = Uint8Array.from({ length: 70_000 }, () => (state = Math.imul(state, 1_664_525) + 1) >>> 24);
+  assertEquals(crc32c(noise), bitwise(noise));
+  const check = (seed: number, start: number, length: number) => {
+    const end = start + length;
+    let expected = seed;
+    for (let at = start; at < end; at += 1_000) {
+      expected = crc32c(noise, expected, at, Math.min(end, at + 1_000));
+    }
+    assertEquals(crc32c(noise, seed, start, end), expected);
+    assertEquals(crc32c(noise.subarray(start, end), seed), expected);
+  };
+  // Folding begins at the first size. At the others, the message needs one more piece.
+  for (const edge of [6_144, 3_344 + 16_384, 3_344 + 32_768]) {
+    for (let length = edge - 17; length <= edge + 33; length++) check(length, 3, length);
+  }
+  fc.assert(fc.property(fc.nat(2 ** 32 - 1), fc.nat(100), fc.nat(69_900), check));
+});
