@@ -8,6 +8,11 @@
  * too. If any member seems to be away, all replicas are asked at once. An answer is late if it takes much longer than
  * usual: see `PeerTable.patienceMs`.
  *
+ * An atomic read fetches the values from one replica, its source, and asks the others only for their versions. The
+ * source is this node if it is a replica. If the source fails or is late, the next replica that is asked becomes a
+ * source, too. A replica whose versions are newer than the source's is asked again, for its values. `ReadQuorum`
+ * decides when an answer without values counts.
+ *
  * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too.
  */
 
@@ -67,6 +72,10 @@ export class KeyRead {
   #asked = 0;
   /** True until an answer is late, missing or an error. Until then, the read assumes that R replicas will answer. */
   #isHopeful = true;
+  /** The replicas that an atomic read has asked for their values. Null for other reads, which ask all in one way. */
+  readonly #sources: NodeId[] | null;
+  /** Whether the read has waited longer than answers usually take. */
+  #isLate = false;
 
   /** Starts the read. Asks R replicas, or all replicas if any member of the cluster seems to be down. */
   constructor(
@@ -77,8 +86,9 @@ export class KeyRead {
   ) {
     const { partition, epoch, replicas } = this.place = nodes.placeOf(question.key);
     const needed = quorumSize(requestOptions, replicas);
-    this.quorum = new ReadQuorum({ needed, replicas });
     const { key, ticket, deadline, withoutValues, isAtomic } = question;
+    this.quorum = new ReadQuorum({ needed, replicas, ignoresValues: withoutValues });
+    this.#sources = isAtomic ? [] : null;
     const read = { key, ticket, deadline, partition, epoch, from: nodes.self };
     this.#read = span === undefined && !withoutValues && !isAtomic ? read : {
       ...read,
@@ -96,13 +106,58 @@ export class KeyRead {
   #ask(count: number): void {
     while (this.#asked < count) {
       const replica = this.#order[this.#asked++]!;
-      if (!this.nodes.read(replica, this.#read)) {
-        this.#add(replica, { ok: false, code: this.nodes.whyUnsent(replica) });
-      } else if (!this.nodes.isDown(replica)) continue;
-      else this.quorum.doubt(replica);
+      if (this.#sources?.every((one) => !this.quorum.hasMerged(one) && !this.#isExpected(one))) {
+        this.#sources.push(replica);
+      }
+      if (this.#send(replica)) {
+        if (!this.nodes.isDown(replica)) continue;
+        this.quorum.doubt(replica);
+      }
       this.#widen();
       this.#askOthers();
     }
+  }
+
+  /** Asks a replica. If the request cannot be sent, counts the replica as failed and returns false. */
+  #send(replica: NodeId): boolean {
+    if (this.nodes.read(replica, this.#questionFor(replica))) return true;
+    this.#add(replica, { ok: false, code: this.nodes.whyUnsent(replica) });
+    return false;
+  }
+
+  #questionFor(replica: NodeId): ReplicaRead {
+    const isShort = this.#sources !== null && !this.#sources.includes(replica);
+    return isShort ? { ...this.#read, withoutValues: true } : this.#read;
+  }
+
+  /** Whether the answer of a replica is still missing, and will probably come soon. */
+  #isExpected(replica: NodeId): boolean {
+    return !this.#isLate && this.quorum.silent().includes(replica) && !this.nodes.isDown(replica) &&
+      !this.nodes.lost.has(replica);
+  }
+
+  /**
+   * Asks replicas that have sent only their versions for the values, unless a source may still bring these. The read
+   * does not wait for its first source if the other answers would be enough.
+   */
+  #fetchValues(): void {
+    const sources = this.#sources;
+    if (sources === null) return;
+    for (const replica of this.quorum.lackingValues()) {
+      if (sources.includes(replica)) continue;
+      const awaited = this.#hasEnoughVersions() ? this.quorum.lackingValues() : sources;
+      if (awaited.some((one) => sources.includes(one) && this.#isExpected(one))) return;
+      sources.push(replica);
+      this.span?.note("values_from", this.nodes.nameOf(replica));
+      if (!this.#send(replica)) this.#askOthers();
+    }
+  }
+
+  /** Whether the answers so far would be enough if the read held their values. */
+  #hasEnoughVersions(): boolean {
+    const { quorum, requestOptions, place } = this;
+    return quorum.enough() ||
+      quorum.answered + quorum.lackingValues().length >= quorumSize(requestOptions, place.replicas);
   }
 
   /** Called when an answer is missing or may never come. Asks the replicas that were not asked yet. */
@@ -118,7 +173,11 @@ export class KeyRead {
       this.#answerBytes = Math.max(this.#answerBytes, answer.object.length);
     }
     this.#add(node, answer);
-    if (!answer.ok || this.isSettled && !this.quorum.enough()) this.#askOthers();
+    const haveAllAnswered = this.quorum.settled(
+      this.#order.length - this.#asked + this.quorum.lackingValues().length,
+    );
+    if (!answer.ok || haveAllAnswered && !this.#hasEnoughVersions()) this.#askOthers();
+    this.#fetchValues();
   }
 
   #add(node: NodeId, answer: ReadAnswer): void {
@@ -127,9 +186,13 @@ export class KeyRead {
   }
 
   onPeerLost(node: NodeId): void {
-    this.quorum.add(node, SILENT);
+    // The versions that the node has sent stay valid, and a source may still bring their values.
+    if (this.#sources?.includes(node) || !this.quorum.lackingValues().includes(node)) {
+      this.quorum.add(node, SILENT);
+    }
     if (!this.place.replicas.includes(node)) return;
     this.#askOthers();
+    this.#fetchValues();
     this.#widen();
   }
 
@@ -149,14 +212,18 @@ export class KeyRead {
     if (waitedMs < LATE_MS) return;
     this.#isHopeful = false;
     const patienceMs = this.nodes.patienceMs(this.#order);
-    if (waitedMs >= Math.min(patienceMs, LATEST_MS)) this.#askOthers();
+    if (waitedMs >= Math.min(patienceMs, LATEST_MS)) {
+      this.#isLate = true;
+      this.#askOthers();
+      this.#fetchValues();
+    }
     this.#resend ??= new Resend(this.askedAt, 0, patienceMs);
     this.#resend.expect(this.#answerBytes);
     if (!this.#resend.isDue(nowMs)) return;
     for (const replica of this.quorum.silent()) {
       this.quorum.doubt(replica);
       this.span?.note("sent_again", this.nodes.nameOf(replica));
-      this.nodes.read(replica, this.#read);
+      this.nodes.read(replica, this.#questionFor(replica));
     }
     for (const standIn of this.quorum.silentStandIns()) this.nodes.readHints(standIn, this.#read);
     this.#widen();

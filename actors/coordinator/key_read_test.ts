@@ -4,6 +4,13 @@
  * @module
  */
 
+import fc from "fast-check";
+import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { merge } from "../dynamo/object/merge.ts";
+import { withoutValues } from "../dynamo/object/object.ts";
+import { hashOfWhole, ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
+import type { ReplicaRead } from "../messages/key_requests.ts";
 import { objectOf } from "../repair/testing/side.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
@@ -17,7 +24,8 @@ const REFUSED: ReadAnswer = { ok: false, code: "overloaded" };
 
 /** Begin a read that needs two of the replicas a, b and c. By default it is sloppy, and d and e may hold hints. */
 function begin(
-  { needed = 2, sloppy = true, hintHolders = ["d", "e"], ...known }:
+  { needed = 2, sloppy = true, hintHolders = ["d", "e"], isAtomic = false, ...known }:
+    & { isAtomic?: boolean }
     & Partial<PeerTable & KeyReadOptions>
     & Partial<Pick<PreferenceList, "hintHolders">> = {},
 ) {
@@ -35,11 +43,16 @@ function begin(
     patienceMs: () => 0,
     isLost: () => false,
     whyUnsent: () => "unavailable",
-    read: (node: string) => said.push(node) > 0,
+    lost: new Set(),
+    read: (node: string, { withoutValues }: ReplicaRead) =>
+      said.push(withoutValues ? `versions of ${node}` : node) > 0,
     readHints: (node: string) => said.push(`hints of ${node}`) > 0,
     ...known,
   } as unknown as PeerTable;
-  const read = new KeyRead(nodes, { key: Uint8Array.of(1), ticket: 1, deadline: 5_000 }, { needed, sloppy });
+  const read = new KeyRead(nodes, { key: Uint8Array.of(1), ticket: 1, deadline: 5_000, isAtomic }, {
+    needed,
+    sloppy,
+  });
   return {
     read,
     /** The nodes that were asked since the last call. */
@@ -159,4 +172,98 @@ Deno.test("key read: a read is overloaded if R replicas are there, but some of t
   assertEquals(read.isOverloaded, true);
   read.onPeerLost("c");
   assertEquals(read.isOverloaded, false);
+});
+
+const ATOMIC = { isAtomic: true, sloppy: false };
+const NEWER: ReadAnswer = { ok: true, object: objectOf(1, 2) };
+
+/** The same answer without its values. */
+function short(answer: ReadAnswer): ReadAnswer {
+  if (!answer.ok || answer.object === null) return answer;
+  const object = encodeObject(withoutValues(decodeObject(answer.object)));
+  return { ...answer, object, wholeHash: hashOfWhole(answer.object) };
+}
+
+Deno.test("atomic key read: one replica sends the value, and equal versions count in either order", () => {
+  for (const order of [["a", "b"], ["b", "a"]]) {
+    const { read, said, after } = begin(ATOMIC);
+    assertEquals(said(), ["a", "versions of b"]);
+    assertEquals(order.map((node) => after(node === "a" ? HELD : short(HELD), node)), ["open", "enough"]);
+    assertEquals([said(), read.quorum.isUnanimous, read.isSettled], [[], true, true]);
+  }
+});
+
+Deno.test("atomic key read: older versions count at once, and newer ones only with their values", () => {
+  const older = begin(ATOMIC);
+  assertEquals([older.after(NEWER, "a"), older.after(short(HELD), "b")], ["open", "enough"]);
+  assertEquals(older.read.quorum.repairs(), [{ replica: "b", object: objectOf(1, 2) }]);
+  for (const own of [HELD, NOTHING]) {
+    const { read, said, after } = begin(ATOMIC);
+    said();
+    assertEquals([after(own, "a"), after(short(NEWER), "b"), said()], ["open", "open", ["b"]]);
+    assertEquals([after(short(NEWER), "b"), said()], ["open", []], "a duplicate changes nothing");
+    assertEquals([after(NEWER, "b"), read.quorum.isUnanimous], ["enough", false]);
+  }
+});
+
+Deno.test("atomic key read: the same versions with another value are no equal answer", () => {
+  const { read, after } = begin(ATOMIC);
+  after(HELD, "a");
+  after(short({ ok: true, object: objectOf(1, 1, "1 x") }), "b");
+  assertEquals([read.state(), read.quorum.isUnanimous], ["enough", false]);
+});
+
+Deno.test("atomic key read: if the source fails or is late, the next replica is asked for the value at once", () => {
+  const failures: ((read: KeyRead) => void)[] = [
+    (read) => read.onAnswer("a", REFUSED),
+    (read) => read.onAnswer("a", { ok: true, object: objectOf(1, 1).with(-1, 0) }),
+    (read) => read.onPeerLost("a"),
+    (read) => read.onSweep(25),
+  ];
+  for (const fail of failures) {
+    const { read, said, after } = begin(ATOMIC);
+    said();
+    after(short(HELD), "b");
+    fail(read);
+    assertEquals([said()[0], after(HELD, "c")], ["c", "enough"]);
+  }
+  const down = begin({ ...ATOMIC, isDown: (node) => node === "a" });
+  assertEquals(down.said(), ["a", "b", "versions of c"]);
+});
+
+Deno.test("atomic key read: it does not wait for its source once the others are a majority, nor for a lost fetch", () => {
+  const { read, said, after } = begin({ ...ATOMIC, areAllThere: false });
+  assertEquals(said(), ["a", "versions of b", "versions of c"]);
+  assertEquals([after(short(HELD), "b", "c"), said()], ["open", ["b"]]);
+  read.onSweep(25);
+  assertEquals(said(), ["c"]);
+  read.onSweep(260);
+  assertEquals([said(), after(HELD, "c")], [["a", "b", "c"], "enough"]);
+});
+
+Deno.test("atomic key read: in any order of answers, it ends as a read of whole answers from the same replicas", () => {
+  const both = encodeObject(merge(decodeObject(objectOf(1, 2)), decodeObject(objectOf(2, 1)))).slice();
+  const objects: (EncodedObject | null)[] = [null, objectOf(1, 1), objectOf(1, 2), objectOf(2, 1), both];
+  const copy = fc.record({ ok: fc.constant(true), object: fc.constantFrom(...objects), gcRound: fc.nat(3) });
+  const copies = fc.record({ a: copy, b: copy, c: copy });
+  const order = fc.array(fc.nat(5), { minLength: 6, maxLength: 6 });
+  const property = fc.property(copies, order, fc.boolean(), (held, order, areAllThere) => {
+    const answerOf = (node: string) => held[node as "a"] as ReadAnswer;
+    const { read, said } = begin({ ...ATOMIC, areAllThere });
+    const asked = said();
+    for (let step = 0; asked.length > 0; step++) {
+      const [question] = asked.splice(order[step]! % asked.length, 1);
+      const node = question!.at(-1)!;
+      read.onAnswer(node, question === node ? answerOf(node) : short(answerOf(node)));
+      asked.push(...said());
+      const twin = new ReadQuorum({ needed: 2, replicas: ["a", "b", "c"] });
+      for (const one of ["a", "b", "c"]) if (read.quorum.hasMerged(one)) twin.add(one, answerOf(one));
+      const summarize = (
+        of: ReadQuorum,
+      ) => [of.enough(), of.response(), of.isUnanimous, of.repairs(), of.gcRound];
+      assertEquals(summarize(read.quorum), summarize(twin));
+    }
+    assertEquals([read.state(), read.isSettled], ["enough", true]);
+  });
+  fc.assert(property, { numRuns: 500 });
 });

@@ -10,6 +10,7 @@
 import type { Engine } from "../../storage/engine/engine.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { hashOfWhole } from "../dynamo/quorum/read_quorum.ts";
 import { type Sibling, type StoredObject, withoutValues } from "../dynamo/object/object.ts";
 import { isSimple, readCounter, replaces } from "../dynamo/object/simple.ts";
 import { compareDots } from "../dynamo/object/version_vector.ts";
@@ -249,16 +250,23 @@ class ReplicaStore {
     const record = this.#objects.read(partition, key);
     const answer: ReadAnswer = typeof record === "string"
       ? { ok: false, code: record }
-      : this.#answer(partition, this.#shortened(read, record));
+      : this.#shortened(read, this.#answer(partition, record));
     if (read.isAtomic && answer.ok) this.#terms.answerRead(read, answer);
     else this.#objects.answerRead(read, answer);
   }
 
-  /** Returns the record. Leaves out the values if the coordinator needs only the versions and the record is large. */
-  #shortened({ withoutValues: isShort }: ReplicaRead, record: EncodedObject | null): EncodedObject | null {
-    if (!isShort || record === null || record.length <= SHORT_BYTES) return record;
-    const object = this.#objects.decode(record);
-    return object === null ? record : encodeObject(withoutValues(object));
+  /**
+   * Leaves out the values if the coordinator needs only the versions and the record is large. The store checks the
+   * values first, because the coordinator cannot. It sends a damaged record whole, so that the coordinator repairs it.
+   */
+  #shortened(read: ReplicaRead, answer: ReadAnswer): ReadAnswer {
+    if (!read.withoutValues || !("object" in answer) || answer.object === null) return answer;
+    const whole = answer.object.length > SHORT_BYTES ? this.#objects.decode(answer.object) : null;
+    if (whole === null) return answer;
+    const object = encodeObject(withoutValues(whole));
+    if (answer.ok) return { ...answer, object, wholeHash: hashOfWhole(answer.object) };
+    // The answer of an incomplete copy has no mark for missing values. An atomic read has no use for its object.
+    return read.isAtomic ? { ok: false, code: "incomplete", object: null } : { ...answer, object };
   }
 
   #answer(partition: number, object: EncodedObject | null): ReadAnswer {

@@ -87,6 +87,10 @@ const readAnswer: fc.Arbitrary<ReadAnswer> = fc.oneof(
   fc.constant({ ok: false, code: "incomplete" as const, object: null }),
   extended(fc.constant({ ok: true, object: null }), term),
   extended(fc.record({ ok: fc.constant(true), object: blob(), gcRound: fc.maxSafeNat() }), term),
+  extended(
+    fc.record({ ok: fc.constant(true), wholeHash: hex(8), object: blob(), gcRound: fc.maxSafeNat() }),
+    term,
+  ),
   fc.record({
     ok: fc.constant(false),
     code: fc.constant("incomplete" as const),

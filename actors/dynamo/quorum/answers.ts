@@ -13,6 +13,7 @@ import {
   u8,
   variants,
 } from "../../../storage/util/binary.ts";
+import { HASH_BYTES } from "../object/hash.ts";
 import { TERM_BYTES } from "../object/winner.ts";
 
 /** The round of tombstone collection in which the sender read or created an object. */
@@ -41,9 +42,15 @@ const epoch = optional(2, u64);
  */
 const termed = { flags: u8, term: optional(1, hex(TERM_BYTES)) };
 
+/**
+ * Set if the replica has left out the values of its object: the hash of the whole object (`hashOfWhole` in
+ * `read_quorum.ts`). The replica has checked the values that it leaves out.
+ */
+const wholeHash = optional(2, hex(HASH_BYTES));
+
 /** A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now. */
 export const readAnswer = variants(
-  struct({ ok: constant(true), ...termed, ...found }),
+  struct({ ok: constant(true), ...termed, wholeHash, ...found }),
   struct({ ok: constant(true), ...termed, ...missing }),
   struct({ ...incomplete, ...found }),
   struct({ ...incomplete, ...missing }),

@@ -15,15 +15,21 @@
  * themselves. A node without a hint does not count: it may never have held the key, and a read must not conclude from
  * its answer that the key does not exist.
  *
+ * A replica may answer with its versions only. Such an answer is never merged. It waits until the merge of the whole
+ * answers includes it, because only then does the reader hold the value of every version that a merge would keep.
+ * Until then the replica counts as silent, and may answer again with its values. So the response and the repairs
+ * consist of whole objects only.
+ *
  * While a partition moves from some owners to others, a read asks the list of owners that holds every acknowledged
  * write (`actors/dynamo/ring/moves.ts`). This is the old list until every new owner has a verified copy. From then
  * on it is the new list, because every write since the copy began also needed W new owners, without stand-ins.
  */
 
-import { equalBytes } from "../../../storage/util/bytes.ts";
+import { equalBytes, toHex } from "../../../storage/util/bytes.ts";
 import { type StoredObject, verifyValues } from "../object/object.ts";
 import { includes, merge } from "../object/merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "../object/codec.ts";
+import { encodeHash, objectHash } from "../object/hash.ts";
 import type { ReadAnswer } from "./answers.ts";
 import type { EncodedObject, NodeId } from "../object/ids.ts";
 
@@ -31,6 +37,8 @@ export interface QuorumOptions {
   /** How many of the replicas must succeed, at least 1. */
   readonly needed: number;
   readonly replicas: readonly NodeId[];
+  /** Whether the reader uses only the versions of the response. Then answers without values are merged like others. */
+  readonly ignoresValues?: boolean | undefined;
 }
 
 /** A read repair: a stale replica, and the object to send to it. The object is the merge of all answers. */
@@ -45,11 +53,23 @@ interface Held {
   readonly object: StoredObject;
 }
 
+/** An answer without values that does not count yet. Its object has a tombstone in place of each value. */
+interface Outline extends Held {
+  readonly wholeHash: string;
+  readonly gcRound: number;
+}
+
 /** The meaning of a node's answer to a read. `silent`: the node failed, so it is unknown whether it has the key. */
 type AnswerMeaning = Held | "nothing" | "unreadable" | "silent";
 
 const NOBODY: readonly NodeId[] = [];
 const NO_REPAIRS: readonly Repair[] = [];
+const NO_KEY = new Uint8Array(0);
+
+/** The hash by which a reader tells whether a replica that has sent no values holds the same object as another one. */
+export function hashOfWhole(object: EncodedObject): string {
+  return toHex(encodeHash(objectHash(NO_KEY, object)));
+}
 
 /**
  * @example
@@ -80,15 +100,19 @@ export class ReadQuorum {
   #heard = 0;
   #counted = 0;
   #merged: Held | null = null;
+  readonly #ignoresValues: boolean;
+  /** The answers that wait for their values. Null until the first answer without values. */
+  #outlines: Map<NodeId, Outline> | null = null;
   /**
    * The lowest `gcRound` of all answers. A GC round is the round of tombstone collection in which an object was read.
    */
   gcRound = Infinity;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
-  constructor({ needed, replicas }: QuorumOptions) {
+  constructor({ needed, replicas, ignoresValues = false }: QuorumOptions) {
     if (!(needed >= 1)) throw new RangeError(`a quorum needs at least 1 node, not ${needed}`);
     this.#needed = needed;
+    this.#ignoresValues = ignoresValues;
     this.#replicas = this.#asked = replicas;
   }
 
@@ -102,15 +126,45 @@ export class ReadQuorum {
     this.#doubted = [...this.#doubted, replica];
   }
 
-  /** Adds an answer. Only the first answer of each node counts. Answers of nodes that were not asked are ignored. */
+  /**
+   * Adds an answer. Only the first answer of each node counts, unless it still waits for its values. Answers of nodes
+   * that were not asked are ignored.
+   */
   add(node: NodeId, answer: ReadAnswer): void {
     const index = this.#asked.indexOf(node);
     if (index < 0 || this.#findings[index] !== undefined) return;
-    const finding = this.#findings[index] = this.#meaningOf(answer);
+    this.#outlines?.delete(node);
+    if (answer.ok && answer.object !== null && answer.wholeHash !== undefined && !this.#ignoresValues) {
+      const { object: bytes, wholeHash, gcRound = 0 } = answer;
+      const object = decodeVerified(bytes);
+      if (object === null) this.#record(index, "unreadable", false);
+      else (this.#outlines ??= new Map()).set(node, { bytes, object, wholeHash, gcRound });
+    } else this.#record(index, this.#meaningOf(answer), answer.ok);
+    if (this.#outlines !== null) this.#countOutlines(this.#outlines);
+  }
+
+  /** Counts the answers without values that add nothing to the merged object. */
+  #countOutlines(outlines: Map<NodeId, Outline>): void {
+    for (const [node, outline] of outlines) {
+      if (this.#merged === null || !includes(this.#merged.object, outline.object)) continue;
+      outlines.delete(node);
+      this.gcRound = Math.min(this.gcRound, outline.gcRound);
+      const isEqual = hashOfWhole(this.#merged.bytes) === outline.wholeHash;
+      this.#record(this.#asked.indexOf(node), isEqual ? this.#merged : outline, true);
+    }
+  }
+
+  /** The replicas whose answers do not count yet, because they name versions whose values the reader lacks. */
+  lackingValues(): readonly NodeId[] {
+    return this.#outlines === null ? NOBODY : [...this.#outlines.keys()];
+  }
+
+  #record(index: number, finding: AnswerMeaning, isComplete: boolean): void {
+    this.#findings[index] = finding;
     this.#isMixed ||= finding !== (this.#first ??= finding);
     if (index >= this.#replicas.length) return;
     this.#heard++;
-    if (answer.ok && finding !== "unreadable") this.#counted++;
+    if (isComplete && finding !== "unreadable") this.#counted++;
   }
 
   /** How many replicas answered successfully, plus how many stand-ins answered with a hint for the key. */
