@@ -11,6 +11,7 @@ import * as kind from "../../cli/common/kinds.ts";
 import { eachLine, freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
 import { paint, table } from "../../cli/common/paint.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
+import { collectionCosts } from "./collections.ts";
 import { duringJoin, steady } from "./endurance.ts";
 import { increments } from "./increments.ts";
 import { type Layer, timeLayers } from "./layers.ts";
@@ -47,7 +48,7 @@ const OTHER_FLAGS = {
   rounds: defaulted(
     kind.integer(1, 100),
     3,
-    "redis, etcd, owners, increment: how often each side is measured",
+    "redis-server, etcd, owners, increment: how often each side is measured",
   ),
   seconds: optional(
     kind.integer(1, 1e6),
@@ -56,11 +57,16 @@ const OTHER_FLAGS = {
   ),
   rate: defaulted(kind.integer(1, 1e6), 3_000, "steady: writes per second"),
   checkout: optional(kind.name("DIRECTORY"), "increment: another version of denamo, to be measured in turn"),
+  profile: optional(
+    kind.name("ROW"),
+    "redis: measure only this row at 10,000 members, and profile the nodes",
+  ),
 };
 
 /** The measurements that have a name, as in `deno task bench redis`. */
 const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Promise<void>>> = {
-  redis: ({ rounds }) => besideRedis(rounds),
+  redis: ({ profile }) => collectionCosts(profile),
+  "redis-server": ({ rounds }) => besideRedis(rounds),
   etcd: ({ rounds }) => besideEtcd(rounds),
   owners: ({ rounds }) => straightToOwners(rounds),
   increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),

@@ -39,7 +39,7 @@ async function figureOf(program: string, args: string, pattern: RegExp): Promise
   return Number(found[1]);
 }
 
-/** `deno task bench redis`: SET and GET at one node, at three nodes, and at a redis-server that syncs each write. */
+/** `deno task bench redis-server`: SET and GET at one node, at three, and at a redis-server that syncs each write. */
 export async function besideRedis(rounds: number): Promise<void> {
   const ports = freePorts(3, 16_379);
   await using one = await BenchCluster.start(1, ["--resp-port", `${ports[1]}`]);

@@ -1,0 +1,235 @@
+/** Measures the CPU time that three nodes spend on one Redis command, by the size of the collection. */
+
+import { freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
+import { Client } from "../../net/client/client.ts";
+import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import { say } from "./bench_cluster.ts";
+import { hottest } from "./profile.ts";
+
+const NODES = 3;
+const SIZES = [100, 10_000, 100_000];
+/** The size at which the goals hold. */
+const GOAL_SIZE = 10_000;
+/** How often a command is measured, by the size of its collection. */
+const REPEATS: Readonly<Record<number, number>> = { 100: 240, 10_000: 120, 100_000: 18 };
+/** The commands first run this often on small collections, so that the code is compiled. */
+const WARM_UP_REPEATS = 300;
+/** The requests of a row go to this many keys, so that different nodes lead. It has no common factor with `NODES`. */
+const KEYS = 2;
+/** The limiter's window holds this many requests. */
+const WINDOW = 100;
+
+/** One line of the table. */
+interface Row {
+  readonly name: string;
+  readonly goalMs: number;
+  /** The command number `n`, for collections of `size` members, and the answer that it must get. */
+  request(n: number, size: number): readonly [command: string, expected: Answer];
+  /** Whether each command needs a sorted set of its own, which is copied beforehand. */
+  readonly usesCopies?: true;
+}
+
+/** A member of 16 bytes. */
+const member = (n: number) => `m${String(n).padStart(15, "0")}`;
+const zset = (n: number, size: number) => `zset:${size}:${n % KEYS}`;
+const hash = (n: number, size: number) => `hash:${size}:${n % KEYS}`;
+const spread = (n: number, size: number) => n * 7_919 % size;
+const upTo = (count: number) => Array.from({ length: count }, (_, n) => n);
+let serial = 0;
+
+// ZADD and HSET change existing members, so that the collections keep their size.
+const ROWS: readonly Row[] = [
+  {
+    name: "ZRANGE 0 9",
+    goalMs: 2,
+    request: (n, size) => [`ZRANGE ${zset(n, size)} 0 9`, upTo(10).map(member)],
+  },
+  {
+    name: "ZRANK",
+    goalMs: 2,
+    request: (n, size) => [`ZRANK ${zset(n, size)} ${member(spread(n, size))}`, spread(n, size)],
+  },
+  { name: "HLEN", goalMs: 2, request: (n, size) => [`HLEN ${hash(n, size)}`, size] },
+  { name: "HGET", goalMs: 2, request: (n, size) => [`HGET ${hash(n, size)} ${member(0)}`, member(0)] },
+  {
+    name: "ZADD",
+    goalMs: 10,
+    request(n, size) {
+      const rank = spread(n, size);
+      return [`ZADD ${zset(n, size)} CH ${rank + ++serial / 2 ** 20} ${member(rank)}`, 1];
+    },
+  },
+  {
+    name: "HSET",
+    goalMs: 10,
+    request: (n, size) => [`HSET ${hash(n, size)} ${member(1 + spread(n, size - 1))} ${member(++serial)}`, 0],
+  },
+  { name: "EXPIRE", goalMs: 10, request: (n, size) => [`EXPIRE ${zset(n, size)} ${3_600 + ++serial}`, 1] },
+  { name: "DEL", goalMs: 10, request: (n) => [`DEL copy:${n}`, 1], usesCopies: true },
+  { name: "EXISTS after DEL", goalMs: 2, request: (n) => [`EXISTS copy:${n}`, 0] },
+];
+
+/** Three processes, with a connection to each port of each. */
+class Rig {
+  readonly redis: RedisClient[] = [];
+  readonly natives: Client[] = [];
+
+  /** Sends commands to the node whose turn it is. @throws {Error} if the last answer is not the expected one */
+  async send(n: number, commands: readonly string[], expected?: Answer): Promise<void> {
+    const answer = (await this.redis[n % NODES]!.pipeline(commands)).at(-1);
+    const isRight = expected === undefined ? !`${answer}`.startsWith("-") : `${answer}` === `${expected}`;
+    if (!isRight) throw new Error(`${commands.join(", ").slice(0, 200)} answered ${answer}, not ${expected}`);
+  }
+
+  /** Makes requests one at a time. Returns the CPU time of all nodes for one request, in milliseconds. */
+  async measure(repeats: number, request: (n: number) => Promise<void>): Promise<number> {
+    const before = await this.#cpuMs();
+    for (let n = 0; n < repeats; n++) await request(n);
+    return (await this.#cpuMs() - before) / repeats;
+  }
+
+  async #cpuMs(): Promise<number> {
+    const statuses = await Promise.all(this.natives.map((client) => client.admin("status", {})));
+    return statuses.reduce((sum, { process }) => sum + process!.cpuMs, 0);
+  }
+}
+
+/**
+ * `deno task bench redis`: prints a Markdown table. The times include the work that the nodes do in the background.
+ *
+ * @param profiled the name of a row, or `limiter`: measures only that, and prints the profiles of the nodes
+ * @throws {Error} if a command gets a wrong answer
+ */
+export async function collectionCosts(profiled?: string): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const directory = Deno.makeTempDirSync({ prefix: "denamo-bench-" });
+  stack.defer(() => Deno.removeSync(directory, { recursive: true }));
+  const [rig, nodes] = await start(stack, directory, profiled !== undefined);
+  if (profiled !== undefined) {
+    const row = ROWS.find(({ name }) => name === profiled);
+    if (row === undefined && profiled !== "limiter") throw new Error(`the table has no row ${profiled}`);
+    await fill(rig, GOAL_SIZE);
+    const ms = await (row ? measureRow(rig, row, GOAL_SIZE, 2_000) : measureLimiter(rig, 0, 2_000));
+    await Promise.all(nodes.map((node) => node.stop()));
+    for (const { name } of nodes) say(`${name}:\n${hottest(`${directory}/profile-${name}`, 24)}`);
+    return console.log(`${profiled}: ${shown(ms)} with the profiler`);
+  }
+  await fill(rig, SIZES[0]!);
+  for (const row of ROWS) await measureRow(rig, row, SIZES[0]!, WARM_UP_REPEATS);
+  await measureLimiter(rig, 0, WARM_UP_REPEATS);
+  const limiters = [await measureLimiter(rig, 0, 300), await measureLimiter(rig, 5_000, 300)];
+  const lines = ROWS.map(({ name }) => [name.replace(/[A-Z][A-Z0-9 ]*[A-Z0-9]/g, "`$&`")]);
+  for (const size of SIZES) {
+    say(`${size} members`);
+    if (size !== SIZES[0]) await fill(rig, size);
+    for (const [at, row] of ROWS.entries()) {
+      lines[at]!.push(shown(await measureRow(rig, row, size, REPEATS[size]!)));
+    }
+  }
+  printMarkdown([
+    ["CPU time of three nodes", ...SIZES.map((size) => `${size.toLocaleString("en")} members`), "goal"],
+    ...lines.map((line, at) => [...line, `${ROWS[at]!.goalMs} ms at ${GOAL_SIZE.toLocaleString("en")}`]),
+    ["a request of a sliding-window limiter", shown(limiters[0]!), "", "", `3 ms at ${WINDOW}`],
+    ["the same, after 5,000 members came and went", shown(limiters[1]!), "", "", `3 ms at ${WINDOW}`],
+  ]);
+}
+
+async function start(stack: AsyncDisposableStack, directory: string, isProfiled: boolean) {
+  const ports = freePorts(2 * NODES, 4001);
+  const nodes = upTo(NODES).map((at) => {
+    const name = `n${at + 1}`;
+    const node = new LocalNode({
+      name,
+      port: ports[at]!,
+      directory: `${directory}/${name}`,
+      flags: [
+        "--log-level",
+        "error",
+        "--seeds",
+        `127.0.0.1:${ports[0]}`,
+        "--resp-port",
+        `${ports[NODES + at]}`,
+      ],
+      runtimeFlags: isProfiled ? ["--cpu-prof", `--cpu-prof-dir=${directory}/profile-${name}`] : [],
+      onLine: (line) => line.startsWith("denamo: ") || line.includes(" INFO ") || say(`${name} │ ${line}`),
+    });
+    stack.defer(() => node.kill());
+    return node;
+  });
+  await Promise.all(nodes.map((node) => node.ready()));
+  await settled(nodes, { connect: (address) => Client.connect(address) });
+  const rig = new Rig();
+  const { network } = realEnvironment({ node: "bench" });
+  for (const [at, { address }] of nodes.entries()) {
+    rig.natives.push(stack.use(await Client.connect(address, { discover: false })));
+    const redis = await RedisClient.connect(network, { host: "127.0.0.1", port: ports[NODES + at]! });
+    stack.defer(() => redis.close());
+    rig.redis.push(redis);
+  }
+  return [rig, nodes] as const;
+}
+
+/** Creates the sorted sets and the hashes of one size. The fields and the values of a hash have 16 bytes each. */
+async function fill(rig: Rig, size: number): Promise<void> {
+  for (let first = 0; first < size; first += 10_000) {
+    const numbers = upTo(Math.min(10_000, size - first)).map((n) => first + n);
+    for (const key of upTo(KEYS)) {
+      await rig.send(key, [`ZADD ${zset(key, size)} ${numbers.map((n) => `${n} ${member(n)}`).join(" ")}`]);
+      await rig.send(key, [
+        `HSET ${hash(key, size)} ${numbers.map((n) => `${member(n)} ${member(n)}`).join(" ")}`,
+      ]);
+    }
+  }
+}
+
+async function measureRow(
+  rig: Rig,
+  { request, usesCopies }: Row,
+  size: number,
+  repeats: number,
+): Promise<number> {
+  if (usesCopies) {
+    const client = rig.natives[0]!;
+    const { values: [value], contentTypes: [contentType] } = await client.get(zset(0, size));
+    for (const n of upTo(repeats)) {
+      await client.set(`copy:${n}`, value!, { contentType: contentType!, w: NODES });
+    }
+  }
+  return await rig.measure(repeats, (n) => {
+    const [command, expected] = request(n, size);
+    return rig.send(n, [command], expected);
+  });
+}
+
+/** Measures a limiter whose window is full. Before that, `gone` members come and go, 50 at a time. */
+async function measureLimiter(rig: Rig, gone: number, repeats: number): Promise<number> {
+  const key = `limiter:${++serial}`;
+  let time = 0;
+  const request = (n: number, added: number) => {
+    const members = upTo(added).map(() => `${++time} ${member(time)}`).join(" ");
+    const expire = `ZREMRANGEBYSCORE ${key} 0 ${time - WINDOW}`;
+    const commands = [
+      "MULTI",
+      expire,
+      `ZADD ${key} ${members}`,
+      `ZCARD ${key}`,
+      `PEXPIRE ${key} 60000`,
+      "EXEC",
+    ];
+    return rig.send(n, commands, added === 1 ? [1, 1, WINDOW, 1] : undefined);
+  };
+  for (let n = 0; time < gone + WINDOW; n++) await request(n, 50);
+  return await rig.measure(repeats, (n) => request(n, 1));
+}
+
+function shown(ms: number): string {
+  return `${ms.toFixed(ms < 10 ? 1 : 0)} ms`;
+}
+
+function printMarkdown(lines: readonly (readonly string[])[]): void {
+  const widths = lines[0]!.map((_, at) => Math.max(...lines.map((line) => line[at]!.length)));
+  for (const line of lines.toSpliced(1, 0, widths.map((width) => "-".repeat(width)))) {
+    console.log(`| ${line.map((cell, at) => cell.padEnd(widths[at]!)).join(" | ")} |`);
+  }
+}
