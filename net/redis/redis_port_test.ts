@@ -5,7 +5,7 @@ import { sleep } from "../../storage/env/sleep.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { DIALOGUE } from "./testing/dialogue.ts";
 import { Ports } from "./testing/ports.ts";
-import { encodeCommand, RedisClient } from "./testing/redis_client.ts";
+import { encodeCommand, type RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
 
 const ANN: User = { name: "ann", role: "read", prefixes: [], verifier: "", version: 1, stamp: "" };
