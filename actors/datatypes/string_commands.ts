@@ -46,7 +46,7 @@ export function parseSetOptions(words: Arguments): RedisSetOptions {
     refuseOtherCondition(option);
     if ((option === "nx" || option === "xx") && condition === option) {
       options = { ...options, condition: option };
-    } else if (option === "ifeq" && condition === option && next) {
+    } else if (option === "ifeq" && !options.condition && next) {
       options = { ...options, condition: option, expected: words[++at]! };
     } else if (option === "get") options = { ...options, wantsOld: true };
     else if (option === "keepttl" && !time) options = { ...options, keepsExpiry: true };

@@ -361,6 +361,28 @@ Deno.test("in a cluster with users, a client must log in, and then has the right
   );
 });
 
+Deno.test("a command or a transaction with a forbidden key is refused before any of its keys is used", async () => {
+  const writer: User = { ...ANN, role: "write", prefixes: ["a"] };
+  const commands = [
+    "MSET a 1 b 2",
+    "DEL a b",
+    "RENAME a b",
+    "RENAME b a",
+    "COPY b a",
+    "SMOVE a b m",
+    "LMPOP 2 a b LEFT",
+  ];
+  // This node has no other actors, so a request for the key `a` would get another error.
+  const answers = await answersOf(`AUTH ann x|${commands.join("|")}|MULTI|INCR a|INCR b|EXEC`, () => writer);
+  assertEquals(answers.map((answer) => String(answer).split(" ")[0]), [
+    ...["OK", ...commands.map(() => "-NOPERM"), "OK", "QUEUED", "-NOPERM", "-EXECABORT"],
+  ]);
+  assertMatch(
+    String((await answersOf("AUTH ann x|MOVE a 1", () => ANN))[1]),
+    /^-NOPERM user ann may not write/,
+  );
+});
+
 Deno.test("a user at the connection limit cannot log in on a new connection, but can repeat AUTH on an existing one", async () => {
   const userOf = (name: string): User => ({
     name,

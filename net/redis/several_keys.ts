@@ -16,6 +16,8 @@ import {
 import { checkStringSize } from "../../actors/datatypes/key_space.ts";
 import { type KeyValue, redisTypeOf } from "../../actors/datatypes/key_value.ts";
 import { bulk, type EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { checkAccess } from "../../actors/kv/kv.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -126,6 +128,8 @@ function renaming(replaces: boolean): RedisCommand["run"] {
 const move = inSteps(async (client, [key, index]) => {
   const database = parseDatabase(index!);
   if (database === client.database) throw new ReplyError(SAME_OBJECT);
+  const refusal = checkAccess(client.user, "write", storedKeyOf(key!, database));
+  if (refusal !== null) throw new RequestFailed(refusal);
   return Number(await transfer(client, key!, key!, database, false));
 });
 

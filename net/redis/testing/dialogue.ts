@@ -9,6 +9,7 @@ import type { Answer } from "./redis_client.ts";
 const invalidTime = (command: string) => `-ERR invalid expire time in '${command}' command`;
 const NOT_AN_INTEGER = "-ERR value is not an integer or out of range";
 const WRONG_TYPE = `-${WRONG}`;
+const SAME_OBJECT = "-ERR source and destination objects are the same";
 const MOST = String(2n ** 63n - 1n);
 
 /** The commands are sent one after the other to a store without keys. */
@@ -165,6 +166,43 @@ export const DIALOGUE: readonly (readonly [command: string, reply: Answer])[] = 
   ["SADD gone a b", 2],
   ["EXPIRE gone 0", 1],
   ["SCARD gone", 0],
+
+  // Two keys, or two databases.
+  ["SADD from a b", 2],
+  ["SMOVE from to x", 0],
+  ["SMOVE missing to a", 0],
+  ["SMOVE from to a", 1],
+  ["EXPIRE to 100", 1],
+  ["SADD from a", 1],
+  ["SMOVE from to a", 1],
+  ["TTL to", 100],
+  ["SET text x", "OK"],
+  ["SMOVE from text b", WRONG_TYPE],
+  ["SMOVE text from b", WRONG_TYPE],
+  ["SMOVE missing text b", 0],
+  ["SMOVE from to b", 1],
+  ["EXISTS from", 0],
+  ["COPY to to", SAME_OBJECT],
+  ["COPY to to DB 0", SAME_OBJECT],
+  ["COPY to to DB 16", "-ERR DB index is out of range"],
+  ["COPY to to DB", "-ERR syntax error"],
+  ["COPY to to DB 9", 1],
+  ["COPY text to DB 9", 0],
+  ["COPY text to DB 9 REPLACE", 1],
+  ["MOVE to 9", 0],
+  ["MOVE to 0", SAME_OBJECT],
+  ["MOVE missing 9", 0],
+  ["MOVE to 8", 1],
+  ["EXISTS to", 0],
+  ["RPUSH second a b c", 3],
+  ["LMPOP 3 first second text RIGHT COUNT 2", ["second", ["c", "b"]]],
+  ["LMPOP 3 first text second LEFT", WRONG_TYPE],
+  ["LMPOP 2 first second UP", "-ERR syntax error"],
+  ["LMPOP 2 first second LEFT", ["second", ["a"]]],
+  ["LMPOP 2 first second LEFT", null],
+  ["ZADD second 1 a", 1],
+  ["ZMPOP 2 first second MIN", ["second", [["a", "1"]]]],
+  ["DEL text", 1],
 ];
 
 /** Like {@link DIALOGUE}, for the commands that Redis has since version 8.4. */
