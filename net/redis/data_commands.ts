@@ -28,7 +28,6 @@ import { SEVERAL_KEYS } from "./several_keys.ts";
 import {
   change,
   distinct,
-  invitesRepeat,
   readAll,
   readAs,
   RequestFailed,
@@ -108,7 +107,7 @@ export function sharedKeyOf(call: CommandCall): Uint8Array | null {
 
 /**
  * Runs commands of a pipeline that use the same key. They try it as one step, which costs one sync. The client has not
- * asked for atomicity, so if one command stops that step, each command runs on its own.
+ * asked for atomicity, so if that step is refused, each command runs on its own.
  */
 export async function runTogether(
   client: Session,
@@ -118,7 +117,7 @@ export async function runTogether(
     return (await runOnKey(client, calls[0]!.keys[0]!, calls.map(({ words }) => words)))!;
   } catch (error) {
     if (!(error instanceof RequestFailed)) throw error;
-    if (calls.length === 1 || !error.failure.definite || invitesRepeat(error)) return calls.map(() => error);
+    if (calls.length === 1 || !error.failure.definite) return calls.map(() => error);
   }
   const replies: RedisReply[] = [];
   for (const call of calls) replies.push(...await runTogether(client, [call]));

@@ -19,6 +19,8 @@ import { bulk, type EncodedReply, type RedisReply, ReplyError } from "../../acto
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { parseDatabase } from "./connection_commands.ts";
@@ -44,6 +46,8 @@ const SET_CHANGED =
   "ERR another client changed the sets meanwhile; the member was copied, and this command did not remove it";
 const SAME_OBJECT = "ERR source and destination objects are the same";
 const TOO_BUSY = definitely("overloaded", "other clients keep changing the keys; nothing was changed");
+
+const PAUSE = { minMs: 2, maxMs: 100 };
 
 const countTrue = (flags: readonly boolean[]) => flags.filter(Boolean).length;
 
@@ -72,10 +76,13 @@ const setAll = inSteps(async (client, words) => {
   return "OK";
 });
 
-/** Returns a function that says whether a command which begins now may still try again. */
-function patience({ server: { environment: { clock } } }: Session): () => boolean {
+/** Yields once for each try, until the deadline of a request. Random pauses keep two commands from blocking each other. */
+async function* tries({ server: { environment: { clock, random } } }: Session): AsyncGenerator<void> {
   const deadline = clock.now() + LIMITS.defaultDeadlineMs;
-  return () => clock.now() < deadline;
+  for (let count = 0; clock.now() < deadline; count++) {
+    yield;
+    await sleep(clock, backoffMs(PAUSE, count, random.next()));
+  }
 }
 
 /** Writes a value under a key. Returns whether it has; null if the key has changed since `options.watched`. */
@@ -101,7 +108,7 @@ async function transfer(
   database: number,
   replaces: boolean,
 ) {
-  for (const mayTry = patience(client); mayTry();) {
+  for await (const _ of tries(client)) {
     // Another caller may finish the same RENAME, and then write the destination. A late copy must not replace that
     // write. So the copy needs the destination as it was before the source was seen to exist.
     const target = await watch(client, to, database);
@@ -153,7 +160,7 @@ async function copy(client: Session, [from, to, ...options]: Arguments): Promise
 const moveMember = inSteps(async (client, parameters) => {
   const [from, to, member] = parameters as [Uint8Array, Uint8Array, Uint8Array];
   let hasAdded = false;
-  for (let isFirst = true, mayTry = patience(client); mayTry(); isFirst = false) {
+  for await (const _ of tries(client)) {
     const { found, watched } = await watch(client, from);
     const calls = [[bulk("sismember"), to, member], [bulk("smove"), ...parameters]];
     const [had, moved] = (await change(client, to, calls, { inputs: [[from, found]] })).replies!;
@@ -162,7 +169,7 @@ const moveMember = inSteps(async (client, parameters) => {
       break;
     }
     // Another client has taken the copy of an earlier try, so the member has now arrived twice.
-    if (!isOne(had!) && !isFirst) break;
+    if (!isOne(had!) && hasAdded) break;
     hasAdded ||= !isOne(had!);
     if ((await change(client, from, [[bulk("srem"), from, member]], { watched })).replies !== null) return 1;
   }

@@ -44,11 +44,6 @@ export class RequestFailed extends ReplyError {
   }
 }
 
-/** Whether an error makes Cluster clients repeat their command, or their whole transaction. */
-export function invitesRepeat({ message }: ReplyError): boolean {
-  return /^(CLUSTERDOWN|TRYAGAIN) /.test(message);
-}
-
 /**
  * Wraps a command that makes several requests. If one fails after another has written, the error says that the command
  * may have taken effect. A write of another command of the connection at the same time counts, too.

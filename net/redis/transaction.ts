@@ -19,7 +19,7 @@ import { checkCall, runOnKey, stepKeyOf } from "./data_commands.ts";
 import { replyBytesOf } from "./gather.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import type { Session } from "./session.ts";
-import { distinct, invitesRepeat, RequestFailed, type WatchedVersion } from "./store.ts";
+import { distinct, RequestFailed, type WatchedVersion } from "./store.ts";
 
 /**
  * How long the WATCH of an absent key lasts. If the key is written and deleted meanwhile, only its tombstone shows that,
@@ -114,8 +114,7 @@ export class Transaction {
         const earlier = this.#calls.slice(0, replies.length);
         const hasOnlyRead = earlier.every(({ command, keys }) => keys.length > 0 && !command.isWrite);
         if (hasOnlyRead || !(error instanceof RequestFailed)) throw error;
-        // A Cluster client would repeat the whole transaction.
-        const shown = invitesRepeat(error) ? new RequestFailed(error.failure, true) : error;
+        const shown = afterEffects(error);
         for (const { keys } of part.calls) replies.push(keys.length > 0 || !part.place ? shown : NOT_RUN);
         break;
       }
@@ -175,7 +174,7 @@ export class Transaction {
       if (replies[index] !== undefined) continue;
       replies[index] = await replyOf(() => runSingly(client, call)).catch((error) => {
         if (!(error instanceof RequestFailed)) throw error;
-        return invitesRepeat(error) ? new RequestFailed(error.failure, true) : error;
+        return afterEffects(error);
       });
     }
     return replies as RedisReply[];
@@ -195,6 +194,11 @@ async function replyOf<T>(run: () => T | Promise<T>): Promise<T | ReplyError> {
     if (error instanceof ReplyError && !(error instanceof RequestFailed)) return error;
     throw error;
   }
+}
+
+/** After CLUSTERDOWN or TRYAGAIN a Cluster client repeats the whole transaction, also the part that has taken effect. */
+function afterEffects(error: RequestFailed): RequestFailed {
+  return /^(CLUSTERDOWN|TRYAGAIN) /.test(error.message) ? new RequestFailed(error.failure, true) : error;
 }
 
 /** Whether a command uses no key at all. Commands such as DBSIZE name no key, but use all. */
