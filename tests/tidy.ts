@@ -30,6 +30,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ["storage/memory/", "storage/bitcask/", "storage/lsm/"],
   ["storage/open.ts"],
   ["actors/datatypes/"],
+  ["actors/lua/"],
   ["actors/dynamo/object/"],
   ["actors/dynamo/ring/", "actors/dynamo/merkle/"],
   ["actors/dynamo/gossip/", "actors/dynamo/quorum/", "actors/dynamo/recovery/"],

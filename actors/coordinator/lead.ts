@@ -9,6 +9,7 @@ import { toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
 import { sleep } from "../../storage/env/sleep.ts";
+import type { ScriptRunner } from "../datatypes/key_space.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
 import {
   type AtomicOutcome,
@@ -27,6 +28,7 @@ import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
 import { validateKey } from "../kv/validate.ts";
+import { ScriptEngine } from "../lua/engine.ts";
 import { definitely, type LeadRequest } from "../messages/coordinator_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
@@ -96,12 +98,15 @@ class Batches {
   /** The waiting changes of each key for which a batch is under way, by the key's hex digits. */
   readonly #queues = new Map<string, QueuedChange[]>();
   readonly #leaderships = new Map<number, Leadership>();
+  readonly #scripts: ScriptEngine;
 
   constructor(
     readonly options: LeadOptions,
     readonly context: NodeContext<LeadProtocol>,
     readonly router: LeadRouter,
-  ) {}
+  ) {
+    this.#scripts = new ScriptEngine(context.environment.clock);
+  }
 
   add(change: RoutedChange): Promise<AtomicOutcome> {
     return new Promise((done) => {
@@ -117,7 +122,7 @@ class Batches {
     this.#queues.set(name, queue);
     while (queue.length > 0) {
       const batch = queue.splice(0, BATCH_CHANGES);
-      const host = new BatchHost(this.options, this.context, batch);
+      const host = new BatchHost(this.options, this.context, this.#scripts.run, batch);
       const leadership = this.#leaderships.get(host.partition) ?? new Leadership();
       this.#leaderships.set(host.partition, leadership);
       // A term without a majority would still spread by repair, and would depose the owner that is able to lead.
@@ -145,6 +150,7 @@ class BatchHost implements LeadHost {
   constructor(
     readonly options: LeadOptions,
     readonly context: NodeContext<LeadProtocol>,
+    readonly runScript: ScriptRunner,
     batch: readonly QueuedChange[],
   ) {
     const { clusterId, partitions } = options.ring();

@@ -49,7 +49,7 @@ export interface StepSetting {
   /** Decides the choices of commands such as SPOP. From 0 to 2^32 - 1. */
   readonly seed: number;
   readonly mayWrite: boolean;
-  /** Absent if this node has not loaded the Lua runtime. */
+  /** Absent if the step can run no scripts. */
   readonly runScript?: ScriptRunner | undefined;
 }
 
@@ -70,7 +70,7 @@ export class KeySpace implements WorkMeter {
     this.#byName ??= new Map(this.#keys.map((key) => [decodeLatin1(key.name), key]));
     const key = this.#byName.get(decodeLatin1(name));
     if (key !== undefined) return key;
-    const message = "a script may use only the one key that it is given in KEYS; nothing was changed";
+    const message = "a script may use only one key, which must be passed in KEYS; nothing was changed";
     throw new StepAborted("bad-request", message);
   }
 
@@ -85,6 +85,11 @@ export class KeySpace implements WorkMeter {
     DRAW.setUint32(0, this.setting.seed);
     DRAW.setUint32(4, this.#draws++);
     return Math.floor(murmur3(DRAW_BYTES) / 0x1_0000_0000 * count);
+  }
+
+  /** How much the step may still {@link spend}. */
+  get workLeft(): number {
+    return LIMITS.stepWork - this.#work;
   }
 
   /** A node serves nobody else during a step, so its work has a limit. @throws {StepAborted} */

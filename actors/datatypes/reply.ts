@@ -20,6 +20,7 @@ export type RedisReply =
   | Double
   | Pairs
   | EncodedReply
+  | ByProtocol
   | typeof NULL_ARRAY
   | readonly RedisReply[]
   | ReadonlyMap<RedisReply, RedisReply>
@@ -44,6 +45,15 @@ export class Pairs {
 /** A reply that is already written in the client's version of the protocol. */
 export class EncodedReply {
   constructor(readonly bytes: Uint8Array) {}
+}
+
+/** A reply of a script that has another form in each version of the protocol. In RESP3, `rest` follows `head`. */
+export class ByProtocol {
+  constructor(
+    readonly inResp2: RedisReply,
+    readonly head: EncodedReply,
+    readonly rest: readonly RedisReply[] = [],
+  ) {}
 }
 
 /** A message that does not answer a command, such as a confirmation of SUBSCRIBE. RESP2 encodes it as an array. */
@@ -96,9 +106,15 @@ export class ReplyWriter extends ByteWriter {
       if (this.protocol === 2) this.write(bulk(String(reply)));
       else this.#line(",", String(reply));
     } else if (reply instanceof EncodedReply) this.bytes(reply.bytes);
-    else if (reply === NULL_ARRAY) this.#line(this.protocol === 2 ? "*" : "_", this.protocol === 2 ? -1 : "");
-    else if (reply instanceof Pairs) this.#many("*", this.protocol === 2 ? reply.pairs.flat() : reply.pairs);
-    else if (reply instanceof Push) this.#many(">", reply.items);
+    else if (reply instanceof ByProtocol) {
+      if (this.protocol === 2) return this.write(reply.inResp2);
+      this.write(reply.head);
+      for (const item of reply.rest) this.write(item);
+    } else if (reply === NULL_ARRAY) {
+      this.#line(this.protocol === 2 ? "*" : "_", this.protocol === 2 ? -1 : "");
+    } else if (reply instanceof Pairs) {
+      this.#many("*", this.protocol === 2 ? reply.pairs.flat() : reply.pairs);
+    } else if (reply instanceof Push) this.#many(">", reply.items);
     else if (reply instanceof Map) this.#many("%", [...reply].flat());
     else if (reply instanceof Set) this.#many("~", [...reply]);
     else this.#many("*", reply as readonly RedisReply[]);

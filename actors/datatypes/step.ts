@@ -100,7 +100,7 @@ export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 
 }
 
 /** Stops the step when its replies become too large. */
-class StepWriter extends ReplyWriter {
+export class StepWriter extends ReplyWriter {
   override write(reply: RedisReply): void {
     super.write(reply);
     if (this.length <= LIMITS.stepBytes) return;

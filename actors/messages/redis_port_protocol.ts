@@ -23,6 +23,7 @@ export const MOST_PUBLICATIONS = 256;
 export const MOST_COUNTED = 4_096;
 
 const channel = bytes(LIMITS.keyBytes);
+const script = bytes(LIMITS.valueBytes);
 
 const publication = record({ channel, payload: bytes(LIMITS.valueBytes), isSharded: flag });
 /** A message of PUBLISH, or of SPUBLISH if `isSharded` is set. */
@@ -68,6 +69,12 @@ export const REDIS_PORT_MESSAGES = {
   published: { body: batch, reply: record({ receivers: list(integer(0), MOST_PUBLICATIONS) }) },
   /** Return subscriptions of this node's clients, for the command PUBSUB. */
   subscriptions: { body: query, reply: report },
+  /** Return the Lua script with this SHA-1 digest, if this node has it (`net/redis/script_cache.ts`). */
+  findScript: { body: record({ sha: text(40) }), reply: record({ source: nullable(script) }) },
+  /** Keep the script of a SCRIPT LOAD. */
+  keepScript: { body: record({ source: script }), reply: record({}) },
+  /** Forget all scripts, for SCRIPT FLUSH. */
+  flushScripts: { body: record({}), reply: record({}) },
 };
 
 export type RedisPortProtocol = PortProtocol & ProtocolOf<typeof REDIS_PORT_MESSAGES> & {

@@ -9,6 +9,7 @@ import { DATA_GROUPS } from "../../actors/datatypes/step.ts";
 import { DENAMO } from "./denamo_commands.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import { PUBSUB } from "./pubsub_commands.ts";
+import { SCRIPTING } from "./script_commands.ts";
 import { SENTINEL } from "./sentinel_commands.ts";
 import { SERVER } from "./server_commands.ts";
 import { BETWEEN_DATABASES } from "./several_keys.ts";
@@ -19,6 +20,7 @@ import { REFUSALS } from "./refused_commands.ts";
 export const GROUPS: Readonly<Record<string, Commands>> = {
   ...Object.fromEntries(Object.entries(DATA_GROUPS).map(([group, commands]) => [group, served(commands)])),
   generic: { ...served(DATA_GROUPS.generic), ...BETWEEN_DATABASES, ...KEYSPACE },
+  scripting: SCRIPTING,
   transactions: TRANSACTIONS,
   pubsub: PUBSUB,
   connection: CONNECTION,

@@ -19,6 +19,8 @@ import type { RedisTls } from "./redis_tls.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./store.ts";
 import { Relay } from "./relay.ts";
+import { ScriptEngine } from "../../actors/lua/engine.ts";
+import { ScriptCache } from "./script_cache.ts";
 import { Session } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
@@ -92,6 +94,9 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
           ),
         }),
         subscriptions: (query) => server.subscriptions.report(query),
+        findScript: ({ sha }) => ({ source: server.scripts.get(sha) ?? null }),
+        keepScript: ({ source }) => (server.scripts.keep(source), {}),
+        flushScripts: () => (server.scripts.clear(), {}),
         drain() {
           socket.close();
           return { waiting: server.drain() };
@@ -110,6 +115,7 @@ export class RedisServer {
   readonly cursors: Cursors;
   readonly subscriptions: Subscriptions;
   readonly relay: Relay;
+  readonly scripts: ScriptCache;
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
   readonly own: Omit<RedisPort, "canServe">;
@@ -153,6 +159,7 @@ export class RedisServer {
         log.warn("closed a Redis subscriber that reads too slowly", { remote, unreadBytes }),
     );
     this.relay = new Relay(context, () => this.#others());
+    this.scripts = new ScriptCache(context, () => this.#others(), new ScriptEngine(environment.clock));
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
     const isEverywhere = host === "0.0.0.0" || host === "::";
     this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };

@@ -15,8 +15,8 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     ),
   },
   {
-    reason: "denamo runs no scripts",
-    commands: words("evalsha evalsha_ro script fcall fcall_ro function"),
+    reason: "denamo has no libraries of functions, so send the code with EVAL",
+    commands: words("fcall fcall_ro function"),
   },
   {
     reason: "read the values, and compute it in the client",

@@ -17,6 +17,11 @@ export interface RedisCommand extends CommandSignature {
    * a transaction's step. `words` begins with the name of the command. @throws {ReplyError} the reply to the command
    */
   toData?(client: Session, words: Arguments): Arguments | Promise<Arguments>;
+  /**
+   * Called in the order in which the commands of a client arrive, before the command waits for its turn or for EXEC.
+   * Returns `words`, or those of a command with the same keys that takes its place.
+   */
+  onArrival?(client: Session, words: Arguments): Arguments;
   /** Why the command is refused between MULTI and EXEC. Absent if it is allowed there. */
   readonly notInTransaction?: string;
   /** Whether the command also runs before the client has logged in. */

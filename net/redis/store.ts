@@ -168,6 +168,7 @@ export function runHere(client: Session, keys: FoundKeys, calls: readonly Argume
     nowMs: options.wallMs(),
     seed: random.integer(2 ** 32),
     mayWrite: keys.length === 0,
+    runScript: client.server.scripts.engine.run,
   };
   try {
     return runStep(new KeySpace(setting), calls, client.protocol).map((bytes) => new EncodedReply(bytes));

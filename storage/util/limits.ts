@@ -18,6 +18,12 @@ export const LIMITS = {
   stepBytes: 40 * MIB,
   /** How often the Redis commands of one step may look at a member of a collection. That takes about a second. */
   stepWork: 20_000_000,
+  /** How many loops and calls the Lua interpreter may begin in one step. That takes about half a second. */
+  scriptSteps: 100_000_000,
+  /** Maximum memory of the Lua interpreter during one script. */
+  scriptMemoryBytes: 128 * MIB,
+  /** Maximum size of the scripts that a node keeps for EVALSHA. */
+  scriptCacheBytes: 32 * MIB,
   /** The number of databases of the Redis port. Database 0 is the key space of the other ports. */
   databases: 16,
   /** Maximum number of siblings of a key. Checked when a node creates a version, but not when it merges versions. */

@@ -50,7 +50,7 @@ export interface BatchKey {
   readonly key: Uint8Array;
   readonly clusterId: string;
   readonly conflicts: ConflictPolicy;
-  /** Runs the scripts of Redis clients. Absent until the first script has arrived. */
+  /** Runs the scripts of Redis clients. Without it, scripts are refused. */
   readonly runScript?: ScriptRunner | undefined;
 }
 

@@ -1,0 +1,91 @@
+/** The commands for Lua scripts. `actors/lua/` runs a script, and `script_cache.ts` finds it by its digest. */
+
+import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
+import { bulk, ReplyError } from "../../actors/datatypes/reply.ts";
+import { SCRIPT_COMMANDS } from "../../actors/datatypes/script_commands.ts";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { served } from "./data_commands.ts";
+import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
+import type { Session } from "./session.ts";
+
+const EVALUATING = served(SCRIPT_COMMANDS);
+
+/** Returns a digest in lower case; "" if the argument is none. */
+function digestOf(argument: Uint8Array): string {
+  return argument.length === 40 && /^[\da-f]+$/i.test(decodeLatin1(argument))
+    ? decodeLatin1(argument).toLowerCase()
+    : "";
+}
+
+/** Clients send EVALSHA right behind the EVAL of the same script, and the two may run in either order. */
+function remembering(command: RedisCommand): RedisCommand {
+  return { ...command, onArrival: (client, words) => (client.server.scripts.add(words[1]!), words) };
+}
+
+/** Makes the command that names the script of the command `name` by its digest. */
+function byDigest(name: string, summary: string): RedisCommand {
+  const { isData: _, isShared: __, ...command } = EVALUATING[name]!;
+  const first = bulk(name);
+  const withSource = async (client: Session, [digest, ...others]: Arguments) => {
+    const sha = digestOf(digest!);
+    const source = sha === "" ? undefined : await client.server.scripts.find(sha);
+    if (source === undefined) throw new ReplyError("NOSCRIPT No matching script. Please use EVAL.");
+    return [source, ...others];
+  };
+  return {
+    ...command,
+    summary,
+    // As EVAL, the command can share a step with its neighbours in a pipeline.
+    onArrival(client, words) {
+      const source = client.server.scripts.get(digestOf(words[1]!));
+      return source === undefined ? words : [first, source, ...words.slice(2)];
+    },
+    toData: async (client, words) => [first, ...await withSource(client, words.slice(1))],
+    run: async (client, parameters) => command.run(client, await withSource(client, parameters)),
+  };
+}
+
+const SUBCOMMANDS: Commands = {
+  load: keyless(3, "Keeps a script at all nodes, and returns its digest.", async (client, [source]) => {
+    const sha = client.server.scripts.add(source!);
+    if (sha instanceof ReplyError) return sha;
+    await client.server.scripts.spread(source!);
+    return bulk(sha);
+  }),
+  exists: keyless(
+    -3,
+    "Tells for each digest whether this node has the script.",
+    (client, digests) =>
+      digests.map((digest) => Number(client.server.scripts.get(digestOf(digest)) !== undefined)),
+  ),
+  flush: {
+    arity: -2,
+    runsAlone: true,
+    summary: "Makes all nodes forget their scripts.",
+    async run(client, options) {
+      if (options.length > 1 || options.some((option) => !["sync", "async"].includes(word(option)))) {
+        throw new ReplyError("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+      }
+      await client.server.scripts.flush();
+      return "OK";
+    },
+  },
+  kill: keyless(
+    2,
+    "Answers `NOTBUSY`, because the limit on steps ends every script.",
+    () => new ReplyError("NOTBUSY No scripts in execution right now."),
+  ),
+  help: keyless(
+    2,
+    "Lists the subcommands.",
+    () => Object.entries(SUBCOMMANDS).map(([name, { summary }]) => `${name.toUpperCase()}: ${summary}`),
+  ),
+};
+
+export const SCRIPTING: Commands = {
+  eval: remembering(EVALUATING.eval!),
+  eval_ro: remembering(EVALUATING.eval_ro!),
+  evalsha: byDigest("eval", "Like EVAL, with the SHA-1 digest of a script that a node knows."),
+  evalsha_ro: byDigest("eval_ro", "Like EVALSHA, for a script that only reads."),
+  script: container("script", "Manages the scripts that EVALSHA can run.", SUBCOMMANDS),
+};

@@ -1,0 +1,89 @@
+import { sha1Hex } from "../../actors/lua/redis_library.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import type { RedisClient } from "./testing/redis_client.ts";
+import { simulated } from "./testing/simulated.ts";
+
+const NOSCRIPT = "-NOSCRIPT No matching script. Please use EVAL.";
+/** Not atomic unless the whole script is. */
+const INCREMENT = "local n = (redis.call('get', KEYS[1]) or 0) + 1 redis.call('set', KEYS[1], n) return n";
+
+const shaOf = (script: string) => sha1Hex(encodeUtf8(script));
+const send = async (client: RedisClient, ...words: string[]) => (await client.pipeline([words]))[0]!;
+
+Deno.test("scripts from six connections at three nodes each see the result of the one before", () =>
+  simulated(1, async (connect) => {
+    const clients = await Promise.all([0, 1, 2, 0, 1, 2].map(connect));
+    const call = ["EVAL", INCREMENT, "1", "n"];
+    const counts = await Promise.all(clients.map((client) => client.pipeline([call, call, call])));
+    assertEquals(
+      (counts.flat() as number[]).sort((a, b) => a - b),
+      Array.from({ length: 18 }, (_, index) => index + 1),
+    );
+  }));
+
+Deno.test("a script that one node has seen runs at every node, until SCRIPT FLUSH", () =>
+  simulated(2, async (connect) => {
+    const [a, b, c] = [await connect(0), await connect(1), await connect(2)];
+    const sha = shaOf(INCREMENT);
+    assertEquals(await b.ask(`EVALSHA ${sha} 1 n`), NOSCRIPT);
+    assertEquals(await send(a, "SCRIPT", "LOAD", INCREMENT), sha);
+    assertEquals(await c.ask(`SCRIPT EXISTS ${sha} ${shaOf("other")} x`), [1, 0, 0]);
+    assertEquals(await b.ask(`EVALSHA ${sha.toUpperCase()} 1 n`), 1);
+    assertEquals(await c.pipeline(["SCRIPT FLUSH", `EVALSHA ${sha} 1 n`]), ["OK", NOSCRIPT]);
+    assertEquals(await a.ask(`EVALSHA ${sha} 1 n`), NOSCRIPT);
+    // EVAL keeps the script only at its own node, and the others ask for it.
+    assertEquals(await send(a, "EVAL", INCREMENT, "1", "n"), 2);
+    assertEquals(await b.ask(`EVALSHA ${sha} 1 n`), 3);
+    assertEquals(await c.pipeline(["MULTI", `EVALSHA ${sha} 1 n`, "GET n", "EXEC"]), [
+      "OK",
+      "QUEUED",
+      "QUEUED",
+      [4, "4"],
+    ]);
+    assertMatch(await send(a, "SCRIPT", "LOAD", "return (") as string, /^-ERR Error compiling script/);
+    assertEquals(await a.ask(`EVALSHA ${shaOf("return (")} 0`), NOSCRIPT);
+  }));
+
+Deno.test("EVALSHA finds the script of an earlier EVAL or SCRIPT LOAD of its pipeline or transaction", () =>
+  simulated(3, async (connect) => {
+    const client = await connect(0);
+    const [one, two, three] = ["return 1", "return 2", "return 3"];
+    // The EVAL waits for the commands of its key, whereas the EVALSHA can begin at once.
+    const first = ["SET a 1", ["EVAL", one, "1", "a"], `EVALSHA_RO ${shaOf(one)} 1 b`];
+    assertEquals(await client.pipeline(first), ["OK", 1, 1]);
+    assertEquals((await client.pipeline([["SCRIPT", "LOAD", two], `EVALSHA ${shaOf(two)} 0`]))[1], 2);
+    const queued = [
+      ["SCRIPT", "LOAD", three],
+      `EVALSHA ${shaOf(three)} 1 a`,
+      `EVALSHA ${shaOf("")} 1 a`,
+      "INCR a",
+    ];
+    assertEquals((await client.pipeline(["MULTI", ...queued, "EXEC"])).at(-1), [
+      shaOf(three),
+      3,
+      NOSCRIPT,
+      2,
+    ]);
+  }));
+
+Deno.test("a script that touches a second key or exceeds a limit changes nothing; after an error its writes stay", () =>
+  simulated(4, async (connect) => {
+    const client = await connect(0);
+    const afterWrite = (code: string) =>
+      send(client, "EVAL", `redis.call('incr', KEYS[1]) ${code}`, "1", "n");
+    assertMatch(await afterWrite("pcall(redis.pcall, 'set', 'other', 1)") as string, /only one key.*KEYS/);
+    assertMatch(await afterWrite("while true do pcall(error) end") as string, /^-ERR .*too many steps/);
+    assertMatch(await afterWrite("redis.call('publish', 'c', 'm')") as string, /not 'publish'; nothing/);
+    assertMatch(await send(client, "EVAL", "redis.call('set', 'n', 1)", "0") as string, /passed in KEYS/);
+    assertMatch(await send(client, "EVAL_RO", INCREMENT, "1", "n") as string, /not allowed from read-only/);
+    for (const words of [["EVAL", INCREMENT], ["EVAL_RO", INCREMENT], ["EVALSHA", shaOf(INCREMENT)]]) {
+      assertMatch(
+        await send(client, ...words, "2", "n", "other") as string,
+        /not supported for several keys/,
+      );
+    }
+    assertEquals(await client.ask("EXISTS n other"), 0);
+    assertMatch(await afterWrite("error('late')") as string, /^-ERR user_script:1: late script: /);
+    assertEquals(await client.ask("GET n"), "1");
+  }));
