@@ -6,7 +6,6 @@
 import {
   compareBytes,
   decodeLatin1,
-  equalBytes,
   putBytes,
   putVarint,
   varintAt,
@@ -26,24 +25,25 @@ export class RedisHash {
   }
 
   all(): (readonly [field: Uint8Array, value: Uint8Array])[] {
+    this.entries.meter.spend(8 * this.entries.length);
     return this.entries.slice().map((entry) => [fieldOf(entry), valueOf(entry)]);
   }
 
   get(field: Uint8Array): Uint8Array | null {
-    const [index, isFound] = locate(this.entries, fieldOf, field);
+    const [index, isFound] = locate(this.entries, compareField, field);
     return isFound ? valueOf(this.entries.at(index)) : null;
   }
 
   /** Returns whether the field is new. */
   set(field: Uint8Array, value: Uint8Array): boolean {
-    const [index, isFound] = locate(this.entries, fieldOf, field);
+    const [index, isFound] = locate(this.entries, compareField, field);
     this.entries.splice(index, Number(isFound), [encodeField(field, value)]);
     return !isFound;
   }
 
   /** Returns whether the field existed. */
   delete(field: Uint8Array): boolean {
-    const [index, isFound] = locate(this.entries, fieldOf, field);
+    const [index, isFound] = locate(this.entries, compareField, field);
     this.entries.splice(index, Number(isFound));
     return isFound;
   }
@@ -73,35 +73,47 @@ export class RedisSet {
   constructor(readonly entries: Entries) {}
 
   has(member: Uint8Array): boolean {
-    return locate(this.entries, itself, member)[1];
+    return locate(this.entries, compareBytes, member)[1];
   }
 
   /** Returns whether the member is new. */
   add(member: Uint8Array): boolean {
-    const [index, isFound] = locate(this.entries, itself, member);
+    const [index, isFound] = locate(this.entries, compareBytes, member);
     if (!isFound) this.entries.splice(index, 0, [member]);
     return !isFound;
   }
 
   /** Returns whether the member existed. */
   delete(member: Uint8Array): boolean {
-    const [index, isFound] = locate(this.entries, itself, member);
+    const [index, isFound] = locate(this.entries, compareBytes, member);
     this.entries.splice(index, Number(isFound));
     return isFound;
   }
 }
 
-const itself = (entry: Uint8Array) => entry;
+/** Like `compareBytes`, for a part of an entry. A search makes no views of entries, because that is slow. */
+function comparePart(entry: Uint8Array, from: number, sizeBytes: number, name: Uint8Array): number {
+  const shorter = Math.min(sizeBytes, name.length);
+  for (let at = 0; at < shorter; at++) {
+    if (entry[from + at] !== name[at]) return entry[from + at]! - name[at]!;
+  }
+  return sizeBytes - name.length;
+}
 
-/** Returns where a name is, or would be inserted, in entries that are sorted by `nameOf`. */
+function compareField(entry: Uint8Array, field: Uint8Array): number {
+  const sizeBytes = varintAt(entry, 0);
+  return comparePart(entry, varintBytes(sizeBytes), sizeBytes, field);
+}
+
+/** Returns where a name is, or would be inserted, in entries that are sorted by `compare`. */
 function locate(
   entries: Entries,
-  nameOf: (entry: Uint8Array) => Uint8Array,
+  compare: (entry: Uint8Array, name: Uint8Array) => number,
   name: Uint8Array,
 ): readonly [index: number, isFound: boolean] {
   entries.meter.spend(name.length >> 2); // a long name may be compared to its end, at each step of the search
-  const index = entries.search((entry) => compareBytes(nameOf(entry), name) < 0);
-  return [index, index < entries.length && equalBytes(nameOf(entries.at(index)), name)];
+  const index = entries.search((entry) => compare(entry, name) < 0);
+  return [index, index < entries.length && compare(entries.at(index), name) === 0];
 }
 
 export interface ScoredMember {
@@ -159,6 +171,13 @@ export class RedisSortedSet {
     this.#scores?.set(decodeLatin1(scored.member), scored.score);
   }
 
+  /** Gives an empty set its members, which must be in order. */
+  fill(members: readonly ScoredMember[]): void {
+    for (const { member } of members) this.entries.meter.spend(8 + (member.length >> 6));
+    this.entries.splice(0, 0, members.map(encodeScored));
+    this.#scores = null;
+  }
+
   /** Removes the members from the rank `from` on, and before `to`. */
   remove(from: number, to: number = from + 1): void {
     const scores = this.#scores;
@@ -170,9 +189,14 @@ export class RedisSortedSet {
     this.entries.splice(from, to - from);
   }
 
-  #placeOf(scored: ScoredMember): number {
-    this.entries.meter.spend(scored.member.length >> 2);
-    return this.search((other) => compareScored(other, scored) < 0);
+  #placeOf({ member, score }: ScoredMember): number {
+    this.entries.meter.spend(member.length >> 2);
+    return this.entries.search((entry) => {
+      const other = scoreIn(entry);
+      return other === score
+        ? comparePart(entry, SCORE_BYTES, entry.length - SCORE_BYTES, member) < 0
+        : other < score;
+    });
   }
 }
 
@@ -187,9 +211,13 @@ export function encodeScored({ member, score }: ScoredMember): Uint8Array {
   return entry;
 }
 
-function decodeScored(entry: Uint8Array): ScoredMember {
+function scoreIn(entry: Uint8Array): number {
   for (let at = 0; at < SCORE_BYTES; at++) SCRATCH_BYTES[at] = entry[at]!;
-  return { member: entry.subarray(SCORE_BYTES), score: SCRATCH.getFloat64(0) };
+  return SCRATCH.getFloat64(0);
+}
+
+function decodeScored(entry: Uint8Array): ScoredMember {
+  return { member: entry.subarray(SCORE_BYTES), score: scoreIn(entry) };
 }
 
 /** The order of a sorted set. It does not subtract scores, because the difference of two infinities is NaN. */

@@ -126,12 +126,12 @@ export class Entries {
 
   /** Linear search: returns the index of the first entry whose bytes from `skip` on are `wanted`; -1 if none is. */
   indexOf(wanted: Uint8Array, skip = 0): number {
-    this.meter.spend(this.#length >> 3);
+    this.meter.spend(this.#length >> 2);
     const sizeBytes = skip + wanted.length;
     let start = 0;
     for (const chunk of this.#chunks ?? [{ first: 0, length: this.#length }]) {
       const inner = Array.isArray(chunk)
-        ? chunk.findIndex((one) => one.length === sizeBytes && endsWith(one, sizeBytes, wanted))
+        ? chunk.findIndex((one) => one.length === sizeBytes && this.#endsWith(one, sizeBytes, wanted))
         : this.#indexInRun(chunk, wanted, sizeBytes);
       if (inner >= 0) return start + inner;
       start += chunk.length;
@@ -197,10 +197,19 @@ export class Entries {
   #indexInRun({ first, length }: Run, wanted: Uint8Array, sizeBytes: number): number {
     for (let inner = 0, start = this.#startOf(first); inner < length; inner++) {
       const end = this.#startOf(first + inner + 1);
-      if (end - start === sizeBytes && endsWith(this.#bytes, end, wanted)) return inner;
+      if (end - start === sizeBytes && this.#endsWith(this.#bytes, end, wanted)) return inner;
       start = end;
     }
     return -1;
+  }
+
+  /** Whether the bytes before `end` are `wanted`. It first compares the last bytes: names often share a prefix. */
+  #endsWith(bytes: Uint8Array, end: number, wanted: Uint8Array): boolean {
+    const { length } = wanted;
+    const quick = Math.min(length, 8);
+    for (let back = 1; back <= quick; back++) if (bytes[end - back] !== wanted[length - back]) return false;
+    this.meter.spend(2 + (length >> 9));
+    return equalBytes(bytes.subarray(end - length, end), wanted);
   }
 
   #cutIntoChunks(): Chunk[] {
@@ -214,6 +223,7 @@ export class Entries {
 
   #countStarts(chunks: readonly Chunk[], from: number): void {
     const starts = this.#starts;
+    this.meter.spend(chunks.length - from >> 4);
     for (let place = from; place < chunks.length; place++) {
       starts[place] = place === 0 ? 0 : starts[place - 1]! + chunks[place - 1]!.length;
     }
@@ -254,12 +264,4 @@ function cut(entries: readonly Uint8Array[]): Uint8Array[][] {
   const pieces: Uint8Array[][] = [];
   for (let at = 0; at < entries.length; at += CHUNK) pieces.push(entries.slice(at, at + CHUNK));
   return pieces;
-}
-
-/** Whether the bytes before `end` are `wanted`. It first compares the last bytes, because names often share a prefix. */
-function endsWith(bytes: Uint8Array, end: number, wanted: Uint8Array): boolean {
-  const { length } = wanted;
-  const quick = Math.min(length, 8);
-  for (let back = 1; back <= quick; back++) if (bytes[end - back] !== wanted[length - back]) return false;
-  return equalBytes(bytes.subarray(end - length, end), wanted);
 }

@@ -4,7 +4,7 @@ import { type Arguments, int64Argument, wrongArity } from "./arguments.ts";
 import { countIf, type DataCommands, deletes, reads, writes } from "./command.ts";
 import type { KeyState } from "./key_space.ts";
 import { drawingPairs, scanning } from "./members.ts";
-import { bulk, type RedisReply } from "./reply.ts";
+import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 import { addDecimals, addInteger, parseDecimal } from "./string_commands.ts";
 
 const hashOf = (key: KeyState) => key.collection("hash");
@@ -59,6 +59,7 @@ export const HASH_COMMANDS: DataCommands = {
   }),
   hincrbyfloat: writes(4, "Adds a number with a fraction to a field.", (key, [field, given]) => {
     const amount = parseDecimal(given!);
+    if (amount === null) throw new ReplyError("ERR value is NaN or Infinity");
     const sum = addDecimals(parseDecimal(hashOf(key).get(field!), "ERR hash value is not a float"), amount);
     hashOf(key).set(field!, sum);
     return sum;

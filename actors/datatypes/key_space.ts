@@ -111,7 +111,7 @@ const DRAW_BYTES = new Uint8Array(8);
 const DRAW = new DataView(DRAW_BYTES.buffer);
 const NO_BYTES = new Uint8Array(0);
 /** Copying so many bytes is one unit of work. */
-const BYTES_PER_UNIT = 256;
+const BYTES_PER_UNIT = 128;
 
 export class KeyState {
   /** Whether a command has written the key, even with the value that it had. */

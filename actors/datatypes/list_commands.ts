@@ -70,7 +70,7 @@ function* findAll(
   const list = listOf(key);
   for (let step = 0; step < Math.min(most, list.length); step++) {
     const index = isFromTail ? list.length - 1 - step : step;
-    key.space.spend(element.length >> 10);
+    key.space.spend(1 + (element.length >> 9));
     if (equalBytes(list.at(index), element)) yield index;
   }
 }
@@ -79,8 +79,10 @@ function remove(key: KeyState, [given, element]: Arguments): RedisReply {
   const count = parseInteger(given);
   const most = Math.min(Math.abs(count) || Infinity, listOf(key).length);
   const indexes = findAll(key, element!, count < 0).take(most).toArray();
-  const list = listOf(key);
-  for (const index of indexes.sort((a, b) => b - a)) list.splice(index, 1);
+  if (indexes.length === 0) return 0;
+  if (count < 0) indexes.reverse();
+  const [list, from, to] = [listOf(key), indexes[0]!, indexes.at(-1)! + 1];
+  list.splice(from, to - from, list.slice(from, to).filter((other) => !equalBytes(other, element!)));
   return indexes.length;
 }
 

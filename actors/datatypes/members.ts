@@ -19,7 +19,7 @@ import { bulk, NULL_ARRAY, Pairs, type RedisReply, ReplyError } from "./reply.ts
 export function drawIndexes(space: KeySpace, length: number, count: number): number[] {
   if (length === 0) return [];
   const drawn = count < 0 ? -count : Math.min(count, length);
-  space.spend(4 * drawn);
+  space.spend(12 * drawn);
   if (count < 0) return Array.from({ length: drawn }, () => space.random(length));
   // The first steps of a Fisher-Yates shuffle. The map holds the places whose index was swapped away.
   const swapped = new Map<number, number>();
@@ -73,9 +73,10 @@ export function scanning(
   return reads(-3, `${summary} The cursor is always 0. Options: MATCH, COUNT.`, (key, [cursor, ...words]) => {
     parseCursor(cursor!);
     const all = rows(key);
+    key.space.spend(12 * all.length);
     const { pattern } = key.exists ? parseScanOptions(words, ["match", "count"]) : {};
     const isWanted = ([name]: readonly Uint8Array[]) => {
-      key.space.spend(name!.length * pattern!.length / 64);
+      key.space.spend(name!.length * pattern!.length / 16);
       return matches(pattern!, name!);
     };
     return [bulk("0"), (pattern === undefined ? all : all.filter(isWanted)).flat()];

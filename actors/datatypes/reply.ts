@@ -65,9 +65,21 @@ export class Push {
 export class Double {
   constructor(readonly value: number) {}
 
-  /** The number as text. Redis writes `inf` for infinity. */
+  /** The number as Redis 7.2 writes it: with the fewest digits that mean it, and `inf` for infinity. */
   toString(): string {
-    return Object.is(this.value, -0) ? "-0" : String(this.value).replace("Infinity", "inf");
+    const { value } = this;
+    if (Object.is(value, -0)) return "-0";
+    if (Number.isSafeInteger(value) || !Number.isFinite(value)) {
+      return String(value).replace("Infinity", "inf");
+    }
+    if (Number.isInteger(value) && Math.abs(value) <= 2 ** 62) return String(BigInt(value));
+    const scientific = value.toExponential();
+    const [mantissa, power] = scientific.split("e");
+    const [digits, exponent] = [mantissa!.replace(".", ""), Number(power)];
+    // The zeros that follow the digits. A negative number counts the digits after the point.
+    const zeros = exponent + 1 - (digits.length - Number(value < 0));
+    if (zeros >= 0) return zeros < 8 ? digits + "0".repeat(zeros) : scientific;
+    return zeros > -7 || Math.abs(exponent) < 4 ? String(value) : scientific;
   }
 }
 

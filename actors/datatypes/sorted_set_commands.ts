@@ -23,11 +23,10 @@ export function membersReply(members: readonly ScoredMember[], withScores: boole
   return withScores ? new Pairs(members.map(asPair)) : members.map(({ member }) => member);
 }
 
-/** Replaces a key by a sorted set. Returns the number of its members. */
+/** Replaces a key by a sorted set. The members must be in its order. Returns their number. */
 export function storeMembers(key: KeyState, members: readonly ScoredMember[]): number {
   key.overwrite(null);
-  const set = sortedOf(key);
-  for (const scored of members) set.insert(scored);
+  sortedOf(key).fill(members);
   return members.length;
 }
 
@@ -53,7 +52,15 @@ function parseAdd(words: Arguments, flags: Set<string>): readonly ScoredMember[]
 }
 
 function add(key: KeyState, words: Arguments, flags = new Set<string>()): RedisReply {
-  const given = parseAdd(words, flags);
+  return addMembers(key, parseAdd(words, flags), flags);
+}
+
+/** Does the work of ZADD. `flags` are its options, in lower case. */
+export function addMembers(
+  key: KeyState,
+  given: readonly ScoredMember[],
+  flags: ReadonlySet<string>,
+): RedisReply {
   const set = sortedOf(key);
   let counted = 0;
   let last: Double | null = null;

@@ -27,6 +27,8 @@ interface CombineOptions {
 }
 
 function membersOf(key: KeyState): readonly ScoredMember[] {
+  // The work is counted before the members are decoded, because a command may name one key many times.
+  key.space.spend(24 * key.collection(key.type === "set" ? "set" : "zset").entries.length);
   if (key.type !== "set") return key.collection("zset").slice();
   return key.collection("set").entries.slice().map((member) => ({ member, score: 1 }));
 }
@@ -79,7 +81,7 @@ function combine(
   const found = new Map<string, { member: Uint8Array; score: number; sets: number }>();
   for (const index of order) {
     for (const { member, score: given } of inputs[index]!) {
-      space.spend(8 + (member.length >> 6));
+      space.spend(member.length >> 2);
       const [name, score] = [decodeLatin1(member), zeroIfNaN(given * (weights[index] ?? 1))];
       const known = found.get(name);
       if (known !== undefined) [known.score, known.sets] = [aggregate(known.score, score), known.sets + 1];

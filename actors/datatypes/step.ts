@@ -22,6 +22,7 @@ import { type DataCommand, type DataCommands, fitsArity } from "./command.ts";
 import { encodeEntries, Entries } from "./entries.ts";
 import { EXPIRY_COMMANDS } from "./expiry_commands.ts";
 import { GENERIC_COMMANDS } from "./generic_commands.ts";
+import { GEO_COMMANDS } from "./geo_commands.ts";
 import { HASH_COMMANDS } from "./hash_commands.ts";
 import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
 import { type KeySpace, StepAborted } from "./key_space.ts";
@@ -44,6 +45,7 @@ export const DATA_GROUPS = {
   set: SET_COMMANDS,
   "sorted-set": { ...SORTED_SET_COMMANDS, ...SORTED_SET_OPERATIONS },
   list: LIST_COMMANDS,
+  geo: GEO_COMMANDS,
   generic: { ...GENERIC_COMMANDS, ...EXPIRY_COMMANDS, ...SORT_COMMANDS },
   scripting: SCRIPT_COMMANDS,
 } as const satisfies Record<string, DataCommands>;

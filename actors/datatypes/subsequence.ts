@@ -15,7 +15,7 @@ interface CommonRun {
 /** Returns the runs of a longest common subsequence, the last run first. */
 function commonRuns(space: KeySpace, first: Uint8Array, second: Uint8Array): CommonRun[] {
   const width = second.length + 1;
-  space.spend((first.length + 1) * width / 4);
+  space.spend((first.length + 1) * width / 2);
   // The cell (i, j) has the length of the result for i bytes of the first string and j bytes of the second one. The
   // limit on work keeps the shorter string below 65,536 bytes.
   const table = new Uint16Array((first.length + 1) * width);

@@ -18,13 +18,18 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     reason: "denamo has no libraries of functions, so send the code with EVAL",
     commands: words("fcall fcall_ro function"),
   },
+  { reason: "read the value, and compute it in the client", commands: ["digest"] },
   {
-    reason: "read the values, and compute it in the client",
-    commands: words("digest geoadd geodist geohash geopos geosearch geosearchstore"),
+    reason: "use GEOSEARCH or GEOSEARCHSTORE, which have replaced it in Redis",
+    commands: words("georadius georadius_ro georadiusbymember georadiusbymember_ro"),
+  },
+  {
+    reason: "denamo has other encodings than Redis, and does not record when a key is read",
+    commands: ["object"],
   },
   {
     reason: "a write is on the disks of a majority of the key's owners when its reply arrives",
-    commands: ["wait", "waitaof", "save", "bgsave", "bgrewriteaof", "lastsave"],
+    commands: ["waitaof", "save", "bgsave", "bgrewriteaof", "lastsave"],
   },
   {
     reason:
@@ -34,7 +39,7 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
   {
     reason: "use the command line: denamo help",
     commands: words(
-      "shutdown replicaof slaveof failover debug monitor acl migrate dump restore object memory slowlog latency",
+      "shutdown replicaof slaveof failover debug monitor acl migrate dump restore memory slowlog latency",
     ),
   },
 ];

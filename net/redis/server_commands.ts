@@ -1,8 +1,9 @@
 /** Commands that ask about the node and its commands. */
 
+import { majorityOf } from "../../actors/dynamo/atomic/reading.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { type Arguments, parsePattern, word } from "../../actors/datatypes/arguments.ts";
+import { type Arguments, parseInteger, parsePattern, word } from "../../actors/datatypes/arguments.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import { matches } from "../../actors/datatypes/glob.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
@@ -85,6 +86,17 @@ function time({ server }: Session): RedisReply {
   return [Math.floor(nowMs / 1_000), Math.floor(nowMs % 1_000 * 1_000)].map((part) => bulk(String(part)));
 }
 
+/** A write is on a majority of its key's owners before its reply. Redis does not count the master, so one is left out. */
+function wait({ server }: Session, [wanted, timeout]: Arguments): RedisReply {
+  const count = parseInteger(wanted);
+  const timeoutMs = parseInteger(timeout, "ERR timeout is not an integer or out of range");
+  if (timeoutMs < 0) throw new ReplyError("ERR timeout is negative");
+  const { owners } = server.options.ring();
+  const certain = majorityOf(owners.reduce((least, { length }) => Math.min(least, length), Infinity)) - 1;
+  if (count <= certain || timeoutMs > 0) return certain;
+  throw new ReplyError(`ERR WAIT without a timeout is not supported for more replicas than ${certain}`);
+}
+
 export const SERVER: Commands = {
   command: {
     ...container("command", "Describes the commands.", COMMAND),
@@ -100,6 +112,10 @@ export const SERVER: Commands = {
   }),
   role: keyless(1, "Returns master: every node takes writes.", () => [bulk("master"), 0, []]),
   time: keyless(1, "Returns the time of the cluster: seconds since 1970, and microseconds.", time),
+  wait: {
+    ...keyless(3, "Returns at once how many copies of a write are certain, besides the first.", wait),
+    runsAlone: true,
+  },
   module: container("module", "Lists modules.", {
     list: keyless(2, "Returns an empty list.", () => []),
   }),

@@ -1,33 +1,43 @@
 /** Redis itself and a simulated cluster get the same commands, and must give the same replies. */
 
-import fc from "fast-check";
+import { KeyState } from "../../actors/datatypes/key_space.ts";
+import { DATA_GROUPS } from "../../actors/datatypes/step.ts";
+import type { Endpoint } from "../../storage/env/environment.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
-import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { WRONG_TYPE } from "../../net/redis/collection.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { COLLECTIONS, COLLECTIONS_3 } from "../../net/redis/testing/collections_dialogue.ts";
 import { DIALOGUE, IFEQ_DIALOGUE } from "../../net/redis/testing/dialogue.ts";
-import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { simulated } from "../../net/redis/testing/simulated.ts";
+import { RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { PORT, simulated } from "../../net/redis/testing/simulated.ts";
 import { freePorts, isInstalled, Running, until } from "./harness.ts";
+import {
+  compareReplies,
+  inMemory,
+  randomRounds,
+  type RoundRunner,
+  runRounds,
+  throughPorts,
+} from "./redis_twin.ts";
 
 const ignore = !isInstalled("redis-server");
 
-/** Whether the installed Redis has version 8.4 or a later one. */
-function knowsIfEq(): boolean {
+/** The version of the installed Redis, such as 702 for 7.2. */
+function redisVersion(): number {
   const { stdout } = new Deno.Command("redis-server", { args: ["--version"] }).outputSync();
   const [, major, minor] = /^Redis server v=(\d+)\.(\d+)/.exec(new TextDecoder().decode(stdout)) ?? [];
-  return 100 * Number(major) + Number(minor) >= 804;
+  return 100 * Number(major) + Number(minor);
 }
 
 /** Start Redis, and run a task with a connection to it. */
-async function withRedis(task: (client: RedisClient) => Promise<void>): Promise<void> {
+async function withRedis(task: (client: RedisClient, redis: Endpoint) => Promise<void>): Promise<void> {
   const [port] = freePorts(1);
   // Redis does not end with its standard input, so another process stops it.
-  const script = `exec 3<&0; (cat <&3; kill $$) >/dev/null 2>&1 & exec redis-server --port ${port} --save ""`;
+  const script =
+    `exec 3<&0; (cat <&3; kill $$) >/dev/null 2>&1 & LC_ALL=C exec redis-server --port ${port} --save ""`;
   await using _ = new Running({ program: "sh", args: ["-c", script] });
   const redis = { host: "127.0.0.1", port: port! };
   const client = await until("Redis", () => RedisClient.connect(new RealNetwork(), redis));
-  await task(client);
+  await task(client, redis);
   client.close();
 }
 
@@ -48,7 +58,7 @@ Deno.test({
 
 Deno.test({
   name: "the replies that the tests expect for IFEQ are those of Redis 8.4",
-  ignore: ignore || !knowsIfEq(),
+  ignore: ignore || redisVersion() < 804,
   fn: () =>
     withRedis(async (client) => {
       for (const [command, reply] of IFEQ_DIALOGUE) {
@@ -57,55 +67,63 @@ Deno.test({
     }),
 });
 
-/** Commands with names for their arguments. */
-const COMMANDS = `
-  HSET h f v|HSET h f v f v f v|HSETNX h f v|HINCRBY h f i|HINCRBYFLOAT h f n|HDEL h f f|HMGET h f f|HGETALL h|HLEN h
-  SADD s f|SADD s f f f|SREM s f f|SMISMEMBER s f f|SMEMBERS s|SCARD s|SINTER s s|SUNION s s|SDIFF s s
-  ZADD z n f|ZADD z n f n f n f|ZADD z o n f|ZADD z o CH n f n f|ZADD z o INCR n f|ZINCRBY z n f|ZREM z f|ZSCORE z f
-  ZRANGE z i i|ZRANGE z i i REV WITHSCORES|ZRANGE z b b BYSCORE|ZREVRANGEBYSCORE z b b LIMIT 1 2|ZCOUNT z b b
-  ZRANK z f|ZREVRANK z f|ZPOPMIN z|ZPOPMAX z 2|ZREMRANGEBYSCORE z b b|ZREMRANGEBYRANK z i i|ZCARD z
-  DEL k|TYPE k|EXISTS k k|RENAME k k|COPY k k REPLACE|PERSIST k`.trim().split(/\s*[|\n]\s*/);
-
-/** The values of the arguments. */
-const ARGUMENTS: Readonly<Record<string, readonly string[]>> = {
-  h: ["h1", "h2"],
-  s: ["s1", "s2"],
-  z: ["z1", "z2"],
-  k: ["h1", "h2", "s1", "s2", "z1", "z2"],
-  f: ["a", "b", "c", "aa"],
-  v: ["1", "2.5", "text"],
-  i: ["0", "1", "-1", "-2", "5"],
-  n: ["1", "-2", "0.5", "10"],
-  b: ["-inf", "0", "1", "(1", "10", "(10", "+inf"],
-  o: ["NX", "XX", "GT", "LT"],
-};
-
-const command = fc.constantFrom(...COMMANDS).chain((command) =>
-  fc.tuple(...command.split(" ").map((word) => fc.constantFrom(...ARGUMENTS[word] ?? [word])))
-).map((words) => words.join(" "));
-
-/** Returns a reply as text. Redis has no order for the members of a set and the fields of a hash. */
-function shown(command: string, reply: Answer): string {
-  const hasOrder = !Array.isArray(reply) || !/^(HGETALL|SMEMBERS|SINTER|SUNION|SDIFF)/.test(command);
-  return `${command}: ${hasOrder ? Deno.inspect(reply) : reply.toSorted()}`;
+/** Returns a function that compares denamo with Redis, on so many random rounds of 40 commands. */
+async function comparing(redis: Endpoint, count: number, seed: number) {
+  const rounds = randomRounds(seed, count);
+  const connection = await new RealNetwork().connect(redis, 10_000);
+  const theirs = await runRounds(rounds, throughPorts([connection], false)).finally(() => connection.close());
+  return async (run: RoundRunner, lagMs = 0) => {
+    const report = compareReplies(rounds, [await runRounds(rounds, run), theirs], redisVersion(), lagMs);
+    return { ...report, message: `seed ${seed}\n${report.differences.slice(0, 3).join("\n")}` };
+  };
 }
 
 Deno.test({
-  name: "random commands for collections get the same replies from Redis and from any node",
+  name: "the functions of all data commands give the replies of Redis",
   ignore,
   fn: () =>
-    withRedis(async (redis) => {
-      const seed = crypto.getRandomValues(new Int32Array(1))[0]!;
-      const commands = fc.sample(command, { seed, numRuns: 400 });
-      const replies = await redis.pipeline(commands);
-      await simulated(1, async (connect) => {
-        const clients = await Promise.all([0, 1, 2].map(connect));
-        for (const [i, command] of commands.entries()) {
-          const reply = await clients[i % 3]!.ask(command);
-          // In denamo, commands that read single members do not notice a key of another type.
-          if (replies[i] === `-${WRONG_TYPE}`) continue;
-          assertEquals(shown(command, reply), shown(command, replies[i]!), `seed ${seed}, command ${i}`);
-        }
+    withRedis(async (_, redis) => {
+      const { differences, message, agreed } = await (await comparing(redis, 800, 1))(inMemory);
+      assert(differences.length === 0, message);
+      const { scripting: _scripts, ...groups } = DATA_GROUPS;
+      const missing = Object.values(groups).flatMap(Object.keys).filter((name) => !agreed.has(name));
+      assertEquals(missing, redisVersion() < 804 ? ["delex"] : []);
+    }),
+});
+
+Deno.test({
+  name: "commands, pipelines and MULTI get the same replies from Redis and from any node",
+  ignore,
+  fn: () =>
+    withRedis(async (_, redis) => {
+      const compare = await comparing(redis, 40, 2);
+      await simulated(1, async (connect, cluster) => {
+        const [seconds] = await (await connect(0)).ask("TIME") as string[];
+        const lagMs = Date.now() - 1_000 * Number(seconds);
+        const { network } = cluster.simulation!.environment("twin");
+        const connections = await Promise.all(
+          cluster.addresses.map((address) =>
+            network.connect({ host: address.split(":")[0]!, port: PORT }, 1_000)
+          ),
+        );
+        const { differences, message, compared } = await compare(throughPorts(connections, true), lagMs);
+        assert(differences.length === 0 && compared > 1_200, message);
       });
+    }),
+});
+
+Deno.test({
+  name: "planted bug: a change of a string forgets its expiry time; the comparison with Redis finds it",
+  ignore,
+  fn: () =>
+    withRedis(async (_, redis) => {
+      const compare = await comparing(redis, 150, 1);
+      const honest = KeyState.prototype.setString;
+      KeyState.prototype.setString = function (value) {
+        honest.call(this, value);
+        this.expire(undefined);
+      };
+      const { differences } = await compare(inMemory).finally(() => KeyState.prototype.setString = honest);
+      assert(differences.length > 0);
     }),
 });
