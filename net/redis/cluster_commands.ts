@@ -15,7 +15,7 @@ import type { Session } from "./session.ts";
 
 const SLOTS = 16_384;
 
-/** Returns the nodes that can serve, in the order of their ids. The first is the master. If none can, returns this one. */
+/** Returns the nodes that can serve, by id, or else only this node. The first is the master. */
 async function shard({ server }: Session): Promise<readonly RedisPort[]> {
   const ports = await server.findPorts();
   const serving = ports.filter(({ canServe }) => canServe).sort((a, b) => a.node < b.node ? -1 : 1);

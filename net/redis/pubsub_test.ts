@@ -7,8 +7,8 @@ import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { idOf } from "../testing/harness.ts";
 import { PUBSUB } from "./pubsub_commands.ts";
-import { PATIENCE_MS, Relay } from "./relay.ts";
-import { Ports } from "./testing/ports.ts";
+import { MessageRelay, PATIENCE_MS } from "./relay.ts";
+import { BarePorts } from "./testing/ports.ts";
 import type { Answer, RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
 
@@ -20,7 +20,7 @@ const userOf = (name: string, role: Role, ...prefixes: string[]): [string, User]
 ];
 
 interface Stage {
-  readonly ports: Ports;
+  readonly ports: BarePorts;
   readonly users: Map<string, User>;
   /** Connect to the node 1 or 2, and log in. */
   connect(node: number, user?: string): Promise<RedisClient>;
@@ -30,7 +30,7 @@ interface Stage {
 /** Run a task with the Redis ports of two nodes. */
 async function onStage(task: (stage: Stage) => Promise<void>): Promise<void> {
   const users = new Map([userOf("all", "write"), userOf("reader", "read"), userOf("shop", "write", "shop:")]);
-  const ports = new Ports(2, {
+  const ports = new BarePorts(2, {
     logIn: (name) => users.get(name) ?? null,
     isCurrent: (user) => users.get(user.name) === user,
   });
@@ -272,7 +272,11 @@ Deno.test("messages arrive at most once and in order, although the network dupli
 
 Deno.test("planted bug: a node delivers every batch that arrives", async () => {
   const plant = () =>
-    substituteMethod(Relay.prototype, "receive", () => ({ messages }, _, deliver) => messages.map(deliver));
+    substituteMethod(
+      MessageRelay.prototype,
+      "receive",
+      () => ({ messages }, _, deliver) => messages.map(deliver),
+    );
   await convict(plant, publishThroughFaults, "twice or out of order");
 });
 
@@ -293,10 +297,14 @@ Deno.test("a batch that arrives after a later one is dropped", overtake);
 
 Deno.test("planted bug: a node drops only the batches that it has seen before", async () => {
   const plant = () =>
-    substituteMethod(Relay.prototype, "receive", (honest) =>
-      function (this: Relay, batch, ...rest) {
-        return honest.call(this, { ...batch, sender: batch.serial }, ...rest);
-      });
+    substituteMethod(
+      MessageRelay.prototype,
+      "receive",
+      (honest) =>
+        function (this: MessageRelay, batch, ...rest) {
+          return honest.call(this, { ...batch, sender: batch.serial }, ...rest);
+        },
+    );
   await convict(plant, overtake, "got second,first");
 });
 
@@ -408,7 +416,7 @@ Deno.test(
 );
 
 Deno.test("planted bug: a port confirms a subscription without telling the others that it exists", async () => {
-  const plant = () => substituteMethod(Relay.prototype, "introduce", () => () => Promise.resolve());
+  const plant = () => substituteMethod(MessageRelay.prototype, "introduce", () => () => Promise.resolve());
   await convict(plant, openLater, "the new port got nothing");
 });
 

@@ -18,7 +18,7 @@ import { Recent } from "../../storage/util/recent.ts";
 import type { RedisTls } from "./redis_tls.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./store.ts";
-import { Relay } from "./relay.ts";
+import { MessageRelay } from "./relay.ts";
 import { ScriptEngine } from "../../actors/lua/engine.ts";
 import { ScriptCache } from "./script_cache.ts";
 import { Session } from "./session.ts";
@@ -114,7 +114,7 @@ export class RedisServer {
   readonly kv: Kv;
   readonly cursors: Cursors;
   readonly subscriptions: Subscriptions;
-  readonly relay: Relay;
+  readonly relay: MessageRelay;
   readonly scripts: ScriptCache;
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
@@ -158,7 +158,7 @@ export class RedisServer {
       ({ remote, unreadBytes }) =>
         log.warn("closed a Redis subscriber that reads too slowly", { remote, unreadBytes }),
     );
-    this.relay = new Relay(context, () => this.#others());
+    this.relay = new MessageRelay(context, () => this.#others());
     this.scripts = new ScriptCache(context, () => this.#others(), new ScriptEngine(environment.clock));
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
     const isEverywhere = host === "0.0.0.0" || host === "::";

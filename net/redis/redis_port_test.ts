@@ -4,7 +4,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { DIALOGUE } from "./testing/dialogue.ts";
-import { Ports } from "./testing/ports.ts";
+import { BarePorts } from "./testing/ports.ts";
 import { encodeCommand, type RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
 
@@ -12,7 +12,7 @@ const ANN: User = { name: "ann", role: "read", prefixes: [], verifier: "", versi
 
 /** Start a Redis port whose clients must log in, without the other actors of a node. */
 async function lonePort(logIn: (name: string, password: string) => User | null = () => null) {
-  const ports = new Ports(1, { logIn, isCurrent: () => true });
+  const ports = new BarePorts(1, { logIn, isCurrent: () => true });
   const { simulation } = ports;
   await simulation.complete(ports.start(1));
   const connect = () => simulation.complete(ports.connect(1));

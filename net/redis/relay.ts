@@ -45,7 +45,7 @@ interface Waiting {
   readonly settle: (receivers: number) => void;
 }
 
-export class Relay {
+export class MessageRelay {
   readonly #links = new Map<NodeId, Link>();
   /** The last batch of each sender, with its answer. The sender that was silent longest comes first. */
   readonly #received = new Map<number, { readonly serial: number; readonly receivers: readonly number[] }>();

@@ -31,7 +31,7 @@ interface Topic {
   readonly receivers: Set<Receiver>;
 }
 
-/** A connection gets this many subscriptions even if others have used up the node's limits: Sentinel clients need some. */
+/** A connection gets this many cheap subscriptions beyond the node's limits, because Sentinel clients need some. */
 const GRANTED_SUBSCRIPTIONS = 16;
 /** How many bytes a query of PUBSUB CHANNELS may compare at one node. That takes less than a second. */
 const MOST_QUERY_STEPS = 100_000_000;

@@ -12,7 +12,7 @@ import { RedisClient } from "./redis_client.ts";
 import { PORT } from "./simulated.ts";
 
 /** The nodes have the numbers from 1 on. */
-export class Ports {
+export class BarePorts {
   readonly simulation = new Simulation({ seed: 1 });
   /** All messages that the nodes have sent to each other. */
   readonly sent: Envelope[] = [];
