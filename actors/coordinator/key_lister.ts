@@ -28,7 +28,6 @@ import { concatBytes } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type AskOptions } from "../runtime/messages.ts";
 import {
-  type Candidate,
   first,
   type FoundKey,
   hasAll,
@@ -45,6 +44,7 @@ import {
   named,
   type OwnerObjects,
   type OwnerPage,
+  type StoredName,
 } from "./key_pages.ts";
 import {
   type ItemsRequest,
@@ -228,13 +228,13 @@ class KeyLister {
     ranges: readonly KeyRange[],
     isStrict: boolean,
   ): Promise<KeyBatch<Named> | Failure> {
-    const read = async (range: KeyRange): Promise<KeyBatch<Candidate> | Failure> => {
+    const read = async (range: KeyRange): Promise<KeyBatch<StoredName> | Failure> => {
       if (!isStrict) return await this.#readExisting({ ...task, range });
       if (isOfItems(range)) return NOTHING;
       const fetched = await this.#read({ ...task, range }, majorityOf);
       return "ok" in fetched ? fetched : keepWinners(fetched.part, fetched.objects, fetched.begunMs);
     };
-    const parts: KeyBatch<Candidate>[] = [];
+    const parts: KeyBatch<StoredName>[] = [];
     for (const part of await Promise.all(ranges.map(read))) {
       if ("ok" in part) return part;
       parts.push(part);

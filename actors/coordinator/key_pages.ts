@@ -37,7 +37,7 @@ export interface FoundKey extends KeyToFetch, Shown {
 export type Named = Omit<ListedKey, "database">;
 
 /** A stored key that a listing has found. */
-export type Candidate = Pick<Named, "key" | "agreed">;
+export type StoredName = Pick<Named, "key" | "agreed">;
 
 /** A part of an ordered list of keys. The next part begins after the key `next`; null if this is the last part. */
 export interface KeyBatch<K> {
@@ -131,13 +131,13 @@ export function keepWinners(
   part: KeyBatch<KeyToFetch>,
   answers: readonly OwnerObjects[],
   wallMs: number | null,
-): KeyBatch<Candidate> {
+): KeyBatch<StoredName> {
   const next = endOf(part, answers);
   const records = new Map(
     answers.flatMap(({ entries }) => entries).map(({ key, object }) => [toHex(key), object]),
   );
   const keys = part.keys.filter(({ key }) => isWithin(key, next)).flatMap(
-    ({ key, commonHash }): Candidate[] => {
+    ({ key, commonHash }): StoredName[] => {
       const record = commonHash && records.get(toHex(key));
       // The object may have changed since its owner has sent the hash.
       if (!record || !equalBytes(encodeHash(objectHash(key, record)), commonHash)) return [{ key }];
@@ -166,7 +166,7 @@ function endOf(part: KeyBatch<KeyToFetch>, answers: readonly OwnerObjects[]): Ui
  * Merges the stored keys of several key ranges (see `rangesAfter`) into one ordered list of clients' keys. A key
  * appears only once, even if it has several items.
  */
-export function named(parts: readonly KeyBatch<Candidate>[]): KeyBatch<Named> {
+export function named(parts: readonly KeyBatch<StoredName>[]): KeyBatch<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
     // If one range ends at a key and another at one of that key's items, resume at the item.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))

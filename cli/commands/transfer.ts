@@ -236,7 +236,7 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
   if (values === 0) return { key, database, values, expired };
   const terms = ({ expiresMs, contentType }: typeof live[number]) => ({
     ...REQUEST,
-    ...(database !== 0 && { database }),
+    database,
     ...(expiresMs !== null && { expiresAtMs: expiresMs }),
     ...(contentType !== null && { contentType }),
   });

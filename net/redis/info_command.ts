@@ -40,22 +40,23 @@ function sections({ server, user }: Session, count: KeyCount | null): Readonly<R
       evicted_keys: 0,
       keyspace_hits: server.hits,
       keyspace_misses: server.misses,
-      ...(count && { denamo_keyspace_age_seconds: Math.floor((clock.now() - count.begunAt) / 1_000) }),
     },
     // Report `loading` while the node cannot serve, because clients such as ioredis then wait before they send.
     persistence: { loading: Number(about().refusing !== null), aof_enabled: 1 },
     replication: { role: "master", connected_slaves: 0 },
     cluster: { cluster_enabled: 1 },
     // Without a count the section is left out, because an empty one means that there are no keys.
-    ...(count && { keyspace: keyspace(count) }),
+    ...(count && { keyspace: keyspace(count, clock.now()) }),
   };
 }
 
-function keyspace({ databases }: KeyCount): InfoSection {
-  return Object.fromEntries(databases.flatMap(({ keys, expires, ttlSumMs }, database) => {
+function keyspace({ databases, begunAt }: KeyCount, now: number): InfoSection {
+  const lines = databases.flatMap(({ keys, expires, ttlSumMs }, database) => {
     const averageMs = expires === 0 ? 0 : Math.round(ttlSumMs / expires);
     return keys === 0 ? [] : [[`db${database}`, `keys=${keys},expires=${expires},avg_ttl=${averageMs}`]];
-  }));
+  });
+  const ageS = Math.floor((now - begunAt) / 1_000);
+  return { ...Object.fromEntries(lines), ...(ageS > 0 && { denamo_keyspace_age_seconds: ageS }) };
 }
 
 /** Returns the latest count of the keys that the client's user may read. */

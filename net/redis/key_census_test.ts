@@ -19,7 +19,7 @@ function censusOf(tookMs: number) {
     await simulation.runFor(pauseMs);
     const begunAt = clock.now();
     const latest = await simulation.complete(census.latest(count, isUrgent));
-    return [latest?.databases[0]!.keys ?? null, Math.round((clock.now() - begunAt) / 10) * 10];
+    return [latest?.databases[0]?.keys ?? null, Math.round((clock.now() - begunAt) / 10) * 10];
   };
   return { world, askAfter };
 }

@@ -237,7 +237,7 @@ Deno.test("INFO counts the keys of each database, hits, misses and expired keys"
     assertMatch(stats as string, /keyspace_hits:2\r\nkeyspace_misses:3\r\n/);
     assertMatch(
       await client.ask("INFO") as string,
-      /age_seconds:0\r\n.*# Keyspace\r\ndb0:keys=3,expires=2,avg_ttl=199\d{4}\r\ndb9:keys=2,expires=0,avg_ttl=0\r\n$/s,
+      /# Keyspace\r\ndb0:keys=3,expires=2,avg_ttl=199\d{4}\r\ndb9:keys=2,expires=0,avg_ttl=0\r\n$/,
     );
     const texts = await Promise.all(clients.map((one) => one.ask("INFO stats")));
     assertEquals(texts.map((text) => /expired_keys:(\d+)/.exec(text as string)![1]).sort(), ["0", "0", "1"]);
@@ -253,4 +253,15 @@ Deno.test("without a majority DBSIZE fails, and INFO answers soon and leaves the
     const text = await client.ask("INFO") as string;
     assert(text.includes("keyspace_hits:0") && !text.includes("# Keyspace") && clock.now() - begunAt < 300);
     assertMatch(await client.ask("DBSIZE") as string, /^-CLUSTERDOWN only 1 of 3 owners/);
+  }));
+
+Deno.test("INFO says how old its count is, if it cannot count again", () =>
+  withCluster(async (connect, cluster) => {
+    const client = await connect(0);
+    await send(client, "SET a v|INFO keyspace");
+    for (const index of [1, 2]) cluster.kill(index, { power: true });
+    assertMatch(
+      await client.ask("INFO keyspace") as string,
+      /db0:keys=1,.*\r\ndenamo_keyspace_age_seconds:1\r\n$/,
+    );
   }));

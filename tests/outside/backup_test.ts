@@ -73,6 +73,11 @@ Deno.test("a restored cluster has all writes acknowledged before the backup, and
   using scratch = new Scratch();
   await using trio = await Trio.start();
   const backup = `${scratch.path}/backup`;
+  const inDatabase = { database: 15, timeoutMs: 30_000 };
+  {
+    await using client = await Client.connect(trio.addresses());
+    await client.set("key", "of Redis clients", inDatabase);
+  }
   const made = await backUp(trio, backup);
   assertEquals([made.code, made.err], [0, ""]);
   const { complete, missing, members } = JSON.parse(made.out) as ClusterBackup;
@@ -89,6 +94,8 @@ Deno.test("a restored cluster has all writes acknowledged before the backup, and
     await until(`${address} to serve`, async () => (await statusOf(address)).state === "serving");
     assertEquals((await statusOf(address)).votes, true);
   }
+  await using client = await Client.connect(trio.addresses());
+  assertEquals((await client.get("key", inDatabase)).text(), "of Redis clients");
 });
 
 Deno.test("a cluster restored without one member serves requests, and an empty node can replace that member", async () => {

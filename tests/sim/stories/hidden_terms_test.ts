@@ -227,7 +227,7 @@ testWithSubstitutes("planted bug is caught: the ranges of a listing include the 
         range.upTo?.length === 4 ? { ...range, upTo: Uint8Array.of(0xff, 0, 3) } : range
       ),
   }));
-  await assertRejects(listAroundTerms, Error, "the listing has too many keys");
+  await assertRejects(listAroundTerms, Error, "a cursor is the key of a term");
 });
 
 Deno.test("no client can read or write a term, and a key with the same bytes is an ordinary key", () =>
