@@ -213,9 +213,11 @@ export class KeyState {
 
   /** Sets when an existing key expires. Undefined means never, and a time that has come deletes the key. */
   expire(expiresMs: number | undefined): void {
-    if (expiresMs !== undefined && expiresMs <= this.space.nowMs) return this.overwrite(null);
     const { expiresMs: _, ...held } = this.#held!;
-    this.#held = expiresMs === undefined ? held : { ...held, expiresMs };
+    if (expiresMs === undefined) this.#held = held;
+    else if (expiresMs > this.space.nowMs) this.#held = { ...held, expiresMs };
+    // This is no overwrite: the siblings of plain writes stay, as they would if the time came a moment later.
+    else this.#held = this.#opened = this.#buffer = null;
     this.isChanged = true;
   }
 

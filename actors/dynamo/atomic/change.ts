@@ -120,10 +120,7 @@ export function needsTime(change: AtomicChange): boolean {
 
 /** Returns what a change writes and answers. @throws {ImpossibleChange} */
 export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEffect {
-  // No replica could decode a version with such a content type.
-  if ("contentType" in change && change.contentType !== undefined && !isContentType(change.contentType)) {
-    throw new ImpossibleChange("bad-request", "a content type has 1 to 255 printable characters of ASCII");
-  }
+  if ("contentType" in change) checkContentType(change.contentType);
   const { current } = input;
   const nowMs = input.nowMs ?? -Infinity;
   const answer = current?.value ?? null;
@@ -157,6 +154,7 @@ function decideCommands(change: AtomicChange & { kind: "commands" }, input: Chan
   const { protocol, seed, mayWrite, inputs = [], watched } = change;
   const calls = decodeCalls(change.calls);
   if (calls === null) throw new ImpossibleChange("bad-request", "the commands are damaged");
+  for (const { held } of inputs) checkContentType(held?.contentType);
   // A key that has expired was not written, but it has changed.
   if (watched && (!input.isUnwritten(watched.context) || watched.exists !== (current !== null))) {
     return { answer: null };
@@ -171,6 +169,12 @@ function decideCommands(change: AtomicChange & { kind: "commands" }, input: Chan
   } catch (error) {
     throw error instanceof StepAborted ? new ImpossibleChange(error.code, error.message) : error;
   }
+}
+
+/** @throws {ImpossibleChange} if no replica could decode a version with this content type */
+function checkContentType(contentType: string | undefined): void {
+  if (contentType === undefined || isContentType(contentType)) return;
+  throw new ImpossibleChange("bad-request", "a content type has 1 to 255 printable characters of ASCII");
 }
 
 function typeOf(typed: { readonly contentType?: string } | null): { readonly contentType?: string } {
