@@ -1,6 +1,7 @@
 /** Mistakes that the model of atomic changes must find. Each is planted in the product, or in the model's nodes. */
 
 import * as batchModule from "../../actors/dynamo/atomic/batch.ts";
+import * as changeModule from "../../actors/dynamo/atomic/change.ts";
 import * as draftModule from "../../actors/dynamo/atomic/draft.ts";
 import * as leadModule from "../../actors/dynamo/atomic/lead.ts";
 import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
@@ -10,6 +11,7 @@ import * as mergeModule from "../../actors/dynamo/object/merge.ts";
 import * as objectModule from "../../actors/dynamo/object/object.ts";
 import * as winnerModule from "../../actors/dynamo/object/winner.ts";
 import { substitute, substituteMethod } from "../../storage/util/testing/substitute.ts";
+import { watchOnlyExistence, watchOnlyTheRead } from "../sim/planted/watch.ts";
 import { AtomicNode, ModelHost, ModelLead } from "./atomic_node.ts";
 import { ModelStore, TERM_KEY } from "./atomic_store.ts";
 import type { WeatherName } from "./atomic_weather.ts";
@@ -188,6 +190,17 @@ export const MODEL_BUGS: readonly ModelBug[] = [
         const { key, clusterId } = this.of;
         return { ...outcome, context: encodeContext({ vector: created.object.vector }, key, clusterId) };
       })),
+
+  // WATCH
+  bug("WATCH notices only that a key appears or disappears", "watches", 1, watchOnlyExistence),
+  bug("WATCH misses an earlier write of the same batch", "watches", 1, watchOnlyTheRead),
+  bug("WATCH misses that the key has expired", "lateWatches", 1, () =>
+    substitute(changeModule, ({ decideEffect }) => ({
+      decideEffect(change, input) {
+        if (change.kind !== "commands" || !change.watched) return decideEffect(change, input);
+        return decideEffect({ ...change, watched: { ...change.watched, exists: input.current !== null } }, input);
+      },
+    }))),
 
   // Siblings and retry markers
   bug("a change replaces all siblings", "siblings", 1, () =>

@@ -140,7 +140,7 @@ function checkNothingVanishes(calls: readonly AtomicCall[]): void {
 /** After an overwrite, no read shows an earlier value: neither as the winner, nor as a sibling for native clients. */
 function checkNothingReturns(calls: readonly AtomicCall[]): void {
   const overwrites = calls.filter((call) =>
-    (isOverwrite(call) || call.kind === "cas") && mayHaveWritten(call)
+    (isOverwrite(call) || isOneOf(call, "cas", "watch")) && mayHaveWritten(call)
   );
   for (const read of calls.filter(({ shown }) => shown)) {
     const sinceAt = Math.max(...overwrites.filter((by) => by.endedAt < read.beganAt).map((by) => by.beganAt));
@@ -154,11 +154,13 @@ function checkNothingReturns(calls: readonly AtomicCall[]): void {
   }
 }
 
-/** If only changes write a key, a compare-and-set fails only if the value is another one. Rewrites do not count. */
+/** If only changes write a key, a condition fails only if the value is another one. Rewrites do not count. */
 function checkContextsStayValid(calls: readonly AtomicCall[]): void {
   if (calls.some((call) => isOneOf(call, "set", "erase", "expire"))) return;
   for (const { kind, isWritten, found, expected, value } of calls) {
-    if (kind !== "cas" || isWritten !== false || textOf(found) !== textOf(expected)) continue;
+    // WATCH also notices if an absent key is created and deleted again.
+    const isJudged = kind === "cas" || kind === "watch" && expected !== null;
+    if (!isJudged || isWritten !== false || textOf(found) !== textOf(expected)) continue;
     throw new ModelViolation(
       "a valid context is refused",
       `call ${value.text} finds the value that it expects`,
@@ -177,14 +179,15 @@ export function applyCall({ kind, value }: AtomicCall, found: ModelValue | null)
 /** Whether a call writes if it finds `found`; null if its answer rules out that it has found this value. */
 function decideWrite(call: AtomicCall, found: ModelValue | null): boolean | null {
   const { kind, expected, isWritten } = call;
-  const isExpected = kind === "cas" && textOf(found) === textOf(expected);
+  const isExpected = textOf(found) === textOf(expected);
   // A compare-and-set is judged by the value that its client has seen. If that value has expired, and a concurrent SET
   // has left a sibling which the client has seen too, the key is not absent, and the context still matches.
   if (kind === "cas" && isWritten) {
     return isExpected || !found && !call.found && call.shown!.length > 0 || null;
   }
   if (call.found !== undefined && textOf(call.found) !== textOf(found)) return null;
-  if (kind === "cas") return isWritten ?? isExpected;
+  if (kind === "watch" && isWritten) return isExpected || null;
+  if (kind === "cas" || kind === "watch") return isWritten ?? isExpected;
   if (kind === "del") return found !== null && (isWritten !== false || null);
   // PERSIST writes only if the value has a time to live.
   const isTimed = found !== null && Math.min(found.expiresAt, call.value.expiresAt) < Infinity;

@@ -96,7 +96,7 @@ class ModelClient {
           text: `${calls.length}`,
           expiresAt: hasTtl ? world.now + 20 + random.integer(60) : Infinity,
         },
-        ...(kind === "cas" || kind === "update") && { expected: winner, saw: values },
+        ...["cas", "watch", "update"].includes(kind) && { expected: winner, saw: values },
         beganAt: world.now,
         endedAt: Infinity,
         outcome: "unknown",
@@ -125,6 +125,7 @@ class ModelClient {
       case "replace":
         return this.#write(call, { value: kind === "erase" ? null : value, ...expiry });
       case "nx":
+      case "watch":
       case "swap":
         return this.#command(
           call,
@@ -156,7 +157,16 @@ class ModelClient {
       clientKeyOf(KEYS[call.key]!),
       ...parameters.map((one) => encodeUtf8(one)),
     ]]);
-    return this.#change(call, { kind: "commands", calls, protocol: 2, seed: 0, mayWrite: true });
+    const { context, winner } = this.#known[call.key]!;
+    const condition = call.kind === "watch" && { watched: { context, exists: winner !== null } };
+    return this.#change(call, {
+      kind: "commands",
+      calls,
+      protocol: 2,
+      seed: 0,
+      mayWrite: true,
+      ...condition,
+    });
   }
 
   /** Runs a task at a node, and waits for its result until the tick `until`. */
@@ -236,6 +246,7 @@ class ModelClient {
     const values = call.kind === "cas" && !isWritten ? outcome.values.map(toModel) : winner ? [winner] : [];
     this.#known[call.key] = { context, winner, values };
     if (call.kind === "cas") this.world.count(`compare-and-set: ${isWritten ? "written" : "refused"}`);
+    if (call.kind === "watch") this.world.count(`watched steps: ${isWritten ? "written" : "refused"}`);
     return outcome;
   }
 

@@ -22,6 +22,8 @@ const EVENTS = [
   "terms that are used again",
   "compare-and-set: written",
   "compare-and-set: refused",
+  "watched steps: written",
+  "watched steps: refused",
   "re-sent writes",
   "expired values",
   "collected tombstones",

@@ -12,7 +12,8 @@ import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 const ATOMIC_CALLS = ["get", "peek", "set", "erase", "nx", "cas", "swap", "append", "del", "expire"] as const;
 /** Writes that may be re-sent. `put` has no context, `update` has the client's last one, and `replace` reads one. */
 export const RESENT_CALLS = ["put", "update", "replace"] as const;
-export type ModelCallKind = typeof ATOMIC_CALLS[number] | typeof RESENT_CALLS[number];
+/** `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. */
+export type ModelCallKind = typeof ATOMIC_CALLS[number] | "watch" | typeof RESENT_CALLS[number];
 
 /** `store` and `lead` restart only that actor. `wipe` loses a disk. */
 const FAULTS = ["crash", "store", "lead", "pause", "cut", "wipe", "move"] as const;
@@ -129,7 +130,12 @@ export const WEATHERS = {
     ...RIVALS, calls: ["append", "append", "cas", "put", "update", "replace", "get", "peek", "peek"], lostWrites: 0.4,
     think: 10,
   },
-  everything: { calls: [...ATOMIC_CALLS, ...RESENT_CALLS, "append", "peek", "peek"] },
+  watches: {
+    ...RIVALS, calls: ["watch", "watch", "watch", "get", "get", "append", "del"], rivals: 0.2, lostWrites: 0.2, ttls: 0.3,
+    think: 5, patience: 8,
+  },
+  lateWatches: { ...RIVALS, calls: ["watch"], rivals: 0, lostWrites: 0, slow: 0, ttls: 1, think: 200, repairs: 6_000 },
+  everything: { calls: [...ATOMIC_CALLS, ...RESENT_CALLS, "watch", "append", "peek", "peek"] },
 } satisfies Record<string, Partial<ModelWeather>>;
 
 export type WeatherName = keyof typeof WEATHERS;
