@@ -4,6 +4,7 @@ import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import type { GetResult } from "../../net/client/found.ts";
 import { type AtomicVerb, type Call, type History, type Operation, WRITTEN } from "./checkers/history.ts";
+import { isStepVerb, LOOK, STEPS, type StepVerb, textOf } from "./checkers/redis_model.ts";
 import { typeOf, uniqueValue } from "./plans/key_types.ts";
 import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
 
@@ -27,6 +28,15 @@ interface AtomicOptions {
 const WRITING: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "GETSET", "APPEND", "compareAndSet"]);
 const timeoutMs = REDIS_TIMEOUT_MS;
 
+/**
+ * Half of the values of a `mixed` key are sent with this ending. So the key is sometimes small, and sometimes so large
+ * that only one replica sends it to a reader. The history has the values without the ending.
+ */
+const PADDING = ".".repeat(5_000);
+const padded = ({ key, id, value }: Operation) =>
+  typeOf(key) === "mixed" && id % 2 === 0 && value ? value + PADDING : value;
+const unpadded = (reply: unknown) => textOf(reply).replaceAll(PADDING, "");
+
 /** The atomic calls of one client. */
 export class AtomicCaller {
   readonly #seen = new Map<string, Seen>();
@@ -45,7 +55,8 @@ export class AtomicCaller {
     const { ttlMs, deletes = false, isFinal = false } = options;
     const seen = this.#seen.get(key);
     const isShared = typeOf(key) === "shared";
-    const value = WRITING.has(verb) && !deletes ? uniqueValue(key, history.operations.length) : null;
+    const hasValue = isStepVerb(verb) ? `${STEPS[verb]}`.includes("$") : WRITING.has(verb) && !deletes;
+    const value = hasValue ? uniqueValue(key, history.operations.length) : null;
     const operation = history.begin({
       ...{ client: this.name, kind: "atomic", verb, key, value, timeoutMs, isFinal, quorum: 1 },
       ...(ttlMs !== undefined && { ttlMs }),
@@ -64,7 +75,10 @@ export class AtomicCaller {
     return operation;
   }
 
-  async #send({ id, verb, key, value }: Operation, { ttlMs }: AtomicOptions): Promise<readonly string[]> {
+  async #send(operation: Operation, { ttlMs }: AtomicOptions): Promise<readonly string[]> {
+    const { id, verb, key } = operation;
+    if (isStepVerb(verb)) return await this.#sendStep(operation, verb);
+    const value = padded(operation);
     const options = { timeoutMs, ...(ttlMs !== undefined && { ttlMs }) };
     const isShared = typeOf(key) === "shared";
     if (verb === "increment") return [`${await this.client.increment(key, 1, options)}`];
@@ -88,7 +102,25 @@ export class AtomicCaller {
       ? ["SET", key, value, "NX"]
       : [verb, key, ...value === null ? [] : [value]];
     const reply = await this.strings.ask([...words, ...expiry].join(" "));
-    return reply === null ? [] : [`${reply}`];
+    return reply === null ? [] : [unpadded(reply)];
+  }
+
+  async #sendStep(operation: Operation, verb: StepVerb): Promise<readonly string[]> {
+    const { strings } = this;
+    const spell = (line: string) =>
+      line.replace(/^\w+/, `$& ${operation.key}`).replace("$", padded(operation) ?? "");
+    const lines = STEPS[verb].map(spell);
+    if (lines.length === 1) return [unpadded(await strings.ask(lines[0]!))];
+    if (verb === "WATCH") {
+      const seen = await strings.pipeline(["WATCH", ...LOOK].map(spell)).catch(({ message }: Error) => {
+        strings.close(); // this ends the watch
+        throw new DenamoError({ ok: false, code: "closed", message, definite: true });
+      });
+      operation.expected = seen.slice(1).map(unpadded);
+    }
+    const replies = (await strings.pipeline(["MULTI", ...lines, "EXEC"])).at(-1);
+    if (verb === "WATCH") return replies === null ? [] : [WRITTEN];
+    return [replies].flat().map(unpadded);
   }
 }
 

@@ -56,7 +56,8 @@ export async function endingOf(
     const strings = stringsOf(plan, cluster, () => [client.address], index);
     const caller = new Caller(`final${index}`, client, history, plan.quorum, strings);
     for (const key of [...keysOf(plan), "last"]) {
-      if (isLinearizable(key)) await caller.atomic!.call(index % 2 ? "get" : "GET", key, { isFinal: true });
+      const verb = typeOf(key) === "mixed" ? "MULTI reads" : index % 2 ? "get" : "GET";
+      if (isLinearizable(key)) await caller.atomic!.call(verb, key, { isFinal: true });
       else await caller.get(key, { timeoutMs: FINAL_TIMEOUT_MS, quorum: n, isFinal: true });
     }
     if (plan.types) await caller.range({ timeoutMs: FINAL_TIMEOUT_MS, isFinal: true });

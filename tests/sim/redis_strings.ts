@@ -1,10 +1,11 @@
-/** Strings, as clients of the Redis port read and write them. */
+/** A client of the Redis port. It has calls for strings, and sends any other command as it is. */
 
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import type { Cluster } from "../../net/cluster/cluster.ts";
 import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { WRONG_TYPE } from "./checkers/redis_model.ts";
 import type { Plan } from "./plans/plan.ts";
 
 /** The Redis port of every node. */
@@ -66,22 +67,26 @@ export class RedisStrings {
 
   /** Send a command and return its reply. Rejects with a `DenamoError` if the reply is an error or is missing. */
   async ask(command: string): Promise<Answer> {
+    return (await this.pipeline([command]))[0]!;
+  }
+
+  /** Like {@link RedisStrings.ask}, for several commands at once. `WRONGTYPE` is a reply, and no error. */
+  async pipeline(commands: readonly string[]): Promise<Answer[]> {
     let isSent = false;
     const asked = async () => {
       this.#client ??= await this.#connect();
       isSent = true;
-      return await this.#client.ask(command);
+      return await this.#client.pipeline(commands);
     };
     const { promise: late, reject } = Promise.withResolvers<never>();
     const { clock } = this.#environment;
     const timer = clock.after(REDIS_TIMEOUT_MS + GRACE_MS, () => reject(new Error("no answer in time")));
-    const answer = await Promise.race([asked(), late]).catch((error: Error) => {
+    const answers = await Promise.race([asked(), late]).catch((error: Error) => {
       this.close();
       this.#turn++;
       throw failure(error.message, !isSent);
     }).finally(() => timer.cancel());
-    if (typeof answer !== "string" || !answer.startsWith("-")) return answer;
-    throw failure(answer, !answer.includes("may have taken effect"));
+    return answers.map(checked);
   }
 
   #connect(): Promise<RedisClient> {
@@ -90,6 +95,14 @@ export class RedisStrings {
     if (host === undefined) throw new Error("no node runs");
     return RedisClient.connect(this.#environment.network, { host, port: REDIS_PORT });
   }
+}
+
+/** Shortens the error `WRONGTYPE` to its code, and throws any other error, also inside the reply to EXEC. */
+function checked(answer: Answer): Answer {
+  if (Array.isArray(answer)) return answer.map(checked);
+  if (typeof answer !== "string" || !answer.startsWith("-")) return answer;
+  if (answer.startsWith(`-${WRONG_TYPE}`)) return WRONG_TYPE;
+  throw failure(answer, !answer.includes("may have taken effect"));
 }
 
 function failure(message: string, definite: boolean): DenamoError {

@@ -3,6 +3,8 @@
  * because denamo's promises are promises to clients.
  */
 
+import { STEPS, type StepVerb } from "./redis_model.ts";
+
 /** How a call ended, as its client saw it. */
 export type CallOutcome =
   /** The call succeeded. */
@@ -18,12 +20,13 @@ export type CallOutcome =
 export const ATOMIC_VERBS = [
   ...["GET", "SET", "DEL", "SETNX", "GETSET", "APPEND", "INCR", "PEXPIRE", "PERSIST"] as const,
   ...["get", "compareAndSet", "increment"] as const,
+  ...Object.keys(STEPS) as StepVerb[],
 ] as const;
 
 /** One of {@link ATOMIC_VERBS}. */
 export type AtomicVerb = (typeof ATOMIC_VERBS)[number];
 
-/** The reply of a compare-and-set that has written. Otherwise it replies with the value that it has found. */
+/** The reply of a compare-and-set or a WATCH that has written. Otherwise the former replies with the value. */
 export const WRITTEN = "written";
 
 /** One call of one client. Times are true simulated milliseconds. */
@@ -39,8 +42,11 @@ export interface Operation {
   readonly kind: "get" | "put" | "del" | "range" | "expire" | "atomic";
   /** Which atomic call this is. On a `shared` key, its `kind` is that of the plain call with the same effect. */
   readonly verb?: AtomicVerb;
-  /** For a compare-and-set: the values with which it may write. Null stands for an absent key. */
-  readonly expected?: readonly (string | null)[];
+  /**
+   * For a compare-and-set: the values with which it may write. Null stands for an absent key. For WATCH:
+   * the replies to the reads between WATCH and MULTI.
+   */
+  expected?: readonly (string | null)[];
   /** The key. */
   readonly key: string;
   /** The value that was put; null for other calls. All puts of a history have different values. */

@@ -16,6 +16,17 @@
 import { originsOf } from "../plans/key_types.ts";
 import type { Evidence, Violation } from "./evidence.ts";
 import { type AtomicVerb, describe, type Operation, WRITTEN } from "./history.ts";
+import {
+  hasWrittenNothing,
+  isCollection,
+  isStepVerb,
+  LOOK,
+  onlyRead,
+  runLines,
+  STEPS,
+  type StepVerb,
+  WRONG_TYPE,
+} from "./redis_model.ts";
 
 /** The search for one key gives up after this many steps. */
 const MOST_STEPS = 200_000;
@@ -38,14 +49,28 @@ const ONE = ["1"], ZERO = ["0"];
 type Rule = (found: Held | null, given: Held, call: Operation) => Effect;
 
 const shown = (found: Held | null) => found === null ? [] : [found.value];
-const read: Rule = (found) => ({ reply: shown(found) });
+const read: Rule = (found) => ({ reply: found && isCollection(found.value) ? [WRONG_TYPE] : shown(found) });
 const increment: Rule = (found, { expiresMs }) => {
   const value = `${Number(found?.value ?? 0) + 1}`;
   return { reply: [value], next: { value, expiresMs: found?.expiresMs ?? expiresMs } };
 };
 
+const step: Rule = (found, given, { verb }) => {
+  const start = found?.value ?? null;
+  const { replies: reply, state: value, wasAbsent } = runLines(start, STEPS[verb as StepVerb], given.value);
+  if (value === start && (value === null || !wasAbsent)) return { reply };
+  return { reply, next: value === null ? null : { value, expiresMs: wasAbsent ? NEVER : found!.expiresMs } };
+};
+
 /** The calls on a single copy. `given` has the value and the time to live that the call has sent. */
 const RULES: Readonly<Record<AtomicVerb, Rule>> = {
+  ...Object.fromEntries(Object.keys(STEPS).map((verb) => [verb, step])) as Record<StepVerb, Rule>,
+  // EXEC may be refused although the state is the same: the key may have a new version.
+  WATCH: (found, given, call) =>
+    `${runLines(found?.value ?? null, LOOK).replies}` === `${call.expected}` &&
+      (call.outcome !== "ok" || call.values[0] === WRITTEN)
+      ? { ...step(found, given, call), reply: [WRITTEN] }
+      : { reply: [] },
   GET: read,
   get: read,
   SET: (_, next) => ({ reply: ["OK"], next }),
@@ -152,16 +177,20 @@ export function linearize(
 type Used = readonly number[];
 
 /** Whether the reply of a call proves that the call wrote nothing. */
-function isQuiet({ call: { verb, outcome, values: [reply] } }: Step): boolean {
+function isQuiet({ call: { verb, outcome, values } }: Step): boolean {
   if (outcome !== "ok") return false;
+  if (isStepVerb(verb)) return hasWrittenNothing(verb, values);
+  const [reply] = values;
   if (verb === "compareAndSet") return reply !== WRITTEN;
   if (verb === "SETNX") return reply === undefined;
   return RULES[verb!] === read || reply === "0";
 }
 
-/** If no reply has shown a part of a value, none has shown the whole. So only its size matters. */
+/** If no reply has shown a part of a string, none has shown the whole. So only its size matters. */
 function blurred(held: Held | null): Held | null {
-  return held?.value.includes("?") ? { ...held, value: "?".repeat(held.value.length) } : held;
+  return held?.value.includes("?") && !isCollection(held.value)
+    ? { ...held, value: "?".repeat(held.value.length) }
+    : held;
 }
 
 /** The values that a call may leave if it takes effect by `limitMs`. Empty if the call cannot come next. */
@@ -189,15 +218,17 @@ const SHOWING: ReadonlySet<AtomicVerb> = new Set([
 function stepsOf(calls: readonly Operation[], clockErrorMs: number): Step[] {
   /** When a reply first showed each value. */
   const seenMs = new Map<string, number>();
-  for (const { key, verb, values, endMs, outcome } of calls) {
-    if (outcome !== "ok" || !SHOWING.has(verb!)) continue;
-    for (const origin of values.flatMap((text) => originsOf(key, text))) {
+  for (const { key, verb, values, endMs, outcome, expected = [] } of calls) {
+    const isShowing = outcome === "ok" && (SHOWING.has(verb!) || isStepVerb(verb));
+    const texts = verb === "WATCH" ? expected : isShowing ? values : [];
+    for (const origin of texts.flatMap((text) => originsOf(key, text!))) {
       seenMs.set(origin, Math.min(endMs, seenMs.get(origin) ?? Infinity));
     }
   }
   return calls.toSorted((a, b) => a.startMs - b.startMs).flatMap((call): Step[] => {
     const { key, verb, outcome, value, startMs, ttlMs } = call;
-    if (outcome === "failed" || outcome !== "ok" && RULES[verb!] === read) return [];
+    const isRead = isStepVerb(verb) ? onlyRead(STEPS[verb]) : RULES[verb!] === read;
+    if (outcome === "failed" || outcome !== "ok" && isRead) return [];
     const lastMs = outcome === "ok" ? call.endMs : Infinity;
     const expiresMs = typeof ttlMs === "number"
       ? [startMs + ttlMs - clockErrorMs, lastMs + ttlMs + clockErrorMs] as const

@@ -110,6 +110,40 @@ Deno.test("the search decides a history with many calls in doubt, and says so if
   assertEquals(linearize(callsOf([...doubts, [50, 51, "APPEND", "+aa", "93"]]), 0, 10), "undecided");
 });
 
+Deno.test("collections exclude each other, a MULTI is one step, and WATCH lets no write come between", () => {
+  const mixed = { key: "mixed" };
+  const push: Line = [0, 1, "RPUSH", "+v1", "1"];
+  expect(true, [[0, 5, "SADD", "+v1", "1"], [0, 5, "SADD", "+v2", "2"]], mixed);
+  expect(false, [[0, 5, "SADD", "+v1", "2"], [0, 5, "SADD", "+v2", "2"]], mixed);
+  expect(true, [push, [2, 3, "HSET", "+v2", "WRONGTYPE"], [4, 5, "LPOP", null, "+v1"], [
+    6,
+    7,
+    "HSET",
+    "+v3",
+    "1",
+  ]], mixed);
+  expect(false, [push, [2, 3, "HSET", "+v2", "1"]], mixed);
+  expect(false, [push, [2, 3, "SET", "+v2", "OK", { ttlMs: 5 }], [20, 21, "LRANGE", null, "[+v1]"]], mixed);
+  expect(false, [push, [2, 3, "PEXPIRE", 50, "1"], [4, 5, "RPUSH", "+v2", "2"], [
+    90,
+    91,
+    "LPOP",
+    null,
+    "+v1",
+  ]], mixed);
+  expect(true, [[0, 1, "RPUSH", "+v1", "?"], [2, 3, "RPUSH", "+v2", "2"]], mixed);
+
+  const rotate: Line = [2, 9, "MULTI list", "+v2", null, { values: ["+v1", "1", "[+v2]"] }];
+  for (const [isRight, seen] of [[true, "[+v1]"], [true, "[+v2]"], [false, "[]"]] as const) {
+    expect(isRight, [push, rotate, [3, 4, "LRANGE", null, seen]], mixed);
+  }
+
+  const seen = { expected: [...Array(4).fill("WRONGTYPE"), "[+v1]"] };
+  expect(true, [push, [2, 9, "WATCH", "+v2", WRITTEN, seen], [2, 9, "WATCH", "+v3", null, seen]], mixed);
+  expect(false, [push, [2, 9, "WATCH", "+v2", WRITTEN, seen], [2, 9, "WATCH", "+v3", WRITTEN, seen]], mixed);
+  expect(false, [push, [2, 9, "WATCH", "+v2", null, seen], [10, 11, "LRANGE", null, "[+v2]"]], mixed);
+});
+
 Deno.test("a violation of linearizability names its key, and the call that no order gets past", () => {
   const wrong = callsOf([[0, 1, "SET", "+a", "OK"], [2, 3, "GET", null, null], [4, 5, "GET", null, "+a"]]);
   const operations = [...callsOf([[0, 1, "GET", null, null]], "register2"), ...wrong];

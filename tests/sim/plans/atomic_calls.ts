@@ -10,7 +10,16 @@ import { withOneWrongClock } from "./call_options.ts";
 import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
-const TYPES: readonly KeyType[] = ["register", "register", "number", "shared", "shared"];
+const TYPES: readonly KeyType[] = [
+  "register",
+  "register",
+  "number",
+  "shared",
+  "shared",
+  "mixed",
+  "mixed",
+  "mixed",
+];
 
 /** The verbs to draw from for each type of key. A verb appears several times so that it is drawn more often. */
 const COMMON = ["GET", "GET", "GET", "get", "SET", "DEL", "SETNX", "GETSET", "compareAndSet"] as const;
@@ -18,7 +27,16 @@ const VERBS: Readonly<Partial<Record<KeyType, readonly AtomicVerb[]>>> = {
   register: [...COMMON, "APPEND", "APPEND", "APPEND", "APPEND"],
   number: [...COMMON, "INCR", "INCR", "increment", "increment"],
   shared: ["get", "compareAndSet", "APPEND", "APPEND"],
+  mixed: ["GET", "SET", "DEL", "SETNX", "MULTI reads", "WATCH"],
 };
+/** A `mixed` key also gets the verbs of one of these lists. It keeps a list for several rounds. */
+const FAMILIES: readonly (readonly AtomicVerb[])[] = [
+  ["HSET", "HSETNX", "HDEL", "HGETALL", "MULTI hash"],
+  ["SADD", "SADD", "SREM", "SMEMBERS", "MULTI set"],
+  ["ZADD", "ZINCRBY", "ZREM", "ZRANGE", "MULTI zset"],
+  ["RPUSH", "LPOP", "LRANGE", "MULTI list", "WATCH"],
+];
+const FAMILY_MS = 5_000;
 const EXPIRY_VERBS = ["PEXPIRE", "PEXPIRE", "PERSIST"] as const;
 /** The verbs that may have a time to live. */
 const MORTAL: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "compareAndSet", "increment"]);
@@ -48,11 +66,18 @@ export function withAtomicCalls(plan: Plan, random: SimulatedRandom): Plan {
     atMs: moments.length > 0 && random.chance(0.5) ? random.pick(moments) : random.between(0, plan.forMs),
     key: random.integer(TYPES.length),
   })).sort((a, b) => a.atMs - b.atMs);
+  const firstFamily = random.integer(FAMILIES.length);
   const clients = plan.clients.map((_, index) => {
     const own = random.fork(`client${index}`);
     return rounds.flatMap(({ atMs, key }) => {
       const type = TYPES[key]!;
+      const family = type === "mixed"
+        ? FAMILIES[(firstFamily + key + Math.floor(atMs / FAMILY_MS)) % FAMILIES.length]!
+        : [];
       const verbs = [
+        ...family,
+        ...family,
+        ...family,
         ...VERBS[type]!.filter((verb) => type === "shared" || !absent.has(verb as never)),
         ...isExpiring ? EXPIRY_VERBS : [],
       ];

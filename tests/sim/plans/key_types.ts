@@ -1,7 +1,8 @@
 /**
  * Keys that get other calls than `put`, `get` and `delete`. The name of such a key begins with its type: a counter, an
  * item under a key, or a string of the Redis port. A `register` and a `number` get only atomic calls, and must be
- * linearizable. A `shared` key gets atomic changes and plain writes.
+ * linearizable. So must a `mixed` key, which is a string, a hash, a set, a sorted set or a list at different times.
+ * A `shared` key gets atomic changes and plain writes.
  *
  * A reader of a counter gets only a number. To know which writes the number consists of, each write of a counter adds
  * or sets another power of ten. So each digit of the number tells how often one write counts: 1011 contains the first,
@@ -9,7 +10,7 @@
  */
 
 /** All types of such keys. */
-export const KEY_TYPES = ["counter", "item", "string", "register", "number", "shared"] as const;
+export const KEY_TYPES = ["counter", "item", "string", "register", "number", "shared", "mixed"] as const;
 
 /** One of {@link KEY_TYPES}. */
 export type KeyType = (typeof KEY_TYPES)[number];
@@ -24,7 +25,7 @@ export function typeOf(name: string): KeyType | undefined {
 
 /** Whether a key gets only atomic calls. */
 export function isLinearizable(name: string): boolean {
-  return typeOf(name) === "register" || typeOf(name) === "number";
+  return ["register", "number", "mixed"].includes(typeOf(name)!);
 }
 
 /** The values that calls write to a `number` are this far apart. Increments never get from one to the next. */
@@ -35,9 +36,10 @@ export function uniqueValue(key: string, id: number): string {
   return typeOf(key) === "number" ? `${(id + 1) * APART}` : `+v${`${id}`.padStart(5, "0")}`;
 }
 
-/** The written values from which appends or increments have made a text. */
+/** The written values from which appends, increments or the commands of a collection have made a text. */
 export function originsOf(key: string, text: string): string[] {
   if (text === "") return [];
+  if (typeOf(key) === "mixed") return text.match(/\+v\d+/g) ?? [];
   return typeOf(key) === "number" ? [`${Number(text) - Number(text) % APART}`] : text.split(/(?=\+)/);
 }
 

@@ -11,6 +11,7 @@ import { COLLECTION_BUGS } from "./collection.ts";
 import { HINT_BUGS } from "./hints.ts";
 import { QUORUM_BUGS } from "./quorums.ts";
 import { RING_BUGS } from "./rings.ts";
+import { STEP_BUGS } from "./steps.ts";
 import { STORE_BUGS } from "./stores.ts";
 import { TREE_BUGS } from "./trees.ts";
 import { TYPE_BUGS } from "./types.ts";
@@ -28,6 +29,7 @@ export const PLANTED: readonly Bug[] = [
   ...COLLECTION_BUGS,
   ...TYPE_BUGS,
   ...ATOMIC_BUGS,
+  ...STEP_BUGS,
 ];
 
 const NAME_WIDTH = Math.max(...PLANTED.map(({ name }) => name.length));

@@ -1,0 +1,146 @@
+/**
+ * The calls for a key of the type `mixed`, and what they mean on a single copy. This model shares no code with
+ * `actors/datatypes/`, so it does not share its mistakes.
+ *
+ * The state of a key is a text. A string is its own state, and a collection is the JSON of its type and its entries.
+ */
+
+/** A reply as the test client reads it. */
+type Reply = string | number | null | readonly Reply[];
+
+/** The reply to a command for another type. */
+export const WRONG_TYPE = "WRONGTYPE";
+
+/** The reads for all types. Together they show the whole state. */
+export const LOOK = ["GET", "HGETALL", "SMEMBERS", "ZRANGE 0 -1 WITHSCORES", "LRANGE 0 -1"] as const;
+
+/**
+ * The commands of each call, without their key. `$` is a value that no other call writes. Several commands are sent as
+ * one MULTI. WATCH first watches the key, and reads it with {@link LOOK}.
+ */
+export const STEPS = {
+  HSET: ["HSET f $"],
+  HSETNX: ["HSETNX g $"],
+  HDEL: ["HDEL f g"],
+  HGETALL: ["HGETALL"],
+  "MULTI hash": ["DEL", "HSET f $", "HSETNX g $"],
+  SADD: ["SADD common $"],
+  SREM: ["SREM common"],
+  SMEMBERS: ["SMEMBERS"],
+  "MULTI set": ["SMEMBERS", "DEL", "SADD $"],
+  ZADD: ["ZADD 0 $"],
+  ZINCRBY: ["ZINCRBY 1 common"],
+  ZREM: ["ZREM common"],
+  ZRANGE: ["ZRANGE 0 -1 WITHSCORES"],
+  "MULTI zset": ["DEL", "ZINCRBY 1 common", "ZINCRBY 1 common"],
+  RPUSH: ["RPUSH $"],
+  LPOP: ["LPOP"],
+  LRANGE: ["LRANGE 0 -1"],
+  "MULTI list": ["LPOP", "RPUSH $", "LRANGE 0 -1"],
+  "MULTI reads": LOOK,
+  WATCH: ["DEL", "RPUSH $"],
+} as const satisfies Record<string, readonly string[]>;
+
+/** The name of a call in {@link STEPS}. */
+export type StepVerb = keyof typeof STEPS;
+
+/** Whether a verb is one of {@link STEPS}. */
+export function isStepVerb(verb: string | undefined): verb is StepVerb {
+  return verb !== undefined && Object.hasOwn(STEPS, verb);
+}
+
+/** Whether a state is that of a collection. */
+export function isCollection(state: string): boolean {
+  return state.startsWith("[");
+}
+
+/** A field with its value, a member with its score, or an element. */
+type Entry = [name: string, content?: string];
+
+const isMeant = (names: readonly string[]) => ([name]: Entry) => names.includes(name);
+
+/** Sets an entry, and returns 1 if it is new. */
+function store(entries: Entry[], ...entry: Entry): number {
+  const removed = remove(entries, [entry[0]]);
+  entries.push(entry);
+  entries.sort(([a], [b]) => a < b ? -1 : 1);
+  return 1 - removed;
+}
+
+function remove(entries: Entry[], names: readonly string[]): number {
+  const { length } = entries;
+  entries.splice(0, length, ...entries.filter((entry) => !isMeant(names)(entry)));
+  return length - entries.length;
+}
+
+const flat = (entries: readonly Entry[]) => entries.flat() as string[];
+
+/** The commands for collections. The first letter of a name tells its type, except for RPUSH. */
+const COMMANDS: Readonly<Record<string, (entries: Entry[], words: readonly string[]) => Reply>> = {
+  HSET: (entries, [field, value]) => store(entries, field!, value!),
+  HSETNX: (entries, [field, value]) => entries.some(isMeant([field!])) ? 0 : store(entries, field!, value!),
+  HDEL: remove,
+  HGETALL: flat,
+  SADD: (entries, members) => members.reduce((added, member) => added + store(entries, member), 0),
+  SREM: remove,
+  SMEMBERS: flat,
+  ZADD: (entries, [score, member]) => store(entries, member!, score!),
+  ZINCRBY(entries, [amount, member]) {
+    const score = `${Number(entries.find(isMeant([member!]))?.[1] ?? 0) + Number(amount)}`;
+    store(entries, member!, score);
+    return score;
+  },
+  ZREM: remove,
+  ZRANGE: (entries) => flat(entries.toSorted(([, a], [, b]) => Number(a) - Number(b))),
+  RPUSH: (entries, [element]) => entries.push([element!]),
+  LPOP: (entries) => entries.shift()?.[0] ?? null,
+  LRANGE: flat,
+};
+
+/** Returns the reply to one command, and the next state. Null is the state of an absent key. */
+function execute(state: string | null, [name, ...words]: readonly string[]): [Reply, string | null] {
+  if (name === "DEL") return [Number(state !== null), null];
+  if (name === "GET") return [state !== null && isCollection(state) ? WRONG_TYPE : state, state];
+  const wanted = name === "RPUSH" ? "L" : name![0]!;
+  const [type, entries] = state === null ? [wanted, []] : isCollection(state) ? JSON.parse(state) : [];
+  if (type !== wanted) return [WRONG_TYPE, state];
+  const reply = COMMANDS[name!]!(entries, words);
+  return [reply, entries.length === 0 ? null : JSON.stringify([type, entries])];
+}
+
+/** What commands have done. */
+export interface StepOutcome {
+  /** The reply to each command, as {@link textOf} writes it. */
+  readonly replies: readonly string[];
+  readonly state: string | null;
+  /** Whether the key was absent in between, so that its time to live is gone. */
+  readonly wasAbsent: boolean;
+}
+
+/** Runs commands one after the other. `value` takes the place of `$`. */
+export function runLines(start: string | null, lines: readonly string[], value = ""): StepOutcome {
+  let [state, wasAbsent] = [start, start === null];
+  const replies = lines.map((line) => {
+    const [reply, next] = execute(state, line.replace("$", value).split(" "));
+    state = next;
+    wasAbsent ||= next === null;
+    return textOf(reply);
+  });
+  return { replies, state, wasAbsent };
+}
+
+/** A reply as a text for the history. */
+export function textOf(reply: unknown): string {
+  return Array.isArray(reply) ? `[${reply.map(textOf).join(" ")}]` : `${reply ?? "nil"}`;
+}
+
+/** Whether these commands only read. */
+export function onlyRead(lines: readonly string[]): boolean {
+  return lines.every((line) => (LOOK as readonly string[]).includes(line));
+}
+
+/** Whether the replies to a call prove that it has written nothing. */
+export function hasWrittenNothing(verb: StepVerb, replies: readonly string[]): boolean {
+  const isRefused = replies.every((reply) => [WRONG_TYPE, "nil"].includes(reply));
+  return onlyRead(STEPS[verb]) || isRefused || verb !== "HSET" && `${replies}` === "0";
+}
