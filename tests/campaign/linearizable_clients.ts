@@ -10,7 +10,8 @@ import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.t
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { sleep, until } from "../outside/harness.ts";
 import type { Fleet, NodeNumber } from "./fleet.ts";
-import { COMMANDS, type RecordedCall } from "./porcupine.ts";
+import { COMMANDS, isRead, linesOf, MIXES, READ_ANY, takesValue } from "./linearizable_commands.ts";
+import type { RecordedCall } from "./porcupine.ts";
 
 /** How long each of a node's clients waits for a reply. An impatient client leaves late commands in a paused node. */
 const PATIENCES_MS = [1_000, 1_000, 15_000, 15_000];
@@ -29,14 +30,15 @@ const RETIRED_SHARE = 0.05;
 const PROBES = 12;
 const PROBE_EVERY_MS = 200;
 const PROBE_PATIENCE_MS = 1_000;
-
-/** GET shows what the other commands have done, and DEL lets SET NX succeed. So these two come more often. */
-const MIX = [...COMMANDS, "GET", "GET", "DEL"] as const;
+/** The share of calls that ignore the usual type of their key. They change its type, or get `WRONGTYPE`. */
+const STRAY_SHARE = 0.1;
 
 const { network } = realEnvironment({ node: "campaign" });
 
 interface UsedKey {
   readonly name: string;
+  /** The commands for its usual type. */
+  readonly mix: readonly RecordedCall["command"][];
   calls: number;
   doubts: number;
 }
@@ -46,10 +48,22 @@ export function interpret(
   command: RecordedCall["command"],
   answer: Answer | undefined,
 ): Pick<RecordedCall, "reply"> | "failed" {
-  if (answer !== undefined && !String(answer).startsWith("-")) return { reply: String(answer ?? "nil") };
-  if (command === "GET") return "failed";
-  if (answer === undefined || /^-TIMEOUT|may have taken effect/.test(`${answer}`)) return { reply: null };
-  return /^-ERR .*(not an integer|overflow)/.test(`${answer}`) ? { reply: "no integer" } : "failed";
+  const parts = answer === undefined ? ["-TIMEOUT"] : partsOf(answer);
+  const errors = parts.filter((part) => part.startsWith("-"));
+  if (errors.length === 0) return { reply: parts.join() };
+  if (isRead(command)) return "failed";
+  // If EXEC has an array of replies, the transaction has run at least in part.
+  return Array.isArray(answer) || /^-TIMEOUT|may have taken effect/.test(errors[0]!)
+    ? { reply: null }
+    : "failed";
+}
+
+/** The parts of a reply as texts. Only errors that say nothing about the key's value begin with `-`. */
+function partsOf(answer: Answer): string[] {
+  if (Array.isArray(answer)) return answer.length === 0 ? [""] : answer.flatMap(partsOf);
+  const text = String(answer ?? "nil");
+  if (text.startsWith("-WRONGTYPE")) return ["WRONGTYPE"];
+  return [/^-ERR .*(not an integer|overflow)/.test(text) ? "no integer" : text];
 }
 
 /** Clients that work until they are stopped. */
@@ -88,7 +102,7 @@ export class RecordingClients implements AsyncDisposable {
       using line = this.#lineTo(place);
       const client = place * PATIENCES_MS.length;
       for (const key of this.#keys) {
-        await until(`a last read of ${key.name}`, () => this.#call(line, client, key, "GET"));
+        await until(`a last read of ${key.name}`, () => this.#call(line, client, key, READ_ANY));
       }
     }));
   }
@@ -103,7 +117,8 @@ export class RecordingClients implements AsyncDisposable {
     while (!this.#isStopping) {
       const isRetired = this.#retired.length > 0 && Math.random() < RETIRED_SHARE;
       const key = isRetired ? pick(this.#retired.slice(-RESTING_KEYS)) : this.#hotKey();
-      if (!await this.#call(line, client, key, isRetired ? "GET" : pick(MIX))) await sleep(AGAIN_MS);
+      const command = isRetired ? READ_ANY : pick(Math.random() < STRAY_SHARE ? COMMANDS : key.mix);
+      if (!await this.#call(line, client, key, command)) await sleep(AGAIN_MS);
     }
   }
 
@@ -111,10 +126,9 @@ export class RecordingClients implements AsyncDisposable {
   async #call(line: Line, client: number, key: UsedKey, command: RecordedCall["command"]): Promise<boolean> {
     if (!await line.open()) return false;
     const argument = this.#argumentOf(command);
-    const [name, ...options] = command.split(" ");
-    const words = [name, key.name, argument, ...options].filter((word) => word !== "");
+    const lines = linesOf(command, key.name, argument);
     const startUs = Math.floor(performance.now() * 1_000);
-    const answer = await line.ask(words.join(" "), PATIENCES_MS[client % PATIENCES_MS.length]!);
+    const answer = await line.ask(lines, PATIENCES_MS[client % PATIENCES_MS.length]!);
     const endUs = Math.ceil(performance.now() * 1_000);
     const meaning = interpret(command, answer);
     if (meaning === "failed") {
@@ -131,7 +145,7 @@ export class RecordingClients implements AsyncDisposable {
   /** Values are numbers, so that INCR can follow any command. They are far apart, so that a reply names its cause. */
   #argumentOf(command: RecordedCall["command"]): string {
     if (command === "APPEND") return `${10 + this.#written++ % 90}`;
-    return command.includes("SET") ? `${++this.#written}000` : "";
+    return takesValue(command) ? `${++this.#written}000` : "";
   }
 
   #hotKey(): UsedKey {
@@ -148,7 +162,12 @@ export class RecordingClients implements AsyncDisposable {
   }
 
   #newKey(): UsedKey {
-    const key = { name: `key-${this.#keys.length}`, calls: 0, doubts: 0 };
+    const key = {
+      name: `key-${this.#keys.length}`,
+      mix: MIXES[this.#keys.length % MIXES.length]!,
+      calls: 0,
+      doubts: 0,
+    };
     this.#keys.push(key);
     return key;
   }
@@ -160,7 +179,7 @@ export class RecordingClients implements AsyncDisposable {
     for (let turn = probe; !this.#isStopping; turn++) {
       using line = this.#lineTo([...this.members][turn % this.members.size]!);
       while (!this.#isStopping && await line.open()) {
-        if (typeof await line.ask(`INCR probe-${probe}`, PROBE_PATIENCE_MS) !== "number") break;
+        if (typeof await line.ask([`INCR probe-${probe}`], PROBE_PATIENCE_MS) !== "number") break;
         measure();
         changedAt = performance.now();
         await sleep(PROBE_EVERY_MS);
@@ -189,11 +208,12 @@ class Line implements Disposable {
     return this.#redis !== null && this.isMember();
   }
 
-  /** Returns the reply. If none comes in time, it closes the connection and returns undefined. */
-  async ask(command: string, patienceMs: number): Promise<Answer | undefined> {
+  /** Returns the reply to the last command. If none comes in time, it closes the connection and returns undefined. */
+  async ask(commands: readonly string[], patienceMs: number): Promise<Answer | undefined> {
     const late = Promise.withResolvers<undefined>();
     const timer = setTimeout(() => late.resolve(undefined), patienceMs);
-    const answer = await Promise.race([this.#redis!.ask(command).catch(() => undefined), late.promise]);
+    const asked = this.#redis!.pipeline(commands).then((answers) => answers.at(-1), () => undefined);
+    const answer = await Promise.race([asked, late.promise]);
     clearTimeout(timer);
     if (answer === undefined) this[Symbol.dispose]();
     return answer;

@@ -2,6 +2,8 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { CliWorld } from "../../cli/testing/world.ts";
+import { RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { Scratch } from "../outside/harness.ts";
 import { type LinearizableOutcome, problemsOfRun } from "./linearizable_campaign.ts";
 import { interpret } from "./linearizable_clients.ts";
@@ -44,6 +46,24 @@ const RIGHT: Readonly<Record<string, readonly Row[]>> = {
     ["SET", "6", "OK"],
     ["GET", "", "6"],
   ],
+  "collections": [
+    ["HSETNX", "1", "1"],
+    ["EVAL swap", "2", "nil"],
+    ["RPUSH", "3", "WRONGTYPE"],
+    ["MULTI HMGET DEL HSET", "4", "2,1,1,1"],
+    ["HDEL", "", "0"],
+    ["SET", "5", "OK"],
+    ["MULTI INCR INCR", "", "6,7"],
+    ["DEL", "", "1"],
+    ["ZADD", "10", "1"],
+    ["EVAL limit", "9", "1"],
+    ["EVAL limit", "11", "0"],
+    ["MULTI ZPOPMIN ZADD ZRANGE", "12", "9,9,1,10,12"],
+    ["DEL", "", "1"],
+    ["MULTI LPOP RPUSH", "13", "nil,1"],
+    ["LPOP", "", "13"],
+    ["MULTI GET HMGET ZRANGE LRANGE", "", "nil,nil,nil,,"],
+  ],
   "overlapping": [["INCR", "", "2", 0, 9], ["INCR", "", "1", 1, 8]],
   "doubt-late": [["SET", "1", null], ["GET", "", "nil"], ["GET", "", "1"]],
   "doubt-never": [["INCR", "", null], ["GET", "", "nil"]],
@@ -53,6 +73,10 @@ const WRONG: Readonly<Record<string, readonly Row[]>> = {
   "two-winners": [["SET NX", "1", "OK", 0, 9], ["SET NX", "2", "OK", 1, 8]],
   "two-deletes": [["SET", "1", "OK"], ["DEL", "", "1", 10, 19], ["DEL", "", "1", 11, 18]],
   "same-number": [["INCR", "", "1", 0, 9], ["INCR", "", "1", 1, 8]],
+  "two-pops": [["RPUSH", "1", "1"], ["LPOP", "", "1", 10, 19], ["LPOP", "", "1", 11, 18]],
+  "two-types": [["HSET", "1", "1", 0, 9], ["ZADD", "2", "1", 1, 8]],
+  "over-limit": [["ZADD", "1", "1"], ["EVAL limit", "2", "1", 10, 19], ["EVAL limit", "3", "1", 11, 18]],
+  "split-multi": [["MULTI INCR INCR", "", "1,3", 0, 9], ["INCR", "", "2", 1, 8]],
   "stale-read": [["SET", "1", "OK"], ["GETSET", "2", "1"], ["GET", "", "1"]],
   "lost-append": [["APPEND", "1", "1"], ["APPEND", "2", "1"]],
   "doubt-twice": [["INCR", "", null], ["GET", "", "2"]],
@@ -64,7 +88,7 @@ Deno.test("Porcupine accepts right histories, and wrong ones are refused and sav
   using porcupine = await Porcupine.build();
   using scratch = new Scratch();
   const verdicts = await porcupine.check(historyOf({ ...RIGHT, ...WRONG }), scratch.path);
-  assertEquals(verdicts, { keys: 12, wrong: Object.keys(WRONG), undecided: [] });
+  assertEquals(verdicts, { keys: 17, wrong: Object.keys(WRONG), undecided: [] });
   assertEquals(JSON.parse(Deno.readTextFileSync(`${scratch.path}/history.json`)), historyOf(WRONG));
   assertEquals([...Deno.readDirSync(scratch.path)].filter(({ name }) => name.endsWith(".html")).length, 3);
 
@@ -77,6 +101,8 @@ Deno.test("Porcupine accepts right histories, and wrong ones are refused and sav
 Deno.test("a write without a certain outcome is in doubt, and a refused call is left out of the history", () => {
   assertEquals([interpret("GET", null), interpret("INCR", 7)], [{ reply: "nil" }, { reply: "7" }]);
   assertEquals(interpret("INCR", "-ERR value is not an integer or out of range"), { reply: "no integer" });
+  assertEquals(interpret("MULTI LPOP RPUSH", [null, "-WRONGTYPE no"]), { reply: "nil,WRONGTYPE" });
+  assertEquals(interpret("MULTI LPOP RPUSH", [null, "-CLUSTERDOWN few"]), { reply: null });
   for (const answer of [undefined, "-TIMEOUT late", "-CLUSTERDOWN few; the command may have taken effect"]) {
     assertEquals([interpret("SET", answer), interpret("GET", answer)], [{ reply: null }, "failed"]);
   }
@@ -107,3 +133,25 @@ Deno.test(
     assertMatch(world.stdout, /\ncut +\d+ +\d+ +\d+ +\d+ +1 cut .* linearizable\n/);
   },
 );
+
+Deno.test("planted bug, real processes: a MULTI runs its commands one by one; Porcupine convicts it", {
+  ignore,
+}, async () => {
+  // The nodes are other processes, so the bug sits between them and the recorded clients, as in a faulty proxy.
+  substituteMethod(
+    RedisClient.prototype,
+    "pipeline",
+    (honest) =>
+      async function (this: RedisClient, commands) {
+        if (commands[0] !== "MULTI") return await honest.call(this, commands);
+        const replies = [];
+        for (const command of commands.slice(1, -1)) replies.push(...await honest.call(this, [command]));
+        return [replies];
+      },
+  );
+  using scratch = new Scratch();
+  const world = new CliWorld();
+  const flags = ["--scenarios", "calm", "--seconds", "1", "--out", scratch.path];
+  assertEquals(await main(["linearizable", ...flags], world).finally(removeSubstitutes), 1);
+  assertMatch(world.stdout, /\ncalm .* NOT LINEARIZABLE\n/);
+});

@@ -1,12 +1,10 @@
 /**
  * Lets Porcupine (github.com/anishathalye/porcupine) decide whether a history is linearizable. We did not write this
- * checker, so it does not share our mistakes. `porcupine/main.go` tells it what the commands mean.
+ * checker, so it does not share our mistakes. `porcupine/commands.go` tells it what the commands mean.
  */
 
 import { runs, Scratch } from "../outside/harness.ts";
-
-/** The commands of a history. */
-export const COMMANDS = ["GET", "SET", "DEL", "SET NX", "GETSET", "APPEND", "INCR"] as const;
+import type { RecordedCommand } from "./linearizable_commands.ts";
 
 /** A call that was answered, or that is in doubt. A call that has certainly had no effect is not recorded. */
 export interface RecordedCall {
@@ -14,13 +12,16 @@ export interface RecordedCall {
   readonly client: number;
   /** The key, which must be fit for a file name. It is absent when the history begins. */
   readonly key: string;
-  readonly command: typeof COMMANDS[number];
+  readonly command: RecordedCommand;
   /** The value to write or to append; empty for the other commands. */
   readonly argument: string;
   /** Whole microseconds on one clock for all clients: before the call was sent, and after it had ended. */
   readonly startUs: number;
   readonly endUs: number;
-  /** The reply as text, `nil`, or `no integer` if INCR refused the value. Null if the call is in doubt. */
+  /**
+   * The reply as text, `nil`, `WRONGTYPE`, or `no integer` if INCR refused the value. An array has commas between its
+   * parts. Null if the call is in doubt.
+   */
   readonly reply: string | null;
 }
 

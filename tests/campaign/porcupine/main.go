@@ -1,5 +1,5 @@
 // This program lets Porcupine decide whether a history of Redis commands is linearizable. It supplies only the
-// meaning of the commands on one key. porcupine.ts runs it, and describes the history.
+// meaning of the commands on one key (commands.go). porcupine.ts runs it, and describes the history.
 //
 // Arguments: the time limit for each key, such as 30s, and a directory for pictures. The standard input is the history
 // as one JSON array for each key. The standard output is one JSON object with the verdict for each key.
@@ -9,10 +9,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"log"
-	"math"
 	"os"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -32,53 +30,11 @@ type call struct {
 	Reply *string
 }
 
-// The state of a key is its value. No command writes an empty value, so the empty text can mean "absent".
-const absent = ""
-
-// execute returns the reply of Redis to a command, and the next value of the key.
-func execute(value string, c call) (reply string, next string) {
-	shown := value
-	if value == absent {
-		shown = "nil"
-	}
-	switch c.Command {
-	case "GET":
-		return shown, value
-	case "SET":
-		return "OK", c.Argument
-	case "GETSET":
-		return shown, c.Argument
-	case "SET NX":
-		if value == absent {
-			return "OK", c.Argument
-		}
-		return "nil", value
-	case "DEL":
-		if value == absent {
-			return "0", absent
-		}
-		return "1", absent
-	case "APPEND":
-		return strconv.Itoa(len(value) + len(c.Argument)), value + c.Argument
-	case "INCR":
-		if value == absent {
-			return "1", "1"
-		}
-		number, err := strconv.ParseInt(value, 10, 64)
-		if err != nil || number == math.MaxInt64 {
-			return "no integer", value
-		}
-		sum := strconv.FormatInt(number+1, 10)
-		return sum, sum
-	}
-	panic("unknown command: " + c.Command)
-}
-
 var model = porcupine.Model{
-	Init: func() any { return absent },
-	Step: func(state, input, _ any) (bool, any) {
+	Init: func() any { return state{} },
+	Step: func(before, input, _ any) (bool, any) {
 		c := input.(call)
-		reply, next := execute(state.(string), c)
+		reply, next := execute(before.(state), c.Command, c.Argument)
 		return c.Reply == nil || *c.Reply == reply, next
 	},
 	DescribeOperation: func(input, _ any) string {
