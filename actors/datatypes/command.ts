@@ -73,7 +73,8 @@ export function keysOf(
   const found = destination === undefined ? [] : [destination];
   if (keys !== undefined) {
     const [first, last, step] = keys;
-    for (let at = first; at <= (last < 0 ? words.length + last : last); at += step) found.push(words[at]!);
+    const end = last < 0 ? words.length + last : Math.min(last, words.length - 1);
+    for (let at = first; at <= end; at += step) found.push(words[at]!);
   }
   if (keyCountAt === undefined) return found;
   // A wrong count names no keys. The command itself then refuses it.

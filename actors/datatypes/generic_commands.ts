@@ -1,6 +1,6 @@
 /** Commands for keys of any type. The Redis port splits those that write several keys into one step for each key. */
 
-import { type Arguments, NO_SUCH_KEY, SYNTAX_ERROR, word } from "./arguments.ts";
+import { type Arguments, NO_SUCH_KEY, parseInteger, SYNTAX_ERROR, word, wrongArity } from "./arguments.ts";
 import { ALL_KEYS, countIf, type DataCommand, type DataCommands, reads, TWO_KEYS } from "./command.ts";
 import type { KeySpace } from "./key_space.ts";
 import { type RedisReply, ReplyError } from "./reply.ts";
@@ -45,6 +45,28 @@ function copy(space: KeySpace, [source, destination, ...options]: Arguments): Re
   return 1;
 }
 
+function countReferences(space: KeySpace, [subcommand, name, ...others]: Arguments): RedisReply {
+  if (word(subcommand) !== "refcount") {
+    const reason = "denamo has other encodings than Redis, and does not record when a key is read";
+    throw new ReplyError(`ERR OBJECT is not supported except for REFCOUNT: ${reason}`);
+  }
+  if (name === undefined || others.length > 0) throw wrongArity("object|refcount");
+  return space.key(name).exists ? 1 : null;
+}
+
+function measure(space: KeySpace, [subcommand, name, ...options]: Arguments): RedisReply {
+  if (word(subcommand) !== "usage") {
+    throw new ReplyError("ERR MEMORY is not supported except for USAGE: use the command line: denamo help");
+  }
+  if (name === undefined) throw wrongArity("memory|usage");
+  for (let at = 0; at < options.length; at += 2) {
+    const isSamples = word(options[at]) === "samples" && at + 1 < options.length;
+    if (!isSamples || parseInteger(options[at + 1]) < 0) throw new ReplyError(SYNTAX_ERROR);
+  }
+  const key = space.key(name);
+  return key.exists ? name.length + key.sizeBytes : null;
+}
+
 export const GENERIC_COMMANDS: DataCommands = {
   del: deleting("Deletes keys. Returns how many of them existed."),
   unlink: deleting("The same as DEL."),
@@ -55,6 +77,18 @@ export const GENERIC_COMMANDS: DataCommands = {
     "Returns string, hash, set, zset, list, or none if the key does not exist.",
     ({ type }) => type,
   ),
+  object: {
+    arity: -2,
+    keys: [2, 2, 1],
+    summary: "Has only REFCOUNT. It returns 1, because keys share no values.",
+    run: countReferences,
+  },
+  memory: {
+    arity: -2,
+    keys: [2, 2, 1],
+    summary: "Has only USAGE. It returns the bytes of a key and its value, without versions and copies.",
+    run: measure,
+  },
   rename: renaming("Gives a value another key. If it fails, both keys may exist, but never neither.", true),
   renamenx: renaming("Like RENAME, if the new key does not exist.", false),
   copy: {

@@ -141,6 +141,11 @@ export class KeyState {
     return this.#held?.expiresMs;
   }
 
+  /** The size of the value, if the key exists. */
+  get sizeBytes(): number {
+    return this.#opened?.entries.sizeBytes ?? this.#held?.value.length ?? 0;
+  }
+
   /** Returns the whole value; null if the key does not exist. The bytes of a string are valid until it changes. */
   value(): KeyValue | null {
     if (!this.exists) return null;

@@ -90,6 +90,11 @@ Deno.test("SPOP removes the members that it returns, and each member has its cha
   assertEquals(seen.size, 10);
 });
 
+Deno.test("MEMORY USAGE counts the key and its value, also after a change in the same step", () => {
+  assertEquals(lastReply({ value: encodeUtf8("abc") }, [call("MEMORY USAGE k")]), ":4");
+  assertEquals(lastReply(null, [call("SADD k abc"), call("MEMORY USAGE k")]), ":13");
+});
+
 Deno.test("a value that only has the content type of a collection gets an error, and can be deleted", () => {
   for (const value of [encodeUtf8("text"), encodeEntries([]), encodeEntries([new Uint8Array(7)])]) {
     const held = { value, contentType: COLLECTION_CONTENT_TYPES.zset };

@@ -24,10 +24,6 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     commands: words("georadius georadius_ro georadiusbymember georadiusbymember_ro"),
   },
   {
-    reason: "denamo has other encodings than Redis, and does not record when a key is read",
-    commands: ["object"],
-  },
-  {
     reason: "a write is on the disks of a majority of the key's owners when its reply arrives",
     commands: ["waitaof", "save", "bgsave", "bgrewriteaof", "lastsave"],
   },
@@ -39,7 +35,7 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
   {
     reason: "use the command line: denamo help",
     commands: words(
-      "shutdown replicaof slaveof failover debug monitor acl migrate dump restore memory slowlog latency",
+      "shutdown replicaof slaveof failover debug monitor acl migrate dump restore slowlog latency",
     ),
   },
 ];

@@ -44,7 +44,7 @@ export function randomRounds(seed: number, count: number): TwinRound[] {
       const commands = left.splice(0, 1 + random.below(2) * random.below(6));
       // Redis discards a whole MULTI if it does not know a command, or counts its arguments differently.
       const isQueued = (words: CommandWords) =>
-        keysIn(words)?.includes("") === false && !/^(DELEX|Z(REV)?RANK)$/.test(words[0]!);
+        keysIn(words)?.includes("") === false && !/^(DELEX|OBJECT|MEMORY|Z(REV)?RANK)$/.test(words[0]!);
       groups.push({ commands, isMulti: random.below(2) === 0 && commands.every(isQueued) });
     }
     return { protocol: random.below(2) === 0 ? 2 : 3, groups };
@@ -132,7 +132,7 @@ export const inMemory: RoundRunner = ({ protocol, groups }) => {
 };
 
 /** Returns a reply as text, without what order and chance decide. */
-function shown([name]: CommandWords, reply: RawReply): string {
+function shown([name, ...options]: CommandWords, reply: RawReply): string {
   const sorted = (list: RawReply, width: number) => {
     if (typeof list === "string") return list;
     const rows = Array.from({ length: (list.length - 1) / width }, (_, row) => {
@@ -144,6 +144,9 @@ function shown([name]: CommandWords, reply: RawReply): string {
     typeof one === "string" ? one.replace(/^(\$(?=\d)|,).*/s, "$1") : one.map(blank);
   if (/^(SPOP|.RAND)/.test(name!)) return JSON.stringify(blank(reply));
   if (/^(SMEMBERS|SINTER|SUNION|SDIFF|HKEYS|HVALS)$/.test(name!)) return JSON.stringify(sorted(reply, 1));
+  if (name === "GEOSEARCH" && !options.includes("ASC") && !options.includes("DESC")) {
+    return JSON.stringify(sorted(reply, 1));
+  }
   if (name === "HGETALL") return JSON.stringify(sorted(reply, 2));
   if (!name!.endsWith("SCAN") || typeof reply === "string") return JSON.stringify(reply);
   return JSON.stringify([reply[0], reply[1], sorted(reply[2]!, name === "SSCAN" ? 1 : 2)]);
@@ -194,6 +197,12 @@ const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     applies: ({ command, ours, theirs }) => /^ZSCAN/.test(command) && shortened(ours) === shortened(theirs),
   },
   {
+    why: "Redis turns the score -0 into 0 in small sets",
+    isHarmless: true,
+    applies: ({ command, ours, theirs }) =>
+      /^Z/.test(command) && ours.includes('-0"') && shortened(ours) === shortened(theirs),
+  },
+  {
     why: "an integer near 2^63 overflows in Redis",
     applies: ({ command }) => /^(LSET \S* -?|BITFIELD .*SAT SET i\d+ \S+ -)922337203685477580/.test(command),
   },
@@ -220,6 +229,14 @@ const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
       /^.SCAN \S* ([+-]\d+)?( |$)/.test(command) && ours.includes("invalid cursor") ||
       command.includes(" 1e400") && /not a (valid )?float/.test(ours),
   },
+  {
+    why:
+      "OBJECT and MEMORY describe how each server stores a key, and denamo has only one subcommand of each",
+    isHarmless: true,
+    applies: ({ command, ours, theirs }) =>
+      /^(OBJECT|MEMORY) /.test(command) &&
+      (ours.includes("except for") || ours[1] !== "-" && theirs[1] === ":"),
+  },
   { why: "a key has at least one byte", applies: ({ ours }) => ours.includes("the key is empty") },
   {
     why: "a scan of a collection returns all members at once",
@@ -231,7 +248,7 @@ const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
   {
     why: "a step is atomic for one key",
     applies: ({ command, ours }) =>
-      /^(LMOVE|RPOPLPUSH|[LZ]MPOP|MSETNX) /.test(command) && ours.includes("not supported for several keys"),
+      /^(LMOVE|RPOPLPUSH|MSETNX) /.test(command) && ours.includes("not supported for several keys"),
   },
 ];
 

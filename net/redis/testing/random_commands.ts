@@ -125,7 +125,8 @@ const FORMS: Readonly<Record<string, string>> = {
 
 const FOR_ALL_TYPES = `DEL/UNLINK/EXISTS/TOUCH key [key]|TYPE/PERSIST/TTL/PTTL/EXPIRETIME/PEXPIRETIME key
   RENAME/RENAMENX key key|COPY key key [REPLACE]|EXPIRE key seconds [NX/XX/GT/LT]|PEXPIRE key milliseconds [XX] [GT]
-  EXPIREAT key date [NX/XX/GT/LT]|PEXPIREAT key dateMs [NX/XX/GT/LT]|TTL/PTTL/EXPIRETIME/PEXPIRETIME key`;
+  EXPIREAT key date [NX/XX/GT/LT]|PEXPIREAT key dateMs [NX/XX/GT/LT]|TTL/PTTL/EXPIRETIME/PEXPIRETIME key
+  OBJECT REFCOUNT key|MEMORY USAGE key [SAMPLES count]`;
 
 const formsIn = (text: string) => text.trim().split(/\s*[|\n]\s*/);
 
@@ -164,7 +165,11 @@ export class RandomCommands {
       commands.push(words);
       // The key is overwritten if chance or the clock decides what it now holds.
       const isUncertain = words[0] === "SPOP" || isSpoiled && /EXPIRE|ETEX$|^SET$/.test(words[0]!);
-      if (isUncertain && words.length > 1) commands.push(["SET", words[1]!, "1"], ["DEL", words[1]!]);
+      // Redis overflows when it saturates the least integer.
+      const overflows = /SAT SET i\d+ \S+ -9223372036854775808/.test(words.join(" "));
+      if ((isUncertain || overflows) && words.length > 1) {
+        commands.push(["SET", words[1]!, "1"], ["DEL", words[1]!]);
+      }
     }
     return commands;
   }
