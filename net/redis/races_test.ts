@@ -1,4 +1,6 @@
-/** Several connections at all nodes use the same keys at the same time. Each promise has a planted bug that breaks it. */
+/**
+ * Several connections at all nodes use the same keys at the same time. Each promise has a planted bug that breaks it.
+ */
 
 import { KeySpace } from "../../actors/datatypes/key_space.ts";
 import { bulk, EncodedReply } from "../../actors/datatypes/reply.ts";

@@ -13,8 +13,8 @@ export interface RedisCommand extends CommandSignature {
   /** Whether the command may travel in one step with its neighbours in a pipeline. `run` is then not called. */
   readonly isShared?: boolean;
   /**
-   * Returns the data command that this command stands for, as EVALSHA stands for EVAL. Then the command can be a part of
-   * a transaction's step. `words` begins with the name of the command. @throws {ReplyError} the reply to the command
+   * Returns the data command that this command stands for, as EVALSHA stands for EVAL. Then the command can be a part
+   * of a transaction's step. `words` begins with the name of the command. @throws {ReplyError} the reply to the command
    */
   toData?(client: Session, words: Arguments): Arguments | Promise<Arguments>;
   /**

@@ -1,8 +1,8 @@
 /**
  * The commands that take one step for each of several keys. Other clients may see a part of their steps.
  *
- * RENAME, MOVE and SMOVE first copy, and then remove the source if it has not changed since they read it. So the data is
- * never under neither key, and of several callers only one succeeds.
+ * RENAME, MOVE and SMOVE first copy, and then remove the source if it has not changed since they read it. So the data
+ * is never under neither key, and of several callers only one succeeds.
  */
 
 import {
@@ -76,7 +76,9 @@ const setAll = inSteps(async (client, words) => {
   return "OK";
 });
 
-/** Yields once for each try, until the deadline of a request. Random pauses keep two commands from blocking each other. */
+/**
+ * Yields once for each try, until the deadline of a request. Random pauses keep two commands from blocking each other.
+ */
 async function* tries({ server: { environment: { clock, random } } }: Session): AsyncGenerator<void> {
   const deadline = clock.now() + LIMITS.defaultDeadlineMs;
   for (let count = 0; clock.now() < deadline; count++) {
@@ -154,8 +156,9 @@ async function copy(client: Session, [from, to, ...options]: Arguments): Promise
 }
 
 /**
- * SMOVE writes the destination even if it has the member. Otherwise two moves in opposite directions could each find the
- * member at its destination, and then remove it from its source. A change of another member only makes it try again.
+ * SMOVE writes the destination even if it has the member. Otherwise two moves in opposite directions could each find
+ * the member at its destination, and then remove it from its source. A change of another member only makes it try
+ * again.
  */
 const moveMember = inSteps(async (client, parameters) => {
   const [from, to, member] = parameters as [Uint8Array, Uint8Array, Uint8Array];

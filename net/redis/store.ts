@@ -221,7 +221,9 @@ export async function change(
   };
 }
 
-/** A message to another node has this limit. The port checks it, so that the answer is the same whichever node leads. */
+/**
+ * A message to another node has this limit. The port checks it, so that the answer is the same whichever node leads.
+ */
 function checkStepSize(calls: Uint8Array, inputs: FoundKeys = []): void {
   let sizeBytes = calls.length;
   for (const [name, found] of inputs) {

@@ -22,8 +22,9 @@ import type { Session } from "./session.ts";
 import { distinct, RequestFailed, type WatchedVersion } from "./store.ts";
 
 /**
- * How long the WATCH of an absent key lasts. If the key is written and deleted meanwhile, only its tombstone shows that,
- * and a tombstone stays longer than this (`actors/repair/collector.ts`). A later EXEC answers as if the key had changed.
+ * How long the WATCH of an absent key lasts. If the key is written and deleted meanwhile, only its tombstone shows
+ * that, and a tombstone stays longer than this (`actors/repair/collector.ts`). A later EXEC answers as if the key had
+ * changed.
  */
 export const ABSENT_WATCH_MS = LIMITS.deadlineMs;
 
@@ -196,7 +197,9 @@ async function replyOf<T>(run: () => T | Promise<T>): Promise<T | ReplyError> {
   }
 }
 
-/** After CLUSTERDOWN or TRYAGAIN a Cluster client repeats the whole transaction, also the part that has taken effect. */
+/**
+ * After CLUSTERDOWN or TRYAGAIN a Cluster client repeats the whole transaction, also the part that has taken effect.
+ */
 function afterEffects(error: RequestFailed): RequestFailed {
   return /^(CLUSTERDOWN|TRYAGAIN) /.test(error.message) ? new RequestFailed(error.failure, true) : error;
 }

@@ -113,10 +113,10 @@ Deno.test("traces: a Redis INCR is one trace with its term, its read and its wri
     await redis.write(encodeUtf8("INCR k\r\n"));
     await cluster.sleep(3_000);
     redis.close();
-    const steps = treeOf(spans, "increment").filter((line) => !line.startsWith("    "));
-    const names = ["  read", "  take the term", "  write", "increment"];
+    const steps = treeOf(spans, "commands").filter((line) => !line.startsWith("    "));
+    const names = ["  read", "  take the term", "  write", "commands"];
     assertEquals(steps.sort(), names.map((name) => `${name} ${address}`));
-    assertEquals(attributeOf(spans, "increment", "denamo.origin"), ["redis_port"]);
+    assertEquals(attributeOf(spans, "commands", "denamo.origin"), ["redis_port"]);
   }));
 
 Deno.test("traces: the span of a `set`, which reads before it writes, lists the replicas' answers to the read and to the write separately", () =>
