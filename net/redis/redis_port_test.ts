@@ -3,6 +3,7 @@ import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { COLLECTIONS, COLLECTIONS_3 } from "./testing/collections_dialogue.ts";
 import { DIALOGUE } from "./testing/dialogue.ts";
 import { BarePorts } from "./testing/ports.ts";
 import { encodeCommand, type RedisClient } from "./testing/redis_client.ts";
@@ -38,6 +39,18 @@ Deno.test("strings behave as in Redis, whichever node is asked", async () => {
     }
     assertEquals(await a.ask("INCRBYFLOAT f 1e999"), "-ERR value is not a valid float");
     assertMatch(await a.ask("BLPOP q 0") as string, /^-ERR BLPOP is not supported: a queue/);
+  });
+});
+
+Deno.test("hashes, sets and sorted sets behave as in Redis, in both versions of the protocol", async () => {
+  await simulated(1, async (connect) => {
+    const client = await connect(0);
+    for (const [protocol, dialogue] of [[2, COLLECTIONS], [3, COLLECTIONS_3]] as const) {
+      await client.ask(`HELLO ${protocol}`);
+      for (const [command, reply] of dialogue) {
+        assertEquals([command, await client.ask(command)], [command, reply]);
+      }
+    }
   });
 });
 

@@ -65,15 +65,6 @@ export class KeyQueue<T> {
     return this.#lines.size === 0;
   }
 
-  /** The keys that have a running turn. */
-  keys(): Uint8Array[] {
-    const keys: Uint8Array[] = [];
-    for (const first of this.#lines.values()) {
-      for (let line: Line<T> | null = first; line !== null; line = line.other) keys.push(line.key);
-    }
-    return keys;
-  }
-
   /** Adds a turn behind the others of the key. If it need not wait, it runs at once, and `onBegin` is not called. */
   join(key: Uint8Array, kind: TurnKind, value: T): Turn<T> {
     const hash = murmur3(key) | 0;

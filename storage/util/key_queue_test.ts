@@ -60,8 +60,7 @@ Deno.test("a turn runs exactly if a plain list has no earlier turn that conflict
         const waits = twin.slice(0, at).some((one) => one.key === key && [kind, one.kind].includes("write"));
         assertEquals([turn.state, begun.has(turn)], [waits ? "waiting" : "running", !waits]);
       });
-      const used = new Set(twin.map(({ key }) => key)).size;
-      assertEquals([queue.keys().length, queue.isEmpty], [used, used === 0]);
+      assertEquals(queue.isEmpty, twin.length === 0);
     }
   }));
 });
