@@ -4,7 +4,7 @@
  */
 
 import { Buffer } from "node:buffer";
-import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { StepAborted } from "../datatypes/key_space.ts";
 import { ByProtocol, Double, EncodedReply, type RedisReply } from "../datatypes/reply.ts";
 import { toInt64 } from "./numbers.ts";
@@ -12,12 +12,15 @@ import { type LuaStack, REGISTRY } from "./stack.ts";
 
 /** The most levels of tables in the result of a script. A table that contains itself has more. */
 const MOST_LEVELS = 200;
+/** The fuel for writing and reading one element of a reply. */
+const ELEMENT_FUEL = 100;
 const CR = 13;
 
 /** Pushes a reply, which is written in the version of the protocol that the script has chosen. */
 export function pushReply(lua: LuaStack, encoded: Uint8Array): void {
   let at = 0;
   const pushNext = (): void => {
+    lua.machine.burn(ELEMENT_FUEL);
     const end = encoded.indexOf(CR, at);
     const [type, line] = [String.fromCharCode(encoded[at]!), decodeLatin1(encoded.subarray(at + 1, end))];
     const number = Number(line.replace("inf", "Infinity"));
@@ -47,6 +50,8 @@ export function pushReply(lua: LuaStack, encoded: Uint8Array): void {
 export function toArgument(lua: LuaStack, index: number): Uint8Array | null {
   const type = lua.type(index);
   if (type !== "number") return type === "string" ? lua.bytes(index) : null;
+  const number = lua.number(index);
+  if (Number.isSafeInteger(number) && number !== 0) return encodeUtf8(String(number));
   // Lua itself would print only 14 digits.
   lua.reserve();
   lua.pushEntry(REGISTRY, "format");
@@ -94,7 +99,7 @@ function tableReply(lua: LuaStack, protocol: 2 | 3, level: number): RedisReply {
   lua.reserve();
   const has = (name: string, type: string) => lua.pushEntry(table, name) === type || (lua.pop(), false);
   const replyAt = (index: number) => (lua.pushCopy(index), popReply(lua, protocol, level + 1));
-  if (has("err", "string")) return lineReply(`-${lua.text(-1)}`.replace(/[\r\n]+$/, ""));
+  if (has("err", "string")) return lineReply(`-${lua.text(-1).replace(/(?<![\r\n])[\r\n]+$/, "")}`);
   if (has("ok", "string")) return lineReply(`+${lua.text(-1)}`);
   if (has("double", "number")) return new Double(lua.number(-1));
   if (has("big_number", "string")) {

@@ -88,9 +88,11 @@ export class LuaMachine {
 
   /** Makes the present memory the one with which every script begins. */
   saveImage(): void {
-    const [constantsEnd, heap] = [this.c.emscripten_stack_get_end(), this.c.emscripten_stack_get_base()];
+    const constantsEnd = this.c.emscripten_stack_get_end();
+    // The stack grows down from the heap. Its top holds pieces of strings, which the next script must not find.
+    const used = this.c.emscripten_stack_get_base() - PAGE_BYTES;
     const all = new Uint8Array(this.c.memory.buffer);
-    this.#image = [[0, all.slice(0, constantsEnd)], [heap, all.slice(heap)]];
+    this.#image = [[0, all.slice(0, constantsEnd)], [used, all.slice(used)]];
   }
 
   /**
@@ -134,7 +136,7 @@ export class LuaMachine {
         throw LONG_JUMP;
       },
       emscripten_memcpy_js: (to, from, count) => {
-        this.burn(HOST_CALL_FUEL + count / 16);
+        this.burn(HOST_CALL_FUEL + (count >>> 0) / 16);
         this.memory.copyWithin(to, from, from + count);
       },
       emscripten_resize_heap: (sizeBytes) => this.#grow(sizeBytes >>> 0),

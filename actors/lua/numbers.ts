@@ -43,6 +43,7 @@ const correctFormat: Correction = (lua) => {
     if (number >= 0 && number <= INT32_MAX) return all;
     const isSigned = kind === "d" || kind === "i";
     const value = isSigned ? toInt64(number) : toUint64(number);
+    lua.machine.burn(300);
     if (value === 0n) return lua.replace(index, 0), all;
     const digits = (value < 0n ? -value : value).toString(kind === "o" ? 8 : /x/i.test(kind) ? 16 : 10);
     const sign = value < 0n ? "-" : flags.includes("+") ? "+" : flags.includes(" ") ? " " : "";

@@ -24,9 +24,11 @@ export interface RunningScript {
 /** So much fuel counts as one unit of `LIMITS.stepWork`. */
 export const FUEL_PER_WORK = LIMITS.scriptSteps / LIMITS.stepWork;
 /** The fuel for a command, and for an error that it throws, besides the work that the key space counts. */
-const COMMAND_FUEL = 600, ERROR_FUEL = 4_000;
+const COMMAND_FUEL = 1_000, ERROR_FUEL = 4_000;
 const UNKNOWN_COMMAND = "Unknown Redis command called from script";
 const REPLICATE_ALL = 3;
+
+const writer = new StepWriter();
 
 /** Returns the SHA-1 digest in hexadecimal digits. It is the name of a script. */
 export function sha1Hex(bytes: Uint8Array): string {
@@ -99,10 +101,13 @@ function callCommand(lua: LuaStack, script: RunningScript, raisesErrors: boolean
     const reason = `a script can use only commands on its key, and not '${word(words[0]!)}'`;
     throw new StepAborted("bad-request", `${UNKNOWN_COMMAND}: ${reason}; nothing was changed`);
   }
-  const writer = new StepWriter();
-  writer.protocol = script.protocol;
-  writer.write(reply);
-  pushReply(lua, writer.result);
+  try {
+    writer.protocol = script.protocol;
+    writer.write(reply);
+    pushReply(lua, writer.result);
+  } finally {
+    writer.clear();
+  }
   return raisesErrors && reply instanceof ReplyError ? lua.raise() : 1;
 }
 

@@ -1,10 +1,12 @@
 /** Builds the Lua state with which every script begins: the globals that a script has in Redis 7, and no others. */
 
 import { CJSON } from "./cjson.ts";
+import { CMSGPACK } from "./cmsgpack.ts";
 import { LuaMachine } from "./machine.ts";
 import { BIT, CORRECTIONS, intArgument } from "./numbers.ts";
 import { redisLibrary, type RunningScript } from "./redis_library.ts";
 import { type HostFunction, type HostLibrary, LuaStack, REGISTRY } from "./stack.ts";
+import { STRUCT } from "./struct.ts";
 
 /** Runs once, with the host's functions as globals. It leaves the table of the real globals in the registry. */
 const PRELUDE = `
@@ -30,7 +32,8 @@ end
 local function describe(problem)
   if type(problem) ~= "table" then problem = { err = "ERR " .. tostring(problem) } end
   local place = getinfo(2, "Sl")
-  if place and (place.what == "C" or place.source == "=sandbox") then place = getinfo(3, "Sl") end
+  if place and place.what == "C" then place = getinfo(3, "Sl") end
+  if place and place.source == "=sandbox" then place = getinfo(4, "Sl") end
   if place then problem.source, problem.line = place.source, place.currentline end
   return problem
 end
@@ -107,6 +110,8 @@ export function buildSandbox(running: () => RunningScript): { machine: LuaMachin
     redis: redisLibrary(running),
     bit: BIT,
     cjson: CJSON,
+    cmsgpack: CMSGPACK,
+    struct: STRUCT,
   };
   for (const [library, functions] of Object.entries(libraries)) {
     execute(`${library} = ${library} or {}`);

@@ -1,6 +1,8 @@
 import { sha1Hex } from "../../actors/lua/redis_library.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { ScriptCache } from "./script_cache.ts";
 import type { RedisClient } from "./testing/redis_client.ts";
 import { simulated } from "./testing/simulated.ts";
 
@@ -87,3 +89,22 @@ Deno.test("a script that touches a second key or exceeds a limit changes nothing
     assertMatch(await afterWrite("error('late')") as string, /^-ERR user_script:1: late script: /);
     assertEquals(await client.ask("GET n"), "1");
   }));
+
+Deno.test("a script of SCRIPT LOAD outlives the node that has loaded it, and returns to that node", () =>
+  simulated(5, async (connect, cluster) => {
+    const sha = await send(await connect(0), "SCRIPT", "LOAD", "return 7");
+    cluster.kill(0);
+    assertEquals(await (await connect(1)).ask(`EVALSHA ${sha} 0`), 7);
+    await cluster.start(0);
+    await cluster.sleep(3_000);
+    assertEquals(await (await connect(0)).pipeline([`SCRIPT EXISTS ${sha}`, `EVALSHA ${sha} 0`]), [[0], 7]);
+  }));
+
+Deno.test("the cache of scripts forgets those that were not used for the longest time", () => {
+  const cache = new ScriptCache(null!, () => [], null!);
+  const keep = (byte: number) => cache.keep(new Uint8Array(LIMITS.scriptCacheBytes / 4).fill(byte));
+  const shas = [1, 2, 3].map(keep);
+  cache.get(shas[0]!);
+  shas.push(keep(4));
+  assertEquals(shas.map((sha) => cache.get(sha)?.[0]), [1, undefined, 3, 4]);
+});

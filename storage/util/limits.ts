@@ -18,7 +18,7 @@ export const LIMITS = {
   stepBytes: 40 * MIB,
   /** How often the Redis commands of one step may look at a member of a collection. That takes about a second. */
   stepWork: 20_000_000,
-  /** How many loops and calls the Lua interpreter may begin in one step. That takes about half a second. */
+  /** How many loops and calls the Lua interpreter may begin in one step. That takes up to a second. */
   scriptSteps: 100_000_000,
   /** Maximum memory of the Lua interpreter during one script. */
   scriptMemoryBytes: 128 * MIB,

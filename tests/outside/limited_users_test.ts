@@ -2,7 +2,7 @@
 
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
-import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { formatCursor } from "../../net/http/list_route.ts";
 import { Node } from "../../net/server/node.ts";
@@ -39,7 +39,16 @@ async function shopNode() {
     const response = await fetch(`http://127.0.0.1:${http}${path}`, { headers });
     return { status: response.status, text: await response.text() };
   };
-  return { root, shop, redis, admin, get, [Symbol.asyncDispose]: () => stack.disposeAsync() };
+  return {
+    root,
+    shop,
+    redis,
+    admin,
+    get,
+    logIn,
+    password,
+    [Symbol.asyncDispose]: () => stack.disposeAsync(),
+  };
 }
 
 /** Sends INFO until its answer matches. A count of keys may take longer than INFO waits. */
@@ -96,4 +105,22 @@ Deno.test("limited users: they cannot see the traces of requests, which concern 
   await using node = await shopNode();
   assertEquals((await node.get("/v1/slow-requests")).status, 403);
   await assertRejects(() => node.shop.admin("trace", { id: "0".repeat(32) }), Error, "forbidden");
+});
+
+Deno.test("limited users: a script has the rights of its user", async () => {
+  await using node = await shopNode();
+  const { root, redis, admin, logIn, password } = node;
+  const rights = { role: "read", prefixes: [] } as const;
+  await root.admin("changeUser", { name: "reader", rights, password }, { timeoutMs: 30_000 });
+  const reader = await logIn("reader");
+  const run = async (client: RedisClient, call: string, key: string, name = "EVAL") =>
+    String((await client.pipeline([[name, `return redis.call(${call})`, "1", key]]))[0]);
+  await admin.pipeline(["SET cart:1 5", "SET secret 7"]);
+  assertEquals(await run(redis, "'incr', KEYS[1]", "cart:1"), "6");
+  assertMatch(await run(redis, "'get', KEYS[1]", "secret"), /^-NOPERM/);
+  assertMatch(await run(redis, "'get', KEYS[1]", "secret", "EVAL_RO"), /^-NOPERM/);
+  assertMatch(await run(redis, "'get', 'secret'", "cart:1"), /^-ERR a script may use only one key/);
+  assertEquals(await run(reader, "'get', KEYS[1]", "cart:1"), "6");
+  assertMatch(await run(reader, "'del', KEYS[1]", "cart:1"), /^-NOPERM/);
+  assertEquals(await admin.ask("GET cart:1"), "6");
 });
