@@ -15,7 +15,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { StepAborted } from "../datatypes/key_space.ts";
 import { addMetering } from "./metering.ts";
 
-/** The functions of Lua's C API that we call (https://www.lua.org/manual/5.1/manual.html#3), and those of its runtime. */
+/** The functions that we call: Lua's C API (https://www.lua.org/manual/5.1/manual.html#3), and its runtime. */
 type CFunction =
   | `lua_${"call" | "concat" | "createtable" | "error" | "getfield" | "gettable" | "gettop" | "insert"}`
   | `lua_${

@@ -62,6 +62,8 @@ export class Session {
   isQuitting = false;
   /** How often commands of this connection may have changed a key. */
   writes = 0;
+  /** How many scripts without keys this connection has run. */
+  keylessScripts = 0;
   readonly #reader = new CommandReader();
   #writer = new ReplyWriter();
   #spare = new ReplyWriter();

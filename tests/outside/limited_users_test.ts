@@ -120,7 +120,11 @@ Deno.test("limited users: a script has the rights of its user", async () => {
   assertMatch(await run(redis, "'get', KEYS[1]", "secret"), /^-NOPERM/);
   assertMatch(await run(redis, "'get', KEYS[1]", "secret", "EVAL_RO"), /^-NOPERM/);
   assertMatch(await run(redis, "'get', 'secret'", "cart:1"), /^-ERR a script may use only one key/);
-  assertEquals(await run(reader, "'get', KEYS[1]", "cart:1"), "6");
+  assertEquals(await run(reader, "'get', KEYS[1]", "cart:1", "EVAL_RO"), "6");
+  assertMatch(
+    await run(reader, "'del', KEYS[1]", "cart:1", "EVAL_RO"),
+    /^-ERR Write commands are not allowed/,
+  );
   assertMatch(await run(reader, "'del', KEYS[1]", "cart:1"), /^-NOPERM/);
   assertEquals(await admin.ask("GET cart:1"), "6");
 });

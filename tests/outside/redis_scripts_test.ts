@@ -21,7 +21,8 @@ const EXPRESSIONS = split(String.raw`
 {type(math.mod), type(string.gfind), type(table.foreach), type(gcinfo), (function(...) return arg.n end)(1)}
 string.format('%d %d %i %5d|%-15d|%015d %+d %.15d', 1.7e12, -2^40, 2^31, -3, 2^33, -2^33, 2^33, 2^33)
 string.format('%x %X %#x %o %u %020x %% %s %d', 2^40, -1, 2^33, 2^35, 2^63, 2^40, 2^40, '1700000000000')
-string.format('%d %d %d %d', -0.5, 3.9, 2^63, 1/0) ;; string.format('%.3f %g %e %q %5s %c', 2.0005, 1e20, 1.5, 'a\n', 'b', 65)
+string.format('%d %d %d %d', -0.5, 3.9, 2^63, 1/0)
+string.format('%.3f %g %e %q %5s %c', 2.0005, 1e20, 1.5, 'a\n', 'b', 65)
 string.format('%d') ;; string.format('%d', 'x') ;; string.format('%y', 1) ;; ('%d'):format(2^40) ;; string.format()
 {tonumber('ffffffffff', 16), tonumber('0x1fffffffff'), tonumber(' zzzzzzzz ', 36), tonumber('1e3'), tonumber('8', 8)}
 {tostring(tonumber('-1', 16)), tonumber('0x10', 16), tonumber('', 2)} ;; tonumber('1', 99) ;; tonumber()
@@ -29,7 +30,8 @@ string.format('%d') ;; string.format('%d', 'x') ;; string.format('%y', 1) ;; ('%
 {string.find('abc', 'b', 2^32)} ;; {('a,b'):gsub('%w', string.upper)} ;; ('x'):rep(3) ;; ('a'):find('(') ;; ('a'):sub()
 redis.call('set', KEYS[1], ARGV[2]) ;; redis.call('get', 'k') ;; type(redis.call('get', 'k')) ;; redis.call('ping')
 redis.call('echo', 0.1) ;; redis.call('echo', 1700000000123) ;; redis.call('echo', 1e20) ;; redis.call('echo', -1/0)
-redis.call('incrby', 'k', 2^53) ;; redis.call('lpop', 'k', 2) ;; redis.call() ;; redis.call('get') ;; #redis.call('time')
+redis.call('incrby', 'k', 2^53) ;; redis.call('lpop', 'k', 2) ;; redis.call() ;; redis.call('get')
+#redis.call('time')
 redis.call('get', {}) ;; redis.pcall('get', true) ;; redis.call('incrby', 'k', 'x') ;; redis.pcall('incrby', 'k', 'x')
 {pcall(redis.call, 'incrby', 'k', 'x')} ;; redis.pcall('nothing') ;; redis.call('eval', 'return 1', 0)
 {xpcall(function() redis.call('get') end, function(e) return e.err end)} ;; {pcall(math.max, 1, 2)}
@@ -38,7 +40,8 @@ redis.error_reply('') ;; redis.status_reply('a') ;; redis.status_reply() ;; redi
 redis.sha1hex() ;; redis.log(redis.LOG_DEBUG, 'x') ;; redis.log(9, 'x') ;; redis.log(1) ;; redis.log('a', 'b')
 redis.setresp(4) ;; redis.setresp() ;; redis.replicate_commands() ;; redis.set_repl(redis.REPL_ALL)
 error('x') ;; error('x', 0) ;; error() ;; error(1) ;; error({err='MY x'}) ;; error(redis.error_reply('x'))
-assert(false, 'no') ;; nil + 1 ;; {} .. '' ;; missing ;; io ;; os ;; print ;; require ;; debug ;; dofile ;; newproxy ;; (
+assert(false, 'no') ;; nil + 1 ;; {} .. '' ;; missing ;; io ;; os ;; print ;; require ;; debug ;; dofile ;; newproxy
+(
 loadstring('return KEYS[1]')() ;; {loadstring('(')} ;; rawget(_G, 'missing') ;; type(rawget(_G, 'redis'))
 coroutine.wrap(function() coroutine.yield(redis.call('incr', 'k')) end)() ;; coroutine.yield()
 {bit.band(0xff, 0x0f, 7), bit.bor(1, 2^31), bit.bxor(5, 1), bit.bnot(0), bit.tobit(2^40 + 5), bit.tobit(2.5)}
@@ -47,7 +50,8 @@ coroutine.wrap(function() coroutine.yield(redis.call('incr', 'k')) end)() ;; cor
 cjson.encode({1, 'a/"\\\n\1\127é', {}, {a={true, cjson.null}}, 0.1, 1e15, 2^53, 1700000000123, -0.0})
 cjson.encode({[1]=1, [4]=4}) ;; cjson.encode({[100]=1}) ;; cjson.encode({[1.5]=1}) ;; cjson.encode({[true]=1})
 cjson.encode({a=1, b=2, c=3, 4}) ;; cjson.encode(1/0) ;; cjson.encode(type) ;; cjson.encode() ;; cjson.encode(nil)
-cjson.decode(' [1, -2.5e1, "\\u00e9\\ud83d\\ude00\\n\\/", [true, false, null], {}] ') ;; cjson.decode('{"a":{"b":7}}').a.b
+cjson.decode(' [1, -2.5e1, "\\u00e9\\ud83d\\ude00\\n\\/", [true, false, null], {}] ')
+cjson.decode('{"a":{"b":7}}').a.b
 cjson.decode('null') == cjson.null ;; cjson.decode('[0x10, +1, 01, 1.]') ;; tostring(cjson.decode('-Infinity'))
 cjson.decode('') ;; cjson.decode('[1,]') ;; cjson.decode('{1}') ;; cjson.decode('{"a" 1}') ;; cjson.decode('[1 2]')
 cjson.decode('"a') ;; cjson.decode('"\\x"') ;; cjson.decode('"\\ud800"') ;; cjson.decode('1 1') ;; cjson.decode('tru')
@@ -57,7 +61,8 @@ cmsgpack.pack('', ('x'):rep(32), ('x'):rep(256), {}, {1, {2}}, {a=1}, {[2]=1}, {
 {cmsgpack.unpack(cmsgpack.pack(-1, -200, 2^40, -2^40, 'é', ('x'):rep(300), {1, {2}}, true))} ;; cmsgpack.pack()
 cjson.encode({cmsgpack.unpack(cmsgpack.pack({a=0.1}, 1.5))}) ;; cmsgpack.unpack('\146\1') ;; cmsgpack.unpack('\193')
 {cmsgpack.unpack_one('\1\2\3', 1)} ;; {cmsgpack.unpack_limit('\1\2\3', 5, 1)} ;; cmsgpack.unpack_one('\1', 2)
-struct.pack('>bBhHi3I8<lfd', -1, 255, -2, 3, -4, 2^40, -5, 1.5, 0.1) ;; struct.pack('!4bisxc2c0', 1, 2, 'a', 'bcd', 'ef')
+struct.pack('>bBhHi3I8<lfd', -1, 255, -2, 3, -4, 2^40, -5, 1.5, 0.1)
+struct.pack('!4bisxc2c0', 1, 2, 'a', 'bcd', 'ef')
 {struct.unpack('>hI3<ls', struct.pack('>hI3<ls', -2, 70000, -2^40, 'a'))} ;; {struct.unpack('Bc0xc1', '.\2ab.c', 2)}
 struct.size('!bdh') ;; struct.size('s') ;; struct.unpack('i', 'a') ;; struct.pack('?') ;; struct.pack('i', 'x')
 tostring(struct.unpack('>d', struct.pack('>d', 0.1))) ;; struct.pack('c3', 'a')

@@ -74,6 +74,8 @@ interface BatchState {
  * whole value, and the batch keeps every copy until it has answered.
  */
 const BATCH_BYTES = 4 * LIMITS.valueBytes;
+/** A batch runs without a pause, so it takes no further change when its steps have done this much work together. */
+const BATCH_WORK = LIMITS.stepWork / 4;
 
 export class ChangeBatch {
   readonly #read: StoredObject;
@@ -83,6 +85,7 @@ export class ChangeBatch {
   #state: BatchState;
   #replacesAll = false;
   #writtenBytes = 0;
+  #work = 0;
   #seen: CausalContext | null = null;
 
   /** @param nowMs the cluster's time when the read began; null if it is unknown, and nothing can expire */
@@ -97,7 +100,7 @@ export class ChangeBatch {
     const current = winningValue(this.#shown);
     this.#state = { current, others: this.#shown.values.filter((one) => one !== current), writes: 0 };
     for (const change of changes) {
-      if (this.#writtenBytes >= BATCH_BYTES || this.#hasUnknownVersions()) break;
+      if (this.#writtenBytes >= BATCH_BYTES || this.#work >= BATCH_WORK || this.#hasUnknownVersions()) break;
       this.#steps.push([this.#apply(change), this.#state]);
     }
   }
@@ -137,6 +140,7 @@ export class ChangeBatch {
         hasSiblings: others.length > 0,
         nowMs: this.nowMs,
         runScript: this.of.runScript,
+        onWork: (units) => this.#work += units,
         matches: (context) => this.#matches(this.#decode(context)),
         isUnwritten: (context) => hasSeenAll(this.#decode(context), this.#read) && writes === 0,
       });

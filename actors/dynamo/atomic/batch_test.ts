@@ -161,3 +161,11 @@ Deno.test("batch: it leaves further changes to the next batch before the copies 
 Deno.test("batch: an assertion stops a lead that answers a change without having created its version", () => {
   assertThrows(() => new ChangeBatch(OF, null, NOW_MS, [ADD, ADD]).outcome(0, null), Error, "does not exist");
 });
+
+Deno.test("batch: after much work it takes no further change, also if the costly steps were stopped", () => {
+  const sizeAt = (units: number) => {
+    const of: BatchKey = { ...OF, runScript: (_, space) => (space.spend(units), null) };
+    return new ChangeBatch(of, null, NOW_MS, Array(10).fill(commands("EVAL x 1 k"))).size;
+  };
+  assertEquals([1, LIMITS.stepWork / 8, LIMITS.stepWork + 1].map(sizeAt), [10, 2, 1]);
+});

@@ -76,6 +76,8 @@ export interface ChangeInput {
   /** The cluster's time, in milliseconds since the Unix epoch; null if it is unknown. */
   readonly nowMs: number | null;
   readonly runScript?: ScriptRunner | undefined;
+  /** Gets the work of a step, in the units of `LIMITS.stepWork`. The work of a step that was stopped counts, too. */
+  onWork?(units: number): void;
   /** Whether the key holds what the client with this context has seen. @throws {ImpossibleChange} `bad-context` */
   matches(context: Uint8Array): boolean;
   /** Whether nobody has written the key since a read with this context. @throws {ImpossibleChange} `bad-context` */
@@ -168,6 +170,8 @@ function decideCommands(change: AtomicChange & { kind: "commands" }, input: Chan
     return isChanged || replacesAll && hasSiblings ? { next: key.value(), replacesAll, answer } : { answer };
   } catch (error) {
     throw error instanceof StepAborted ? new ImpossibleChange(error.code, error.message) : error;
+  } finally {
+    input.onWork?.(LIMITS.stepWork - space.workLeft);
   }
 }
 
