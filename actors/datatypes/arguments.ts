@@ -67,7 +67,7 @@ export function clampRange(first: number, last: number, length: number): readonl
 }
 
 /** The options of SCAN and similar commands. Each is absent if the client has not given it. */
-export interface ScanOptions {
+export interface CursorOptions {
   readonly pattern?: Uint8Array;
   readonly count?: number;
   readonly type?: string;
@@ -80,8 +80,8 @@ export function parseCursor(argument: Uint8Array): number {
 }
 
 /** Reads the options of SCAN and similar commands. Throws if an option's name is not in `known`. */
-export function parseScanOptions(words: Arguments, known: readonly string[]): ScanOptions {
-  let options: ScanOptions = {};
+export function parseScanOptions(words: Arguments, known: readonly string[]): CursorOptions {
+  let options: CursorOptions = {};
   for (let at = 0; at < words.length; at += 2) {
     const [option, value] = [word(words[at]), words[at + 1]];
     if (value === undefined || !known.includes(option)) throw new ReplyError(SYNTAX_ERROR);

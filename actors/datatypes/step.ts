@@ -7,8 +7,8 @@
  * The naive attempt: store each member as an object of its own, so that a change writes little. But then nothing holds
  * the key together. Its type, its size and its time to live are spread over objects that change one by one.
  *
- * The idea: store the collection as one value, as Aerospike stores a record and DynamoDB an item. Each command is then a
- * function of that value. A step is one command, or all commands of a `MULTI` or a script. A step that may write runs
+ * The idea: store the collection as one value, as Aerospike stores a record and DynamoDB an item. Each command is then
+ * a function of that value. A step is one command, or all commands of a `MULTI` or a script. A step that may write runs
  * at the key's lead, as one atomic change (`actors/dynamo/atomic/lead.ts`). A step that only reads runs at the Redis
  * port, on the result of a linearizable read. Both use the same functions, and no function knows of replicas.
  *

@@ -86,7 +86,9 @@ function time({ server }: Session): RedisReply {
   return [Math.floor(nowMs / 1_000), Math.floor(nowMs % 1_000 * 1_000)].map((part) => bulk(String(part)));
 }
 
-/** A write is on a majority of its key's owners before its reply. Redis does not count the master, so one is left out. */
+/**
+ * A write is on a majority of its key's owners before its reply. Redis does not count the master, so one is left out.
+ */
 function wait({ server }: Session, [wanted, timeout]: Arguments): RedisReply {
   const count = parseInteger(wanted);
   const timeoutMs = parseInteger(timeout, "ERR timeout is not an integer or out of range");

@@ -15,11 +15,11 @@ const entries = fc.uniqueArray(entry, {
 })
   .map((entries) => entries.toSorted(([a], [b]) => compareBytes(a, b)));
 
-type Entries = readonly (readonly [Uint8Array, Uint8Array | null])[];
+type MadeEntries = readonly (readonly [Uint8Array, Uint8Array | null])[];
 
 /** Builds a block with these entries, and puts it in the middle of a larger array. */
 function blockOf(
-  entries: Entries,
+  entries: MadeEntries,
 ): { readonly bytes: Uint8Array; readonly from: number; readonly to: number } {
   const builder = new BlockBuilder();
   for (const [key, record] of entries) {

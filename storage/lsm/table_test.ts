@@ -10,7 +10,7 @@ import { compressionAt, sealFrame } from "./format.ts";
 import { PARTITION_BYTES, writeTableKey } from "./table_key.ts";
 import { type Table, tablePath } from "./table.ts";
 import { TableCursor } from "./table_cursor.ts";
-import { DIRECTORY, type Entries, makeTable } from "./testing/made_table.ts";
+import { DIRECTORY, type MadeEntries, makeTable } from "./testing/made_table.ts";
 
 const entry = fc.record({
   partition: fc.constantFrom(0, 1, 256, 65535),
@@ -44,7 +44,7 @@ function shown({ key, keyBytes, bytes, recordAt, recordBytes }: Cursor) {
   return { name: key.slice(0, keyBytes), record };
 }
 
-const some: Entries = Array.from({ length: 60 }, (_, i) => ({
+const some: MadeEntries = Array.from({ length: 60 }, (_, i) => ({
   partition: i >> 4,
   key: Uint8Array.of(1, i, 7),
   record: i % 9 === 8 ? null : new Uint8Array(10 + i % 5).fill(i),
@@ -88,7 +88,7 @@ Deno.test("table: get, scan and seek find exactly the keys that were written", (
   fc.assert(property, { numRuns: 60 });
 });
 
-function contentsOf(entries: Entries) {
+function contentsOf(entries: MadeEntries) {
   return [...Map.groupBy(entries, ({ partition }) => partition)].map(([partition, all]) => ({
     partition,
     entries: all.length,

@@ -139,7 +139,8 @@ async function chat(name, isExact) {
   for (const { server } of chats) assert.equal((await server.fetchSockets()).length, 2);
 }
 
-const keyvs = lists.map((list) => new Keyv({ store: new KeyvRedis(rootsOf(list)).on("error", ignore) }).on("error", ignore));
+const keyvs = lists.map((list) => new KeyvRedis(rootsOf(list)).on("error", ignore))
+  .map((store) => new Keyv({ store }).on("error", ignore));
 const caches = keyvs.map((keyv) => createCache({ stores: [keyv] }));
 const storages = lists.map((sentinels) => createStorage({ driver: redisDriver({ sentinels, name: "mymaster" }) }));
 for (const storage of storages) storage.getMount().driver.getInstance().on("error", ignore);

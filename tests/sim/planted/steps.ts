@@ -4,7 +4,7 @@
  * @module
  */
 
-import { KeyState } from "../../../actors/datatypes/key_space.ts";
+import { CopyState } from "../../../actors/datatypes/key_space.ts";
 import * as changeModule from "../../../actors/dynamo/atomic/change.ts";
 import * as storeModule from "../../../net/redis/store.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
@@ -56,8 +56,8 @@ export const STEP_BUGS: readonly Bug[] = [
     breaks: "HSET destroys a list, instead of answering WRONGTYPE",
     plan: racing(1),
     plant: () =>
-      substituteMethod(KeyState.prototype, "collection", (honest) =>
-        function (this: KeyState, type) {
+      substituteMethod(CopyState.prototype, "collection", (honest) =>
+        function (this: CopyState, type) {
           if (this.type !== type && this.space.setting.mayWrite) this.overwrite(null);
           return honest.call(this, type) as never;
         }),
