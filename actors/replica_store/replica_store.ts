@@ -29,7 +29,7 @@ import { Remover } from "./remover.ts";
 import { NO_DIGESTS, NO_KEYS, NO_OBJECTS, NO_PIECES, type TreeProtocol } from "../messages/tree_protocol.ts";
 import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
-import { merge } from "../dynamo/object/merge.ts";
+import { isUnchanged, merge } from "../dynamo/object/merge.ts";
 import { isStale } from "../dynamo/recovery/gc_rounds.ts";
 import { findTerms, statsWithoutTerms } from "./client_data.ts";
 import { Terms } from "./terms.ts";
@@ -335,8 +335,10 @@ class ReplicaStore {
     if (equalBytes(local, body.object)) return this.#commit(body, incoming, body.object, body.object);
     const held = this.#objects.decode(local);
     if (held === null) return this.#replaceDamaged(body, incoming);
-    const object = merge(held, incoming ?? decodeObject(body.object));
-    const record = encodeObject(object);
+    incoming ??= decodeObject(body.object);
+    const object = merge(held, incoming);
+    // The new object usually replaces the old one. Then its bytes are the record, which saves a copy of the value.
+    const record = isUnchanged(incoming, object) ? body.object : encodeObject(object);
     return this.#commit(body, object, record, equalBytes(record, local) ? record : local);
   }
 

@@ -1,9 +1,13 @@
 /** Measures the CPU time that three nodes spend on one Redis command, by the size of the collection. */
 
+import { RedisHash, RedisSortedSet } from "../../actors/datatypes/collections.ts";
+import { Entries } from "../../actors/datatypes/entries.ts";
+import { COLLECTION_CONTENT_TYPES, type CollectionType } from "../../actors/datatypes/key_value.ts";
 import { freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
 import { Client } from "../../net/client/client.ts";
 import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { say } from "./bench_cluster.ts";
 import { hottest } from "./profile.ts";
 
@@ -19,6 +23,7 @@ const WARM_UP_REPEATS = 300;
 const KEYS = 2;
 /** The limiter's window holds this many requests. */
 const WINDOW = 100;
+const PATIENT = { timeoutMs: 30_000 };
 
 /** One line of the table. */
 interface Row {
@@ -74,11 +79,25 @@ const ROWS: readonly Row[] = [
 class Rig {
   readonly redis: RedisClient[] = [];
   readonly natives: Client[] = [];
+  /** How many requests the nodes were too busy for. After the first one, the right answers are unknown. */
+  failures = 0;
+
+  /** Writes a whole collection to all nodes. */
+  async store(key: string, value: Uint8Array, type: CollectionType): Promise<void> {
+    await this.natives[0]!.set(key, value, {
+      ...PATIENT,
+      contentType: COLLECTION_CONTENT_TYPES[type],
+      w: NODES,
+    });
+  }
 
   /** Sends commands to the node whose turn it is. @throws {Error} if the last answer is not the expected one */
   async send(n: number, commands: readonly string[], expected?: Answer): Promise<void> {
     const answer = (await this.redis[n % NODES]!.pipeline(commands)).at(-1);
-    const isRight = expected === undefined ? !`${answer}`.startsWith("-") : `${answer}` === `${expected}`;
+    if (/^-(TIMEOUT|TRYAGAIN|CLUSTERDOWN) /.test(`${answer}`)) return void this.failures++;
+    const isRight = expected === undefined || this.failures > 0
+      ? !`${answer}`.startsWith("-")
+      : `${answer}` === `${expected}`;
     if (!isRight) throw new Error(`${commands.join(", ").slice(0, 200)} answered ${answer}, not ${expected}`);
   }
 
@@ -99,7 +118,7 @@ class Rig {
  * `deno task bench redis`: prints a Markdown table. The times include the work that the nodes do in the background.
  *
  * @param profiled the name of a row, or `limiter`: measures only that, and prints the profiles of the nodes
- * @throws {Error} if a command gets a wrong answer
+ * @throws {Error} if a command fails or gets a wrong answer
  */
 export async function collectionCosts(profiled?: string): Promise<void> {
   await using stack = new AsyncDisposableStack();
@@ -109,8 +128,8 @@ export async function collectionCosts(profiled?: string): Promise<void> {
   if (profiled !== undefined) {
     const row = ROWS.find(({ name }) => name === profiled);
     if (row === undefined && profiled !== "limiter") throw new Error(`the table has no row ${profiled}`);
-    await fill(rig, GOAL_SIZE);
-    const ms = await (row ? measureRow(rig, row, GOAL_SIZE, 2_000) : measureLimiter(rig, 0, 2_000));
+    if (row !== undefined) await fill(rig, GOAL_SIZE);
+    const ms = await (row ? measureRow(rig, row, GOAL_SIZE, 1_000) : measureLimiter(rig, 0, 1_000));
     await Promise.all(nodes.map((node) => node.stop()));
     for (const { name } of nodes) say(`${name}:\n${hottest(`${directory}/profile-${name}`, 24)}`);
     return console.log(`${profiled}: ${shown(ms)} with the profiler`);
@@ -119,13 +138,14 @@ export async function collectionCosts(profiled?: string): Promise<void> {
   for (const row of ROWS) await measureRow(rig, row, SIZES[0]!, WARM_UP_REPEATS);
   await measureLimiter(rig, 0, WARM_UP_REPEATS);
   const limiters = [await measureLimiter(rig, 0, 300), await measureLimiter(rig, 5_000, 300)];
+  say(`limiter: ${limiters.map(shown).join(", ")}`);
   const lines = ROWS.map(({ name }) => [name.replace(/[A-Z][A-Z0-9 ]*[A-Z0-9]/g, "`$&`")]);
   for (const size of SIZES) {
-    say(`${size} members`);
     if (size !== SIZES[0]) await fill(rig, size);
     for (const [at, row] of ROWS.entries()) {
       lines[at]!.push(shown(await measureRow(rig, row, size, REPEATS[size]!)));
     }
+    say(`${size} members: ${lines.map((line) => line.at(-1)).join(", ")}`);
   }
   printMarkdown([
     ["CPU time of three nodes", ...SIZES.map((size) => `${size.toLocaleString("en")} members`), "goal"],
@@ -133,6 +153,7 @@ export async function collectionCosts(profiled?: string): Promise<void> {
     ["a request of a sliding-window limiter", shown(limiters[0]!), "", "", `3 ms at ${WINDOW}`],
     ["the same, after 5,000 members came and went", shown(limiters[1]!), "", "", `3 ms at ${WINDOW}`],
   ]);
+  if (rig.failures > 0) throw new Error(`${rig.failures} requests failed, because the nodes were too busy`);
 }
 
 async function start(stack: AsyncDisposableStack, directory: string, isProfiled: boolean) {
@@ -172,14 +193,15 @@ async function start(stack: AsyncDisposableStack, directory: string, isProfiled:
 
 /** Creates the sorted sets and the hashes of one size. The fields and the values of a hash have 16 bytes each. */
 async function fill(rig: Rig, size: number): Promise<void> {
-  for (let first = 0; first < size; first += 10_000) {
-    const numbers = upTo(Math.min(10_000, size - first)).map((n) => first + n);
-    for (const key of upTo(KEYS)) {
-      await rig.send(key, [`ZADD ${zset(key, size)} ${numbers.map((n) => `${n} ${member(n)}`).join(" ")}`]);
-      await rig.send(key, [
-        `HSET ${hash(key, size)} ${numbers.map((n) => `${member(n)} ${member(n)}`).join(" ")}`,
-      ]);
-    }
+  const [sorted, fields] = [new RedisSortedSet(Entries.empty()), new RedisHash(Entries.empty())];
+  for (const score of upTo(size)) {
+    const name = encodeUtf8(member(score));
+    sorted.insert({ member: name, score });
+    fields.set(name, name);
+  }
+  for (const n of upTo(KEYS)) {
+    await rig.store(zset(n, size), sorted.entries.encode(), "zset");
+    await rig.store(hash(n, size), fields.entries.encode(), "hash");
   }
 }
 
@@ -190,11 +212,8 @@ async function measureRow(
   repeats: number,
 ): Promise<number> {
   if (usesCopies) {
-    const client = rig.natives[0]!;
-    const { values: [value], contentTypes: [contentType] } = await client.get(zset(0, size));
-    for (const n of upTo(repeats)) {
-      await client.set(`copy:${n}`, value!, { contentType: contentType!, w: NODES });
-    }
+    const { values: [value] } = await rig.natives[0]!.get(zset(0, size), PATIENT);
+    for (const n of upTo(repeats)) await rig.store(`copy:${n}`, value!, "zset");
   }
   return await rig.measure(repeats, (n) => {
     const [command, expected] = request(n, size);

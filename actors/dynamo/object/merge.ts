@@ -29,3 +29,10 @@ export function includes(a: StoredObject, b: StoredObject): boolean {
   const { siblings } = merge(a, b);
   return siblings.length === a.siblings.length && siblings.every((sibling, i) => sibling === a.siblings[i]);
 }
+
+/** Whether a merge has kept the vector and the very siblings of `part`, and nothing else. Then both encode alike. */
+export function isUnchanged(part: StoredObject, merged: StoredObject): boolean {
+  return merged.siblings.length === part.siblings.length &&
+    merged.siblings.every((sibling, i) => sibling === part.siblings[i]) &&
+    descends(part.vector, merged.vector);
+}
