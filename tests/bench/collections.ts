@@ -17,8 +17,8 @@ const SIZES = [100, 10_000, 100_000];
 const GOAL_SIZE = 10_000;
 /** How often a command is measured, by the size of its collection. */
 const REPEATS: Readonly<Record<number, number>> = { 100: 240, 10_000: 120, 100_000: 18 };
-/** The commands first run this often on small collections, so that the code is compiled. */
-const WARM_UP_REPEATS = 300;
+/** This many connections first make this many rounds of requests, so that V8 compiles the code. */
+const WARM_UP = { connections: 24, rounds: 150 };
 /** The requests of a row go to this many keys, so that different nodes lead. It has no common factor with `NODES`. */
 const KEYS = 2;
 /** The limiter's window holds this many requests. */
@@ -75,7 +75,7 @@ const ROWS: readonly Row[] = [
   { name: "EXISTS after DEL", goalMs: 2, request: (n) => [`EXISTS copy:${n}`, 0] },
 ];
 
-/** Three processes, with a connection to each port of each. */
+/** Three processes, with connections to their ports. Successive connections go to the nodes in turn. */
 class Rig {
   readonly redis: RedisClient[] = [];
   readonly natives: Client[] = [];
@@ -125,6 +125,7 @@ export async function collectionCosts(profiled?: string): Promise<void> {
   const directory = Deno.makeTempDirSync({ prefix: "denamo-bench-" });
   stack.defer(() => Deno.removeSync(directory, { recursive: true }));
   const [rig, nodes] = await start(stack, directory, profiled !== undefined);
+  await warmUp(rig);
   if (profiled !== undefined) {
     const row = ROWS.find(({ name }) => name === profiled);
     if (row === undefined && profiled !== "limiter") throw new Error(`the table has no row ${profiled}`);
@@ -135,8 +136,7 @@ export async function collectionCosts(profiled?: string): Promise<void> {
     return console.log(`${profiled}: ${shown(ms)} with the profiler`);
   }
   await fill(rig, SIZES[0]!);
-  for (const row of ROWS) await measureRow(rig, row, SIZES[0]!, WARM_UP_REPEATS);
-  await measureLimiter(rig, 0, WARM_UP_REPEATS);
+  for (const row of ROWS) await measureRow(rig, row, SIZES[0]!, 30);
   const limiters = [await measureLimiter(rig, 0, 300), await measureLimiter(rig, 5_000, 300)];
   say(`limiter: ${limiters.map(shown).join(", ")}`);
   const lines = ROWS.map(({ name }) => [name.replace(/[A-Z][A-Z0-9 ]*[A-Z0-9]/g, "`$&`")]);
@@ -182,13 +182,31 @@ async function start(stack: AsyncDisposableStack, directory: string, isProfiled:
   await settled(nodes, { connect: (address) => Client.connect(address) });
   const rig = new Rig();
   const { network } = realEnvironment({ node: "bench" });
-  for (const [at, { address }] of nodes.entries()) {
+  for (const { address } of nodes) {
     rig.natives.push(stack.use(await Client.connect(address, { discover: false })));
-    const redis = await RedisClient.connect(network, { host: "127.0.0.1", port: ports[NODES + at]! });
+  }
+  for (const n of upTo(WARM_UP.connections)) {
+    const redis = await RedisClient.connect(network, { host: "127.0.0.1", port: ports[NODES + n % NODES]! });
     stack.defer(() => redis.close());
     rig.redis.push(redis);
   }
   return [rig, nodes] as const;
+}
+
+async function warmUp(rig: Rig): Promise<void> {
+  await Promise.all(rig.redis.map(async (redis, at) => {
+    for (const n of upTo(WARM_UP.rounds)) {
+      await redis.pipeline(limiting(`warm:${at}`, n + 1, 1));
+      await redis.ask(`ZRANGE warm:${at} 0 9`);
+    }
+  }));
+}
+
+/** The commands of a sliding-window limiter that adds the members up to `time`. */
+function limiting(key: string, time: number, added: number): string[] {
+  const members = upTo(added).map((n) => `${time - n} ${member(time - n)}`).join(" ");
+  const expire = `ZREMRANGEBYSCORE ${key} 0 ${time - WINDOW}`;
+  return ["MULTI", expire, `ZADD ${key} ${members}`, `ZCARD ${key}`, `PEXPIRE ${key} 60000`, "EXEC"];
 }
 
 /** Creates the sorted sets and the hashes of one size. The fields and the values of a hash have 16 bytes each. */
@@ -225,19 +243,8 @@ async function measureRow(
 async function measureLimiter(rig: Rig, gone: number, repeats: number): Promise<number> {
   const key = `limiter:${++serial}`;
   let time = 0;
-  const request = (n: number, added: number) => {
-    const members = upTo(added).map(() => `${++time} ${member(time)}`).join(" ");
-    const expire = `ZREMRANGEBYSCORE ${key} 0 ${time - WINDOW}`;
-    const commands = [
-      "MULTI",
-      expire,
-      `ZADD ${key} ${members}`,
-      `ZCARD ${key}`,
-      `PEXPIRE ${key} 60000`,
-      "EXEC",
-    ];
-    return rig.send(n, commands, added === 1 ? [1, 1, WINDOW, 1] : undefined);
-  };
+  const request = (n: number, added: number) =>
+    rig.send(n, limiting(key, time += added, added), added === 1 ? [1, 1, WINDOW, 1] : undefined);
   for (let n = 0; time < gone + WINDOW; n++) await request(n, 50);
   return await rig.measure(repeats, (n) => request(n, 1));
 }
