@@ -191,11 +191,11 @@ class BatchHost implements LeadHost {
     return wait(this.context.ref("replica_store").ask("createChange", body, this.#patience()));
   }
 
-  write(what: "key" | "term", { object, gcRound }: Replicable, term: Term) {
+  write(what: "key" | "term", { object, record, gcRound }: Replicable, term: Term) {
     const key = what === "key" ? this.key : termKeyOf(this.partition);
     // Only the write of a version waits for silent owners: if it fails, the change is in doubt.
     const patient = what === "key" && this.#request.patient;
-    const body = { ...this.#request, key, term, patient, object: encodeObject(object), gcRound };
+    const body = { ...this.#request, key, term, patient, object: record ?? encodeObject(object), gcRound };
     return wait(this.context.ref("coordinator").ask("writeAsLead", body, this.#patience()));
   }
 

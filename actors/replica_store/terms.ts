@@ -170,8 +170,9 @@ export class Terms {
     }
     const { object, dot } = created;
     this.#objects.dots.issued++;
-    const refusal = this.write(at, { object, record: encodeObject(object), before: held.record });
-    if (refusal === null) return { ok: true, object, dot, gcRound: this.options.gcRounds.announced };
+    const record = encodeObject(object);
+    const refusal = this.write(at, { object, record, before: held.record });
+    if (refusal === null) return { ok: true, object, record, dot, gcRound: this.options.gcRounds.announced };
     if (refusal !== "overloaded") {
       return this.options.space?.refusal ? FULL : decline("the local store takes no writes now");
     }

@@ -28,6 +28,7 @@
  */
 
 import { canExpire } from "../object/conflicts.ts";
+import type { EncodedObject } from "../object/ids.ts";
 import type { StoredObject } from "../object/object.ts";
 import { chooseWinner, NO_TERM, type Term } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
@@ -54,6 +55,8 @@ export type AtomicOutcome = ChangeSuccess | Omit<Setback, "otherTerm">;
 export interface Replicable {
   readonly object: StoredObject;
   readonly gcRound: number;
+  /** The encoding of `object`, if the store has made it already. Sending it saves a copy of the value. */
+  readonly record?: EncodedObject | undefined;
 }
 
 /** The result of one step of the lead. */
@@ -239,7 +242,11 @@ export function* commit(
 ): Result<{ created: CreatedChange }> {
   const created = yield* host.create(draft);
   if (!created.ok) return created;
-  const sent = { object: created.object, gcRound: Math.min(readRound, created.gcRound) };
+  const sent = {
+    object: created.object,
+    record: created.record,
+    gcRound: Math.min(readRound, created.gcRound),
+  };
   const written = yield* host.write("key", sent, draft.term);
   return written.ok ? { ok: true, created } : { ...written, definite: false };
 }
