@@ -15,6 +15,11 @@ export function say(line: string): void {
   terminal.err(`${line}\n`);
 }
 
+/** Prints a line of the results. */
+export function print(line: string): void {
+  terminal.out(`${line}\n`);
+}
+
 /** Prints results. The keys of the rows are the headings. */
 export function printTable(rows: readonly Readonly<Record<string, string | number>>[]): void {
   const headings = Object.keys(rows[0]!).map((name, i) => i === 0 ? name : `>${name}`);

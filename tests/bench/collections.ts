@@ -8,7 +8,7 @@ import { Client } from "../../net/client/client.ts";
 import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { say } from "./bench_cluster.ts";
+import { print, say } from "./bench_cluster.ts";
 import { hottest } from "./profile.ts";
 
 const NODES = 3;
@@ -133,7 +133,7 @@ export async function collectionCosts(profiled?: string): Promise<void> {
     const ms = await (row ? measureRow(rig, row, GOAL_SIZE, 1_000) : measureLimiter(rig, 0, 1_000));
     await Promise.all(nodes.map((node) => node.stop()));
     for (const { name } of nodes) say(`${name}:\n${hottest(`${directory}/profile-${name}`, 24)}`);
-    return console.log(`${profiled}: ${shown(ms)} with the profiler`);
+    return print(`${profiled}: ${shown(ms)} with the profiler`);
   }
   await fill(rig, SIZES[0]!);
   for (const row of ROWS) await measureRow(rig, row, SIZES[0]!, 30);
@@ -256,6 +256,6 @@ function shown(ms: number): string {
 function printMarkdown(lines: readonly (readonly string[])[]): void {
   const widths = lines[0]!.map((_, at) => Math.max(...lines.map((line) => line[at]!.length)));
   for (const line of lines.toSpliced(1, 0, widths.map((width) => "-".repeat(width)))) {
-    console.log(`| ${line.map((cell, at) => cell.padEnd(widths[at]!)).join(" | ")} |`);
+    print(`| ${line.map((cell, at) => cell.padEnd(widths[at]!)).join(" | ")} |`);
   }
 }
