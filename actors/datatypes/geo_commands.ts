@@ -7,8 +7,8 @@
 
 import { type Arguments, parseDouble, parseInteger, SYNTAX_ERROR, word } from "./arguments.ts";
 import { compareScored } from "./collections.ts";
-import { type DataCommands, reads, TWO_KEYS, writes } from "./command.ts";
-import type { KeyState } from "./key_space.ts";
+import { type DataCommand, type DataCommands, KEY, reads, TWO_KEYS, writes } from "./command.ts";
+import type { KeySpace, KeyState } from "./key_space.ts";
 import { bulk, Double, NULL_ARRAY, type RedisReply, ReplyError } from "./reply.ts";
 import { addMembers, storeMembers } from "./sorted_set_commands.ts";
 
@@ -210,6 +210,52 @@ function search(key: KeyState, words: Arguments): RedisReply {
   });
 }
 
+function storeFound(space: KeySpace, [destination, source, ...words]: Arguments): RedisReply {
+  const { found, flags } = find(space.key(source!), words, true);
+  const members = flags.has("storedist") ? found.map((one) => ({ ...one, score: one.distance })) : found;
+  return storeMembers(space.key(destination!), members.sort(compareScored));
+}
+
+/** Makes GEORADIUS or a similar command. They are older spellings of GEOSEARCH and GEOSEARCHSTORE. */
+function searchingRadius(from: "fromlonlat" | "frommember", mayStore: boolean): DataCommand {
+  // The positions count from the key on.
+  const radiusAt = from === "fromlonlat" ? 3 : 2;
+  const isStoreOption = (words: Arguments, at: number) =>
+    mayStore && /^store(dist)?$/.test(word(words[at])) && at + 1 < words.length;
+  const translate = (words: Arguments) => {
+    const options = [
+      bulk(from),
+      ...words.slice(1, radiusAt),
+      bulk("byradius"),
+      ...words.slice(radiusAt, radiusAt + 2),
+    ];
+    let storeAt: number | undefined;
+    for (let at = radiusAt + 2; at < words.length; at++) {
+      if (isStoreOption(words, at)) storeAt = at++;
+      else options.push(/^(from|by|store)/.test(word(words[at])) ? bulk("unknown") : words[at]!);
+    }
+    if (storeAt === undefined) return { options };
+    if (word(words[storeAt]) === "storedist") options.splice(radiusAt + 3, 0, words[storeAt]!);
+    return { options, destination: words[storeAt + 1]! };
+  };
+  const run = (space: KeySpace, words: Arguments) => {
+    const { options, destination } = translate(words);
+    if (destination === undefined) return search(space.key(words[0]!), options);
+    return storeFound(space, [destination, words[0]!, ...options]);
+  };
+  const summary = `Like GEOSEARCH with ${from.toUpperCase()} and BYRADIUS.${
+    mayStore ? " Options: STORE, STOREDIST." : ""
+  }`;
+  const command = { arity: -3 - radiusAt, keys: KEY, summary, run };
+  if (!mayStore) return command;
+  return {
+    ...command,
+    isWrite: true,
+    isStore: true,
+    findDestination: (words) => translate(words.slice(1)).destination,
+  };
+}
+
 export const GEO_COMMANDS: DataCommands = {
   geoadd: writes(-5, "Adds places to a sorted set. Returns how many are new. Options: NX, XX, CH.", add),
   geopos: reads(-2, "Returns the longitude and the latitude of members.", (key, members) => {
@@ -230,10 +276,10 @@ export const GEO_COMMANDS: DataCommands = {
     isWrite: true,
     isStore: true,
     summary: "Like GEOSEARCH, but writes the result to the first key. Returns its size.",
-    run(space, [destination, source, ...words]) {
-      const { found, flags } = find(space.key(source!), words, true);
-      const members = flags.has("storedist") ? found.map((one) => ({ ...one, score: one.distance })) : found;
-      return storeMembers(space.key(destination!), members.sort(compareScored));
-    },
+    run: storeFound,
   },
+  georadius: searchingRadius("fromlonlat", true),
+  georadius_ro: searchingRadius("fromlonlat", false),
+  georadiusbymember: searchingRadius("frommember", true),
+  georadiusbymember_ro: searchingRadius("frommember", false),
 };

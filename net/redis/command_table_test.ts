@@ -38,6 +38,8 @@ Deno.test("the keys of a command are found among its arguments", () => {
   assertEquals(keys("MSET a 1 b 2"), ["a", "b"]);
   assertEquals(keys("DEL a b c"), ["a", "b", "c"]);
   assertEquals(keys("RENAME a b"), ["a", "b"]);
+  assertEquals(keys("SORT a GET store STORE b"), ["b", "a"]);
+  assertEquals(keys("MEMORY STATS"), []);
   assertEquals(keys("PING"), []);
 });
 

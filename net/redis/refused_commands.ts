@@ -20,10 +20,6 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
   },
   { reason: "read the value, and compute it in the client", commands: ["digest"] },
   {
-    reason: "use GEOSEARCH or GEOSEARCHSTORE, which have replaced it in Redis",
-    commands: words("georadius georadius_ro georadiusbymember georadiusbymember_ro"),
-  },
-  {
     reason: "a write is on the disks of a majority of the key's owners when its reply arrives",
     commands: ["waitaof", "save", "bgsave", "bgrewriteaof", "lastsave"],
   },

@@ -77,7 +77,8 @@ const COMMAND: Commands = {
     const found = findCommand(words);
     if (found instanceof ReplyError) throw new ReplyError("ERR Invalid command specified");
     if (found.keys.length === 0) throw new ReplyError("ERR The command has no key arguments");
-    return found.keys;
+    // Redis names the keys in the order of the arguments.
+    return found.command.findDestination?.(words) ? found.keys.toReversed() : found.keys;
   }),
 };
 

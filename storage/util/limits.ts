@@ -16,7 +16,7 @@ export const LIMITS = {
   valueBytes: 8 * MIB,
   /** Maximum size of the Redis commands of one atomic step with the other keys that they read, and of their replies. */
   stepBytes: 40 * MIB,
-  /** How often the Redis commands of one step may look at a member of a collection. That takes about a second. */
+  /** How often the Redis commands of one step may look at a member of a collection. That takes 1 to 8 seconds. */
   stepWork: 20_000_000,
   /** How many loops and calls the Lua interpreter may begin in one step. That takes up to a second. */
   scriptSteps: 100_000_000,

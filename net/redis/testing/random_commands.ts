@@ -115,6 +115,8 @@ const FORMS: Readonly<Record<string, string>> = {
     GEOADD key [NX/XX] [CH] point 2|GEOPOS/GEOHASH key [name] [name]|GEODIST key name name [unit]|ZSCORE key name
     GEOSEARCH key FROMLONLAT point BYRADIUS distance unit ASC/DESC [COUNT count] [WITHDIST] [WITHHASH] [WITHCOORD]
     GEOSEARCH key FROMMEMBER name BYBOX distance distance unit ASC [WITHDIST]
+    GEORADIUS/GEORADIUS_RO key point distance unit ASC [WITHDIST]|GEORADIUS key point distance unit STORE key
+    GEORADIUSBYMEMBER/GEORADIUSBYMEMBER_RO key name distance unit [COUNT count] ASC
     GEOSEARCHSTORE key key FROMLONLAT point BYBOX distance distance unit [COUNT count]`,
   list: `LPUSH/RPUSH key name [name] [name]|RPUSH key index fraction index
     LPUSHX/RPUSHX key name [name]|LPOP/RPOP key [count]|LMPOP 1 key LEFT/RIGHT [COUNT count]|LMPOP 2 key key LEFT
