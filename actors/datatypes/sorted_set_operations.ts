@@ -82,7 +82,9 @@ function combine(
   for (const index of order) {
     for (const { member, score: given } of inputs[index]!) {
       space.spend(member.length >> 2);
-      const [name, score] = [decodeLatin1(member), zeroIfNaN(given * (weights[index] ?? 1))];
+      const [name, product] = [decodeLatin1(member), given * (weights[index] ?? 1)];
+      // Infinity times 0 counts as 0. But in an intersection, Redis passes the NaN of a later set to the aggregate.
+      const score = operation === "inter" && index !== order[0] ? product : zeroIfNaN(product);
       const known = found.get(name);
       if (known !== undefined) [known.score, known.sets] = [aggregate(known.score, score), known.sets + 1];
       else if (operation === "union" || index === order[0]) found.set(name, { member, score, sets: 1 });

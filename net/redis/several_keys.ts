@@ -185,6 +185,7 @@ const isNull = ({ bytes }: EncodedReply) => ["*-1", "_\r\n"].includes(decodeLati
 function popping(name: string): RedisCommand["run"] {
   return async (client, [given, ...words]) => {
     const count = parseInteger(given);
+    if (words.length === count) throw new ReplyError(SYNTAX_ERROR);
     let reply: EncodedReply | undefined;
     for (const key of distinct(words.slice(0, count))) {
       reply = (await change(client, key, [[bulk(name), bulk("1"), key, ...words.slice(count)]])).replies![0]!;

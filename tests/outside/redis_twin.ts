@@ -27,6 +27,9 @@ export interface TwinRound {
 /** Runs a round on an empty database. Returns one reply for each command. */
 export type RoundRunner = (round: TwinRound) => Promise<RawReply[]> | RawReply[];
 
+/** The commands that the port refuses for several keys. */
+const ONE_KEY_ONLY = /^(LMOVE|RPOPLPUSH|MSETNX)\b/;
+
 const toBytes = (words: CommandWords) => words.map((word) => new Uint8Array(Buffer.from(word, "latin1")));
 
 function keysIn(words: CommandWords): string[] | null {
@@ -42,9 +45,11 @@ export function randomRounds(seed: number, count: number): TwinRound[] {
     const groups: CommandGroup[] = [];
     while (left.length > 0) {
       const commands = left.splice(0, 1 + random.below(2) * random.below(6));
-      // Redis discards a whole MULTI if it does not know a command, or counts its arguments differently.
+      // A server discards a whole MULTI if it refuses one command, so these commands are only sent alone.
       const isQueued = (words: CommandWords) =>
-        keysIn(words)?.includes("") === false && !/^(DELEX|OBJECT|MEMORY|Z(REV)?RANK)$/.test(words[0]!);
+        keysIn(words)?.includes("") === false &&
+        !(ONE_KEY_ONLY.test(words[0]!) && new Set(keysIn(words)).size > 1) &&
+        !/^(DELEX|OBJECT|MEMORY|Z(REV)?RANK)$/.test(words[0]!);
       groups.push({ commands, isMulti: random.below(2) === 0 && commands.every(isQueued) });
     }
     return { protocol: random.below(2) === 0 ? 2 : 3, groups };
@@ -253,7 +258,7 @@ const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
   {
     why: "a step is atomic for one key",
     applies: ({ command, ours }) =>
-      /^(LMOVE|RPOPLPUSH|MSETNX) /.test(command) && ours.includes("not supported for several keys"),
+      ONE_KEY_ONLY.test(command) && ours.includes("not supported for several keys"),
   },
 ];
 
