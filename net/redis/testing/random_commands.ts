@@ -105,7 +105,8 @@ const FORMS: Readonly<Record<string, string>> = {
     ZSCAN key 0 [MATCH pattern]|ZRANDMEMBER key|ZRANDMEMBER key index [WITHSCORES]|ZINTERCARD 2 key key [LIMIT count]
     ZUNION/ZINTER 2 key key [WEIGHTS score score] [AGGREGATE SUM/MIN/MAX] [WITHSCORES]|ZDIFF 2 key key [WITHSCORES]
     ZUNIONSTORE/ZINTERSTORE key 2 key key [WEIGHTS score score] [AGGREGATE SUM/MIN/MAX]|ZDIFFSTORE key 2 key key
-    ZINTER/ZUNION 2 key key WEIGHTS bit bit [AGGREGATE SUM/MIN/MAX] WITHSCORES|SORT key ALPHA [DESC] [LIMIT index index]`,
+    ZINTER/ZUNION 2 key key WEIGHTS bit bit [AGGREGATE SUM/MIN/MAX] WITHSCORES
+    SORT key ALPHA [DESC] [LIMIT index index]`,
   // Redis defines ranges of names only if all scores are equal.
   lex: `ZADD key 0 name [0 name] [0 name]
     ZRANGE key lex lex BYLEX [REV] [LIMIT index index]|ZRANGEBYLEX/ZREVRANGEBYLEX key lex lex [LIMIT index index]

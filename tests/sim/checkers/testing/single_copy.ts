@@ -46,7 +46,7 @@ export interface Temper {
 }
 
 /** The state of one key. */
-export interface CopyState {
+export interface SingleCopyState {
   /**
    * The current siblings by version number, with null for a delete. A version has the number of its write. The
    * second version that a retry creates has an additional half.
@@ -58,11 +58,11 @@ export interface CopyState {
 
 /** Applies a write to the state of a key. A test can replace it to plant a bug. */
 export type Apply = (
-  copy: CopyState,
+  copy: SingleCopyState,
   version: number,
   value: string | null,
   context: ReadonlySet<number>,
-) => CopyState;
+) => SingleCopyState;
 
 /** A write replaces the versions that its context covers, and no others. */
 export const applyWrite: Apply = ({ live, seen }, version, value, context) => ({
@@ -88,13 +88,13 @@ const TIMEOUT_MS = 1_000;
 /** How long after its end a write of unknown outcome may still happen. */
 const LATER_MS = 500;
 const FINAL_READS = 2;
-const EMPTY: CopyState = { live: new Map(), seen: new Set() };
+const EMPTY: SingleCopyState = { live: new Map(), seen: new Set() };
 const NOTHING: ReadonlySet<number> = new Set();
 
 /** Play a script, and read every key in the end. */
 export function play(script: readonly ScriptedCall[], temper: Temper, apply: Apply = applyWrite): Evidence {
   const scheduled = schedule(script, temper);
-  const states = new Map<string, (readonly [fromMs: number, copy: CopyState])[]>();
+  const states = new Map<string, (readonly [fromMs: number, copy: SingleCopyState])[]>();
   const contexts = new Map<Draft, ReadonlySet<number>>();
   const at = (key: string, ms: number) => states.get(key)?.findLast(([fromMs]) => fromMs <= ms)?.[1] ?? EMPTY;
   const effects = scheduled.flatMap((one) => one.effectsMs.map((effectMs) => ({ ...one, effectMs })));
