@@ -51,12 +51,12 @@ function afterClass(pattern: Uint8Array, at: number, byte: number): number {
   if (isNegated) at++;
   let isFound = false;
   while (at < pattern.length && pattern[at] !== CLOSE) {
-    if (pattern[at] === BACKSLASH && at + 1 < pattern.length) at++;
+    const isEscaped = pattern[at] === BACKSLASH && at + 1 < pattern.length;
+    if (isEscaped) at++;
     const from = pattern[at]!;
-    let to = from;
-    if (pattern[at + 1] === MINUS && at + 2 < pattern.length && pattern[at + 2] !== CLOSE) {
-      to = pattern[at += 2]!;
-    }
+    // As in Redis, an escaped byte begins no range, and a range may end with `]`, which then does not close the class.
+    const isRange = !isEscaped && pattern[at + 1] === MINUS && at + 2 < pattern.length;
+    const to = isRange ? pattern[at += 2]! : from;
     isFound ||= byte >= Math.min(from, to) && byte <= Math.max(from, to);
     at++;
   }

@@ -17,6 +17,9 @@ Deno.test("patterns match keys as in Redis", () => {
       ["*", ["", "x"], []],
       ["", [""], ["x"]],
       ["a[", [], ["a", "a["]],
+      ["a[b-]", ["ab", "a]", "a_"], ["a-"]],
+      ["a[_-]*", ["a_", "a*"], ["a-", "a_1", "a-1"]],
+      ["[\\a-c]", ["a", "-", "c"], ["b"]],
       ["a\\", ["a\\"], ["a"]],
     ];
   for (const [pattern, matching, others] of cases) {
