@@ -6,7 +6,7 @@
  * the latest count. It begins a new one only after a pause that grows with the work, and never waits long for it.
  */
 
-import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
+import { ALL_DATABASES, OTHER_DATABASES } from "../../actors/messages/listing_protocol.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type KeyReader, listPages } from "./listing.ts";
@@ -43,6 +43,9 @@ export async function countKeys(
   const counts = Array.from({ length: LIMITS.databases }, () => ({ keys: 0, expires: 0, ttlSumMs: 0 }));
   try {
     for (const databases of ALL_DATABASES) {
+      // Each prefix takes a search in each of the fifteen databases, but one search finds that nobody uses them.
+      const isCostly = databases === OTHER_DATABASES && user !== null && user.prefixes.length > 0;
+      if (isCostly && !await hasKeys({ server, user: null, database: databases })) continue;
       for await (const keys of listPages({ server, user, database: databases })) {
         for (const { database, expiresMs } of keys) {
           const count = counts[database]!;
@@ -60,6 +63,11 @@ export async function countKeys(
     return null;
   }
   return counts;
+}
+
+async function hasKeys(reader: KeyReader): Promise<boolean> {
+  for await (const keys of listPages(reader)) if (keys.length > 0) return true;
+  return false;
 }
 
 /** Decides when to count, and keeps the latest count. */

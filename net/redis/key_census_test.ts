@@ -1,7 +1,10 @@
+import { type ListRequest, OTHER_DATABASES } from "../../actors/messages/listing_protocol.ts";
+import type { User } from "../../actors/messages/users.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { KeyCensus } from "./key_census.ts";
+import { countKeys, KeyCensus } from "./key_census.ts";
+import type { KeyReader } from "./listing.ts";
 
 /** A census whose counts take `tookMs`. The first count finds one key, the second two, and so on. */
 function censusOf(tookMs: number) {
@@ -46,4 +49,22 @@ Deno.test("census: while counts fail, the last one is shown for five minutes", a
   await askAfter(0);
   world.isDown = true;
   assertEquals([await askAfter(290_000), await askAfter(20_000)], [[1, 100], [null, 100]]);
+});
+
+Deno.test("census: the prefixes of a user are searched in the databases 1 to 15 only if these have keys", async () => {
+  const user: User = { name: "ann", role: "read", prefixes: ["a"], verifier: "", version: 1, stamp: "" };
+  /** Returns the count of database 3, and the databases that were searched for the user's prefixes. */
+  const countAmong = async (names: readonly string[]) => {
+    const searched: (number | undefined)[] = [];
+    const list = (reader: User | null, { database }: ListRequest) => {
+      if (reader !== null) searched.push(database);
+      const keys = names.filter((name) => database === OTHER_DATABASES && (reader === null || name === "a"))
+        .map((name) => ({ key: Uint8Array.of(name.charCodeAt(0)), database: 3, agreed: {} }));
+      return Promise.resolve({ ok: true, keys, next: null });
+    };
+    const server = { kv: { list } } as unknown as KeyReader["server"];
+    return [(await countKeys({ server, user }))![3]!.keys, searched];
+  };
+  assertEquals(await countAmong([]), [0, [0]]);
+  assertEquals(await countAmong(["a", "b"]), [1, [0, OTHER_DATABASES]]);
 });
