@@ -48,7 +48,7 @@ async function flush(client: Session, options: Arguments, databases: readonly nu
   }
   const { server, user } = client;
   if (user !== null && user.role !== "admin") {
-    throw new ReplyError(`NOPERM user ${user.name} may not delete all keys`);
+    throw new ReplyError(`NOPERM user ${user.name} may not delete all keys; that needs the role admin`);
   }
   for (const listed of databases) {
     for await (const keys of listPages({ server, user, database: listed })) {

@@ -1,3 +1,4 @@
+import { sha1Hex } from "../../actors/lua/redis_library.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -368,10 +369,21 @@ Deno.test("in a cluster with users, a client must log in, and then has the right
       "OK",
       "-NOPERM user reader may not read this key",
       "-NOPERM user reader may not write this key",
-      "-NOPERM user reader may not delete all keys",
+      "-NOPERM user reader may not delete all keys; that needs the role admin",
       "OK",
     ],
   );
+});
+
+Deno.test("only an admin may delete the scripts, because all users share them", async () => {
+  const commands = `AUTH ann x|SCRIPT LOAD return|SCRIPT FLUSH|SCRIPT EXISTS ${
+    sha1Hex(encodeUtf8("return"))
+  }`;
+  const refusal = "-NOPERM user ann may not delete all scripts; that needs the role admin";
+  for (const role of ["read", "write", "admin"] as const) {
+    const answers = await answersOf(commands, () => ({ ...ANN, role }));
+    assertEquals(answers.slice(2), role === "admin" ? ["OK", [0]] : [refusal, [1]]);
+  }
 });
 
 Deno.test("a command or a transaction with a forbidden key is refused before any of its keys is used", async () => {
@@ -421,7 +433,7 @@ Deno.test("a command keeps the rights of the user who sent it, also if RESET or 
   const reader: User = { name: "reader", role: "read", prefixes: [], verifier: "", version: 1, stamp: "" };
   const answers = await answersOf("AUTH reader x|GET a|FLUSHALL|RESET|GET a", () => reader);
   assertEquals(answers.slice(2), [
-    "-NOPERM user reader may not delete all keys",
+    "-NOPERM user reader may not delete all keys; that needs the role admin",
     "RESET",
     "-NOAUTH Authentication required.",
   ]);

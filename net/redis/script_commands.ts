@@ -83,6 +83,13 @@ const SUBCOMMANDS: Commands = {
       if (options.length > 1 || options.some((option) => !["sync", "async"].includes(word(option)))) {
         throw new ReplyError("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
       }
+      // All users share the scripts, and some libraries load theirs only once.
+      const { user } = client;
+      if (user !== null && user.role !== "admin") {
+        throw new ReplyError(
+          `NOPERM user ${user.name} may not delete all scripts; that needs the role admin`,
+        );
+      }
       await client.server.scripts.flush();
       return "OK";
     },
