@@ -55,7 +55,7 @@ function runs(read: StoredObject | null, step: AtomicChange): boolean {
   return isWritten;
 }
 
-Deno.test("watched: the step runs only if nobody has written the key, not even with the same value", () => {
+Deno.test("FAULTS 84: a watched step runs only if nobody has written the key, not even with the same value", () => {
   for (const seen of [put(null, "v"), after(null, "SET k v")]) {
     const later = [
       put(seen, "v"),
@@ -181,7 +181,7 @@ Deno.test("a step cannot store an input with a content type that no replica coul
   assertEquals(run(null, [{ ...commands("COPY a k"), inputs }]).replies, ["bad-request"]);
 });
 
-Deno.test("an aborted step leaves no trace, and the other changes of its batch take effect", () => {
+Deno.test("FAULTS 85: an aborted step leaves no trace, and the other changes of its batch take effect", () => {
   const tooLarge = `RPUSH k ${"x".repeat(LIMITS.valueBytes)}`;
   const steps = [
     "RPUSH k a",
