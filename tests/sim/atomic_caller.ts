@@ -29,12 +29,12 @@ const WRITING: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "GETSET", "APP
 const timeoutMs = REDIS_TIMEOUT_MS;
 
 /**
- * Half of the values of a `mixed` key are sent with this ending. So the key is sometimes small, and sometimes so large
+ * Half of the values of an `anytype` key are sent with this ending. So the key is sometimes small, and sometimes so large
  * that only one replica sends it to a reader. The history has the values without the ending.
  */
 const PADDING = ".".repeat(5_000);
 const padded = ({ key, id, value }: Operation) =>
-  typeOf(key) === "mixed" && id % 2 === 0 && value ? value + PADDING : value;
+  typeOf(key) === "anytype" && id % 2 === 0 && value ? value + PADDING : value;
 const unpadded = (reply: unknown) => textOf(reply).replaceAll(PADDING, "");
 
 /** The atomic calls of one client. */

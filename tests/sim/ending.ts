@@ -56,7 +56,7 @@ export async function endingOf(
     const strings = stringsOf(plan, cluster, () => [client.address], index);
     const caller = new Caller(`final${index}`, client, history, plan.quorum, strings);
     for (const key of [...keysOf(plan), "last"]) {
-      const verb = typeOf(key) === "mixed" ? "MULTI reads" : index % 2 ? "get" : "GET";
+      const verb = typeOf(key) === "anytype" ? "MULTI reads" : index % 2 ? "get" : "GET";
       if (isLinearizable(key)) await caller.atomic!.call(verb, key, { isFinal: true });
       else await caller.get(key, { timeoutMs: FINAL_TIMEOUT_MS, quorum: n, isFinal: true });
     }

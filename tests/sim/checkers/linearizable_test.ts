@@ -111,37 +111,41 @@ Deno.test("the search decides a history with many calls in doubt, and says so if
 });
 
 Deno.test("collections exclude each other, a MULTI is one step, and WATCH lets no write come between", () => {
-  const mixed = { key: "mixed" };
+  const anytype = { key: "anytype" };
   const push: Line = [0, 1, "RPUSH", "+v1", "1"];
-  expect(true, [[0, 5, "SADD", "+v1", "1"], [0, 5, "SADD", "+v2", "2"]], mixed);
-  expect(false, [[0, 5, "SADD", "+v1", "2"], [0, 5, "SADD", "+v2", "2"]], mixed);
+  expect(true, [[0, 5, "SADD", "+v1", "1"], [0, 5, "SADD", "+v2", "2"]], anytype);
+  expect(false, [[0, 5, "SADD", "+v1", "2"], [0, 5, "SADD", "+v2", "2"]], anytype);
   expect(true, [push, [2, 3, "HSET", "+v2", "WRONGTYPE"], [4, 5, "LPOP", null, "+v1"], [
     6,
     7,
     "HSET",
     "+v3",
     "1",
-  ]], mixed);
-  expect(false, [push, [2, 3, "HSET", "+v2", "1"]], mixed);
-  expect(false, [push, [2, 3, "SET", "+v2", "OK", { ttlMs: 5 }], [20, 21, "LRANGE", null, "[+v1]"]], mixed);
+  ]], anytype);
+  expect(false, [push, [2, 3, "HSET", "+v2", "1"]], anytype);
+  expect(false, [push, [2, 3, "SET", "+v2", "OK", { ttlMs: 5 }], [20, 21, "LRANGE", null, "[+v1]"]], anytype);
   expect(false, [push, [2, 3, "PEXPIRE", 50, "1"], [4, 5, "RPUSH", "+v2", "2"], [
     90,
     91,
     "LPOP",
     null,
     "+v1",
-  ]], mixed);
-  expect(true, [[0, 1, "RPUSH", "+v1", "?"], [2, 3, "RPUSH", "+v2", "2"]], mixed);
+  ]], anytype);
+  expect(true, [[0, 1, "RPUSH", "+v1", "?"], [2, 3, "RPUSH", "+v2", "2"]], anytype);
 
   const rotate: Line = [2, 9, "MULTI list", "+v2", null, { values: ["+v1", "1", "[+v2]"] }];
   for (const [isRight, seen] of [[true, "[+v1]"], [true, "[+v2]"], [false, "[]"]] as const) {
-    expect(isRight, [push, rotate, [3, 4, "LRANGE", null, seen]], mixed);
+    expect(isRight, [push, rotate, [3, 4, "LRANGE", null, seen]], anytype);
   }
 
   const seen = { expected: [...Array(4).fill("WRONGTYPE"), "[+v1]"] };
-  expect(true, [push, [2, 9, "WATCH", "+v2", WRITTEN, seen], [2, 9, "WATCH", "+v3", null, seen]], mixed);
-  expect(false, [push, [2, 9, "WATCH", "+v2", WRITTEN, seen], [2, 9, "WATCH", "+v3", WRITTEN, seen]], mixed);
-  expect(false, [push, [2, 9, "WATCH", "+v2", null, seen], [10, 11, "LRANGE", null, "[+v2]"]], mixed);
+  expect(true, [push, [2, 9, "WATCH", "+v2", WRITTEN, seen], [2, 9, "WATCH", "+v3", null, seen]], anytype);
+  expect(
+    false,
+    [push, [2, 9, "WATCH", "+v2", WRITTEN, seen], [2, 9, "WATCH", "+v3", WRITTEN, seen]],
+    anytype,
+  );
+  expect(false, [push, [2, 9, "WATCH", "+v2", null, seen], [10, 11, "LRANGE", null, "[+v2]"]], anytype);
 });
 
 Deno.test("a violation of linearizability names its key, and the call that no order gets past", () => {

@@ -16,9 +16,9 @@ const TYPES: readonly KeyType[] = [
   "number",
   "shared",
   "shared",
-  "mixed",
-  "mixed",
-  "mixed",
+  "anytype",
+  "anytype",
+  "anytype",
 ];
 
 /** The verbs to draw from for each type of key. A verb appears several times so that it is drawn more often. */
@@ -27,9 +27,9 @@ const VERBS: Readonly<Partial<Record<KeyType, readonly AtomicVerb[]>>> = {
   register: [...COMMON, "APPEND", "APPEND", "APPEND", "APPEND"],
   number: [...COMMON, "INCR", "INCR", "increment", "increment"],
   shared: ["get", "compareAndSet", "APPEND", "APPEND"],
-  mixed: ["GET", "SET", "DEL", "SETNX", "MULTI reads", "WATCH"],
+  anytype: ["GET", "SET", "DEL", "SETNX", "MULTI reads", "WATCH"],
 };
-/** A `mixed` key also gets the verbs of one of these lists. It keeps a list for several rounds. */
+/** An `anytype` key also gets the verbs of one of these lists. It keeps a list for several rounds. */
 const FAMILIES: readonly (readonly AtomicVerb[])[] = [
   ["HSET", "HSETNX", "HDEL", "HGETALL", "MULTI hash"],
   ["SADD", "SADD", "SREM", "SMEMBERS", "MULTI set"],
@@ -71,7 +71,7 @@ export function withAtomicCalls(plan: Plan, random: SimulatedRandom): Plan {
     const own = random.fork(`client${index}`);
     return rounds.flatMap(({ atMs, key }) => {
       const type = TYPES[key]!;
-      const family = type === "mixed"
+      const family = type === "anytype"
         ? FAMILIES[(firstFamily + key + Math.floor(atMs / FAMILY_MS)) % FAMILIES.length]!
         : [];
       const verbs = [

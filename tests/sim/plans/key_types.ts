@@ -1,7 +1,7 @@
 /**
  * Keys that get other calls than `put`, `get` and `delete`. The name of such a key begins with its type: a counter, an
  * item under a key, or a string of the Redis port. A `register` and a `number` get only atomic calls, and must be
- * linearizable. So must a `mixed` key, which is a string, a hash, a set, a sorted set or a list at different times.
+ * linearizable. So must an `anytype` key, which is a string, a hash, a set, a sorted set or a list at different times.
  * A `shared` key gets atomic changes and plain writes.
  *
  * A reader of a counter gets only a number. To know which writes the number consists of, each write of a counter adds
@@ -10,7 +10,7 @@
  */
 
 /** All types of such keys. */
-export const KEY_TYPES = ["counter", "item", "string", "register", "number", "shared", "mixed"] as const;
+export const KEY_TYPES = ["counter", "item", "string", "register", "number", "shared", "anytype"] as const;
 
 /** One of {@link KEY_TYPES}. */
 export type KeyType = (typeof KEY_TYPES)[number];
@@ -25,7 +25,7 @@ export function typeOf(name: string): KeyType | undefined {
 
 /** Whether a key gets only atomic calls. */
 export function isLinearizable(name: string): boolean {
-  return ["register", "number", "mixed"].includes(typeOf(name)!);
+  return ["register", "number", "anytype"].includes(typeOf(name)!);
 }
 
 /** The values that calls write to a `number` are this far apart. Increments never get from one to the next. */
@@ -39,7 +39,7 @@ export function uniqueValue(key: string, id: number): string {
 /** The written values from which appends, increments or the commands of a collection have made a text. */
 export function originsOf(key: string, text: string): string[] {
   if (text === "") return [];
-  if (typeOf(key) === "mixed") return text.match(/\+v\d+/g) ?? [];
+  if (typeOf(key) === "anytype") return text.match(/\+v\d+/g) ?? [];
   return typeOf(key) === "number" ? [`${Number(text) - Number(text) % APART}`] : text.split(/(?=\+)/);
 }
 
