@@ -4,7 +4,7 @@
  * @module
  */
 
-import { CopyState } from "../../../actors/datatypes/key_space.ts";
+import { KeyState } from "../../../actors/datatypes/key_space.ts";
 import * as changeModule from "../../../actors/dynamo/atomic/change.ts";
 import type { ReadAnswer } from "../../../actors/dynamo/quorum/answers.ts";
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
@@ -91,8 +91,8 @@ export const STEP_BUGS: readonly Bug[] = [
     breaks: "HSET destroys a list, instead of answering WRONGTYPE",
     plan: RACING,
     plant: () =>
-      substituteMethod(CopyState.prototype, "collection", (honest) =>
-        function (this: CopyState, type) {
+      substituteMethod(KeyState.prototype, "collection", (honest) =>
+        function (this: KeyState, type) {
           if (this.type !== type && this.space.setting.mayWrite) this.overwrite(null);
           return honest.call(this, type) as never;
         }),
