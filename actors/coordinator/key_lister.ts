@@ -161,6 +161,8 @@ class KeyLister {
     let next = begin;
     let failure: Failure | null = null;
     const prefixes = within ?? [prefix];
+    /** How many keys to read from a partition at least. It grows while deleted keys fill the reads. */
+    let least = 0;
     // A limited user's listing skips no empty partitions: its progress would show which ones have forbidden keys.
     let empty: ReadonlySet<number> | null = within === undefined ? null : new Set();
     while (next.partition < ring().partitions) {
@@ -171,11 +173,12 @@ class KeyLister {
       if (failure !== null) return failure;
       const { partition: from, after } = next;
       const length = Math.ceil(lookahead(looked, keys.length, missing) / prefixes.length);
+      const perRead = Math.max(missing, least);
       const answers = await Promise.all(
         Array.from({ length }, (_, i) => {
           if (empty?.has(from + i)) return NOTHING;
           const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null, database));
-          return this.#readAll({ partition: from + i, most: missing, deadline }, ranges, isStrict);
+          return this.#readAll({ partition: from + i, most: perRead, deadline }, ranges, isStrict);
         }),
       );
       const parts: KeyBatch<Named>[] = [];
@@ -190,6 +193,7 @@ class KeyLister {
       const found = joined(from, parts, missing);
       keys.push(...found.keys);
       next = found.next;
+      if (next.after !== null) least = Math.min(4 * perRead, MOST_LISTED);
       if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition);
     }
     return { ok: true, keys: keys.map(listed), next: null };

@@ -265,3 +265,18 @@ Deno.test("INFO says how old its count is, if it cannot count again", () =>
       /db0:keys=1,.*\r\ndenamo_keyspace_age_seconds:1\r\n$/,
     );
   }));
+
+testWithSubstitutes(
+  "SCAN with a small COUNT passes many deleted keys in few reads",
+  () =>
+    withCluster(async (connect) => {
+      const client = await connect(0);
+      const [deleted, kept] = [names("old", 400), names("stays", 3)];
+      await client.pipeline([...deleted, ...kept].map((key) => `SET ${key} v`));
+      assertEquals(await client.ask(`DEL ${deleted.join(" ")}`), 400);
+      let reads = 0;
+      substitute(pagesModule, ({ mergePages }) => ({ mergePages: (pages) => (reads++, mergePages(pages)) }));
+      assertEquals(await scanAll(client, "COUNT 2"), kept);
+      assert(reads > 0 && reads < 50, `${reads} reads`);
+    }),
+);
