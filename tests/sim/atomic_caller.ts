@@ -29,8 +29,8 @@ const WRITING: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "GETSET", "APP
 const timeoutMs = REDIS_TIMEOUT_MS;
 
 /**
- * Half of the values of an `anytype` key are sent with this ending. So the key is sometimes small, and sometimes so large
- * that only one replica sends it to a reader. The history has the values without the ending.
+ * Half of the values of an `anytype` key are sent with this ending. So the key is sometimes small, and sometimes so
+ * large that only one replica sends it to a reader. The history has the values without the ending.
  */
 const PADDING = ".".repeat(5_000);
 const padded = ({ key, id, value }: Operation) =>
