@@ -132,8 +132,8 @@ export const WEATHERS = {
   },
   watches: {
     ...RIVALS, calls: ["watch", "watch", "watch", "get", "get", "append", "del"],
-    rivals: 0.2, lostWrites: 0.2, ttls: 0.3,
-    think: 5, patience: 8,
+    rivals: 0.2, lostWrites: 0.2,
+    ttls: 0.3, think: 5, patience: 8,
   },
   lateWatches: { ...RIVALS, calls: ["watch"], rivals: 0, lostWrites: 0, slow: 0, ttls: 1, think: 200, repairs: 6_000 },
   everything: { calls: [...ATOMIC_CALLS, ...RESENT_CALLS, "watch", "append", "peek", "peek"] },
