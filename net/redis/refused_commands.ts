@@ -16,7 +16,7 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
   },
   {
     reason: "denamo has no libraries of functions, so send the code with EVAL",
-    commands: words("fcall fcall_ro function"),
+    commands: words("fcall fcall_ro"),
   },
   { reason: "read the value, and compute it in the client", commands: ["digest"] },
   {

@@ -112,4 +112,11 @@ export const SCRIPTING: Commands = {
   evalsha: byDigest("eval", "Like EVAL, with the SHA-1 digest of a script that a node knows."),
   evalsha_ro: byDigest("eval_ro", "Like EVALSHA, for a script that only reads."),
   script: container("script", "Manages the scripts that EVALSHA can run.", SUBCOMMANDS),
+  function: container("function", "Shows that there are no libraries of functions.", {
+    list: keyless(-2, "Returns an empty list.", () => []),
+    flush: keyless(-2, "Does nothing: there are no functions.", () => "OK"),
+    load: keyless(-3, "Is refused: send the code with EVAL.", () => {
+      return new ReplyError("ERR FUNCTION LOAD is not supported: send the code with EVAL");
+    }),
+  }),
 };

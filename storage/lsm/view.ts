@@ -195,7 +195,7 @@ export class View {
     }
   }
 
-  /** Returns the entries of a partition after the key `after`, in order. MadeEntries of later partitions may follow. */
+  /** Returns the entries of a partition after the key `after`, in order. Entries of later partitions may follow. */
   #seek(partition: number, after: Uint8Array | undefined, onHole?: (hole: Hole) => void): MergingCursor {
     const cursors: Cursor[] = [];
     for (const memtable of this.memtables) {
