@@ -204,6 +204,18 @@ export function entryPointProblems(path: string, source: string): TidyProblem[] 
   );
 }
 
+/** The files of `actors/replica_store/` that may change an engine. Commit groups get `Records` as their engine. */
+const ENGINE_WRITERS = /\/(records|commit_groups|kept_hints)\.ts$/;
+
+/** Places where the replica store changes its engine directly. `Records` would then recall an old record. */
+export function directEngineWrites(path: string, source: string): TidyProblem[] {
+  if (isTest(path) || !path.startsWith("actors/replica_store/") || ENGINE_WRITERS.test(path)) return [];
+  return Array.from(
+    source.matchAll(/\bengine\.(write|dropPartition|salvage)\b/g),
+    ({ 1: method, index }) => `${path}:${lineAt(source, index)}: call ${method} of Records (records.ts)`,
+  );
+}
+
 const SEAM = "reach it through the Environment (storage/env/environment.ts): ";
 
 /** Names that may not be used, with what to use instead. */

@@ -266,6 +266,13 @@ Deno.test("the ports reach the coordinator, the lead and the key lister only thr
   }
 });
 
+Deno.test("the replica store changes its engine only through Records; a planted bypass is caught", () => {
+  none(SOURCES.flatMap((path) => tidy.directEngineWrites(path, read(path))));
+  assertEquals(tidy.directEngineWrites("actors/replica_store/a.ts", "objects.engine.write(changes);"), [
+    "actors/replica_store/a.ts:1: call write of Records (records.ts)",
+  ]);
+});
+
 Deno.test("the product has no tables of functions for tests to replace", () => {
   const planted = [
     "options.core.merge(held, incoming);",

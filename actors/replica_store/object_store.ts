@@ -40,7 +40,7 @@ export class ObjectStore extends Records {
     super(engine, log);
     this.dots = new Dots(() => newWriterId(random));
     this.groups = new CommitGroups(
-      engine,
+      this,
       log,
       (...group) => this.#answerGroup(...group),
       context.crash,

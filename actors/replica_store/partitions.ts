@@ -223,10 +223,10 @@ export class Partitions implements CopyStates {
 
   /** Resolves to false if the partition could not be dropped. */
   async #drop(partition: number): Promise<boolean> {
-    const { engine, log } = this.objects;
+    const { log } = this.objects;
     this.#dropping.add(partition);
     try {
-      const dropped = engine.dropPartition(partition);
+      const dropped = this.objects.dropPartition(partition);
       this.index.forget(partition);
       await dropped;
       return true;
@@ -267,12 +267,12 @@ export class Partitions implements CopyStates {
 
   /** Tells the engine to rewrite its damaged files. Records that get lost by this are fetched from the other owners. */
   async salvage(): Promise<void> {
-    const { engine, log } = this.objects;
+    const { log } = this.objects;
     if (this.#isSalvaging) return;
     this.#isSalvaging = true;
     let lost: readonly number[] = [];
     try {
-      await engine.salvage?.((partitions) => this.#loseSome(lost = partitions));
+      await this.objects.salvage((partitions) => this.#loseSome(lost = partitions));
     } catch (error) {
       if (!(error instanceof EngineError)) return this.context.crash(error);
       if (!this.objects.isClosed) {

@@ -1,13 +1,17 @@
 /**
- * Reads the records of an engine, and checks them before they are used. No function here throws: errors are logged, and
+ * Reads the records of an engine, and checks them before they are used. A read never throws: errors are logged, and
  * damaged records are also counted.
+ *
+ * The replica store also changes its engine only through this class, so that the records of `recent_records.ts` stay
+ * equal to those of the engine.
  */
 
-import { type Engine, isDamage } from "../../storage/engine/engine.ts";
+import { type Change, type Engine, isDamage } from "../../storage/engine/engine.ts";
 import type { Log, LogFields } from "../../storage/env/environment.ts";
 import { type StoredObject, verifyValues } from "../dynamo/object/object.ts";
 import { decodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { RecentRecords } from "./recent_records.ts";
 
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
 export type RecordTrouble = "unreadable" | "unavailable";
@@ -20,17 +24,55 @@ export class Records {
   alarms = 0;
   /** Whether the store is closed. A closed store reads no records. */
   isClosed = false;
+  readonly #recent = new RecentRecords();
 
   constructor(readonly engine: Engine, readonly log: Log) {}
 
-  /** Returns the record of a key, null if there is none, or why it cannot be read. */
-  read(partition: number, key: Uint8Array): EncodedObject | null | RecordTrouble {
+  /**
+   * Returns the record of a key, null if there is none, or why it cannot be read. If `isNeededAgain` is true, the
+   * record is kept for {@link Records.recall}.
+   */
+  read(partition: number, key: Uint8Array, isNeededAgain = false): EncodedObject | null | RecordTrouble {
     if (this.isClosed) return "unavailable";
     try {
-      return this.engine.get(partition, key);
+      const record = this.engine.get(partition, key);
+      this.#recent.onRead(record);
+      if (isNeededAgain) this.#recent.keep(partition, key, record);
+      return record;
     } catch (error) {
       this.unreadable("a record could not be read", error);
       return isDamage(error) ? DAMAGED : "unreadable";
+    }
+  }
+
+  /**
+   * Like {@link Records.read}, but does not ask the engine for a record that was kept. So it may miss damage that the
+   * disk has taken since. A repair must not use it, because a repair has to find out whether the disk has the record.
+   */
+  recall(partition: number, key: Uint8Array, isNeededAgain = false): EncodedObject | null | RecordTrouble {
+    const record = this.isClosed ? undefined : this.#recent.find(partition, key);
+    return record === undefined ? this.read(partition, key, isNeededAgain) : record;
+  }
+
+  /** See {@link Engine.write}. Even if the promise rejects, the engine returns the new records from now on. */
+  write(changes: readonly Change[]): Promise<void> {
+    const durable = this.engine.write(changes);
+    for (const { partition, key, record } of changes) this.#recent.onWrite(partition, key, record);
+    return durable;
+  }
+
+  /** See {@link Engine.dropPartition}. */
+  dropPartition(partition: number): Promise<void> {
+    this.#recent.clear();
+    return this.engine.dropPartition(partition);
+  }
+
+  /** See {@link Engine.salvage}. */
+  async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+    try {
+      await this.engine.salvage?.(onLoss);
+    } finally {
+      this.#recent.clear();
     }
   }
 
@@ -46,9 +88,10 @@ export class Records {
     return null;
   }
 
-  /** Logs and counts an event that should never happen. */
+  /** Logs and counts an event that should never happen. The next reads ask the engine, so that they see any damage. */
   alarm(message: string, fields: LogFields = {}): void {
     this.alarms++;
+    this.#recent.clear();
     this.log.error(message, fields);
   }
 

@@ -110,7 +110,7 @@ export class Remover {
     const changes = gone.map(({ key, left }) => ({ partition, key, record: left && encodeObject(left) }));
     try {
       // Do not wait until the removal is durable. If a crash undoes it, the next garbage collection repeats it.
-      objects.engine.write(changes).catch((error) =>
+      objects.write(changes).catch((error) =>
         objects.log.warn("collected tombstones may be back after a restart", { error: String(error) })
       );
     } catch (error) {

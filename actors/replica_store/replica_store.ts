@@ -247,7 +247,8 @@ class ReplicaStore {
     const { partition, key } = read;
     const misplaced = this.#misplaced(read);
     if (misplaced !== null) return this.#objects.answerRead(read, { ok: false, ...misplaced });
-    const record = this.#objects.read(partition, key);
+    // An overwrite asks only for the versions. Its write will follow, and so will that of a lead.
+    const record = this.#objects.read(partition, key, read.withoutValues || read.isAtomic);
     const answer: ReadAnswer = typeof record === "string"
       ? { ok: false, code: record }
       : this.#shortened(read, this.#answer(partition, record));
@@ -286,7 +287,7 @@ class ReplicaStore {
   /** Reads and writes the records of this store for the {@link VersionCreator}. */
   readonly #storage: KeyStorage = {
     gcRound: () => this.options.gcRounds.announced,
-    read: ({ partition, key }) => this.#objects.read(partition, key),
+    read: ({ partition, key }) => this.#objects.recall(partition, key),
     write: (body, { object, record, before }, waiter) => {
       const refusal = this.#objects.groups.write(
         body.partition,
@@ -312,7 +313,10 @@ class ReplicaStore {
       readCounter(body.object, objects.dots.writerId) <= objects.dots.issued;
     const incoming = isFastPath ? null : objects.accept(body, refusal);
     if (incoming === null && !isFastPath) return;
-    const local = objects.read(body.partition, body.key);
+    const isRepair = body.ticket === 0;
+    const local = isRepair
+      ? objects.read(body.partition, body.key)
+      : objects.recall(body.partition, body.key);
     if (typeof local === "string") {
       return objects.answerWrite(body, { ok: false, code: local, definite: true });
     }

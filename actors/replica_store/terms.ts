@@ -192,7 +192,7 @@ export class Terms {
 
   /** Returns null if the record cannot be read. A damaged record makes the partition incomplete. */
   #read({ partition, key }: StoredKey): HeldRecord | null {
-    const record = this.#objects.read(partition, key);
+    const record = this.#objects.recall(partition, key, true);
     if (typeof record === "string") return null;
     const object = record === null ? null : this.#objects.decode(record);
     if (record === null || object !== null) return { record, object };

@@ -1,0 +1,68 @@
+/**
+ * The records that a store has read for writes that are about to come.
+ *
+ * An overwrite first asks the replicas which versions they hold, and so does an atomic change. A moment later each of
+ * these replicas needs the same record again, to merge the new version into it. In a large store, a lookup searches
+ * several tables and may read the disk. So the store keeps the record in between.
+ *
+ * The records are views of larger buffers, which stay in memory with them. So they must not be kept for long: all are
+ * forgotten whenever the store has handled a few megabytes. Writes that are then under way look their keys up twice.
+ */
+
+import { hashKey } from "../../storage/keys/key_table.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import { NumberMap } from "../../storage/util/number_map.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+
+/** All records are forgotten when the store has read and written this much since it kept the first one. */
+export const RECENT_BYTES = 8 * 1024 * 1024;
+/** What a record counts in addition to its own size: its key, and the objects that describe it. */
+const OVERHEAD_BYTES = 1024;
+
+interface KeptRecord {
+  readonly partition: number;
+  readonly key: Uint8Array;
+  /** Null if the key has no record. */
+  record: EncodedObject | null;
+}
+
+export class RecentRecords {
+  /** The records by the hashes of their keys. A key takes the place of another key with the same hash. */
+  #kept = new NumberMap<KeptRecord>();
+  #handledBytes = 0;
+
+  /** Returns the record of a key, null if the key has none, or undefined if that is not known. */
+  find(partition: number, key: Uint8Array): EncodedObject | null | undefined {
+    return this.#find(partition, key)?.record;
+  }
+
+  /** Keeps a record that the engine has just returned. */
+  keep(partition: number, key: Uint8Array, record: EncodedObject | null): void {
+    this.#kept.set(hashKey(key), { partition, key, record });
+  }
+
+  /** Called when the engine has returned a record. */
+  onRead(record: EncodedObject | null): void {
+    if (this.#kept.size === 0) return;
+    this.#handledBytes += OVERHEAD_BYTES + (record?.length ?? 0);
+    if (this.#handledBytes >= RECENT_BYTES) this.clear();
+  }
+
+  /** Called when the engine has applied a change. */
+  onWrite(partition: number, key: Uint8Array, record: EncodedObject | null): void {
+    const kept = this.#find(partition, key);
+    if (kept !== undefined) kept.record = record;
+    this.onRead(record);
+  }
+
+  clear(): void {
+    this.#kept = new NumberMap();
+    this.#handledBytes = 0;
+  }
+
+  #find(partition: number, key: Uint8Array): KeptRecord | undefined {
+    if (this.#kept.size === 0) return undefined;
+    const kept = this.#kept.get(hashKey(key));
+    return kept?.partition === partition && equalBytes(kept.key, key) ? kept : undefined;
+  }
+}
