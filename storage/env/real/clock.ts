@@ -1,10 +1,14 @@
 /** The machine's clock. */
 
-import { clearImmediate, setImmediate } from "node:timers";
+import { setImmediate } from "node:timers";
 import type { Clock, Timer } from "../environment.ts";
+import { Bursts } from "./bursts.ts";
 
 /** The longest delay of a system timer. A timer with a longer delay would fire at once. */
 const LONGEST_MS = 2 ** 31 - 1;
+
+/** All clocks of a process share one event loop. */
+const bursts = new Bursts(() => performance.now());
 
 export class RealClock implements Clock {
   /** Returns the milliseconds since the start of the process. */
@@ -17,13 +21,14 @@ export class RealClock implements Clock {
   }
 
   /**
-   * See {@link Clock.after}. Without a delay, `task` runs in the next turn of the event loop, because a timer
-   * would take a millisecond. A delay of more than 24 days needs several timers, one after the other.
+   * See {@link Clock.after}. Without a delay, `task` runs in a later turn of the event loop (`bursts.ts`), because a
+   * timer would take a millisecond. A delay of more than 24 days needs several timers, one after the other.
    */
   after(delayMs: number, task: () => void): Timer {
     if (delayMs <= 0) {
-      const id = setImmediate(task);
-      return { cancel: () => clearImmediate(id) };
+      let isCancelled = false;
+      bursts.add(() => isCancelled || task());
+      return { cancel: () => void (isCancelled = true) };
     }
     const due = performance.now() + delayMs;
     const fire = () => {

@@ -1,0 +1,59 @@
+import { assert, assertEquals } from "../../util/testing/assert.ts";
+import { macrotask, RealClock } from "./clock.ts";
+import { BURST_MS, Bursts } from "./bursts.ts";
+
+/** Works in steps while bytes arrive at a socket. Returns the most steps for which a byte has waited. */
+async function longestWait(endStep: () => Promise<void>): Promise<number> {
+  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  using sender = await Deno.connect({ hostname: "127.0.0.1", port: listener.addr.port });
+  using receiver = await listener.accept();
+  sender.setNoDelay(true);
+  let longest = 0;
+  for (let round = 0; round < 10; round++) {
+    let hasArrived = false;
+    const read = receiver.read(new Uint8Array(8)).then(() => hasArrived = true);
+    await sender.write(Uint8Array.of(round));
+    let steps = 0;
+    for (; !hasArrived; steps++) await endStep();
+    await read;
+    longest = Math.max(longest, steps);
+  }
+  return longest;
+}
+
+/** Ends steps that each take half a burst on a clock of their own. */
+function halfBursts(): () => Promise<void> {
+  let nowMs = 0;
+  const bursts = new Bursts(() => nowMs);
+  return () => new Promise((resolve) => (nowMs += BURST_MS / 2, bursts.add(resolve)));
+}
+
+Deno.test("bursts: a socket waits for only a few steps of long work", async () => {
+  const steps = await longestWait(halfBursts());
+  assert(steps <= 10, `a byte has waited for ${steps} steps`);
+});
+
+Deno.test("planted bug: steps end with setImmediate, and a socket waits for dozens of them", async () => {
+  const steps = await longestWait(macrotask);
+  assert(steps > 10, `a byte has waited for only ${steps} steps: Deno may no longer need bursts.ts`);
+});
+
+Deno.test("bursts: tasks keep their order, also when some of them are held back", async () => {
+  let nowMs = 0;
+  const bursts = new Bursts(() => nowMs);
+  const ran: number[] = [];
+  for (let number = 0; number < 200; number++, nowMs++) {
+    bursts.add(() => ran.push(number));
+    await macrotask();
+  }
+  await new Promise<void>((resolve) => bursts.add(resolve));
+  assertEquals(ran, [...Array(200).keys()]);
+});
+
+Deno.test("real clock: a task without delay does not run if it is cancelled", async () => {
+  const clock = new RealClock();
+  let hasRun = false;
+  clock.after(0, () => hasRun = true).cancel();
+  await new Promise<void>((resolve) => clock.after(0, resolve));
+  assert(!hasRun);
+});
