@@ -89,13 +89,8 @@ export class KeyRead {
     const { key, ticket, deadline, withoutValues, isAtomic } = question;
     this.quorum = new ReadQuorum({ needed, replicas, ignoresValues: withoutValues });
     this.#sources = isAtomic ? [] : null;
-    const read = { key, ticket, deadline, partition, epoch, from: nodes.self };
-    this.#read = span === undefined && !withoutValues && !isAtomic ? read : {
-      ...read,
-      ...(withoutValues && { withoutValues }),
-      ...(isAtomic && { isAtomic }),
-      ...(span && { trace: span.trace }),
-    };
+    const read = { key, ticket, deadline, partition, epoch, from: nodes.self, withoutValues, isAtomic };
+    this.#read = span === undefined ? read : { ...read, trace: span.trace };
     this.askedAt = nodes.now();
     this.#order = nodes.inTurn(this.place);
     this.#ask(needed);

@@ -17,6 +17,7 @@
  *    - This node seems to reach fewer than W nodes, so the write would probably fail. The read tests this. If it fails,
  *      this node creates no version, and can tell the client that nothing was written.
  *  - `catching-up`: the client has seen versions that the local replica lacks. The replica first fetches them.
+ *    A write with `replace` skips this phase if R replicas have answered it.
  *
  * Some writes must not take effect twice: those of the Redis port. If a node may have created the
  * version of such a write, no other node is asked, and the write fails with `timeout`.

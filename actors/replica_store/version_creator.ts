@@ -118,7 +118,8 @@ export class VersionCreator {
     }
     const known = held?.vector ?? EMPTY_VECTOR;
     const isBehind = !descends(known, context) || own !== undefined && !covers(known, own);
-    if (isBehind && !body.caughtUp) {
+    // An overwrite replaces the versions that this replica lacks, and knows their latest time. It need not fetch them.
+    if (isBehind && !body.caughtUp && body.afterMs === undefined) {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
     }
     // The tombstone takes the place of the winner that the expirer has judged. So this copy must be the same.

@@ -128,6 +128,14 @@ Deno.test("version creator: every refusal of a write has its error code, and not
   }
 });
 
+Deno.test("version creator: an overwrite replaces versions that the replica lacks, without fetching them", async () => {
+  const lacking = { writerId: DOT.writerId, counter: 2 };
+  const context = encodeContext({ vector: [lacking] }, KEY, CLUSTER);
+  const { written: [object] } = await createAt(objectOf("old"), { context, afterMs: 5_000 });
+  assertEquals(object?.vector.at(-1), lacking);
+  assertEquals(object?.siblings.map(({ value, wallMs }) => [value, wallMs]), [[VALUE, 5_001]]);
+});
+
 Deno.test("version creator: a damaged record is reported, and no version is created", async () => {
   const { answer, told } = await createAt(encodeUtf8("rotten") as EncodedObject);
   assertEquals([answer.ok ? "ok" : answer.code, told], ["unreadable", ["damaged"]]);
