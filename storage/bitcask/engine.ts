@@ -10,7 +10,7 @@
  */
 
 import { toHex } from "../util/bytes.ts";
-import { type Cleanable, Cleaner, type CleanerOptions } from "../journal/cleaner.ts";
+import { type Cleanable, Cleaner, type CleanerOptions, type RewriteSlice } from "../journal/cleaner.ts";
 import {
   type Change,
   checkChanges,
@@ -104,9 +104,8 @@ class BitcaskEngine implements Engine, Cleanable {
     this.#check();
     checkChanges(changes);
     if (changes.length === 0) return DONE;
-    const durable = this.#append(changes);
-    this.#cleaner.poke();
-    return durable;
+    this.#cleaner.admit();
+    return this.#cleaner.onWrite(changes, this.#append(changes));
   }
 
   #append(changes: readonly Change[]): Promise<void> {
@@ -268,9 +267,10 @@ class BitcaskEngine implements Engine, Cleanable {
   }
 
   /** Append a segment's intact live records to the log again. Then throw if any live record was damaged. */
-  *rewrite(segment: number, sliceBytes: number): Generator<number, void, void> {
+  *rewrite(segment: number, sliceBytes: number): Generator<RewriteSlice, void, void> {
     const journal = this.#journal;
     const keydir = this.#keydir;
+    const segmentBytes = journal.find(segment)!.sizeBytes;
     let batch: Change[] = [];
     let batchBytes = 0;
     let copiedBytes = 0;
@@ -292,12 +292,12 @@ class BitcaskEngine implements Engine, Cleanable {
       }
       if (copiedBytes < sliceBytes && found.end < pauseAt) continue;
       flush(); // before the pause, because a write during the pause may replace these changes
-      yield copiedBytes;
+      yield { copiedBytes, fraction: found.end / segmentBytes };
       copiedBytes = 0;
       pauseAt = found.end + 2 * sliceBytes;
     }
     flush();
-    yield copiedBytes;
+    yield { copiedBytes, fraction: 1 };
     const lost = keydir.keysIn(segment);
     if (lost > 0) {
       this.#hints.distrust(segment);

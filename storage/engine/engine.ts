@@ -146,7 +146,7 @@ export type SyncPolicy = "always" | "never" | {
   readonly intervalMs: number;
 };
 
-/** Limits how fast an engine rewrites its files. An engine that falls far behind with this work ignores the limit. */
+/** Limits how fast an engine rewrites its files. The work that writes owe is not limited; see `pacer.ts`. */
 export interface Pace {
   /** Returns whether the engine may rewrite this many bytes now. If not, the engine asks again a little later. */
   trySpend(sizeBytes: number): boolean;

@@ -20,7 +20,8 @@
 
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
-import { EngineError, type Pace, type ReclaimOptions } from "../engine/engine.ts";
+import { type Change, EngineError, type Pace, type ReclaimOptions } from "../engine/engine.ts";
+import { backlogShare, Pacer, refuseAtLimit } from "../engine/pacer.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalOptions } from "./options.ts";
 
@@ -30,6 +31,15 @@ export interface CleanerOptions extends JournalOptions {
   readonly deadBytes?: number;
   /** Limits how fast the log is cleaned. Default: no limit. */
   readonly pace?: Pace;
+  /** Writes fail with `overloaded` when they owe the cleaning of this many bytes of the log. Default 256 MiB. */
+  readonly owedBytes?: number;
+}
+
+/** One slice of the rewriting of a segment. */
+export interface RewriteSlice {
+  readonly copiedBytes: number;
+  /** The part of the segment that is done after this slice, from 0 to 1. */
+  readonly fraction: number;
 }
 
 /** The storage engine whose log is cleaned. It knows which records are live. */
@@ -38,8 +48,8 @@ export interface Cleanable {
   deadBytes(): number;
   /** The newest segment that may contain overwritten or removed records. */
   newestDirty(): number;
-  /** Append the live records of a segment again. After about every `sliceBytes`, yields how many bytes were copied. */
-  rewrite(segment: number, sliceBytes: number): Iterable<number>;
+  /** Append the live records of a segment again. Yields after about every `sliceBytes`. */
+  rewrite(segment: number, sliceBytes: number): Iterable<RewriteSlice>;
   /** Append an empty record to the log. The cleaner calls this to make the log start a new segment file. */
   beginSegment(): void;
   /** Called after all segments with a lower number than `segment` were removed. */
@@ -48,13 +58,18 @@ export interface Cleanable {
 
 /** After copying this many bytes, the cleaner waits for the disk and lets other work run. */
 const SLICE_BYTES = 256 * 1024;
-/** When the cleaner has reached its rate limit ({@link Pace}), it waits this long before it checks the limit again. */
-const PACE_MS = 10;
+/** The most bytes of the log whose cleaning a written byte owes. If half of the log is dead, two bytes are enough. */
+const MOST_PER_BYTE = 4;
+/** The default of {@link CleanerOptions.owedBytes}. */
+const OWED_BYTES = 4 * LIMITS.segmentBytes;
 
 export class Cleaner {
   readonly #options: CleanerOptions;
   readonly #journal: Journal;
   readonly #owner: Cleanable;
+  readonly #pacer: Pacer;
+  /** Whether `compact` runs, which does not wait for the budget. */
+  #isCompacting = false;
   #running: Promise<void> | null = null;
   #isStopped = false;
   /** After cleaning has failed, do not try again before this time, because the cause may still exist. */
@@ -68,6 +83,11 @@ export class Cleaner {
     this.#options = options;
     this.#journal = journal;
     this.#owner = owner;
+    this.#pacer = new Pacer(options, {
+      mostPerByte: MOST_PER_BYTE,
+      fullness: () => this.#fullness,
+      isAwaited: () => this.#isStopped || this.#isCompacting,
+    });
   }
 
   get isWorthwhile(): boolean {
@@ -76,7 +96,33 @@ export class Cleaner {
     return deadBytes > floor && deadBytes * 2 > this.#journal.sizeBytes;
   }
 
-  /** Start cleaning if enough of the log is overwritten or removed records. Engines call this after each write. */
+  /** The size of the log, divided by the size at which half of it is dead. */
+  get #fullness(): number {
+    const { sizeBytes } = this.#journal;
+    return sizeBytes / Math.max(1, 2 * (sizeBytes - this.#owner.deadBytes()));
+  }
+
+  /** How far cleaning is behind. Above 0, writes are delayed. At 1 or more, writes are refused. */
+  get #pressure(): number {
+    const limitBytes = this.#options.owedBytes ?? OWED_BYTES;
+    return backlogShare(this.#pacer.owedBytes, limitBytes / 8, limitBytes);
+  }
+
+  /** Engines call this before each write. @throws {EngineError} `overloaded` if cleaning is too far behind */
+  admit(): void {
+    if (this.#journal.refusal === null) refuseAtLimit(this.#pressure);
+  }
+
+  /** Engines call this after each write. Returns its acknowledgement: `durable`, delayed if cleaning is behind. */
+  onWrite(changes: readonly Change[], durable: Promise<void>): Promise<void> {
+    this.poke();
+    if (this.#running === null) return durable;
+    this.#pacer.charge(changes);
+    const pressure = this.#pressure;
+    return pressure > 0 ? this.#pacer.delay(durable, pressure) : durable;
+  }
+
+  /** Start cleaning if enough of the log is overwritten or removed records. */
   poke(): void {
     this.#pokes++;
     if (this.#running || this.#isStopped || this.#journal.refusal !== null || !this.isWorthwhile) return;
@@ -86,7 +132,7 @@ export class Cleaner {
 
   /** Clean the log now, to free as much disk space as possible; see `Engine.compact`. */
   compact(onProgress: (fraction: number) => void = () => {}): Promise<void> {
-    return this.#runAlone(() => this.#compact(onProgress));
+    return this.#runAlone(() => this.#compact(onProgress).finally(() => this.#isCompacting = false));
   }
 
   /** Clean the oldest segments until little of the log is dead; see `Engine.reclaim`. */
@@ -109,7 +155,7 @@ export class Cleaner {
     if (freeableBytes() < limitBytes) return;
     const [pokes, last] = [this.#pokes, this.#journal.segment];
     while (this.#journal.oldest <= last) {
-      await this.#cleanOldest((copiedBytes) => this.#pause(copiedBytes));
+      await this.#cleanOldest();
       if (freeableBytes() < limitBytes / 4) return;
     }
     // The whole log was copied. Without writes meanwhile, another pass would free nothing.
@@ -123,14 +169,17 @@ export class Cleaner {
   }
 
   #start(running: Promise<void>): void {
-    this.#running = running.finally(() => this.#running = null);
+    this.#running = running.finally(() => {
+      this.#running = null;
+      this.#pacer.owedBytes = 0; // also after a failure: only a write may be able to replace a damaged record
+    });
   }
 
   /** Clean the oldest segments while the log has enough garbage. A failure is logged, and cleaning is retried later. */
   async #cleanWhileWorthwhile(): Promise<void> {
     const { log, clock, directory } = this.#options;
     try {
-      while (this.isWorthwhile) await this.#cleanOldest((copiedBytes) => this.#pause(copiedBytes));
+      while (this.isWorthwhile) await this.#cleanOldest();
     } catch (error) {
       if (this.#isStopped) return;
       this.#againAt = clock.now() + LIMITS.cleaningPauseMs;
@@ -139,36 +188,36 @@ export class Cleaner {
   }
 
   async #compact(onProgress: (fraction: number) => void): Promise<void> {
+    this.#isCompacting = true;
     const first = this.#journal.oldest;
     const last = this.#owner.newestDirty();
     for (let segment = first; segment <= last; segment = this.#journal.oldest) {
       onProgress((segment - first) / (last + 1 - first));
-      await this.#cleanOldest(() => Promise.resolve());
+      await this.#cleanOldest();
     }
     onProgress(1);
   }
 
-  /** Wait until the rate limit allows copying `copiedBytes`. Do not wait while over 75% of the log is garbage. */
-  async #pause(copiedBytes: number): Promise<void> {
-    const { pace, clock } = this.#options;
-    const isPressing = () => this.#owner.deadBytes() * 4 > this.#journal.sizeBytes * 3;
-    while (pace && !this.#isStopped && !pace.trySpend(copiedBytes) && !isPressing()) {
-      await sleep(clock, PACE_MS);
-    }
-  }
-
-  async #cleanOldest(afterSlice: (copiedBytes: number) => Promise<void>): Promise<void> {
+  async #cleanOldest(): Promise<void> {
     const { oldest } = this.#journal;
     if (oldest === this.#journal.segment) {
       this.#journal.seal();
       this.#owner.beginSegment();
     }
     if (!this.#journal.isComplete(oldest)) await this.#journal.sync(); // the owner reads the segment from its file
-    for (const copiedBytes of this.#owner.rewrite(oldest, SLICE_BYTES)) {
+    const { sizeBytes } = this.#journal.find(oldest)!;
+    let done = 0;
+    let hasCopied = false;
+    const pause = () => {
+      const syncs = hasCopied && this.#options.sync === "always";
+      hasCopied = false;
+      return syncs ? this.#journal.sync() : sleep(this.#options.clock, 0);
+    };
+    for (const { copiedBytes, fraction } of this.#owner.rewrite(oldest, SLICE_BYTES)) {
       this.#check();
-      if (copiedBytes > 0 && this.#options.sync === "always") await this.#journal.sync();
-      else await sleep(this.#options.clock, 0);
-      await afterSlice(copiedBytes);
+      hasCopied ||= copiedBytes > 0;
+      await this.#pacer.turn(Math.max(0, fraction - done) * sizeBytes, copiedBytes, pause);
+      done = fraction;
     }
     this.#check();
     // Make the copies of the live records durable before the segment is removed.

@@ -11,7 +11,8 @@
 import type { Timer } from "../env/environment.ts";
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
-import { EngineError, type ReclaimOptions } from "../engine/engine.ts";
+import { type Change, EngineError, type ReclaimOptions } from "../engine/engine.ts";
+import { Pacer } from "../engine/pacer.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
 import { type CompactionJob, jobTables, pickFully, pickJob, sizeOfTables, splitJob } from "./pick.ts";
 import { Purge } from "./purge.ts";
@@ -19,8 +20,8 @@ import { lostPartitions, quarantine, salvage } from "./salvage.ts";
 import type { LsmTree } from "./lsm_tree.ts";
 import { LEVELS, type TableMeta } from "./version.ts";
 
-/** When compaction has reached its rate limit (`LsmOptions.pace`), it waits this long before it checks again. */
-const PACE_MS = 10;
+/** The most bytes of compaction that a written byte owes. A byte is rewritten about eight times for each level. */
+const MOST_PER_BYTE = 48;
 /** The estimate of a table's dead entries reads at most this many blocks. */
 const MAX_SAMPLES = 256;
 /** A full compaction on a nearly full disk first purges the tables in which it finds any dead entries. */
@@ -42,6 +43,7 @@ class Activity {
 
 export class Background {
   readonly #tree: LsmTree;
+  readonly #pacer: Pacer;
   readonly #flushing = new Activity("flushing");
   readonly #compacting = new Activity("compacting");
   /** Number of running calls that need the next turn to compact. While there are any, `wake` starts no compaction. */
@@ -56,14 +58,23 @@ export class Background {
 
   constructor(tree: LsmTree) {
     this.#tree = tree;
+    this.#pacer = new Pacer(tree.options, {
+      mostPerByte: MOST_PER_BYTE,
+      fullness: () => tree.fullness,
+      isAwaited: () => this.#callers > 0 || this.#isStopping || tree.refusal !== null,
+    });
     tree.manifest.onFull = (error) => {
       this.#full.resolve(error);
       this.#full = Promise.withResolvers();
     };
   }
 
-  get isBusy(): boolean {
-    return this.#flushing.task !== null || this.#compacting.task !== null;
+  /** Charge a write for compaction. Returns its acknowledgement: `durable`, delayed according to `pressure`. */
+  onWrite(changes: readonly Change[], durable: Promise<void>, pressure: number): Promise<void> {
+    const isCompacting = this.#compacting.task !== null;
+    if (isCompacting) this.#pacer.charge(changes);
+    const isBusy = isCompacting || this.#flushing.task !== null;
+    return isBusy || pressure > 0 ? this.#pacer.delay(durable, pressure) : durable;
   }
 
   /** Start a flush and a compaction if they are due. */
@@ -217,6 +228,7 @@ export class Background {
   }
 
   #compact(job: CompactionJob): Promise<unknown> {
+    this.#pacer.owedBytes = 0; // the fullness already shows what earlier jobs have left undone
     return this.#run(this.#compacting, async () => {
       const tree = this.#tree;
       for (const step of splitJob(tree.version, job, this.#roomBytes())) {
@@ -278,20 +290,12 @@ export class Background {
   }
 
   async #compactionTurn(): Promise<void> {
-    await this.#pause();
-    const { pace, sliceBytes } = this.#tree.options;
-    while (pace && this.#callers === 0 && !pace.trySpend(sliceBytes) && !this.#isPressing()) {
-      await this.#pause(PACE_MS);
-    }
+    const { sliceBytes } = this.#tree.options;
+    await this.#pacer.turn(sliceBytes, sliceBytes, () => this.#pause());
+    this.#refuse();
     while (this.#flushing.task !== null) {
       await this.#flushing.task;
       await this.#pause();
     }
-  }
-
-  /** Whether level 0 has so many tables that writes will soon have to wait for compaction. */
-  #isPressing(): boolean {
-    const { version, options: { level0Tables } } = this.#tree;
-    return version.levels[0]!.length >= 2 * level0Tables;
   }
 }

@@ -15,7 +15,6 @@
  */
 
 import { toHex } from "../util/bytes.ts";
-import { sleep } from "../env/sleep.ts";
 import {
   type Change,
   checkChanges,
@@ -27,6 +26,7 @@ import {
   type ScanOptions,
   type ScanPage,
 } from "../engine/engine.ts";
+import { refuseAtLimit } from "../engine/pacer.ts";
 import { CHANGES_RECORD, DROP_RECORD, encodeChanges, encodeDrop } from "../journal/log_records.ts";
 import { Background } from "./background.ts";
 import { openTree } from "./open.ts";
@@ -35,7 +35,6 @@ import { debtBytes } from "./pick.ts";
 import type { LsmTree } from "./lsm_tree.ts";
 import type { TableMeta } from "./version.ts";
 import { copyTree, verifyTree } from "./whole_store.ts";
-import { delayOf } from "./write_control.ts";
 
 const DONE = Promise.resolve();
 /** `close` flushes the memtables if the log has at least this size. A shorter log is replayed in a few milliseconds. */
@@ -55,8 +54,6 @@ export class LsmEngine implements Engine {
   #closing: Promise<void> | null = null;
   /** Numbers of damaged tables that were already reported. */
   readonly #reported: Set<number>;
-  /** Caches a write's delayed acknowledgement (`later`), for other writes that wait for the same sync (`durable`). */
-  #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
 
   constructor(tree: LsmTree, damage: readonly Damage[]) {
     this.#tree = tree;
@@ -76,11 +73,11 @@ export class LsmEngine implements Engine {
     const { refusal, pressure } = tree;
     if (refusal !== null) throw refusal;
     if (changes.length === 0) return DONE;
-    if (pressure >= 1) throw new EngineError("overloaded", "too many writes at once; try again later");
+    refuseAtLimit(pressure);
     const durable = tree.wal.append(CHANGES_RECORD, encodeChanges(changes));
     for (const change of changes) tree.view.memtables[0].apply(change);
     this.#freezeIfFull();
-    return pressure > 0 || this.#background.isBusy ? this.#later(durable, delayOf(pressure)) : durable;
+    return this.#background.onWrite(changes, durable, pressure);
   }
 
   get(partition: number, key: Uint8Array): Uint8Array | null {
@@ -198,15 +195,6 @@ export class LsmEngine implements Engine {
     if (view.memtables[0].writtenBytes < options.memtableBytes) return;
     this.#tree.freeze();
     this.#background.wake();
-  }
-
-  /** Resolves when `durable` has resolved and `delayMs` has passed. Even a delay of 0 lets other work run first. */
-  #later(durable: Promise<void>, delayMs: number): Promise<void> {
-    if (this.#delayed?.durable === durable) return this.#delayed.later;
-    const later = Promise.all([durable, sleep(this.#tree.options.clock, delayMs)]).then(() => {});
-    later.catch(() => {}); // callers may ignore a failure
-    this.#delayed = { durable, later };
-    return later;
   }
 
   /** Mark a damaged table in the manifest, so that it will be rebuilt. Until then, the table is not compacted. */

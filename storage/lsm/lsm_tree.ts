@@ -13,6 +13,7 @@ import { CHANGES_RECORD } from "../journal/log_records.ts";
 import type { Manifest } from "./manifest.ts";
 import { Memtable } from "./memtable.ts";
 import type { AllOptions } from "./options.ts";
+import { fullnessOf } from "./pick.ts";
 import { Tables } from "./tables.ts";
 import type { LsmVersion, VersionChanges } from "./version.ts";
 import { type Memtables, View } from "./view.ts";
@@ -27,6 +28,8 @@ export class LsmTree {
   view!: View;
   /** How close the backlog of flushes and compactions is to its limit: see `pressureOf`. */
   pressure = 0;
+  /** How full the fullest level is: see `fullnessOf`. */
+  fullness = 0;
   #refusal: EngineError | null = null;
   /** Versions (sets of SSTables) that are being read, for example for a backup. Their SSTables must not be removed. */
   readonly #held = new Set<{ readonly version: LsmVersion }>();
@@ -48,6 +51,7 @@ export class LsmTree {
     this.view = new View(memtables, version, this.tables);
     const waitingBytes = this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
     this.pressure = pressureOf(waitingBytes, version.levels[0]!.length, this.options);
+    this.fullness = fullnessOf(version, this.options);
   }
 
   get version(): LsmVersion {

@@ -53,6 +53,11 @@ function scoreOf(version: LsmVersion, level: number, settings: LsmSettings): num
   return version.levelBytes(level) / levelLimit(level, settings);
 }
 
+/** How full the fullest level is, as a fraction of its limit. At 1 or more, a compaction is due. */
+export function fullnessOf(version: LsmVersion, settings: LsmSettings): number {
+  return Math.max(...version.levels.map((_, level) => scoreOf(version, level, settings)));
+}
+
 /** Choose the next job; null if there is none. `after` has the last key that was compacted in each level. */
 export function pickJob(
   version: LsmVersion,

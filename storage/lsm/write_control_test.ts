@@ -1,6 +1,7 @@
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { DEFAULTS } from "./options.ts";
-import { delayOf, pressureOf } from "./write_control.ts";
+import { delayOf } from "../engine/pacer.ts";
+import { pressureOf } from "./write_control.ts";
 
 Deno.test("write control: while the backlog grows, answers to writes are delayed more and more, up to 100 ms", () => {
   const ofLevel0 = (level0Tables: number) => pressureOf(0, level0Tables, DEFAULTS);

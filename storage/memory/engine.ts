@@ -6,7 +6,7 @@
  */
 
 import { toHex } from "../util/bytes.ts";
-import { type Cleanable, Cleaner, type CleanerOptions } from "../journal/cleaner.ts";
+import { type Cleanable, Cleaner, type CleanerOptions, type RewriteSlice } from "../journal/cleaner.ts";
 import {
   type Change,
   checkChanges,
@@ -92,14 +92,14 @@ class MemoryEngine implements Engine, Cleanable {
   write(changes: readonly Change[]): Promise<void> {
     this.#check();
     checkChanges(changes);
+    this.#cleaner?.admit();
     const journal = this.#journal;
     const durable = journal && changes.length > 0
       ? journal.append(CHANGES_RECORD, encodeChanges(changes))
       : DONE;
     const segment = journal?.segment ?? 0;
     for (const change of changes) this.#index.apply(change, segment);
-    this.#cleaner?.poke();
-    return durable;
+    return this.#cleaner?.onWrite(changes, durable) ?? durable;
   }
 
   get(partition: number, key: Uint8Array): Uint8Array | null {
@@ -204,7 +204,7 @@ class MemoryEngine implements Engine, Cleanable {
     this.#journal?.append(CHANGES_RECORD, []);
   }
 
-  *rewrite(segment: number, sliceBytes: number): Generator<number, void, void> {
+  *rewrite(segment: number, sliceBytes: number): Generator<RewriteSlice, void, void> {
     const journal = this.#journal!;
     const { arena } = this.#index;
     for (let entry = 0; entry < arena.end;) {
@@ -218,7 +218,7 @@ class MemoryEngine implements Engine, Cleanable {
         arena.setSegment(entry, journal.segment);
         copiedBytes += arena.sizeBytes(entry);
       }
-      yield copiedBytes;
+      yield { copiedBytes, fraction: entry / arena.end };
     }
     if (this.#id?.segment === segment) this.#id = appendStoreId(journal, this.#id.bytes);
   }

@@ -1,0 +1,115 @@
+/**
+ * Paces compaction against writes, so that the compaction debt stays bounded under any steady load.
+ *
+ * Compaction could simply share the node's budget for background work. But that budget shrinks when clients are busy,
+ * which is when the debt grows fastest. Compaction could also run at full speed once the debt is large. But it gets
+ * one slice in each turn of the event loop, and the writes of one turn can cause more work than that.
+ *
+ * So writes pay for compaction. While the debt is small, compaction uses only the budget. Above that, each written byte
+ * owes some bytes of compaction, and owes more the larger the debt is. Owed work needs no budget, and takes several
+ * slices in a turn. So the debt levels off where the two rates are equal, and the work is spread evenly over the writes
+ * (Sears and Ramakrishnan, "bLSM: A General Purpose Log Structured Merge Tree", SIGMOD 2012, section 4).
+ *
+ * The disk may be too slow for that. It would then be simple to accept all writes until the backlog reaches a limit,
+ * and then none until it is shorter. But no write would be answered for seconds (Luo and Carey, "On Performance
+ * Stability in LSM-based Storage Systems", VLDB 2019, section 5). Here the answers to writes are delayed, and the delay
+ * grows with the backlog. So clients that wait for the answer write more slowly. Clients that do not wait are refused
+ * when the backlog reaches the limit.
+ *
+ * @module
+ */
+
+import type { Clock } from "../env/environment.ts";
+import { sleep } from "../env/sleep.ts";
+import { type Change, EngineError, type Pace } from "./engine.ts";
+
+/** Writes owe work above this fullness. Fullness is the size of a level or a log; compaction is due at 1. */
+const OWING_FULLNESS = 1.25;
+/** From this fullness on, writes owe the most, and compaction does not wait for the budget at all. */
+const URGENT_FULLNESS = 2;
+/** The most slices of owed work in one turn of the event loop. This limits how long requests wait for compaction. */
+const SLICES_PER_TURN = 8;
+/** When the budget is spent, compaction waits this long before it asks again. */
+const PACE_MS = 10;
+/** The longest delay of a write's acknowledgement. It applies when the backlog is at its limit. */
+const MAX_DELAY_MS = 100;
+
+/** The compaction that a {@link Pacer} paces. */
+export interface PacedWork {
+  /** The most bytes of work that one written byte owes. It must exceed the engine's usual write amplification. */
+  readonly mostPerByte: number;
+  /** The size of the fullest level or of the log, divided by the size at which its compaction is due. */
+  fullness(): number;
+  /** Whether the work must go on without the budget, because a caller waits for it or for its end. */
+  isAwaited(): boolean;
+}
+
+export class Pacer {
+  /** The bytes of work that writes have caused, and that compaction has not done yet. */
+  owedBytes = 0;
+  readonly #clock: Clock;
+  readonly #pace: Pace | undefined;
+  readonly #work: PacedWork;
+  /** The slices of work since the last pause. */
+  #slices = 0;
+  /** Caches a write's delayed acknowledgement (`later`), for other writes that wait for the same sync (`durable`). */
+  #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
+
+  constructor({ clock, pace }: { readonly clock: Clock; readonly pace?: Pace }, work: PacedWork) {
+    this.#clock = clock;
+    this.#pace = pace;
+    this.#work = work;
+  }
+
+  /** Charge a write for its share of the running compaction. */
+  charge(changes: readonly Change[]): void {
+    const share = backlogShare(this.#work.fullness(), OWING_FULLNESS, URGENT_FULLNESS);
+    if (share <= 0) return;
+    const perByte = Math.min(1, share) * this.#work.mostPerByte;
+    for (const { key, record } of changes) this.owedBytes += perByte * (key.length + (record?.length ?? 0));
+  }
+
+  /**
+   * Compaction calls this after each slice of `workBytes`, for which it has written `spentBytes`. Resolves when the next
+   * slice may begin. If other work has to run first, it calls `pause`, and rejects if `pause` rejects.
+   */
+  async turn(workBytes: number, spentBytes: number, pause: () => Promise<void>): Promise<void> {
+    // A slice may do more than was owed, and later writes profit from that. Work within the budget earns no credit.
+    if (this.owedBytes > 0) this.owedBytes -= workBytes;
+    if (this.owedBytes > 0 && ++this.#slices < SLICES_PER_TURN) return;
+    this.#slices = 0;
+    await pause();
+    while (!this.#mayWork(spentBytes)) await sleep(this.#clock, PACE_MS);
+  }
+
+  #mayWork(spentBytes: number): boolean {
+    const work = this.#work;
+    return this.#pace === undefined || this.owedBytes > 0 || work.isAwaited() ||
+      this.#pace.trySpend(spentBytes) || work.fullness() >= URGENT_FULLNESS;
+  }
+
+  /** Resolves when `durable` has resolved and the delay for `pressure` has passed. Other work always runs first. */
+  delay(durable: Promise<void>, pressure: number): Promise<void> {
+    if (this.#delayed?.durable === durable) return this.#delayed.later;
+    const later = Promise.all([durable, sleep(this.#clock, delayOf(pressure))]).then(() => {});
+    later.catch(() => {}); // callers may ignore a failure
+    this.#delayed = { durable, later };
+    return later;
+  }
+}
+
+/** Where a backlog stands between the size that is `free` (0) and its `limit` (1). May be below 0 or above 1. */
+export function backlogShare(backlog: number, free: number, limit: number): number {
+  return (backlog - free) / (limit - free);
+}
+
+/** How long to delay the answer to a write, in milliseconds. `pressure` is a {@link backlogShare}. */
+export function delayOf(pressure: number): number {
+  return pressure <= 0 ? 0 : MAX_DELAY_MS * Math.min(1, pressure) ** 2;
+}
+
+/** @throws {EngineError} `overloaded` if the backlog is at its limit. `pressure` is a {@link backlogShare}. */
+export function refuseAtLimit(pressure: number): void {
+  if (pressure < 1) return;
+  throw new EngineError("overloaded", "compaction is too far behind the writes; try again later");
+}
