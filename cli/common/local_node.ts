@@ -66,6 +66,10 @@ export class LocalNode {
     });
   }
 
+  get pid(): number {
+    return this.#process.pid;
+  }
+
   /** Resolves when the node prints that it is serving. An open port would prove nothing: another program may own it. */
   async ready(): Promise<void> {
     const deadline = performance.now() + PATIENCE_MS;

@@ -1,22 +1,29 @@
-/** Starts the nodes that a benchmark measures, and puts load on them. */
+/** Starts the nodes that a benchmark measures, and reads what they use. */
 
-import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { RealClock } from "../../storage/env/real/clock.ts";
-import { type Send, Streams } from "../../cli/bench/streams.ts";
-import { freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
+import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
+import type { Streams } from "../../cli/bench/streams.ts";
+import { freePorts, LocalNode, settled, sleep } from "../../cli/common/local_node.ts";
 import { paint, table } from "../../cli/common/paint.ts";
+import { Progress } from "../../cli/common/progress.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../net/client/client.ts";
+import { RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { RealNetwork } from "../../net/sockets/network.ts";
 
 const terminal = new RealTerminal();
 
+/** Shows how far a long step is. */
+export const progress = new Progress(terminal);
+
 /** Prints a line about the progress. */
 export function say(line: string): void {
+  progress.clear();
   terminal.err(`${line}\n`);
 }
 
 /** Prints a line of the results. */
 export function print(line: string): void {
+  progress.clear();
   terminal.out(`${line}\n`);
 }
 
@@ -24,66 +31,159 @@ export function print(line: string): void {
 export function printTable(rows: readonly Readonly<Record<string, string | number>>[]): void {
   const headings = Object.keys(rows[0]!).map((name, i) => i === 0 ? name : `>${name}`);
   const cells = rows.map((row) => Object.values(row).map((cell) => cell.toLocaleString("en")));
+  progress.clear();
   terminal.out(table(paint(terminal.coloured), headings, cells));
 }
 
-/** Processes with the default settings, in a temporary directory. Disposing of the cluster removes both. */
+/** Rounds a figure for a table. */
+export function rounded(figure: number, digits = 2): number {
+  return Number(figure.toFixed(digits));
+}
+
+export function mib(sizeBytes: number): number {
+  return Math.round(sizeBytes / 2 ** 20);
+}
+
+/** The resources that a node uses. */
+export interface NodeUsage {
+  /** CPU time since the start. */
+  readonly cpuMs: number;
+  /** Bytes that the process has read from files, also from the page cache. NaN except on Linux. */
+  readonly readBytes: number;
+  /** Bytes that the process has written to files. NaN except on Linux. */
+  readonly writtenBytes: number;
+  /** Resident memory. */
+  readonly memoryBytes: number;
+  /** The size of all files in the data directory. */
+  readonly diskBytes: number;
+  /** Bytes that compaction still has to rewrite. */
+  readonly debtBytes: number;
+}
+
+export function sum(nodes: readonly NodeUsage[], of: keyof NodeUsage): number {
+  return nodes.reduce((sum, node) => sum + node[of], 0);
+}
+
+/** A join that takes longer than this ends the benchmark. */
+const JOIN_LIMIT_MS = 30 * 60_000;
+
+/** Processes with a Redis port each, in a temporary directory. Disposing of the cluster removes both. */
 export class BenchCluster implements AsyncDisposable {
   readonly directory: string = Deno.makeTempDirSync({ prefix: "denamo-bench-" });
   readonly nodes: LocalNode[] = [];
-  readonly #clients: Client[] = [];
+  readonly redisPorts: number[] = [];
+  readonly #clients: { close(): unknown }[] = [];
+  /** By node, the client that asks for its status. */
+  readonly #watchers: Client[] = [];
 
-  /** Starts `count` nodes, and waits until they form a cluster. The first node also gets `firstFlags`. */
-  static async start(count: number, firstFlags: readonly string[] = []): Promise<BenchCluster> {
-    const cluster = new BenchCluster();
-    for (let i = 0; i < count; i++) await cluster.add(i === 0 ? firstFlags : []);
+  private constructor(readonly flags: readonly string[]) {}
+
+  /** Starts `count` nodes, and waits until they form a cluster. Every node gets the `flags`, also a later one. */
+  static async start(count: number, flags: readonly string[] = []): Promise<BenchCluster> {
+    await using unlessStarted = new AsyncDisposableStack();
+    const cluster = unlessStarted.use(new BenchCluster(flags));
+    for (let i = 0; i < count; i++) {
+      await cluster.add();
+      await cluster.awaitJoin();
+    }
     await settled(cluster.nodes, { connect: (address) => Client.connect(address) });
+    unlessStarted.move();
     return cluster;
   }
 
   /** Starts one more node, which joins the cluster. Resolves when its port is open. */
-  async add(flags: readonly string[] = []): Promise<void> {
-    const [port] = freePorts(1, 4001);
+  async add(): Promise<void> {
+    const [port, redisPort] = freePorts(2, 4001);
     const name = `n${this.nodes.length + 1}`;
+    const seed = this.nodes[0]?.address ?? `127.0.0.1:${port}`;
     const node = new LocalNode({
       name,
       port: port!,
       directory: `${this.directory}/${name}`,
-      flags: ["--log-level", "error", "--seeds", this.nodes[0]?.address ?? `127.0.0.1:${port}`, ...flags],
+      flags: ["--log-level", "error", "--seeds", seed, "--resp-port", `${redisPort}`, ...this.flags],
       onLine: (line) => line.startsWith("denamo: ") || line.includes(" INFO ") || say(`${name} │ ${line}`),
     });
     this.nodes.push(node);
+    this.redisPorts.push(redisPort!);
     await node.ready();
+    this.#watchers.push(await this.connect(this.nodes.length - 1));
+  }
+
+  /** Resolves when every node knows all members, and no partition moves. @throws {Error} after half an hour */
+  async awaitJoin(): Promise<void> {
+    const deadline = performance.now() + JOIN_LIMIT_MS;
+    let mostLeft = 1;
+    for (let number = 0; number < this.nodes.length;) {
+      const { members, moves } = await this.#status(number);
+      if (members === this.nodes.length && moves === null) {
+        number++;
+        continue;
+      }
+      if (performance.now() > deadline) throw new Error("the join has not ended after half an hour");
+      const left = moves === null ? mostLeft : moves.copying + moves.settling;
+      mostLeft = Math.max(mostLeft, left);
+      progress.show(1 - left / mostLeft, `node ${this.nodes.length} joins: ${left} partitions are left`);
+      await sleep(200);
+    }
+  }
+
+  /** Waits until no node has compaction debt, but at most `seconds`. Returns a sentence that says how it went. */
+  async awaitCompaction(seconds: number): Promise<string> {
+    const debt = async () => sum(await this.usage(), "debtBytes") / this.nodes.length;
+    const startedAt = performance.now();
+    const waitedS = () => (performance.now() - startedAt) / 1000;
+    const first = await debt();
+    if (first === 0) return "The fill left no compaction debt.";
+    let left = first;
+    for (; left > 0 && waitedS() < seconds; left = await debt()) {
+      progress.show(Math.max(0, 1 - left / first), `compaction has ${mib(left)} MiB left on each node`);
+      await sleep(1_000);
+    }
+    const outcome = left > 0
+      ? `${mib(left)} MiB were left, and that work counts in the figures`
+      : "it was paid";
+    const wait = `After an idle wait of ${Math.round(waitedS())} s`;
+    return `The fill left ${mib(first)} MiB of compaction debt per node. ${wait} ${outcome}.`;
+  }
+
+  /** The resources that each node uses now. */
+  usage(): Promise<NodeUsage[]> {
+    return Promise.all(this.nodes.map(async ({ name, pid }, number) => {
+      const [{ process, store }, traffic] = await Promise.all([this.#status(number), fileTraffic(pid)]);
+      return {
+        ...traffic,
+        cpuMs: process!.cpuMs,
+        memoryBytes: process!.residentBytes,
+        diskBytes: sizeOnDisk(`${this.directory}/${name}`),
+        debtBytes: store.engine.compactionDebtBytes,
+      };
+    }));
+  }
+
+  #status(number: number): Promise<NodeStatus> {
+    return this.#watchers[number]!.admin("status", {}, { timeoutMs: 60_000 });
   }
 
   /** Opens a client with one connection. Successive numbers choose the nodes in turn. */
   async connect(number: number): Promise<Client> {
     const { address } = this.nodes[number % this.nodes.length]!;
-    const client = await Client.connect(address, { discover: false });
-    this.#clients.push(client);
-    return client;
+    return this.#keep(await Client.connect(address, { discover: false }));
   }
 
-  /** Starts writing on `connections` connections, as fast as possible or `perSecond` times a second in all. */
-  async write({ connections, key, valueBytes, replace = false, perSecond }: WriteLoad): Promise<Streams> {
-    const value = crypto.getRandomValues(new Uint8Array(valueBytes));
-    const senders: Send[] = [];
-    for (let i = 0; i < connections; i++) {
-      const client = await this.connect(i);
-      senders.push((ended) =>
-        client.submitPut(
-          storedKeyOf(key()),
-          value,
-          { replace },
-          (outcome) => ended("put", outcome.ok ? null : outcome.code),
-        )
-      );
-    }
-    const streams = new Streams(new RealClock(), perSecond);
-    // With a rate, a request is sent when it is due, even if its connection still waits for earlier answers.
-    const depth = perSecond === undefined ? 1 : 16;
-    for (let i = 0; i < depth; i++) for (const send of senders) streams.add(send);
-    return streams;
+  /** Opens a client with the default options. It sends each request to an owner of its key. */
+  async connectToAll(): Promise<Client> {
+    return this.#keep(await Client.connect(this.nodes.map(({ address }) => address)));
+  }
+
+  /** Opens a connection to a Redis port. Successive numbers choose the nodes in turn. */
+  async connectRedis(number: number): Promise<RedisClient> {
+    const port = this.redisPorts[number % this.nodes.length]!;
+    return this.#keep(await RedisClient.connect(new RealNetwork(), { host: "127.0.0.1", port }));
+  }
+
+  #keep<T extends { close(): unknown }>(client: T): T {
+    this.#clients.push(client);
+    return client;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -93,15 +193,24 @@ export class BenchCluster implements AsyncDisposable {
   }
 }
 
-/** The load of {@link BenchCluster.write}. */
-export interface WriteLoad {
-  readonly connections: number;
-  /** Returns the key of the next write. */
-  key(): Uint8Array;
-  readonly valueBytes: number;
-  /** Whether a write replaces the values that its key has. */
-  readonly replace?: boolean;
-  readonly perSecond?: number;
+/** Deno lets a program read `/proc` only if it has all permissions, so `cat` reads it. Sockets do not count there. */
+async function fileTraffic(pid: number): Promise<Pick<NodeUsage, "readBytes" | "writtenBytes">> {
+  if (Deno.build.os !== "linux") return { readBytes: NaN, writtenBytes: NaN };
+  const { stdout } = await new Deno.Command("cat", { args: [`/proc/${pid}/io`] }).output();
+  const [, read, written] = /^rchar: (\d+)\nwchar: (\d+)/.exec(new TextDecoder().decode(stdout)) ?? [];
+  return { readBytes: Number(read), writtenBytes: Number(written) };
+}
+
+/** The size of a file, or of all files in a directory. A file that the node has just removed counts as empty. */
+function sizeOnDisk(path: string): number {
+  try {
+    const { isDirectory, size } = Deno.statSync(path);
+    if (!isDirectory) return size;
+    return [...Deno.readDirSync(path)].reduce((sum, { name }) => sum + sizeOnDisk(`${path}/${name}`), 0);
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound) return 0;
+    throw error;
+  }
 }
 
 /** Returns a function that makes random keys of this size. No key comes twice. */
@@ -115,15 +224,16 @@ export function randomKeys(sizeBytes: number): () => Uint8Array {
   };
 }
 
-/** The writes that `streams` complete until `period` has passed. */
+/** The requests that `streams` complete until `period` has passed. They must all be of one kind. */
 export async function measured(streams: Streams, period: Promise<unknown>) {
   streams.take();
   const startedAt = performance.now();
   await period;
   const seconds = (performance.now() - startedAt) / 1000;
-  const { latencies, failures } = streams.take().get("put") ?? {};
+  const { latencies, failures } = streams.take().values().next().value ?? {};
   return {
-    seconds: Math.round(seconds),
+    seconds: rounded(seconds, 1),
+    succeeded: latencies?.count ?? 0,
     perSecond: Math.round((latencies?.count ?? 0) / seconds),
     p99Ms: latencies?.quantile(0.99) ?? NaN,
     longestMs: latencies?.quantile(1) ?? NaN,

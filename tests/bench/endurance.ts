@@ -1,60 +1,62 @@
-/** Measures how a cluster of three nodes behaves over minutes. */
+/** Measures whether a cluster of three nodes needs ever more memory or disk while the same keys are overwritten. */
 
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { sleep } from "../../cli/common/local_node.ts";
-import { BenchCluster, measured, printTable, randomKeys, say } from "./bench_cluster.ts";
+import { BenchCluster, measured, mib, print, printTable, rounded, say } from "./bench_cluster.ts";
+import type { Dataset } from "./dataset.ts";
+import { judgeTrend } from "./trend.ts";
+import { VerifiedLoad } from "./verified_load.ts";
 
-const mib = (sizeBytes: number) => Math.round(sizeBytes / 2 ** 20);
-
-/** `deno task bench steady`: overwrites 100,000 keys all the time, and prints the memory and disk of the first node. */
-export async function steady(seconds: number, perSecond: number): Promise<void> {
-  await using cluster = await BenchCluster.start(3);
-  const watcher = await cluster.connect(0);
-  const key = () => encodeUtf8(`key-${Math.floor(Math.random() * 100_000)}`);
-  const streams = await cluster.write({ connections: 64, key, valueBytes: 100, replace: true, perSecond });
-  const rows = [];
-  const stepS = seconds / 20;
-  for (let step = 1; step <= 20; step++) {
-    const { perSecond, failed } = await measured(streams, sleep(1000 * stepS));
-    const { process, store } = await watcher.admin("status", {});
-    const [memoryMiB, diskMiB] = [mib(process!.residentBytes), mib(store.engine.diskBytes)];
-    say(`after ${step * stepS} s: ${memoryMiB} MiB of memory, ${diskMiB} MiB of disk`);
-    rows.push({ second: step * stepS, perSecond, failed, memoryMiB, diskMiB });
-  }
-  await streams.stop();
-  printTable(rows);
-}
+const ROWS = 20;
+/** The time between two samples is at most this. */
+const SAMPLE_MS = 2_000;
+const FIGURES = { memory: "memoryBytes", disk: "diskBytes", debt: "debtBytes" } as const;
 
 /**
- * `deno task bench join`: the latency of puts at half of the highest rate, first without and then with a join. The keys
- * are new and random, so tables are flushed and compacted. Background work is paused in the first part.
+ * `deno task bench steady`: overwrites the keys in random order, as fast as possible or `perSecond` times a second.
+ * Prints the course of memory, disk and compaction debt, and whether each levels off.
+ *
+ * @throws {Error} if a key has a wrong value at the end
  */
-export async function duringJoin(seconds: number): Promise<void> {
+export async function steady(data: Dataset, minutes: number, perSecond?: number): Promise<void> {
   await using cluster = await BenchCluster.start(3);
-  const watchers = await Promise.all([0, 1, 2].map((number) => cluster.connect(number)));
-  const pause = (isPaused: boolean) =>
-    Promise.all(watchers.map((one) => one.admin("background", { set: { isPaused, mostBytesPerS: null } })));
-  const load = { connections: 64, key: randomKeys(16), valueBytes: 100 };
-  await pause(true);
-  say("measuring the highest rate");
-  const flood = await cluster.write(load);
-  const highest = await measured(flood, sleep(1000 * seconds));
-  await flood.stop();
-  const streams = await cluster.write({ ...load, perSecond: highest.perSecond / 2 });
-  say("measuring half of this rate");
-  const quiet = await measured(streams, sleep(1000 * seconds));
-  await pause(false);
-  say("a fourth node joins");
-  const join = async () => {
-    await cluster.add();
-    for (const until = performance.now() + 4_000 * seconds; performance.now() < until; await sleep(500)) {
-      const { alive, moves } = await watchers[0]!.admin("status", {});
-      if (alive === 4 && moves === null) return;
+  const load = await VerifiedLoad.fill(cluster, data);
+  const streams = load.start("set, uniform", { perSecond });
+  const rowMs = minutes * 60_000 / ROWS;
+  const samplesPerRow = Math.ceil(rowMs / SAMPLE_MS);
+  const series = Object.entries(FIGURES).map(([name, of]) => ({ name, of, samples: [] as number[] }));
+  const startedAt = performance.now();
+  const sampleRow = async (row: number) => {
+    for (let sample = 1; sample <= samplesPerRow; sample++) {
+      await sleep(Math.max(0, startedAt + rowMs * (row + sample / samplesPerRow) - performance.now()));
+      const nodes = await cluster.usage();
+      for (const { of, samples } of series) samples.push(Math.max(...nodes.map((node) => node[of])));
     }
-    say(`the join has not ended after ${4 * seconds} s`);
   };
-  const busy = await measured(streams, join());
+  const rows = [];
+  for (let row = 0; row < ROWS; row++) {
+    const { perSecond, p99Ms, failed } = await measured(streams, sampleRow(row));
+    const ranges = series.map(({ name, samples }) => {
+      const own = samples.slice(-samplesPerRow);
+      return [`${name} MiB`, `${mib(Math.min(...own))} to ${mib(Math.max(...own))}`] as const;
+    });
+    const minute = rounded((row + 1) * minutes / ROWS);
+    say(`minute ${minute}: ${perSecond}/s, ${ranges.map((range) => range.join(" ")).join(", ")}`);
+    rows.push({
+      minute,
+      "per second": perSecond,
+      "p99 ms": rounded(p99Ms),
+      failed,
+      ...Object.fromEntries(ranges),
+    });
+  }
   await streams.stop();
-  const parts = { "highest rate": highest, "half of it": quiet, "with background work": busy };
-  printTable(Object.entries(parts).map(([part, figures]) => ({ part, ...figures })));
+  await load.verify();
+  print(`Overwrites of ${data}. Each sample is that of the node that uses most.`);
+  printTable(rows);
+  print("");
+  printTable(series.map(({ name, samples }) => {
+    const { verdict, middle, last, tolerated } = judgeTrend(samples);
+    const means = { "middle third": mib(middle), "last third": mib(last) };
+    return { "mean MiB": name, ...means, "tolerated growth": mib(tolerated), verdict };
+  }));
 }

@@ -1,7 +1,7 @@
 /**
  * Compares a cluster with a floor: a program that does only the least that a quorum store has to do. The program
  * takes `--seconds`, `--connections`, `--pipeline`, `--value-bytes` and `--json`, and prints a list of {@link
- * FloorScenario}.
+ * FloorScenario}. `floor_store.ts` is such a program.
  */
 
 import type { RequestKind, ScenarioResult } from "./load.ts";
@@ -24,6 +24,8 @@ export interface FloorScenario {
 export interface Compared extends ScenarioResult {
   /** CPU time that the floor used for the same request; absent without a floor. */
   readonly floorCpuUs?: number;
+  /** Only for `set`: CPU time that the floor used for a put alone. The floor needs no read to overwrite a key. */
+  readonly floorPutCpuUs?: number;
 }
 
 /** The requests that the floor makes for each operation. */
@@ -51,14 +53,15 @@ export function compare(
   return rounds[0]!.map((first, index): Compared => {
     const { operation, connections, pipeline } = first;
     const same = rounds.map((round) => round[index]!);
-    const costs = floors.map((floor) =>
-      COUNTERPARTS[operation].reduce((sum, counterpart) => {
-        const found = floor.find((one) =>
-          one.operation === counterpart && one.connections === connections && one.pipeline === pipeline
-        );
-        return sum + (found?.cpuUs ?? NaN);
-      }, 0)
-    );
+    const cost = (counterparts: readonly FloorScenario["operation"][]) =>
+      median(floors.map((floor) =>
+        counterparts.reduce((sum, counterpart) => {
+          const found = floor.find((one) =>
+            one.operation === counterpart && one.connections === connections && one.pipeline === pipeline
+          );
+          return sum + (found?.cpuUs ?? NaN);
+        }, 0)
+      ));
     return {
       ...first,
       perSecond: median(same.map((one) => one.perSecond)),
@@ -66,7 +69,8 @@ export function compare(
       p50: median(same.map((one) => one.p50)),
       p99: median(same.map((one) => one.p99)),
       p999: median(same.map((one) => one.p999)),
-      ...(costs.length > 0 && { floorCpuUs: median(costs) }),
+      ...(floors.length > 0 && { floorCpuUs: cost(COUNTERPARTS[operation]) }),
+      ...(floors.length > 0 && operation === "set" && { floorPutCpuUs: cost(["put"]) }),
     };
   });
 }

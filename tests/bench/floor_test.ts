@@ -20,7 +20,7 @@ Deno.test("bench --floor: the median CPU time per request is compared with that 
       cpuUs: operation === "put" ? cpuUs : 40,
     }))
   );
-  const seen = compare(rounds, floors).map(({ cpuUs, floorCpuUs }) => [cpuUs, floorCpuUs]);
-  assertEquals(seen, [[160, 100], [320, 140]]);
+  const seen = compare(rounds, floors).map((one) => [one.cpuUs, one.floorCpuUs, one.floorPutCpuUs]);
+  assertEquals(seen, [[160, 100, undefined], [320, 140, 100]]);
   assertEquals(compare(rounds, [])[0]!.floorCpuUs, undefined);
 });

@@ -5,7 +5,7 @@
  *
  * A `put` creates a new key. A put to an existing key without its context would be concurrent with the value there,
  * and siblings would pile up. An `update` reads an existing key, and writes it back with the context of the read;
- * its latency includes both. A `set` overwrites one of a few keys, whatever value it has.
+ * its latency includes both. A `set` overwrites an existing key, whatever value it has. All keys come in random order.
  */
 
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
@@ -16,6 +16,7 @@ import { type Send, Streams } from "../../cli/bench/streams.ts";
 import { inOrder } from "../../cli/common/in_order.ts";
 import { Client } from "../../net/client/client.ts";
 import type { ClientFailure } from "../../net/client/errors.ts";
+import { scramble } from "./dataset.ts";
 
 /** A kind of request. */
 export type RequestKind = "put" | "get" | "update" | "set";
@@ -42,7 +43,7 @@ export interface Target {
 export interface LoadPlan {
   /** The clusters to measure. Each scenario runs on all of them in turn. */
   readonly targets: readonly Target[];
-  /** Number of keys to write first. Gets and updates choose from them. */
+  /** Number of keys to write first. Gets, updates and sets choose from them. */
   readonly keys: number;
   /** The number of the first key. A second load on the same nodes must use other keys. */
   readonly firstKey: number;
@@ -77,7 +78,7 @@ const PREPARING = 200;
 /** Seconds before a measurement starts, in which connections are opened and code is compiled. */
 const WARM_UP_S = 1;
 
-const KEY = new TextEncoder().encode("key-000000000");
+const KEY = new TextEncoder().encode("key-0000000000");
 
 type Done = (outcome: GetSuccess | PutSuccess | ClientFailure) => void;
 
@@ -97,16 +98,16 @@ class Material {
     return this.#key(this.#fresh++);
   }
 
-  /** A random key among the first `among` that were written before (Marsaglia's xorshift). */
-  existing(among = this.plan.keys): Uint8Array {
+  /** A random key among those that were written before (Marsaglia's xorshift). */
+  existing(): Uint8Array {
     this.#state ^= this.#state << 13;
     this.#state ^= this.#state >>> 17;
     this.#state ^= this.#state << 5;
-    return this.#key((this.#state >>> 0) % among);
+    return this.#key((this.#state >>> 0) % this.plan.keys);
   }
 
   #key(index: number): Uint8Array {
-    let n = this.plan.firstKey + index;
+    let n = scramble(this.plan.firstKey + index);
     const key = this.#slab.take(KEY.length);
     key.set(KEY);
     for (let at = key.length - 1; n > 0; n = Math.floor(n / 10)) key[at--] = 48 + n % 10;
@@ -114,15 +115,12 @@ class Material {
   }
 }
 
-/** Number of keys from which a `set` chooses. */
-const SET_KEYS = 1_000;
-
 /** How to send one request of each kind. */
 const SEND: Readonly<Record<RequestKind, (client: Client, material: Material, done: Done) => void>> = {
   put: (client, material, done) => client.submitPut(material.fresh(), material.value, {}, done),
   get: (client, material, done) => client.submitGet(material.existing(), {}, done),
   set: (client, material, done) =>
-    client.submitPut(material.existing(SET_KEYS), material.value, { replace: true }, done),
+    client.submitPut(material.existing(), material.value, { replace: true }, done),
   update(client, material, done) {
     const key = material.existing();
     client.submitGet(key, {}, (got) => {
@@ -184,7 +182,7 @@ function connect({ addresses, secrets }: Target, connections: number): Promise<C
   );
 }
 
-/** Write every key that gets and updates choose from. */
+/** Write every key that gets, updates and sets choose from. */
 async function prepare(material: Material): Promise<void> {
   const { plan: { keys }, target: { addresses, secrets }, value } = material;
   await using client = await Client.connect(addresses, { secrets });

@@ -5,6 +5,7 @@
 
 import { Client, Node } from "../../mod.ts";
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Context } from "../../cli/common/command.ts";
 import { defaulted, type Flags, optional, parseFlags, toggled, type Values } from "../../cli/common/flags.ts";
 import * as kind from "../../cli/common/kinds.ts";
@@ -12,10 +13,13 @@ import { eachLine, freePorts, LocalNode, settled } from "../../cli/common/local_
 import { paint, table } from "../../cli/common/paint.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
 import { collectionCosts } from "./collections.ts";
-import { duringJoin, steady } from "./endurance.ts";
+import { Dataset } from "./dataset.ts";
+import { steady } from "./endurance.ts";
 import { increments } from "./increments.ts";
+import { joinManyPartitions, joinUnderLoad } from "./joins.ts";
 import { type Layer, timeLayers } from "./layers.ts";
 import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts";
+import { large } from "./large.ts";
 import { largeValues } from "./large_values.ts";
 import type { LoadPlan, Scenario, ScenarioResult, Target } from "./load.ts";
 import { straightToOwners } from "./owners.ts";
@@ -31,7 +35,7 @@ const FLAGS = {
   operations: defaulted(
     kind.list(kind.choice("put", "get", "update", "set")),
     ["put", "get", "update", "set"],
-    "put makes a key, get reads one, update reads one and writes it back, set overwrites one of a thousand",
+    "put makes a key, get reads one, update reads one and writes it back, set overwrites one",
   ),
   keys: defaulted(kind.integer(1, 10_000_000), 100_000, "Keys written beforehand"),
   "value-bytes": defaulted(kind.integer(0, 8 << 20), 100, "Size of a value"),
@@ -44,6 +48,55 @@ const FLAGS = {
   json: toggled("Print JSON"),
 };
 
+/** `deno task bench floor` is the usual measurement with other defaults. */
+const FLOOR_FLAGS: typeof FLAGS = {
+  ...FLAGS,
+  connections: { ...FLAGS.connections, absent: { value: [64] } },
+  operations: { ...FLAGS.operations, absent: { value: ["put", "get", "set"] } },
+  rounds: { ...FLAGS.rounds, absent: { value: 3 } },
+  only: { ...FLAGS.only, absent: { value: "cluster" } },
+  floor: { ...FLAGS.floor, absent: { value: new URL("./floor_store.ts", import.meta.url).href } },
+};
+
+/** A dataset needs more keys than writes can be under way. */
+const KEYS = kind.integer(2_000, 100_000_000);
+const VALUE_BYTES = kind.integer(1, 1 << 20);
+
+const LARGE_FLAGS = {
+  keys: defaulted(kind.list(KEYS), [100_000, 2_000_000], "Keys of each dataset"),
+  "value-bytes": defaulted(kind.list(VALUE_BYTES), [200, 500], "Size of a value in each dataset"),
+  seconds: defaulted(
+    kind.number(0.1, 1e6),
+    10,
+    "How long each kind of read is measured; overwrites twice as long",
+  ),
+  rest: defaulted(kind.integer(0, 1e6), 60, "The longest wait for compaction after the fill, in seconds"),
+  ports: defaulted(kind.list(kind.choice("client", "redis")), ["client", "redis"], "The ways to the nodes"),
+};
+
+const JOIN_FLAGS = {
+  only: optional(
+    kind.choice("load", "partitions"),
+    "Measure only the join under load, or that of many partitions",
+  ),
+  keys: defaulted(KEYS, 2_000_000, "Keys of the join under load"),
+  "value-bytes": defaulted(VALUE_BYTES, 500, "Size of their values"),
+  seconds: defaulted(kind.number(0.1, 1e6), 30, "How long each load before the join is measured"),
+  rest: defaulted(kind.integer(0, 1e6), 180, "How many seconds the disk space is watched after the join"),
+  partitions: defaulted(
+    kind.integer(4, LIMITS.partitions),
+    LIMITS.partitions,
+    "Partitions of the second join",
+  ),
+};
+
+const STEADY_FLAGS = {
+  keys: defaulted(KEYS, 500_000, "Keys that are overwritten"),
+  "value-bytes": defaulted(VALUE_BYTES, 500, "Size of a value"),
+  minutes: defaulted(kind.number(0.01, 1_440), 20, "How long it runs after the fill"),
+  rate: optional(kind.integer(1, 1e6), "Writes per second; without it, as many as possible"),
+};
+
 const OTHER_FLAGS = {
   rounds: defaulted(
     kind.integer(1, 100),
@@ -52,10 +105,8 @@ const OTHER_FLAGS = {
   ),
   seconds: optional(
     kind.integer(1, 1e6),
-    "steady: how long it runs (600); join, increment: how long each part runs (30; 10); " +
-      "values: the limit of a call (60)",
+    "increment: how long each part runs (10); etcd: how long denamo runs (60); values: the limit of a call (60)",
   ),
-  rate: defaulted(kind.integer(1, 1e6), 3_000, "steady: writes per second"),
   checkout: optional(kind.name("DIRECTORY"), "increment: another version of denamo, to be measured in turn"),
   profile: optional(
     kind.name("ROW"),
@@ -67,11 +118,9 @@ const OTHER_FLAGS = {
 const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Promise<void>>> = {
   redis: ({ profile }) => collectionCosts(profile),
   "redis-server": ({ rounds }) => besideRedis(rounds),
-  etcd: ({ rounds }) => besideEtcd(rounds),
+  etcd: ({ rounds, seconds }) => besideEtcd(rounds, seconds),
   owners: ({ rounds }) => straightToOwners(rounds),
   increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),
-  steady: ({ seconds = 600, rate }) => steady(seconds, rate),
-  join: ({ seconds = 30 }) => duringJoin(seconds),
   values: ({ seconds = 60 }) => largeValues(seconds),
 };
 
@@ -93,7 +142,37 @@ if (import.meta.main) {
   const [what, ...args] = Deno.args;
   if (what === "storage") Deno.exit(await benchStorage(args, terminal));
   if (what === "trees") Deno.exit(await benchTrees(args, terminal));
-  Deno.exit(await (what !== undefined && Object.hasOwn(OTHERS, what) ? other(what, args) : main()));
+  if (what === "floor") Deno.exit(await main(flagsIn(args, FLOOR_FLAGS)));
+  if (what === "large") Deno.exit(await benchLarge(flagsIn(args, LARGE_FLAGS)));
+  if (what === "join") Deno.exit(await benchJoin(flagsIn(args, JOIN_FLAGS)));
+  if (what === "steady") Deno.exit(await benchSteady(flagsIn(args, STEADY_FLAGS)));
+  if (what !== undefined && Object.hasOwn(OTHERS, what)) Deno.exit(await other(what, args));
+  Deno.exit(await main(flagsIn(Deno.args, FLAGS)));
+}
+
+async function benchLarge(flags: Values<typeof LARGE_FLAGS> | null): Promise<number> {
+  if (flags === null) return 2;
+  const { "value-bytes": valueBytes, rest: restSeconds, ...more } = flags;
+  if (valueBytes.length !== flags.keys.length) {
+    terminal.err("bench: --keys and --value-bytes need one number for each dataset, so equally many\n");
+    return 2;
+  }
+  await large({ ...more, valueBytes, restSeconds });
+  return 0;
+}
+
+async function benchJoin(flags: Values<typeof JOIN_FLAGS> | null): Promise<number> {
+  if (flags === null) return 2;
+  const { only, keys, "value-bytes": valueBytes, seconds, rest, partitions } = flags;
+  if (only !== "partitions") await joinUnderLoad(new Dataset(keys, valueBytes), seconds, rest);
+  if (only !== "load") await joinManyPartitions(partitions);
+  return 0;
+}
+
+async function benchSteady(flags: Values<typeof STEADY_FLAGS> | null): Promise<number> {
+  if (flags === null) return 2;
+  await steady(new Dataset(flags.keys, flags["value-bytes"]), flags.minutes, flags.rate);
+  return 0;
 }
 
 async function other(name: string, args: string[]): Promise<number> {
@@ -111,8 +190,7 @@ function flagsIn<F extends Flags>(args: string[], known: F): Values<F> | null {
   return null;
 }
 
-async function main(): Promise<number> {
-  const flags = flagsIn(Deno.args, FLAGS);
+async function main(flags: Values<typeof FLAGS> | null): Promise<number> {
   if (flags === null) return 2;
   const directory = Deno.makeTempDirSync({ prefix: "denamo-bench-" });
   try {
@@ -218,7 +296,7 @@ function clusterTable(measured: readonly Compared[]): string {
     ">pipeline",
     ">per second",
     ">cpu us",
-    ...measured[0]!.floorCpuUs === undefined ? [] : [">floor", ">ratio"],
+    ...measured[0]!.floorCpuUs === undefined ? [] : [">floor", ">ratio", ">to its put"],
     ">p50 ms",
     ">p99 ms",
     ">p99.9 ms",
@@ -233,9 +311,11 @@ function clusterTable(measured: readonly Compared[]): string {
     String(pipeline),
     perSecond.toLocaleString("en"),
     more.cpuUs.toFixed(1),
-    ...more.floorCpuUs === undefined
-      ? []
-      : [more.floorCpuUs.toFixed(1), (more.cpuUs / more.floorCpuUs).toFixed(2)],
+    ...more.floorCpuUs === undefined ? [] : [
+      more.floorCpuUs.toFixed(1),
+      (more.cpuUs / more.floorCpuUs).toFixed(2),
+      more.floorPutCpuUs === undefined ? "" : (more.cpuUs / more.floorPutCpuUs).toFixed(2),
+    ],
     ...[more.p50, more.p99, more.p999].map((ms) => ms.toFixed(2)),
     Object.entries(more.failed).map(([code, count]) => `${count} ${code}`).join(", "),
   ]);

@@ -3,8 +3,11 @@
  * `redis-tools`, or `etcd-server` and `etcd-client`.
  */
 
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { Streams } from "../../cli/bench/streams.ts";
 import { freePorts, sleep } from "../../cli/common/local_node.ts";
-import { BenchCluster, measured, printTable, randomKeys, say } from "./bench_cluster.ts";
+import { BenchCluster, measured, printTable, randomKeys, rounded, say } from "./bench_cluster.ts";
 import { median } from "./floor.ts";
 
 /** Starts a server. Disposing of the result kills it. */
@@ -30,28 +33,35 @@ async function untilReady(program: string, args: string): Promise<void> {
   }
 }
 
-/** Runs a tool, and returns the number that `pattern` finds in its output. */
-async function figureOf(program: string, args: string, pattern: RegExp): Promise<number> {
+/** Runs a tool, and returns all that it has printed. */
+async function outputOf(program: string, args: string): Promise<string> {
   const { stdout, stderr } = await run(program, args);
-  const text = new TextDecoder().decode(stdout);
-  const found = pattern.exec(text);
-  if (found === null) throw new Error(`${program} failed: ${text}${new TextDecoder().decode(stderr)}`);
+  return new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
+}
+
+/** Returns the number that `pattern` finds in the output of a tool. */
+function figureIn(output: string, pattern: RegExp): number {
+  const found = pattern.exec(output);
+  if (found === null) throw new Error(`the tool has not printed ${pattern}: ${output}`);
   return Number(found[1]);
 }
 
 /** `deno task bench redis-server`: SET and GET at one node, at three, and at a redis-server that syncs each write. */
 export async function besideRedis(rounds: number): Promise<void> {
-  const ports = freePorts(3, 16_379);
-  await using one = await BenchCluster.start(1, ["--resp-port", `${ports[1]}`]);
-  await using _three = await BenchCluster.start(3, ["--resp-port", `${ports[2]}`]);
+  await using one = await BenchCluster.start(1);
+  await using three = await BenchCluster.start(3);
+  const ports = [...freePorts(1, 16_379), one.redisPorts[0]!, three.redisPorts[0]!];
   await using _redis = serve(
     "redis-server",
     `--bind 127.0.0.1 --port ${ports[0]} --dir ${one.directory} --appendonly yes --appendfsync always`,
   );
   await untilReady("redis-cli", `-p ${ports[0]} ping`);
-  const rateOf = (port: number, command: string, pipeline: number) => {
+  const rateOf = async (port: number, command: string, pipeline: number) => {
     const load = `-t ${command} -P ${pipeline} -n ${pipeline === 1 ? 50_000 : 200_000}`;
-    return figureOf("redis-benchmark", `-p ${port} -c 64 -r 100000 ${load} --csv`, /^"[GS]ET","([\d.]+)"/m);
+    return figureIn(
+      await outputOf("redis-benchmark", `-p ${port} -c 64 -r 100000 ${load} --csv`),
+      /^"[GS]ET","([\d.]+)"/m,
+    );
   };
   for (const port of ports) for (const command of ["set", "get"]) await rateOf(port, command, 16); // warm-up
   const rows = [];
@@ -78,25 +88,51 @@ export async function besideRedis(rounds: number): Promise<void> {
 }
 
 /** The load of `etcdctl check perf --load=xl`. It lasts a minute, and sends at most 15,000 writes a second. */
-const XL = { connections: 1_000, key: randomKeys(256), valueBytes: 1_024 };
-const XL_MS = 60_000;
+const XL = { clients: 1_000, keyBytes: 256, valueBytes: 1_024, seconds: 60 };
+/** etcd's tool prints no percentiles. So this many further clients write to etcd meanwhile, and measure their waits. */
+const PROBES = 6;
 
-/** `deno task bench etcd`: writes per second of three etcd nodes, and of three denamo nodes under the same load. */
-export async function besideEtcd(rounds: number): Promise<void> {
-  const rows = [];
+/**
+ * `deno task bench etcd`: the rate, the 99th percentile and the longest wait of writes to three etcd nodes, and to
+ * three denamo nodes under the same load. `seconds` applies only to denamo.
+ */
+export async function besideEtcd(rounds: number, seconds: number = XL.seconds): Promise<void> {
+  const rows: Record<string, number>[] = [];
   for (let round = 1; round <= rounds; round++) {
-    say(`round ${round} of ${rounds}: one minute for each store`);
-    const etcd = await etcdRate();
-    await using cluster = await BenchCluster.start(3);
-    const streams = await cluster.write(XL);
-    const { perSecond: denamo, ...more } = await measured(streams, sleep(XL_MS));
-    await streams.stop();
-    rows.push({ round, etcd, denamo, times: Number((denamo / etcd).toFixed(2)), ...more });
+    say(`round ${round} of ${rounds}: ${XL.seconds} s for etcd, ${seconds} s for denamo`);
+    const [etcd, denamo] = [await measureEtcd(), await measureDenamo(seconds)];
+    rows.push({
+      "etcd/s": etcd.perSecond,
+      "denamo/s": denamo.perSecond,
+      ratio: rounded(denamo.perSecond / etcd.perSecond),
+      "etcd p99 ms": Math.round(etcd.p99Ms),
+      "denamo p99 ms": Math.round(denamo.p99Ms),
+      "etcd longest ms": Math.round(etcd.longestMs),
+      "denamo longest ms": Math.round(denamo.longestMs),
+      "denamo failed": denamo.failed,
+    });
   }
-  printTable(rows);
+  const medians = Object.keys(rows[0]!).map((name) => [name, median(rows.map((row) => row[name]!))]);
+  const numbered = rows.map((row, i) => ({ round: i + 1, ...row }));
+  printTable([...numbered, { round: "median", ...Object.fromEntries(medians) }]);
 }
 
-async function etcdRate(): Promise<number> {
+async function measureDenamo(seconds: number) {
+  await using cluster = await BenchCluster.start(3);
+  const [key, value] = [randomKeys(XL.keyBytes), crypto.getRandomValues(new Uint8Array(XL.valueBytes))];
+  const clients = [];
+  for (let i = 0; i < XL.clients; i++) clients.push(await cluster.connect(i));
+  const streams = new Streams(new RealClock());
+  for (const client of clients) {
+    streams.add((ended) =>
+      client.submitPut(storedKeyOf(key()), value, {}, (done) => ended("put", done.ok ? null : done.code))
+    );
+  }
+  // The last answers count, too. Otherwise a client that is never served would not show in the longest wait.
+  return await measured(streams, sleep(1000 * seconds).then(() => streams.stop()));
+}
+
+async function measureEtcd() {
   await using stack = new AsyncDisposableStack();
   const directory = Deno.makeTempDirSync({ prefix: "etcd-bench-" });
   stack.defer(() => Deno.removeSync(directory, { recursive: true }));
@@ -110,5 +146,30 @@ async function etcdRate(): Promise<number> {
     stack.use(serve("etcd", `${own} ${forClients} ${forPeers}`));
   }
   await untilReady("etcdctl", `--endpoints ${clients} endpoint health`);
-  return await figureOf("etcdctl", `--endpoints ${clients} check perf --load=xl`, /(\d+) writes\/s/);
+  const [output, probes] = await Promise.all([
+    outputOf("etcdctl", `--endpoints ${clients} check perf --load=xl`),
+    probeEtcd(clients),
+  ]);
+  return {
+    perSecond: figureIn(output, /(\d+) writes\/s/) + probes.perSecond,
+    p99Ms: probes.p99Ms,
+    longestMs: 1000 * figureIn(output, /Slowest request took\D*([\d.]+)s/),
+  };
+}
+
+/** Writes through etcd's JSON gateway while its tool runs. The tool needs a moment to connect its clients. */
+async function probeEtcd(urls: readonly string[]) {
+  const [key, value] = [randomKeys(XL.keyBytes), new Uint8Array(XL.valueBytes).toBase64()];
+  const put = async (url: string) => {
+    const body = JSON.stringify({ key: key().toBase64(), value });
+    const response = await fetch(`${url}/v3/kv/put`, { method: "POST", body });
+    await response.bytes();
+    return response.ok ? null : `${response.status}`;
+  };
+  await sleep(2_000);
+  const streams = new Streams(new RealClock());
+  for (let i = 0; i < PROBES; i++) {
+    streams.add((ended) => void put(urls[i % urls.length]!).catch(String).then((code) => ended("put", code)));
+  }
+  return await measured(streams, sleep(1000 * (XL.seconds - 2)).then(() => streams.stop()));
 }

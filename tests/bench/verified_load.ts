@@ -1,0 +1,140 @@
+/** Writes a {@link Dataset} to a cluster, and then reads and overwrites it with the calls that applications use. */
+
+import { type Send, Streams } from "../../cli/bench/streams.ts";
+import { zipf } from "../../cli/bench/zipf.ts";
+import type { Client } from "../../net/client/client.ts";
+import { DenamoError } from "../../net/client/errors.ts";
+import type { RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { type BenchCluster, progress, say } from "./bench_cluster.ts";
+import type { Dataset } from "./dataset.ts";
+
+/** The number of requests under way in a load without a rate. */
+export const UNDER_WAY = 128;
+/** The most requests under way in the fill, and in a load with a rate. */
+const MOST_UNDER_WAY = 1_024;
+/** The time limit of a write of the fill, and of a read of the last check. Neither is measured. */
+const PATIENT = { timeoutMs: 60_000 };
+/** The last check reads at most this many keys. */
+const CHECKED_KEYS = 10_000;
+
+/** One way to a cluster. The calls reject with a `DenamoError` or a {@link RedisRefusal}. */
+export interface BenchPort {
+  get(key: string): Promise<unknown>;
+  set(key: string, value: string): Promise<unknown>;
+}
+
+/** The requests of a load. A `mixed` load has as many uniform gets as sets. */
+export type BenchMix = "get, Zipfian" | "get, uniform" | "set, uniform" | "mixed";
+
+class RedisRefusal extends Error {
+  /** The first word of the error reply. */
+  readonly code = this.message.split(" ")[0]!;
+}
+
+export function nativePort(client: Client): BenchPort {
+  return { get: async (key) => (await client.get(key)).text(), set: (key, value) => client.set(key, value) };
+}
+
+/** The port takes one request at a time. */
+export function redisPort(redis: RedisClient): BenchPort {
+  const ask = async (...words: string[]) => {
+    const [reply] = await redis.pipeline([words]);
+    if (typeof reply === "string" && reply.startsWith("-")) throw new RedisRefusal(reply.slice(1));
+    return reply;
+  };
+  return { get: (key) => ask("GET", key), set: (key, value) => ask("SET", key, value) };
+}
+
+/** A dataset in a cluster. Every read is compared with the writes before it. */
+export class VerifiedLoad {
+  readonly #wrongKeys: string[] = [];
+
+  private constructor(readonly data: Dataset, readonly client: Client) {}
+
+  /**
+   * Writes all keys in random order, with the usual quorum and syncs. It is quicker than a measured load only because
+   * more writes share a sync, and a new key needs no read of its old versions.
+   */
+  static async fill(cluster: BenchCluster, data: Dataset): Promise<VerifiedLoad> {
+    const client = await cluster.connectToAll();
+    const numbers = data.shuffled();
+    const startedAt = performance.now();
+    const rate = (count: number) => Math.round(1000 * count / (performance.now() - startedAt));
+    let [written, repeated] = [0, 0];
+    await forEach(numbers, MOST_UNDER_WAY, async (number) => {
+      const [key, value] = [encodeUtf8(data.key(number)), encodeUtf8(data.value(number))];
+      const { ok } = await new Promise<{ ok: boolean }>((done) => client.submitPut(key, value, {}, done));
+      if (!ok) {
+        repeated++;
+        await client.set(key, value, PATIENT);
+      }
+      if (++written % 1_000 > 0) return;
+      progress.show(written / data.keys, `wrote ${written} of ${data.keys} keys, ${rate(written)}/s`);
+    });
+    const seconds = Math.round((performance.now() - startedAt) / 1000);
+    say(`wrote ${data.keys} keys in ${seconds} s, ${rate(written)}/s; ${repeated} writes were repeated`);
+    return new VerifiedLoad(data, client);
+  }
+
+  /**
+   * Starts sending requests, as fast as possible or `perSecond` times a second (open loop). Each of the `ports` gets an
+   * equal share of the requests under way. Default: one client that knows the ring.
+   */
+  start(mix: BenchMix, { ports = [nativePort(this.client)], perSecond }: LoadOptions = {}): Streams {
+    const streams = new Streams(new RealClock(), perSecond);
+    const count = perSecond === undefined ? UNDER_WAY : MOST_UNDER_WAY;
+    for (let i = 0; i < count; i++) streams.add(this.#sender(mix, ports[i % ports.length]!));
+    return streams;
+  }
+
+  /** Reads a sample of the keys, the overwritten ones first. @throws {Error} if any read so far had a wrong value */
+  async verify(): Promise<void> {
+    const some = [this.data.overwritten(), this.data.shuffled()].map((all) => all.subarray(0, CHECKED_KEYS));
+    const port = { get: async (key: string) => (await this.client.get(key, PATIENT)).text() };
+    const numbers = [...some[0]!, ...some[1]!].slice(0, CHECKED_KEYS);
+    await forEach(numbers, UNDER_WAY, (number) => this.#read(port, number));
+    const { length, 0: first } = this.#wrongKeys;
+    if (length > 0) throw new Error(`${length} reads returned a wrong value, the first for the key ${first}`);
+  }
+
+  #sender(mix: BenchMix, port: BenchPort): Send {
+    const { keys } = this.data;
+    return (ended) => {
+      const number = mix === "get, Zipfian" ? zipf(keys, Math.random) : Math.floor(Math.random() * keys);
+      const isWrite = mix === "set, uniform" || mix === "mixed" && Math.random() < 0.5;
+      (isWrite ? this.#write(port, number) : this.#read(port, number)).then(
+        () => ended(mix, null),
+        (error) => {
+          if (!(error instanceof DenamoError || error instanceof RedisRefusal)) throw error;
+          ended(mix, error.code);
+        },
+      );
+    };
+  }
+
+  async #read(port: Pick<BenchPort, "get">, number: number): Promise<void> {
+    const { key, accepts } = this.data.beginRead(number);
+    if (!accepts(await port.get(key))) this.#wrongKeys.push(key);
+  }
+
+  async #write(port: BenchPort, from: number): Promise<void> {
+    const { key, value, acknowledge } = this.data.beginWrite(from);
+    await port.set(key, value);
+    acknowledge();
+  }
+}
+
+interface LoadOptions {
+  readonly ports?: readonly BenchPort[];
+  readonly perSecond?: number | undefined;
+}
+
+/** Runs a task for each number, with at most `width` tasks under way. */
+async function forEach(numbers: Iterable<number>, width: number, task: (number: number) => Promise<void>) {
+  const shared = Iterator.from(numbers);
+  await Promise.all(Array.from({ length: width }, async () => {
+    for (const number of shared) await task(number);
+  }));
+}
