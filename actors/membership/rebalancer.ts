@@ -32,6 +32,8 @@ export interface RebalancerOptions {
 /** The average pause between two steps of a membership change. While there is no change, the pause is `IDLE_MS`. */
 const DRIVE_MS = 500;
 const IDLE_MS = 1_000;
+/** Every member handles the whole ring in each step. So above this many partitions, the pause grows with the ring. */
+const DRIVE_PARTITIONS = 4_096;
 const ASK = { timeoutMs: 2_000 };
 
 export function rebalancer(options: RebalancerOptions): NodeActor<RebalancerProtocol> {
@@ -44,7 +46,8 @@ export function rebalancer(options: RebalancerOptions): NodeActor<RebalancerProt
         isMoving = await drive(context, options, votes);
       };
       // Randomise the pause, so that two members that propose ring changes at the same time do not keep colliding.
-      const pauseMs = () => isMoving ? DRIVE_MS * (0.5 + context.environment.random.next()) : IDLE_MS;
+      const driveMs = () => DRIVE_MS * Math.max(1, options.ring().partitions / DRIVE_PARTITIONS);
+      const pauseMs = () => isMoving ? driveMs() * (0.5 + context.environment.random.next()) : IDLE_MS;
       return { drive: periodic(context, "drive", work, pauseMs, 0) };
     },
   };
@@ -97,7 +100,11 @@ async function askForReports(context: RebalancerContext, ring: Ring): Promise<Ma
     ring.members.filter(({ id }) => !isGone(ring, id)).map(async ({ id }) => {
       const progress = await storeOf(context, id).ask("progress", {}, ASK).catch(() => null);
       if (progress === null) return;
-      const report = { ...progress, ready: new Set(progress.ready) };
+      const report = {
+        ...progress,
+        ready: new Set(progress.ready),
+        incomplete: new Set(progress.incomplete),
+      };
       const isLast = id === leaving && motions.length === 0;
       reports.set(id, isLast ? { ...report, isEmptied: await holdsNothing(context, id, since) } : report);
     }),

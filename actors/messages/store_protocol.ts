@@ -7,9 +7,10 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import type { EncodedObject, RequestId, WriterId } from "../dynamo/object/ids.ts";
 import type { Traced } from "../runtime/tracing.ts";
 import type { RemovalProtocol } from "./removal_protocol.ts";
-import type { TreeProtocol, TreeStatus } from "./tree_protocol.ts";
+import type { MergeAnswer, TreeProtocol, TreeStatus } from "./tree_protocol.ts";
 import {
   bytes,
+  flag,
   type Infer,
   integer,
   list,
@@ -58,6 +59,13 @@ export const placement = { partition, epoch: integer(1) };
 /** A message field: the number of the sender's tombstone collection round when it read the message's objects. */
 export const gcTagged = { gcRound: integer(0) };
 export type GcTagged = RecordOf<typeof gcTagged>;
+
+/** The longest rest that a sender of objects can ask for. */
+export const REST_MAX_MS = 15_000;
+/** A request field: the answer should have about this many bytes at most, and counts as background work. */
+export const piece = { pieceBytes: optional(integer(1)) };
+/** An answer field: the receiver should wait this long before it asks for more objects. */
+export const rest = { restMs: optional(integer(0, REST_MAX_MS)) };
 
 /** A key of a partition, and its object. */
 export const partitionEntry = record({ key, object });
@@ -152,7 +160,8 @@ export const REPLICA_STORE_MESSAGES = {
   inspect: { body: record({ key, partition }), reply: inspected },
   /** List the partitions that this node has finished copying to its disk for the running membership change. */
   progress: {
-    body: record({}),
+    /** With `isBrief`, both lists of the reply are empty. */
+    body: record({ isBrief: optional(flag) }),
     reply: record({
       epoch: integer(1),
       since: integer(1),
@@ -163,10 +172,25 @@ export const REPLICA_STORE_MESSAGES = {
       runId: optional(text(64)),
     }),
   },
+  /**
+   * Return the objects of small partitions, as many as fit into one piece. `done` is the number of partitions handled.
+   * The store skips a partition that it may not send, and may send only a part of a large one.
+   */
+  readSmall: {
+    body: record({ epoch: integer(1), partitions: list(partition, PAGE_ENTRIES), ...piece }),
+    reply: record({
+      entries: list(partitionEntry, PAGE_ENTRIES),
+      done: integer(0, PAGE_ENTRIES),
+      ...gcTagged,
+      ...rest,
+    }),
+  },
   /** Report how many keys and about how many bytes this node holds of each partition. A term weighs nothing. */
   weigh: { body: record({}), reply: record({ partitions: FIELD.partitions, keys: counts, bytes: counts }) },
 };
 export type MoveProgress = Infer<typeof REPLICA_STORE_MESSAGES.progress.reply>;
+export type SmallRequest = Infer<typeof REPLICA_STORE_MESSAGES.readSmall.body>;
+export type SmallObjects = Infer<typeof REPLICA_STORE_MESSAGES.readSmall.reply>;
 export type StoreWeights = Infer<typeof REPLICA_STORE_MESSAGES.weigh.reply>;
 
 type ControlProtocol = TreeProtocol & RemovalProtocol & ProtocolOf<typeof REPLICA_STORE_MESSAGES>;
@@ -196,6 +220,8 @@ export type ReplicaStoreProtocol = ControlProtocol & {
   listIncomplete: [Record<never, never>, Losses];
   /** Drop the partitions that no longer belong to this node. Sent by the store's own timer. */
   tidy: [Record<never, never>, void];
+  /** Like `treeMerge`, for the objects of several partitions. Never sent to a peer. */
+  mergeSmall: [{ epoch: number; entries: readonly PartitionEntry[]; gcRound: number }, MergeAnswer];
   /** Mark a fetched partition as complete, unless it lost more data during the fetch. Never sent to a peer. */
   refilled: [Loss, void];
   /**

@@ -9,7 +9,7 @@
  */
 
 import { type Cut, DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
-import { FIELD, gcTagged, PAGE_ENTRIES, partitionEntry, placement } from "./store_protocol.ts";
+import { FIELD, gcTagged, PAGE_ENTRIES, partitionEntry, piece, placement, rest } from "./store_protocol.ts";
 import {
   bytes,
   flag,
@@ -59,6 +59,7 @@ export const TREE_MESSAGES = {
       most: optional(integer(1)),
       /** Whether to return the objects too, and not only their hashes. Older releases ignore this field. */
       withObjects: optional(flag),
+      ...piece,
     }),
     reply: record({
       ok: flag,
@@ -67,12 +68,13 @@ export const TREE_MESSAGES = {
       next: cut,
       isDamaged: flag,
       gcRound: optional(gcTagged.gcRound),
+      ...rest,
     }),
   },
   /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */
   treeObjects: {
-    body: record({ ...placement, keys: FIELD.keys }),
-    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...gcTagged }),
+    body: record({ ...placement, keys: FIELD.keys, ...piece }),
+    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...gcTagged, ...rest }),
   },
   /**
    * Merge these objects. `taken`: all were merged. `busy`: none was merged, because earlier objects are not durable

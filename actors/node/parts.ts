@@ -5,7 +5,7 @@ import { backUp, type BackupSource } from "./backup.ts";
 import { joinRequestStore, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
 import type { ProcessStart } from "../dynamo/gossip/facts.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { expiryBudget } from "./reclaimer.ts";
+import { expiryBudget, type Reclaimer } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 import type { Settings } from "./options.ts";
 import { type EngineOpener, openHintStore, openStore } from "./stores.ts";
@@ -150,6 +150,7 @@ function storeOptions(
   const { settings: { conflicts }, journal, gcRounds, state } = materials;
   const { trust, wallMs, facts: { nodeId: node } } = state;
   const common = { node, conflicts, wallMs, gcRounds, current: () => state.current, trust };
+  let reclaimer: Reclaimer | null = null;
   return {
     ringManager: {
       node,
@@ -168,7 +169,13 @@ function storeOptions(
       ...common,
       leafKeys: materials.tuning.leafKeys,
       longHistory: materials.tuning.longHistory,
-      open: () => openStore(materials),
+      async open() {
+        const opened = await openStore(materials);
+        reclaimer = opened.reclaimer;
+        return opened.engine;
+      },
+      onHandedOver: () => reclaimer?.onHandedOver(),
+      budget: materials.budget,
       space: materials.reserve,
       refusing: () => state.whyRefusingWrites(),
     },

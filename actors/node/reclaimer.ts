@@ -4,6 +4,9 @@
  * An engine cleans up by itself only after many bytes were written. But deletes are small, and a full disk takes no
  * other writes. So a timer asks the engine to free space (`Engine.reclaim`). Normally only files with much dead data
  * are worth rewriting. While the node refuses writes for lack of space, nearly any dead data is.
+ *
+ * A join takes only a small share of each member's data in a large cluster, but the operator is waiting for that space.
+ * So a thorough pass follows at once when a membership change has taken partitions from this node.
  */
 
 import type { Engine, Pace, ReclaimOptions } from "../../storage/engine/engine.ts";
@@ -26,6 +29,8 @@ const USUAL: Mode = {
 };
 /** For a disk with less room for values than the reserve has. */
 const NEARLY_FULL: Mode = { ...USUAL, restMs: (tookMs) => Math.min(tookMs, 10_000) };
+/** For the pass after a membership change. It does not wait for the rest that the last pass has earned. */
+const HANDED_OVER: Mode = { deadShare: 1 / 64, deadBytes: 64 * 1024, restMs: () => 0 };
 const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096 };
 
 /** Returns a store's share of the budget for background work. It sets no limit while writes wait for disk space. */
@@ -56,6 +61,7 @@ export class Reclaimer {
   /** When the last pass ended, and how long it took. */
   #last: { readonly endMs: number; readonly tookMs: number };
   #hasFailed = false;
+  #hasHandedOver = false;
 
   constructor(
     readonly environment: Pick<Environment, "clock" | "log">,
@@ -64,6 +70,11 @@ export class Reclaimer {
   ) {
     this.#last = { endMs: environment.clock.now(), tookMs: 0 };
     this.#wait();
+  }
+
+  /** Starts a thorough pass soon, because the store has dropped the partitions that it has handed over. */
+  onHandedOver(): void {
+    this.#hasHandedOver = true;
   }
 
   stop(): void {
@@ -79,6 +90,7 @@ export class Reclaimer {
   #chooseMode(): Mode {
     const { reserve } = this;
     if (reserve.needsSpace) return FULL;
+    if (this.#hasHandedOver) return HANDED_OVER;
     return reserve.measureRoom() < reserve.wantedBytes ? NEARLY_FULL : USUAL;
   }
 
@@ -87,6 +99,7 @@ export class Reclaimer {
     const mode = this.#chooseMode();
     const startMs = clock.now();
     if (startMs < this.#last.endMs + mode.restMs(this.#last.tookMs)) return;
+    this.#hasHandedOver = false;
     try {
       await engine.reclaim?.(mode);
       this.#hasFailed = false;

@@ -72,7 +72,7 @@ export type EngineOpener = (
  *
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
-export async function openStore(materials: NodeServices): Promise<Engine> {
+export async function openStore(materials: NodeServices): Promise<{ engine: Engine; reclaimer: Reclaimer }> {
   const { settings: { path, engine: name }, journal, reserve, state: { trust } } = materials;
   const sizes = fileSizes(reserve.wantedBytes, memtableBytesOf(journal.identity));
   const opened = await openAndReport(materials, "data", sizes, async (engine) => {
@@ -93,7 +93,7 @@ export async function openStore(materials: NodeServices): Promise<Engine> {
     if (facts.length > 0 || found.missing !== "nothing" || found.outdated.length > 0) await saved;
   });
   reserve.refill();
-  return opened.engine;
+  return opened;
 }
 
 /**
@@ -117,7 +117,7 @@ async function openAndReport<T>(
   store: StoreKind,
   sizes: Readonly<Record<string, number>>,
   note: (engine: Engine) => Promise<T>,
-): Promise<T & { readonly engine: Engine }> {
+): Promise<T & { readonly engine: Engine; readonly reclaimer: Reclaimer }> {
   const { engine: name, sync, persist } = settings;
   const path = store === "data" ? settings.path : hintsDirectory(settings.path);
   const directory = storeDirectory(path, name);
@@ -136,7 +136,7 @@ async function openAndReport<T>(
     const noted = await note(engine);
     const reclaimer = new Reclaimer(env, engine, reserve);
     void system.terminated.then(() => reclaimer.stop());
-    return { engine, ...noted };
+    return { engine, reclaimer, ...noted };
   } catch (error) {
     await engine.close().catch(() => {});
     throw error;

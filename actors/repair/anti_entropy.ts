@@ -8,6 +8,9 @@
  * repairs both owners. Still, both of them compare, because each reports in its status when it last compared each
  * partition.
  *
+ * A round compares a limited number of partitions, so that an idle node does little work however large the ring is.
+ * With more than about a thousand partitions per node, the next round continues where the last one has stopped.
+ *
  * While clients write to a partition, its digests nearly always differ, because some write has reached only one owner
  * so far. An exchange would find just these writes. So owners exchange such a partition only every {@link BUSY_MS}, or
  * after one of them was away.
@@ -42,6 +45,8 @@ export interface AntiEntropyOptions {
 const ROUND_MS = 2_000;
 /** Anti-entropy repairs a partition under continuous writes only at this interval: its replicas always differ a bit. */
 const BUSY_MS = 20_000;
+/** A round ends when it has made this many comparisons of a partition with another owner. */
+const ROUND_PAIRS = 2 * TREE_ITEMS;
 
 export function antiEntropy(options: AntiEntropyOptions): NodeActor<AntiEntropyProtocol> {
   return {
@@ -63,27 +68,36 @@ export function antiEntropy(options: AntiEntropyOptions): NodeActor<AntiEntropyP
 interface Pair {
   readonly partition: number;
   readonly owner: NodeId;
-  readonly name: string;
+  readonly name: number;
 }
 
 export class AntiEntropy {
   /** For each pair of a partition and another owner: when the last successful comparison with that owner began. */
-  readonly #comparedAt = new Map<string, number>();
+  readonly #comparedAt = new Map<number, number>();
   /** For each partition and each other owner: this node's digest of the partition when the two last compared it. */
-  readonly #lastDigests = new Map<string, Uint8Array>();
+  readonly #lastDigests = new Map<number, Uint8Array>();
   #ring: Ring | null = null;
   /** The result of `pairs`, computed from `#ring`. */
   #shared: readonly (readonly Pair[])[] = [];
+  /** Numbers the other owners, for the names of the pairs. */
+  readonly #numbers = new Map<NodeId, number>();
+  /** The pairs of one request each, and the result of `pairs` from which they were computed. */
+  #requests: { readonly of: unknown; readonly list: readonly (readonly Pair[])[] } = { of: null, list: [] };
+  /** The index of the request with which the next round begins. */
+  #next = 0;
   readonly #counts = { exchanges: 0, failures: 0, keysRepaired: 0, bytesExchanged: 0 };
 
   constructor(readonly options: AntiEntropyOptions, readonly context: NodeContext<AntiEntropyProtocol>) {}
 
   async round(): Promise<void> {
     const { epoch } = this.options.ring();
-    for (const [owner, some] of Map.groupBy(this.pairs().flat(), ({ owner }) => owner)) {
-      for (let first = 0; first < some.length; first += TREE_ITEMS) {
-        await this.#compare(epoch, owner, some.slice(first, first + TREE_ITEMS));
-      }
+    const requests = this.#listRequests();
+    let compared = 0;
+    for (let left = requests.length; left > 0 && compared < ROUND_PAIRS; left--) {
+      const pairs = requests[this.#next % requests.length]!;
+      this.#next = (this.#next + 1) % requests.length;
+      compared += pairs.length;
+      await this.#compare(epoch, pairs[0]!.owner, pairs);
     }
   }
 
@@ -124,13 +138,36 @@ export class AntiEntropy {
     if (this.#ring === ring) return this.#shared;
     this.#shared = ring.owners.map((_, partition) => {
       const others = choosePartners(ring, partition, node);
-      return others.map((owner) => ({ partition, owner, name: `${partition} ${owner}` }));
+      return others.map((owner) => ({
+        partition,
+        owner,
+        name: this.#numberOf(owner) * ring.partitions + partition,
+      }));
     }).filter((pairs) => pairs.length > 0);
     this.#ring = ring;
     const names = new Set(this.#shared.flat().map(({ name }) => name));
     for (const name of this.#comparedAt.keys()) if (!names.has(name)) this.#comparedAt.delete(name);
     this.#lastDigests.clear();
     return this.#shared;
+  }
+
+  #numberOf(owner: NodeId): number {
+    if (!this.#numbers.has(owner)) this.#numbers.set(owner, this.#numbers.size);
+    return this.#numbers.get(owner)!;
+  }
+
+  /** Groups the pairs by owner, into requests of at most `TREE_ITEMS` partitions. */
+  #listRequests(): readonly (readonly Pair[])[] {
+    const shared = this.pairs();
+    if (this.#requests.of === shared) return this.#requests.list;
+    const list: Pair[][] = [];
+    for (const some of Map.groupBy(shared.flat(), ({ owner }) => owner).values()) {
+      for (let first = 0; first < some.length; first += TREE_ITEMS) {
+        list.push(some.slice(first, first + TREE_ITEMS));
+      }
+    }
+    this.#requests = { of: shared, list };
+    return list;
   }
 
   async #compare(epoch: number, owner: NodeId, pairs: readonly Pair[]): Promise<void> {

@@ -218,6 +218,20 @@ testWithSubstitutes(
 );
 
 testWithSubstitutes(
+  "anti-entropy: a round compares a limited number of partitions, and successive rounds reach all of them",
+  async () => {
+    const partitions = 5 * TREE_ITEMS;
+    const many = { ...PAIRS, partitions, owners: Array.from({ length: partitions }, () => [0, 1]) };
+    const { round, status, stop } = await begin(many);
+    await round();
+    assertEquals((await status()).unknown, 3 * TREE_ITEMS);
+    await round(2 * ROUND_MS);
+    assertEquals((await status()).unknown, 0);
+    await stop();
+  },
+);
+
+testWithSubstitutes(
   "anti-entropy: a partition under constant writes is synchronised only rarely, but a failed exchange is repeated without delay",
   async () => {
     const { world, round, stop } = await begin();

@@ -10,6 +10,8 @@
  * If this node lacks most of a partition, comparing would only cost time. Then the other owner sends the objects
  * together with their keys, so that each record is read and sent only once.
  *
+ * Objects travel in pieces. Both nodes limit the size of a piece and the rate, each by its own budget (`sender.ts`).
+ *
  * Nothing is locked, and clients go on writing. If a write has reached only one side yet, its object is transferred
  * once more than necessary. That does no harm, because merging is idempotent (FAULTS 62). A failure of any kind ends
  * the exchange. The next exchange repairs the remaining differences.
@@ -17,7 +19,7 @@
 
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { PartitionEntry } from "../messages/store_protocol.ts";
+import { PAGE_ENTRIES, type PartitionEntry } from "../messages/store_protocol.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import {
   type CutDigests,
@@ -75,11 +77,51 @@ export async function askForRoots(
   return { ok: mine.ok && theirs.ok, roots };
 }
 
+/** Whether the other owner has other data than this node, and only a few keys. */
+export function isSmall(roots: Roots): boolean {
+  const keys = isEqual(roots) === false ? decodeDigest(roots[1]!).keys : 0;
+  return keys > 0 && keys <= SMALL_KEYS;
+}
+
+/**
+ * Fetches and merges the objects of many small partitions, in a few messages and syncs. Returns the bytes transferred.
+ * It may leave objects out, and stops at a failure. So the caller must compare the partitions afterwards.
+ */
+export async function fetchSmall(
+  context: Pick<NodeContext, "ref" | "environment">,
+  owner: NodeId,
+  budget: Throttle,
+  { epoch, partitions }: Body<TreeProtocol, "treeRoots">,
+): Promise<number> {
+  const { clock } = context.environment;
+  let bytes = 0;
+  for (let at = 0; at < partitions.length;) {
+    const { pieceBytes } = budget;
+    const asked = {
+      epoch,
+      partitions: partitions.slice(at, at + PAGE_ENTRIES),
+      ...pieceBytes && { pieceBytes },
+    };
+    const page = await storeOf(context, owner).ask("readSmall", asked, ASK).catch(() => null);
+    if (page === null || page.done === 0) break;
+    const { entries, gcRound, restMs = 0 } = page;
+    const merge = () =>
+      storeOf(context, null).ask("mergeSmall", { epoch, entries, gcRound }, ASK).catch(() => null);
+    while (await merge() === "busy") await sleep(clock, BUSY_MS);
+    const sizeBytes = entries.reduce((sum, { key, object }) => sum + key.length + object.length, 0);
+    bytes += sizeBytes;
+    at += page.done;
+    if (restMs > 0) await sleep(clock, restMs);
+    await budget.spend(sizeBytes);
+  }
+  return bytes;
+}
+
 export function between(
   context: Pick<NodeContext, "ref" | "environment">,
   owner: NodeId,
   budget: Throttle,
-): Pick<ExchangeOptions, "mine" | "theirs" | "pause" | "spend"> {
+): Pick<ExchangeOptions, "mine" | "theirs" | "pause" | "spend" | "pieceBytes"> {
   const sideOf = (node: NodeId | null): Side => {
     const store = storeOf(context, node);
     return { ask: (kind, body) => store.ask(kind as never, body as never, ASK) as Promise<never> };
@@ -87,7 +129,8 @@ export function between(
   return {
     mine: sideOf(null),
     theirs: sideOf(owner),
-    pause: () => sleep(context.environment.clock, BUSY_MS),
+    pause: (ms = BUSY_MS) => sleep(context.environment.clock, ms),
+    pieceBytes: () => budget.pieceBytes,
     spend: (sizeBytes) => budget.spend(sizeBytes),
   };
 }
@@ -108,8 +151,10 @@ export interface ExchangeOptions extends ExchangeSteps {
   readonly isOneWay?: boolean;
   /** Only with `isOneWay`: whether to fetch all objects of the other owner, without comparing the hash trees. */
   readonly fetchesAll?: boolean;
-  /** Waits a moment. Called when a store is still busy with the objects that it received before. */
-  pause(): Promise<void>;
+  /** Waits as long as the other owner asks for, or a moment while a store is still busy with earlier objects. */
+  pause(ms?: number): Promise<void>;
+  /** Returns how many bytes this node wants in one answer at most. Default: the other owner neither limits nor rests. */
+  pieceBytes?(): number | undefined;
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
 }
@@ -130,6 +175,8 @@ export interface ExchangeOutcome {
 const ASK = { timeoutMs: 5_000 };
 const BUSY_MS = 10;
 const BATCH_KEYS = 250;
+/** A partition with at most this many keys can travel together with others. */
+const SMALL_KEYS = 128;
 /** Comparing the keys of one hash tree leaf is charged to the background I/O budget as this many bytes. */
 const LEAF_BYTES = 16 * 1024;
 
@@ -153,6 +200,8 @@ class Exchange {
   bytes = 0;
   isDamaged = false;
   #paid = 0;
+  /** How long the other owner wants this node to wait before it asks for more. */
+  #restMs = 0;
 
   constructor(readonly options: ExchangeOptions) {}
 
@@ -170,7 +219,9 @@ class Exchange {
     do {
       await this.#pay();
       const request: KeyRequest = { ...placement, after, upTo: null, most: batchKeys, withObjects: true };
-      const { ok, keys, next, isDamaged, gcRound } = await theirs.ask("treeKeys", request);
+      const page = await theirs.ask("treeKeys", { ...request, ...this.#piece() });
+      const { ok, keys, next, isDamaged, gcRound } = page;
+      this.#restMs = page.restMs ?? 0;
       check(ok, "the other owner cannot list its keys");
       const entries = keys.flatMap(({ key, object }) => object === undefined ? [] : [{ key, object }]);
       if (gcRound === undefined || entries.length < keys.length) return false;
@@ -269,7 +320,9 @@ class Exchange {
     let read = 0;
     for (let rest = keys; rest.length > 0;) {
       await this.#pay();
-      const page = await from.ask("treeObjects", { ...placement, keys: rest });
+      const piece = from === this.options.theirs && this.#piece();
+      const page = await from.ask("treeObjects", { ...placement, keys: rest, ...piece });
+      this.#restMs = page.restMs ?? 0;
       check(page.ok && page.done > 0, "an owner cannot read its objects");
       read += page.entries.length;
       rest = rest.slice(page.done);
@@ -294,10 +347,17 @@ class Exchange {
     }
   }
 
-  /** Charges the background I/O budget for the bytes transferred since the last call, plus `moreBytes`. */
+  #piece(): { readonly pieceBytes?: number } {
+    const pieceBytes = this.options.pieceBytes?.();
+    return pieceBytes === undefined ? {} : { pieceBytes };
+  }
+
+  /** Rests, and charges the background I/O budget for the bytes transferred since the last call, plus `moreBytes`. */
   async #pay(moreBytes = 0): Promise<void> {
-    const owed = this.bytes - this.#paid + moreBytes;
+    const [owed, restMs] = [this.bytes - this.#paid + moreBytes, this.#restMs];
     this.#paid = this.bytes;
+    this.#restMs = 0;
+    if (restMs > 0) await this.options.pause(restMs);
     if (owed > 0) await this.options.spend(owed);
   }
 

@@ -14,6 +14,10 @@
  * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
  * after an interruption the refiller continues where it was.
  *
+ * A ring may have 65,536 partitions, and an exchange for each of them would take minutes. So the refiller compares a
+ * thousand partitions in one message, and first fetches the small ones among them in bulk. The bulk fetch proves
+ * nothing: a partition still counts only if its hash trees are equal afterwards, or after an exchange.
+ *
  * The refiller also decides what happens to copies that may be outdated (`actors/dynamo/recovery/outdated.ts`). Merging
  * such a copy with the others may bring back a deleted value whose tombstone was collected meanwhile. Dropping it may
  * lose an acknowledged write. If no other owner has lost data, they hold every acknowledged write, so the copy is
@@ -30,7 +34,16 @@ import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
-import { askForRoots, between, exchange, type ExchangeSteps, isEqual, lacksMost } from "./exchange.ts";
+import {
+  askForRoots,
+  between,
+  exchange,
+  type ExchangeSteps,
+  fetchSmall,
+  isEqual,
+  isSmall,
+  lacksMost,
+} from "./exchange.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 
@@ -41,6 +54,8 @@ export interface RefillerOptions {
 }
 
 const REFILL_MS = 1_000;
+/** Small partitions are fetched in bulk if at least this many of one batch differ from those of an owner. */
+const BULK_PARTITIONS = 32;
 const ASK = { timeoutMs: 5_000 };
 
 export function refiller(options: RefillerOptions): NodeActor<RefillerProtocol> {
@@ -117,7 +132,7 @@ export class Refill {
   }
 
   #progressOf(owner: NodeId): Promise<MoveProgress | null> {
-    return storeOf(this.context, owner).ask("progress", {}, ASK).catch(() => null);
+    return storeOf(this.context, owner).ask("progress", { isBrief: true }, ASK).catch(() => null);
   }
 
   async #hasKeptAll(owner: NodeId, runId: RefillSource["runId"]): Promise<boolean> {
@@ -125,7 +140,7 @@ export class Refill {
     return progress !== null && hasKeptAll(runId, progress.runId);
   }
 
-  /** Asks another owner in which partitions it has the same data as this node. */
+  /** Fetches many small partitions from another owner, and finds the partitions in which both have the same data. */
   async #examine(
     owner: NodeId,
     progress: MoveProgress | null,
@@ -134,7 +149,15 @@ export class Refill {
   ): Promise<RefillSource> {
     if (progress === null) return SILENT;
     const partitions = losses.map(({ partition }) => partition);
-    const { roots } = await askForRoots(this.context, owner, { epoch, partitions });
+    let { roots } = await askForRoots(this.context, owner, { epoch, partitions });
+    const small = partitions.filter((_, at) => progress.epoch >= losses[at]!.since && isSmall(roots[at]!));
+    if (small.length >= BULK_PARTITIONS) {
+      this.fetchedBytes += await fetchSmall(this.context, owner, this.options.budget, {
+        epoch,
+        partitions: small,
+      });
+      ({ roots } = await askForRoots(this.context, owner, { epoch, partitions }));
+    }
     if (!await this.#hasKeptAll(owner, progress.runId)) return SILENT;
     const same = new Set(partitions.filter((_, at) => isEqual(roots[at]!)));
     return { epoch: progress.epoch, runId: progress.runId, same };

@@ -31,13 +31,37 @@ export class Merger {
   ) {}
 
   /** Merges objects one by one. Stops as soon as `isWanted` returns false, or an object is refused. */
-  async merge(
+  merge(
+    partition: number,
+    entries: readonly PartitionEntry[],
+    isWanted: () => boolean,
+  ): Promise<MergeAnswer> {
+    return this.#isBusy ? Promise.resolve("busy") : this.#merge(partition, entries, isWanted);
+  }
+
+  /** Merges the objects of several partitions, which share one sync. A refusal ends only the merge of its partition. */
+  async mergeAll(
+    parts: ReadonlyMap<number, readonly PartitionEntry[]>,
+    isWanted: (partition: number) => boolean,
+  ): Promise<MergeAnswer> {
+    if (this.#isBusy) return "busy";
+    let answer: MergeAnswer = "taken";
+    for (const [partition, entries] of parts) {
+      if (await this.#merge(partition, entries, () => isWanted(partition)) === "refused") answer = "refused";
+    }
+    return answer;
+  }
+
+  get #isBusy(): boolean {
+    return this.#group?.isSettled === false;
+  }
+
+  async #merge(
     partition: number,
     entries: readonly PartitionEntry[],
     isWanted: () => boolean,
   ): Promise<MergeAnswer> {
     const { objects } = this;
-    if (this.#group?.isSettled === false) return "busy";
     for (const { key, object } of entries) {
       if (!isWanted()) return "refused";
       const incoming = objects.decode(object);

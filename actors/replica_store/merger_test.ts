@@ -79,6 +79,18 @@ Deno.test("refill: a node with an older ring is sent no data (simulator seed 843
   await stage.stop();
 });
 
+Deno.test("refill: small partitions that travel in bulk are neither sent to nor merged from a node with an older ring", async () => {
+  const stage = await storeStage({ others: LOSSY.others });
+  await stage.ring(3);
+  const { entries } = OBJECTS;
+  const merge = (epoch: number) => stage.store.ask("mergeSmall", { epoch, entries, gcRound: 0 }, ASK);
+  const read = async (epoch: number) =>
+    (await stage.store.ask("readSmall", { epoch, partitions: [0, 1, 2, 3] }, ASK)).entries;
+  assertEquals([await merge(2), await read(3)], ["refused", []]);
+  assertEquals([await merge(3), await read(3), await read(2)], ["taken", entries, []]);
+  await stage.stop();
+});
+
 Deno.test("refill: if the same ring arrives twice, the fetching of lost data does not start again", async () => {
   const stage = await storeStage(LOSSY);
   const before = await stage.store.ask("listIncomplete", {}, ASK);

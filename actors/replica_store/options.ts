@@ -6,6 +6,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
 import type { Space } from "./commit_groups.ts";
+import type { SenderBudget } from "./sender.ts";
 import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
 
 export interface ReplicaStoreOptions {
@@ -27,6 +28,10 @@ export interface ReplicaStoreOptions {
   readonly longHistory?: number | undefined;
   /** Decides which writes the disk has space for. Default: all. */
   readonly space?: Space;
+  /** Limits how fast the store sends objects to nodes that copy or repair a partition. Default: no limit. */
+  readonly budget?: SenderBudget;
+  /** Called when a membership change is over, and the store has dropped the partitions that it has handed over. */
+  readonly onHandedOver?: () => void;
   /** Returns why this node refuses all client writes now; null if it accepts them. */
   readonly refusing?: () => string | null;
 }

@@ -46,6 +46,8 @@ export class Partitions implements CopyStates {
   #isSerious: boolean;
   #runId = "";
   #isSalvaging = false;
+  /** The latest drops of partitions that were handed over; null once `onHandedOver` has been called for them. */
+  #handedOver: Promise<unknown> | null = null;
 
   constructor(
     readonly options: ReplicaStoreOptions,
@@ -122,14 +124,16 @@ export class Partitions implements CopyStates {
     return preferenceList(this.ownership.ring, partition).findIndex(({ id }) => id === this.options.node);
   }
 
-  progress(): MoveProgress {
+  /** With `isBrief`, the lists of partitions stay empty. They can be long, and the refiller asks often. */
+  progress(isBrief = false): MoveProgress {
     const { ring, awaited } = this.ownership;
-    const { isPoisoned } = this.objects.groups;
-    const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
     const since = ring.change?.since ?? ring.epoch;
-    const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
     // Make the reported id change whenever new damage is found. The new id signals that this store has lost data.
     const runId = `${this.#runId} ${this.index.trees.damagedPlaces}`;
+    if (isBrief) return { epoch: ring.epoch, since, ready: [], runId };
+    const { isPoisoned } = this.objects.groups;
+    const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
+    const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
     return { epoch: ring.epoch, since, ready, incomplete, runId };
   }
 
@@ -214,11 +218,16 @@ export class Partitions implements CopyStates {
     const others = engine.partitions().filter((partition) =>
       !this.#dropping.has(partition) && mayDrop(this.ownership.ring, partition, node)
     );
-    if (others.length === 0) return;
-    assert(!others.some((partition) => this.ownership.has(partition)), "an old or new owner drops its copy");
-    dots.renew();
-    for (const partition of others) void this.#drop(partition);
-    log.info("dropping partitions that this node no longer owns", { partitions: others.length });
+    if (others.length > 0) {
+      assert(!others.some((one) => this.ownership.has(one)), "an old or new owner drops its copy");
+      dots.renew();
+      this.#handedOver = Promise.all(others.map((partition) => this.#drop(partition)));
+      log.info("dropping partitions that this node no longer owns", { partitions: others.length });
+    }
+    // Wait for the end of the change. Otherwise the engine would rewrite the same files after each of its steps.
+    if (this.ownership.ring.change !== null) return;
+    void this.#handedOver?.then(this.options.onHandedOver);
+    this.#handedOver = null;
   }
 
   /** Resolves to false if the partition could not be dropped. */

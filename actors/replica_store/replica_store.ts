@@ -26,6 +26,8 @@ import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { RemovalProtocol } from "../messages/removal_protocol.ts";
 import { type Incoming, Merger } from "./merger.ts";
 import { Remover } from "./remover.ts";
+import { Sender } from "./sender.ts";
+import { partitionOf } from "../dynamo/ring/ring.ts";
 import { NO_DIGESTS, NO_KEYS, NO_OBJECTS, NO_PIECES, type TreeProtocol } from "../messages/tree_protocol.ts";
 import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
@@ -122,7 +124,7 @@ class ReplicaStore {
       createChange: (body) => this.#terms.createChange(body),
       ring: ({ ring }) => partitions.takeRing(ring),
       inspect: ({ key, partition }) => this.#inspect(partition, key),
-      progress: () => partitions.progress(),
+      progress: ({ isBrief }) => partitions.progress(isBrief),
       weigh: () => partitions.weigh(),
       tidy: () => partitions.dropOthers(),
       loseAll: () => partitions.loseAll(),
@@ -145,11 +147,15 @@ class ReplicaStore {
     };
   }
 
-  #treeHandlers(): Handlers<TreeProtocol> {
+  #treeHandlers(): Handlers<TreeProtocol & Pick<ReplicaStoreProtocol, "readSmall" | "mergeSmall">> {
     const { trees } = this.#index;
+    const sender = new Sender(trees, this.options.budget);
     const { groups } = this.#objects;
     const { gcRounds } = this.options;
     const partitions = this.#partitions;
+    const mayMerge = (partition: number, { epoch, gcRound }: { epoch: number; gcRound: number }) =>
+      !partitions.ownership.isMisplaced({ partition, epoch }) && partitions.may("merge", partition) &&
+      !isStale(gcRound, gcRounds.sealed);
     return {
       treeRoots: ({ epoch, partitions: asked }) => {
         if (groups.isPoisoned) return NO_DIGESTS;
@@ -160,16 +166,25 @@ class ReplicaStore {
       treePieces: (body) => partitions.mayCompare(body) ? trees.pieces(body, body.most) : NO_PIECES,
       treeDigests: (body) =>
         partitions.mayCompare(body) ? trees.digests(body.partition, body.cuts) : NO_DIGESTS,
-      treeKeys: (body) => partitions.mayCompare(body) ? trees.keys(body, gcRounds.announced) : NO_KEYS,
+      treeKeys: (body) => partitions.mayCompare(body) ? sender.keys(body, gcRounds.announced) : NO_KEYS,
       treeObjects: (body) =>
-        partitions.mayCompare(body)
-          ? trees.objects(body.partition, body.keys, gcRounds.announced)
-          : NO_OBJECTS,
+        partitions.mayCompare(body) ? sender.objects(body, gcRounds.announced) : NO_OBJECTS,
       treeMerge: (body) => {
-        const mayMerge = () =>
-          !partitions.ownership.isMisplaced(body) && partitions.may("merge", body.partition) &&
-          !isStale(body.gcRound, gcRounds.sealed);
-        return mayMerge() ? this.#merger.merge(body.partition, body.entries, mayMerge) : "refused";
+        const isWanted = () => mayMerge(body.partition, body);
+        return isWanted() ? this.#merger.merge(body.partition, body.entries, isWanted) : "refused";
+      },
+      readSmall: (body) =>
+        sender.small(
+          body,
+          gcRounds.announced,
+          (partition) => partitions.mayCompare({ partition, epoch: body.epoch }),
+        ),
+      mergeSmall: (body) => {
+        const parts = Map.groupBy(
+          body.entries,
+          ({ key }) => partitionOf(key, partitions.ownership.ring.partitions),
+        );
+        return this.#merger.mergeAll(parts, (partition) => mayMerge(partition, body));
       },
       survey: () => this.#index.survey(),
     };

@@ -116,7 +116,7 @@ export class Trees {
 
   /** Builds the tree of a partition again. This reads all of its objects. */
   resurvey(partition: number): void {
-    if (!this.parts.objects.engine.partitions().includes(partition)) {
+    if (this.parts.objects.engine.count(partition) === 0) {
       this.#trees.delete(partition);
       return void this.#unsettled.delete(partition);
     }
@@ -177,7 +177,7 @@ export class Trees {
     const tree = this.#of(partition);
     const expected = tree.pieces(after, upTo, 1).digests[0]?.keys ?? UNKNOWN_ENTRIES;
     const limit = Math.min(PAGE_ENTRIES, most, expected + 1);
-    const slice = await this.#read(partition, after, { limit, limitBytes: PAGE_BYTES });
+    const slice = await this.#read(partition, after, { limit, limitBytes: request.pieceBytes ?? PAGE_BYTES });
     if (slice === null) return NO_KEYS;
     this.#learn(partition, after, slice);
     this.#settle(partition, tree);
@@ -209,12 +209,12 @@ export class Trees {
     return slice !== null && !slice.isDamaged && !slice.keys.some(({ key }) => isWithin(key, upTo));
   }
 
-  objects(partition: number, keys: readonly Uint8Array[], gcRound: number): Objects {
+  objects(partition: number, keys: readonly Uint8Array[], gcRound: number, mostBytes = PAGE_BYTES): Objects {
     const { objects } = this.parts;
     const entries: PartitionEntry[] = [];
     let sizeBytes = 0;
     let done = 0;
-    for (; done < keys.length && sizeBytes < PAGE_BYTES; done++) {
+    for (; done < keys.length && sizeBytes < mostBytes; done++) {
       const key = keys[done]!;
       const object = objects.read(partition, key);
       if (typeof object === "string") return NO_OBJECTS;

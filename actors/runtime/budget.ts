@@ -4,14 +4,15 @@
  * Background work calls {@link Budget.spend} before it transfers bytes, and continues when the promise resolves. These
  * promises resolve in the order of the calls. An operator can limit or pause background work.
  *
- * The budget is a rate of bytes per second. If client requests take too long, this rate is halved. Otherwise it is
- * raised in small steps, as in congestion control. If several nodes slow each other down, their rates become about
- * equal (Chiu and Jain 1989, "Analysis of the Increase and Decrease Algorithms for Congestion Avoidance in Computer
- * Networks"). The rate never drops to zero, because repairs have to finish some day.
+ * A node that sends objects to another node calls {@link Budget.charge}, and tells the receiver how long to rest. So a
+ * transfer runs at the rate of the busier node, even if the receiver has no clients yet.
+ *
+ * The budget is a rate of bytes per second, which `rate_control.ts` adjusts to the latency of client requests.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { LatencyWindow, RateControl, type RateLimits } from "./rate_control.ts";
 
 /** The settings for background work that an operator can change. */
 export type BudgetSettings = {
@@ -33,6 +34,10 @@ export type BudgetStatus = BudgetSettings & {
 };
 
 const TICK_MS = 1_000;
+/** One piece of a transfer has the bytes that the rate allows in this time, within the bounds below. */
+const PIECE_MS = 8;
+const PIECE_MIN_BYTES = 32 * 1024;
+const PIECE_MAX_BYTES = 512 * 1024;
 
 interface Waiting {
   readonly sizeBytes: number;
@@ -43,22 +48,42 @@ interface Waiting {
 export interface Throttle {
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
+  /** The size of one piece of a transfer. A node serves no client while it reads or merges a piece. Default: any. */
+  readonly pieceBytes?: number;
 }
 
 export class Budget implements Throttle {
   readonly #latencies = new LatencyWindow();
   readonly #waiting: Waiting[] = [];
   #settings: BudgetSettings = { mostBytesPerS: null, isPaused: false };
-  #bytesPerS: number = LIMITS.backgroundBytesPerS;
+  readonly #control = new RateControl(LIMITS.backgroundBytesPerS);
   #spentBytes = 0;
+  /** The value of `#spentBytes` when the current second began. */
+  #spentBeforeBytes = 0;
+  /** Whether the rate has held up any work in the current second. */
+  #wasShort = false;
+  /** Whether the last second had enough client requests to have a latency. */
+  #hasClients = false;
   /** Bytes that can be transferred now. Negative for some time after a large transfer. */
   #availableBytes = 0;
   #filledAt: number;
-  #tickedAt: number;
+  /** The current second on the clock. The rate was adjusted for all earlier ones. */
+  #second: number;
   #timer: Timer | null = null;
 
   constructor(readonly clock: Clock) {
-    this.#filledAt = this.#tickedAt = clock.now();
+    this.#filledAt = clock.now();
+    this.#second = Math.floor(this.#filledAt / TICK_MS);
+  }
+
+  get #bytesPerS(): number {
+    return this.#control.rateWithin(this.#limits());
+  }
+
+  get pieceBytes(): number {
+    this.#tick();
+    const sizeBytes = Math.floor(this.#bytesPerS * PIECE_MS / 1000);
+    return Math.min(PIECE_MAX_BYTES, Math.max(PIECE_MIN_BYTES, sizeBytes));
   }
 
   observe(elapsedMs: number): void {
@@ -72,9 +97,29 @@ export class Budget implements Throttle {
   /** Takes bytes from the budget, or returns false if that would mean waiting. For work that can be done later. */
   trySpend(sizeBytes: number): boolean {
     this.#tick();
-    if (this.#settings.isPaused || this.#availableBytes < 0 || this.#waiting.length > 0) return false;
+    if (this.#settings.isPaused) return false;
+    if (this.#availableBytes < 0 || this.#waiting.length > 0) {
+      this.#wasShort = true;
+      return false;
+    }
     this.#take(sizeBytes);
     return true;
+  }
+
+  /**
+   * Takes the bytes that this node has sent for the background work of another node. Returns how many whole
+   * milliseconds that node should rest before it asks for more. A pause does not stop such work.
+   */
+  charge(sizeBytes: number): number {
+    this.#tick();
+    // Give the node's own work a turn. Otherwise two receivers could keep the budget in debt for ever.
+    if (!this.#settings.isPaused && this.#waiting.length > 0) this.#grant();
+    this.#take(sizeBytes);
+    // Beside clients, saved bytes do not shorten the rest, because the clients would feel a burst of pieces.
+    const owedBytes = Math.max(this.#hasClients ? sizeBytes : 0, -this.#availableBytes);
+    const restMs = Math.floor(1000 * owedBytes / this.#bytesPerS);
+    this.#wasShort ||= restMs > 0;
+    return restMs;
   }
 
   /**
@@ -97,7 +142,6 @@ export class Budget implements Throttle {
 
   set(settings: BudgetSettings): void {
     this.#settings = settings;
-    this.#bytesPerS = Math.min(this.#bytesPerS, this.#pace().mostBytesPerS);
     this.#serve();
   }
 
@@ -124,10 +168,10 @@ export class Budget implements Throttle {
     this.#serve();
   }
 
-  #pace(): PaceSettings {
+  #limits(): RateLimits {
     const mostBytesPerS = this.#settings.mostBytesPerS ?? LIMITS.backgroundBytesPerS;
     const leastBytesPerS = Math.min(mostBytesPerS, LIMITS.backgroundLeastBytesPerS);
-    return { leastBytesPerS, mostBytesPerS, targetMs: LIMITS.backgroundTargetMs };
+    return { leastBytesPerS, mostBytesPerS };
   }
 
   /** Serves waiting requests while the budget has bytes left, and sets a timer for the others. */
@@ -136,14 +180,18 @@ export class Budget implements Throttle {
     this.#timer = null;
     this.#tick();
     if (this.#settings.isPaused) return;
-    while (this.#waiting.length > 0 && this.#availableBytes >= 0) {
-      const { sizeBytes, go } = this.#waiting.shift()!;
-      this.#take(sizeBytes);
-      go();
-    }
+    while (this.#waiting.length > 0 && this.#availableBytes >= 0) this.#grant();
     if (this.#waiting.length === 0) return;
+    this.#wasShort = true;
     const waitMs = Math.min(TICK_MS, 1 + (-this.#availableBytes / this.#bytesPerS) * 1000);
     this.#timer = this.clock.after(waitMs, () => this.#serve());
+  }
+
+  /** Lets the first waiting task continue. */
+  #grant(): void {
+    const { sizeBytes, go } = this.#waiting.shift()!;
+    this.#take(sizeBytes);
+    go();
   }
 
   /** Takes bytes from the budget. The budget may go negative, so that a transfer larger than the budget can run. */
@@ -156,70 +204,17 @@ export class Budget implements Throttle {
   #tick(): void {
     const now = this.clock.now();
     // After a long idle time, make at most 60 of the missed rate updates. That is enough to reach the highest rate.
-    this.#tickedAt = Math.max(this.#tickedAt, now - 60 * TICK_MS);
-    for (; this.#tickedAt + TICK_MS <= now; this.#tickedAt += TICK_MS) {
-      const p99Ms = this.#latencies.p99(this.#tickedAt);
-      this.#bytesPerS = nextRate(this.#bytesPerS, p99Ms, this.#pace());
+    const second = Math.floor(now / TICK_MS);
+    for (this.#second = Math.max(this.#second, second - 60); this.#second < second; this.#second++) {
+      const p99Ms = this.#latencies.p99OfSecond(this.#second);
+      const spentBytes = this.#spentBytes - this.#spentBeforeBytes;
+      this.#control.onSecond({ p99Ms, spentBytes, wasShort: this.#wasShort }, this.#limits());
+      this.#spentBeforeBytes = this.#spentBytes;
+      this.#wasShort = false;
+      this.#hasClients = p99Ms !== null;
     }
     this.#availableBytes += this.#bytesPerS * (now - this.#filledAt) / 1000;
     this.#availableBytes = Math.min(this.#availableBytes, this.#bytesPerS / 10);
     this.#filledAt = now;
-  }
-}
-
-/** Latencies of client requests are forgotten after this time. */
-const WINDOW_S = 10;
-/** Latencies are counted in buckets: four for each doubling of the latency, beginning at 1/16 of a millisecond. */
-const BUCKETS_PER_DOUBLING = 4;
-const LEAST_MS = 1 / 16;
-const BUCKETS = 80;
-/** The minimum number of requests that is needed to compute the 99th percentile of latency. */
-const PERCENTILE_SAMPLES_MIN = 20;
-
-/** Limits for {@link nextRate}. */
-export interface PaceSettings {
-  readonly leastBytesPerS: number;
-  readonly mostBytesPerS: number;
-  /** Background work slows down if more than 1 % of the client requests take longer than this. */
-  readonly targetMs: number;
-}
-
-/** Returns the next rate for background work, in bytes per second. `p99Ms` is the clients' p99 latency, if known. */
-export function nextRate(rate: number, p99Ms: number | null, settings: PaceSettings): number {
-  const { leastBytesPerS, mostBytesPerS, targetMs } = settings;
-  const next = p99Ms === null ? 2 * rate : p99Ms > targetMs ? rate / 2 : rate + mostBytesPerS / 16;
-  return Math.max(leastBytesPerS, Math.min(mostBytesPerS, next));
-}
-
-/** Counts the latencies of recent client requests in buckets. */
-export class LatencyWindow {
-  readonly #seconds = Array.from(
-    { length: WINDOW_S },
-    () => ({ second: -1, counts: new Uint32Array(BUCKETS) }),
-  );
-
-  observe(elapsedMs: number, nowMs: number): void {
-    const second = Math.floor(nowMs / 1000);
-    const slot = this.#seconds[second % WINDOW_S]!;
-    if (slot.second !== second) {
-      slot.second = second;
-      slot.counts.fill(0);
-    }
-    const bucket = Math.ceil(BUCKETS_PER_DOUBLING * Math.log2(Math.max(LEAST_MS, elapsedMs) / LEAST_MS));
-    slot.counts[Math.min(BUCKETS - 1, bucket)]!++;
-  }
-
-  /** The latency that 1 % of the requests exceeded; null if there were too few requests. */
-  p99(nowMs: number): number | null {
-    const latest = Math.floor(nowMs / 1000);
-    const recent = this.#seconds.filter(({ second }) => second > latest - WINDOW_S && second <= latest);
-    const total = recent.reduce((sum, { counts }) => counts.reduce((sum, count) => sum + count, sum), 0);
-    if (total < PERCENTILE_SAMPLES_MIN) return null;
-    let slower = 0;
-    for (let bucket = BUCKETS - 1; bucket >= 0; bucket--) {
-      for (const { counts } of recent) slower += counts[bucket]!;
-      if (slower * 100 >= total) return LEAST_MS * 2 ** (bucket / BUCKETS_PER_DOUBLING);
-    }
-    return null;
   }
 }

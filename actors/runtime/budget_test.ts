@@ -3,15 +3,15 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { FakeClock } from "./testing/fake.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { Budget } from "./budget.ts";
-import * as budgetModule from "./budget.ts";
+import * as controlModule from "./rate_control.ts";
 import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 
 const CHUNK = 256 * 1024;
 /** Bytes that background work may spend in a second while no client request is slow. */
 const SECOND = LIMITS.backgroundBytesPerS;
 
-/** Spends for `forMs`, while client requests take `requestMs` (null: there are none). Returns bytes per second. */
-async function spending(forMs: number, requestMs: number | null) {
+/** Spends for `forMs`, and returns bytes per second. `requestMs` gives the clients' latency at each rate. */
+async function spending(forMs: number, requestMs: ((bytesPerS: number) => number) | null) {
   const world = new Simulation({ seed: 1 });
   const { clock } = world.environment("n1");
   const budget = new Budget(clock);
@@ -19,9 +19,9 @@ async function spending(forMs: number, requestMs: number | null) {
   const spender = (async () => {
     while (!isOver) await budget.spend(CHUNK);
   })();
-  for (let ms = 0; ms < forMs; ms += 10) {
-    if (requestMs !== null) budget.observe(requestMs);
-    await world.runFor(10);
+  for (let ms = 0; ms < forMs; ms += 40) {
+    if (requestMs !== null) budget.observe(requestMs(budget.status().bytesPerS));
+    await world.runFor(40);
   }
   const { spentBytes } = budget.status();
   isOver = true;
@@ -34,10 +34,13 @@ function assertAbout(actual: number, expected: number): void {
   assert(actual > 0.8 * expected && actual < 1.2 * expected, `${actual}, not about ${expected}`);
 }
 
-Deno.test("budget: background work may use the full rate, but only a small part of it while client requests are slow", async () => {
-  assertAbout(await spending(60_000, null), LIMITS.backgroundBytesPerS);
-  assertAbout(await spending(60_000, 5), LIMITS.backgroundBytesPerS);
-  const slow = await spending(60_000, 200);
+/** The latency of clients that feel any background work above twice its lowest rate. */
+const disturbed = (bytesPerS: number) => bytesPerS > 2 * LIMITS.backgroundLeastBytesPerS ? 15 : 5;
+
+Deno.test("budget: background work may use the full rate, but only a small part of it while it slows clients down", async () => {
+  assertAbout(await spending(10_000, null), LIMITS.backgroundBytesPerS);
+  assert(await spending(60_000, () => 200) > LIMITS.backgroundBytesPerS / 2);
+  const slow = await spending(60_000, disturbed);
   assert(slow < LIMITS.backgroundBytesPerS / 8, `${slow}`);
   assert(slow > LIMITS.backgroundLeastBytesPerS / 2, `${slow}`);
 });
@@ -45,8 +48,8 @@ Deno.test("budget: background work may use the full rate, but only a small part 
 testWithSubstitutes(
   "planted bug: background work does not slow down when client latency rises; the test detects it",
   async () => {
-    substitute(budgetModule, () => ({ nextRate: (_rate, _p99, { mostBytesPerS }) => mostBytesPerS }));
-    assert(await spending(60_000, 200) > LIMITS.backgroundBytesPerS / 8);
+    substitute(controlModule, () => ({ isHeldUp: () => false }));
+    assert(await spending(60_000, disturbed) > LIMITS.backgroundBytesPerS / 8);
   },
 );
 
@@ -121,15 +124,33 @@ Deno.test("budget: requests within the rate limit are granted at once, and close
   assertEquals(gone, 7);
 });
 
-Deno.test("budget: its rate is halved every second while client requests are slow, and recovers afterwards", () => {
+Deno.test("budget: beside clients the pieces of a transfer are small, and they grow when the clients have gone", () => {
   for (const quietMs of [60_000, 600_000]) {
     const clock = new FakeClock();
     const budget = new Budget(clock);
     for (let request = 0; request < 100; request++) budget.observe(200);
-    const rateAfter = (ms: number) => {
+    const after = (ms: number) => {
       clock.jump(ms);
-      return budget.status().bytesPerS;
+      return [budget.status().bytesPerS, budget.pieceBytes >> 10];
     };
-    assertEquals([rateAfter(1_000), rateAfter(3_000), rateAfter(quietMs)], [SECOND / 2, SECOND / 16, SECOND]);
+    assertEquals([after(1_000), after(quietMs)], [[SECOND / 16, 32], [SECOND, 512]]);
   }
+});
+
+Deno.test("budget: the receivers of a node rest for all bytes that it has sent, and its own work gets turns between them", async () => {
+  const clock = new FakeClock();
+  const budget = new Budget(clock);
+  budget.set({ mostBytesPerS: 1_000, isPaused: false });
+  assertEquals([budget.charge(500), budget.charge(500)], [500, 1_000]);
+  let isServed = false;
+  void budget.spend(200).then(() => isServed = true);
+  assertEquals(budget.charge(500), 1_700);
+  await clock.advance(0);
+  assert(isServed);
+  await clock.advance(60_000);
+  assertEquals(budget.charge(50), 0, "an idle node uses its saved bytes");
+  for (let request = 0; request < 100; request++) budget.observe(1);
+  await clock.advance(1_000);
+  assertEquals(budget.charge(50), 50, "beside clients, saved bytes allow no burst");
+  budget.close();
 });

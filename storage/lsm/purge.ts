@@ -88,6 +88,11 @@ export class Purge {
   /** Writes the live entries to new tables, and returns the changes to commit. No compaction may run meanwhile. */
   async rewrite(turn: Yield): Promise<VersionChanges> {
     const { tree, table } = this;
+    // A table that has only dropped partitions is removed without being read.
+    const isDropped = table.contents.every(({ partition }) =>
+      table.age <= tree.version.dropCutoff(partition)
+    );
+    if (isDropped) return { removed: [table.number] };
     const level = this.#level;
     const open = (meta: TableMeta) => new Table(tree.tables, meta);
     const merge = new MergingCursor([new TableCursor([table], { open, aheadBytes: READ_AHEAD_BYTES })]);

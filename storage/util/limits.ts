@@ -134,8 +134,6 @@ export const LIMITS = {
   backgroundBytesPerS: 64 * MIB,
   /** Background work is slowed down when client requests are slow, but never below this many bytes per second. */
   backgroundLeastBytesPerS: MIB,
-  /** Background work slows down if over 1 % of the client requests take longer than this (Dynamo, section 6.5). */
-  backgroundTargetMs: 50,
   /** The longest time to live of a value: a hundred years. */
   ttlMs: 100 * 365 * 86_400_000,
   /** The longest deadline that a request may set. */

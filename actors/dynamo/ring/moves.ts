@@ -51,7 +51,7 @@ export type MoveReport = {
   /** The partitions that this member has copied for the change. The copies are complete, verified and durable. */
   readonly ready: ReadonlySet<number>;
   /** The partitions that this member still has to fetch, for example because it has lost data. */
-  readonly incomplete?: readonly number[] | undefined;
+  readonly incomplete?: ReadonlySet<number>;
   /** Only for the leaving member: whether it has handed over all its partitions and hints. */
   readonly isEmptied?: boolean;
 };
@@ -127,7 +127,7 @@ export function isSettled(ring: Ring, { partition, others }: Motion, reports: Mo
   return [...ring.owners[partition]!, ...others].every((index) => {
     const { id } = ring.members[index]!;
     const report = reports.get(id);
-    const lacksData = ring.owners[partition]!.includes(index) && report?.incomplete?.includes(partition);
+    const lacksData = ring.owners[partition]!.includes(index) && report?.incomplete?.has(partition);
     return isGone(ring, id) || (report?.epoch ?? 0) >= ring.epoch && !lacksData;
   });
 }

@@ -39,7 +39,9 @@ export class Ownership {
     const before = this.#parts;
     const all = Array.from({ length: ring.partitions }, (_, partition) => ownersOf(ring, partition));
     const ids = (members: readonly { readonly id: NodeId }[]) => members.map(({ id }) => id).sort().join();
-    this.#parts = all.map(({ owners, others }) => `${ids(owners)} ${ids(others)}`);
+    // Many partitions have the same owners, so they share one string.
+    const texts = new Map([...new Set(all)].map((one) => [one, `${ids(one.owners)} ${ids(one.others)}`]));
+    this.#parts = all.map((one) => texts.get(one)!);
     this.#owned = this.#parts.map((text) => text.includes(this.node));
     const isKept = (partition: number) => isSame || isNext && before[partition] === this.#parts[partition];
     this.#since = this.#parts.map((_, partition) =>

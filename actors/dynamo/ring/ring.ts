@@ -109,15 +109,21 @@ export interface PartitionOwners {
 
 const placements = new WeakMap<Ring, readonly PartitionOwners[]>();
 
-/** The members that take part in requests for a partition. Repeated calls return the same object. */
+/** The members that take part in requests for a partition. Partitions with equal owners share one object. */
 export function ownersOf(ring: Ring, partition: number): PartitionOwners {
   let all = placements.get(ring);
   if (all === undefined) {
     const membersAt = (indexes: readonly number[]) => indexes.map((index) => ring.members[index]!);
     const motions = new Map(ring.change?.motions.map((motion) => [motion.partition, motion]));
+    const known = new Map<string, PartitionOwners>();
     all = ring.owners.map((owners, partition) => {
       const { others = [], phase = null } = motions.get(partition) ?? {};
-      return { owners: membersAt(owners), others: membersAt(others), phase };
+      const name = `${String.fromCharCode(owners.length, ...owners, ...others)}${phase}`;
+      let placed = known.get(name);
+      if (placed === undefined) {
+        known.set(name, placed = { owners: membersAt(owners), others: membersAt(others), phase });
+      }
+      return placed;
     });
     placements.set(ring, all);
   }

@@ -5,6 +5,7 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import type { Client } from "../../../net/client/client.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { isAtRest, newcomer } from "../stories/under_load.ts";
 
 const MIB = 1024 * 1024;
 const RESERVE_BYTES = 4 * MIB;
@@ -76,6 +77,26 @@ for (const engine of ENGINES) {
       await stage.sleep(100_000);
       const usedBytes = [0, 1, 2, 3].reduce((sum, index) => sum + usedBy(stage, index), 0);
       assert(usedBytes < 3.3 * 160 * VALUE.length, `${usedBytes} bytes are used`);
+    }));
+
+  Deno.test(`a member that hands over a tenth of its data frees that space within seconds (${engine})`, () =>
+    onStage({ nodes: 3, machines: 4, node: { partitions: 64, storage: { engine } } }, async (stage) => {
+      const { cluster } = stage;
+      const client = await cluster.connect({ to: [0] });
+      await write(client, 160, { w: 3 });
+      const allBytes = () => [0, 1, 2].reduce((sum, index) => sum + usedBy(stage, index), 0);
+      const before = allBytes();
+      const { client: joiner } = await newcomer(stage, 4001, { partitions: 64, weight: 0.3 });
+      await joiner.admin("join", { known: cluster.node(0).address }, { timeoutMs: 30_000 });
+      await stage.until(() => isAtRest(client, 4));
+      await stage.sleep(5_000);
+      const movedBytes = (await joiner.admin("status", {})).store.engine.keys * VALUE.length;
+      assert(movedBytes > before / 20 && movedBytes < before / 9, `${movedBytes} of ${before} bytes moved`);
+      assert(
+        before - allBytes() > 0.9 * movedBytes,
+        `${before - allBytes()} of ${movedBytes} bytes were freed`,
+      );
+      for (let n = 0; n < 160; n++) assertEquals((await client.get(`k${n}`, { r: 3 })).values.length, 1);
     }));
 
   Deno.test(`delivered hints free their space (${engine})`, () =>

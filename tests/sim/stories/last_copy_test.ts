@@ -250,7 +250,7 @@ async function lostDuringJoin(): Promise<string[]> {
       honest.isSettled(
         ring,
         motion,
-        new Map([...reports].map(([id, one]) => [id, { ...one, incomplete: [] }])),
+        new Map([...reports].map(([id, one]) => [id, { ...one, incomplete: new Set<number>() }])),
       ),
   }));
   await onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } } }, async (stage) => {

@@ -4,6 +4,7 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import { machine, onStage, type Stage } from "../stage.ts";
 import { isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
+import * as exchangeModule from "../../../actors/repair/exchange.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -45,6 +46,34 @@ Deno.test("a new member gets thousands of partitions with little data in a few s
     assert(perPartition < 4, `${perPartition.toFixed(1)} events for each partition`);
   });
 });
+
+/** Lets a node join a cluster of many small partitions, checks its data, and returns the events for each partition. */
+async function joinOfSmallPartitions(): Promise<number> {
+  const [partitions, keys] = [1_024, 600];
+  let events = 0;
+  await onStage({ nodes: 3, node: { partitions } }, async (stage) => {
+    const { world, cluster } = stage;
+    const client = await cluster.connect({ to: [0] });
+    for (let n = 0; n < keys; n++) await client.put(`k${n}`, "v", { w: 3 });
+    events = world.eventCount;
+    const joiner = await joined(stage, client, { partitions });
+    events = world.eventCount - events;
+    const members = [joiner, ...await Promise.all([0, 1, 2].map((to) => cluster.connect({ to: [to] })))];
+    const all = await Promise.all(members.map((one) => one.admin("status", {})));
+    assertEquals(all.reduce((sum, { store }) => sum + store.engine.keys, 0), 3 * keys);
+  });
+  return events / partitions;
+}
+
+testWithSubstitutes(
+  "small partitions travel to a new member in bulk; if the bulk fetch leaves them out, they are fetched one by one",
+  async () => {
+    const inBulk = await joinOfSmallPartitions();
+    substitute(exchangeModule, () => ({ fetchSmall: () => Promise.resolve(0) }));
+    const oneByOne = await joinOfSmallPartitions();
+    assert(inBulk < 2 && oneByOne > 4, `${inBulk} and ${oneByOne} events for each partition`);
+  },
+);
 
 Deno.test("FAULTS 55: a member that leaves under load exits; 57: if it is restarted, the cluster refuses it", () =>
   onStage({ nodes: 4 }, async (stage) => {

@@ -1,0 +1,83 @@
+/**
+ * Sends objects to another node that copies or repairs a partition. The store serves no client while it reads a piece,
+ * so a piece is as small as the busier of the two nodes wants it. The store charges each piece to its own budget for
+ * background work, and tells the receiver how long to rest. It does not wait itself, because clients would wait too.
+ */
+
+import type { KeyPage } from "../dynamo/merkle/difference.ts";
+import {
+  PAGE_ENTRIES,
+  type PartitionEntry,
+  REST_MAX_MS,
+  type SmallObjects,
+  type SmallRequest,
+} from "../messages/store_protocol.ts";
+import type { KeyRequest, Objects, TreeProtocol } from "../messages/tree_protocol.ts";
+import type { Budget } from "../runtime/budget.ts";
+import type { Trees } from "./trees.ts";
+
+/** The part of the budget for background work that a sender uses. */
+export type SenderBudget = Pick<Budget, "charge" | "pieceBytes">;
+
+/** Each key counts as this many more bytes, because a small object takes almost as long to handle as a larger one. */
+const KEY_COST_BYTES = 256;
+const UNLIMITED: SenderBudget = { charge: () => 0, pieceBytes: 512 * 1024 };
+
+export class Sender {
+  constructor(readonly trees: Trees, readonly budget: SenderBudget = UNLIMITED) {}
+
+  /** Answers `treeKeys`. */
+  keys(request: KeyRequest, gcRound: number): Promise<KeyPage> {
+    if (request.pieceBytes === undefined) return this.trees.keys(request, gcRound);
+    const limits = this.#limits(request);
+    const most = Math.min(limits.most, request.most ?? Infinity);
+    return this.trees.keys({ ...request, ...limits, most }, gcRound)
+      .then((page) => this.#charged(page, page.keys));
+  }
+
+  /** Answers `treeObjects`. */
+  objects(request: TreeProtocol["treeObjects"][0], gcRound: number): Objects {
+    const { partition, keys } = request;
+    if (request.pieceBytes === undefined) return this.trees.objects(partition, keys, gcRound);
+    const { most, pieceBytes } = this.#limits(request);
+    const page = this.trees.objects(partition, keys.slice(0, most), gcRound, pieceBytes);
+    return this.#charged(page, page.entries);
+  }
+
+  /** Answers `readSmall`. */
+  async small(
+    request: SmallRequest,
+    gcRound: number,
+    maySend: (partition: number) => boolean,
+  ): Promise<SmallObjects> {
+    const { epoch, partitions } = request;
+    const limits = this.#limits(request);
+    const entries: PartitionEntry[] = [];
+    let [done, sizeBytes] = [0, 0];
+    for (const partition of partitions) {
+      if (Math.max(done, entries.length) >= limits.most || sizeBytes >= limits.pieceBytes) break;
+      done++;
+      if (!maySend(partition)) continue;
+      // The last partition may overfill the piece. Otherwise its rest would need an exchange of its own.
+      const most = PAGE_ENTRIES - entries.length;
+      const whole = { partition, epoch, after: null, upTo: null, withObjects: true };
+      const { keys } = await this.trees.keys({ ...whole, ...limits, most });
+      for (const { key, object } of keys) {
+        entries.push({ key, object: object! });
+        sizeBytes += key.length + object!.length;
+      }
+    }
+    return this.#charged({ entries, done, gcRound }, entries);
+  }
+
+  #limits(request: { readonly pieceBytes?: number | undefined }): { most: number; pieceBytes: number } {
+    const pieceBytes = Math.min(request.pieceBytes ?? Infinity, this.budget.pieceBytes);
+    return { most: Math.min(PAGE_ENTRIES / 2, Math.ceil(pieceBytes / (2 * KEY_COST_BYTES))), pieceBytes };
+  }
+
+  #charged<T>(answer: T, sent: readonly { readonly key: Uint8Array; readonly object?: Uint8Array }[]): T {
+    let costBytes = 0;
+    for (const { key, object } of sent) costBytes += KEY_COST_BYTES + key.length + (object?.length ?? 0);
+    return { ...answer, restMs: Math.min(REST_MAX_MS, this.budget.charge(costBytes)) };
+  }
+}
