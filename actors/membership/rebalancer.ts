@@ -41,13 +41,14 @@ export function rebalancer(options: RebalancerOptions): NodeActor<RebalancerProt
     name: "rebalancer",
     start(context) {
       const votes = { outbid: null };
-      let isMoving = false;
+      let driveMs: number | null = null;
       const work = async () => {
-        isMoving = await drive(context, options, votes);
+        const ring = options.ring();
+        driveMs = ring.change && DRIVE_MS * Math.max(1, ring.partitions / DRIVE_PARTITIONS);
+        await drive(context, options.node, ring, votes);
       };
       // Randomise the pause, so that two members that propose ring changes at the same time do not keep colliding.
-      const driveMs = () => DRIVE_MS * Math.max(1, options.ring().partitions / DRIVE_PARTITIONS);
-      const pauseMs = () => isMoving ? driveMs() * (0.5 + context.environment.random.next()) : IDLE_MS;
+      const pauseMs = () => driveMs === null ? IDLE_MS : driveMs * (0.5 + context.environment.random.next());
       return { drive: periodic(context, "drive", work, pauseMs, 0) };
     },
   };
@@ -56,26 +57,25 @@ export function rebalancer(options: RebalancerOptions): NodeActor<RebalancerProt
 type RebalancerContext = NodeContext<RebalancerProtocol>;
 
 /**
- * Proposes the next step of a membership change, if this node is the first live member in the ring. Returns whether a
- * change is under way. `votes.outbid` holds the ballot that beat this node's last proposal, or null.
+ * Proposes the next step of a membership change, if this node is the first live member in the ring.
+ * `votes.outbid` holds the ballot that beat this node's last proposal, or null.
  */
 async function drive(
   context: RebalancerContext,
-  { node, ring: ringOf }: RebalancerOptions,
+  node: NodeId,
+  ring: Ring,
   votes: { outbid: Ballot | null },
-): Promise<boolean> {
-  const ring = ringOf();
-  if (ring.change === null) return false;
+): Promise<void> {
+  if (ring.change === null) return;
   const news = await context.ref("gossiper").ask("describe", {}, ASK).catch(() => []);
   const alive = news.filter(({ liveness }) => liveness === "alive").map((member) => member.node);
-  if (chooseDriver(ring, alive) !== node) return true;
+  if (chooseDriver(ring, alive) !== node) return;
   const next = nextRing(ring, await askForReports(context, ring));
-  if (next === null) return true;
+  if (next === null) return;
   const outcome = await propose(context, { ring, next, fence: false }, votes.outbid);
   votes.outbid = outcome.kind === "outbid" ? outcome.promised : null;
   const left = next.change?.motions.length ?? 0;
   context.log.info(VOTED, { epoch: next.epoch, outcome: outcome.kind, left });
-  return true;
 }
 
 /**

@@ -199,6 +199,13 @@ Deno.test("rebalancer: it checks the ring more often during a change, and contin
   await stop();
 });
 
+Deno.test("rebalancer: it takes the steps of a large ring less often, because each step costs more", async () => {
+  const { pass, asked, stop } = await begin({ ring: { ...COPYING, partitions: 65_536 } });
+  await pass(40_000);
+  assert(asked() >= 4 && asked() <= 11, `${asked()} times`);
+  await stop();
+});
+
 Deno.test("rebalancer: an exception in the rebalancer's own code crashes the actor, and is not mistaken for a member that does not answer", async () => {
   // A change without a list of motions makes the rebalancer throw when it computes the next ring.
   const ring = { ...COPYING, change: { ...COPYING.change!, motions: null as never } };
