@@ -12,6 +12,7 @@ import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { joined } from "./under_load.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -139,6 +140,27 @@ Deno.test("a new node copies no partitions while its background work is paused, 
     await joiner.admin("background", { set: FREE });
     await until(async () => (await client.admin("status", {})).moves === null);
   }));
+
+/** Lets a node without a limit join three members that have `settings`. Returns how many seconds it takes. */
+async function joinSeconds(settings: BudgetSettings): Promise<number> {
+  let tookMs = 0;
+  await onStage({ nodes: 3 }, async (stage) => {
+    const { clock } = stage.world.environment("harness");
+    const client = await stage.cluster.connect({ to: [0] });
+    for (let key = 0; key < 100; key++) await client.put(`k${key}`, new Uint8Array(20_000), { w: 3 });
+    await set(stage, [0, 1, 2], settings);
+    const beganMs = clock.now();
+    await joined(stage, client);
+    tookMs = clock.now() - beganMs;
+  });
+  return tookMs / 1000;
+}
+
+Deno.test("a new node copies partitions no faster than the budgets of their old owners allow", async () => {
+  // The new node gets about 1.5 MB, from one owner at a time.
+  const [free, limited] = [await joinSeconds(FREE), await joinSeconds({ ...FREE, mostBytesPerS: 100_000 })];
+  assert(free < 4 && limited > 10, `${free} s and ${limited} s`);
+});
 
 /** The size of a log after one key was written `times` times, and 40 other keys once each. */
 async function diskBytes(world: Simulation, settings: BudgetSettings, times: number): Promise<number> {
