@@ -153,7 +153,7 @@ export interface ExchangeOptions extends ExchangeSteps {
   readonly fetchesAll?: boolean;
   /** Waits as long as the other owner asks for, or a moment while a store is still busy with earlier objects. */
   pause(ms?: number): Promise<void>;
-  /** Returns how many bytes this node wants in one answer at most. Default: the other owner neither limits nor rests. */
+  /** Returns how many bytes this node wants in one answer at most. Default: no limit, and no rests. */
   pieceBytes?(): number | undefined;
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
