@@ -261,8 +261,7 @@ export class KeyRead {
   #widen(): boolean {
     if (!this.requestOptions.sloppy || this.#isWide || this.quorum.enough()) return false;
     this.#isWide = true;
-    const { replicas, hintHolders } = this.place;
-    const asked = hintHolders.filter((id) => !this.nodes.isDown(id)).slice(0, replicas.length);
+    const asked = this.place.nearestHintHolders((id) => this.nodes.isDown(id));
     this.quorum.widen(asked);
     for (const node of asked) {
       this.span?.note("stand_ins", this.nodes.nameOf(node));

@@ -15,7 +15,7 @@ import { objectOf } from "../repair/testing/side.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import type { PeerTable } from "./peer_table.ts";
-import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
+import { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 
 const NOTHING: ReadAnswer = { ok: true, object: null };
@@ -30,7 +30,8 @@ function begin(
     & Partial<Pick<PreferenceList, "hintHolders">> = {},
 ) {
   const said: string[] = [];
-  const place = { partition: 0, epoch: 5, replicas: ["a", "b", "c"], hintHolders };
+  const { nearestHintHolders } = PreferenceList.prototype;
+  const place = { partition: 0, epoch: 5, replicas: ["a", "b", "c"], hintHolders, nearestHintHolders };
   const nodes = {
     self: "a",
     placeOf: () => place,

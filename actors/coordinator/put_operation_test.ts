@@ -61,6 +61,7 @@ function begin(
     hintHolders,
     standIns,
     recipients,
+    nearestHintHolders: PreferenceList.prototype.nearestHintHolders,
     nextStandIn: PreferenceList.prototype.nextStandIn,
   };
   const nodes = {

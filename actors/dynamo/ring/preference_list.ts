@@ -6,6 +6,9 @@
  * own list of owners, so there is no next node. Instead, the stand-ins are the owners of the partitions that follow, in
  * order, and then all other members. So every coordinator finds the same stand-ins, and hints for different partitions
  * are spread over all members.
+ *
+ * A read asks only the first N stand-ins, and the copies of a write should be in different zones. So the zones take
+ * turns in this order, and zones without an owner go first.
  */
 
 import type { NodeId } from "../object/ids.ts";
@@ -48,9 +51,14 @@ export class PreferenceList {
     return this.#standIns ??= standInsOf(this.ring, this.partition);
   }
 
+  /** The first N healthy members that may hold hints. A read asks only these, so a write prefers them as stand-ins. */
+  nearestHintHolders(isDown: (node: NodeId) => boolean): NodeId[] {
+    return this.hintHolders.filter((id) => !isDown(id)).slice(0, this.replicas.length);
+  }
+
   /**
-   * Chooses the next stand-in for a replica. The first choice is a healthy node in a zone without another copy, so that
-   * the copies stay in as many zones as before. `used` are the stand-ins that were asked already.
+   * Chooses the next stand-in for a replica. The first choice is one of the nearest nodes, in a zone without another
+   * copy, so that the copies stay in as many zones as before. `used` are the stand-ins that were asked already.
    */
   nextStandIn(
     isDown: (node: NodeId) => boolean,
@@ -59,10 +67,10 @@ export class PreferenceList {
   ): NodeId | undefined {
     const zones = new Map(this.ring.members.map(({ id, zone }) => [id, zone]));
     const healthy = this.standIns.filter((id) => !used.includes(id) && !isDown(id));
-    const takenZones = [...this.recipients.filter((id) => id !== replica), ...used].map((id) =>
-      zones.get(id)
-    );
-    return healthy.find((id) => !takenZones.includes(zones.get(id))) ?? healthy[0];
+    const holders = [...this.recipients.filter((id) => id !== replica && !isDown(id)), ...used];
+    const takenZones = holders.map((id) => zones.get(id));
+    const nearest = this.nearestHintHolders(isDown);
+    return healthy.find((id) => nearest.includes(id) && !takenZones.includes(zones.get(id))) ?? healthy[0];
   }
 }
 
@@ -84,13 +92,17 @@ export class PreferenceList {
  */
 export function hintHoldersOf(ring: Ring, partition: number): NodeId[] {
   const { owners, others } = ownersOf(ring, partition);
-  const seen = new Set([...owners, ...others].map(({ id }) => id));
+  const seen = new Set([...owners, ...others]);
   const primaries = seen.size;
   for (let step = 1; step < ring.partitions && seen.size < ring.members.length; step++) {
-    for (const { id } of preferenceList(ring, (partition + step) % ring.partitions)) seen.add(id);
+    for (const member of preferenceList(ring, (partition + step) % ring.partitions)) seen.add(member);
   }
-  for (const { id } of ring.members) seen.add(id);
-  return [...seen].slice(primaries);
+  for (const member of ring.members) seen.add(member);
+  const countOwners = (zone: string) => owners.filter((owner) => owner.zone === zone).length;
+  return [...Map.groupBy([...seen].slice(primaries), ({ zone }) => zone)]
+    .flatMap(([zone, members]) => members.map(({ id }, turn) => ({ id, turn, copies: countOwners(zone) })))
+    .sort((a, b) => a.turn - b.turn || a.copies - b.copies)
+    .map(({ id }) => id);
 }
 
 /** The members that may get new hints for a partition. Members that join or leave get none: they may soon be gone. */

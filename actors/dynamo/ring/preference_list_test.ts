@@ -23,10 +23,18 @@ Deno.test("stand-ins: hints go first to the next partition's owners, then to oth
 });
 
 Deno.test("stand-ins: hints go first to the owners of the next partitions in ring order, then to the remaining members", () => {
+  const inOneZone = members.map((member) => ({ ...member, zone: "z" }));
   const membersOf = (...owners: number[][]) =>
-    hintHoldersOf({ ...RING, partitions: owners.length, owners }, 0).map((id) => IDS.indexOf(id));
+    hintHoldersOf({ ...RING, members: inOneZone, partitions: owners.length, owners }, 0).map((id) =>
+      IDS.indexOf(id)
+    );
   assertEquals(membersOf([0, 1], [5, 4], [3, 2]), [5, 4, 3, 2]);
   assertEquals(membersOf([1, 2], [3, 4]), [3, 4, 0, 5]);
+});
+
+Deno.test("stand-ins: the zones take turns, and a zone without an owner goes first", () => {
+  const ring = { ...RING, owners: [[1, 2], [4, 5], [3, 0]], partitions: 3 };
+  assertEquals(hintHoldersOf(ring, 0).map((id) => IDS.indexOf(id)), [3, 4, 5, 0]);
 });
 
 Deno.test("stand-ins: hints never go to a leaving node, or to the old or new owners of a moving partition", () => {

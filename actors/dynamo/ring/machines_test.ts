@@ -1,0 +1,103 @@
+/** Placement for several nodes on each machine, with the machine as their zone. */
+
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { murmur3 } from "../../../storage/util/murmur3.ts";
+import { type MembershipChange, plan } from "./plan.ts";
+import { PreferenceList } from "./preference_list.ts";
+import { createRing, type Member, ownersOf, type Ring } from "./ring.ts";
+
+/** Each letter is a node, and names its machine. */
+const LAYOUTS = ["aabbcc", "aaaabc", "aaabbbcccddd", "aaaaabbcd", "aabbccddee", "aaaabbbccde"];
+const PARTITIONS = 64;
+
+/** The ids are scattered, because the ring sorts its members by id. */
+function createMember(zone: string, number: number): Member {
+  const id = murmur3(Uint8Array.of(number)).toString(16).padStart(32, "0");
+  return { id, address: `${zone}:${3001 + number}`, zone, weight: 1 };
+}
+
+function countZones(members: readonly Member[]): number {
+  return new Set(members.map(({ zone }) => zone)).size;
+}
+
+/** Makes a change, and asserts that each partition is then on three machines, or on all if there are fewer. */
+function apply(ring: Ring, change: MembershipChange): Ring {
+  const planned = plan(ring, change);
+  assert(planned.ok);
+  const { next, violations } = planned;
+  const machines = countZones(next.members);
+  for (const partition of next.owners.keys()) {
+    assertEquals(countZones(ownersOf(next, partition).owners), Math.min(3, machines), change.kind);
+  }
+  if (machines === 2) assertEquals(violations.length, 1, "the plan warns of two machines");
+  return next;
+}
+
+function joinAll([member, ...others]: readonly Member[]): Ring {
+  const first = createRing({
+    clusterId: "0".repeat(32),
+    cluster: "c",
+    n: 3,
+    partitions: PARTITIONS,
+    member: member!,
+  });
+  return others.reduce((ring, member) => apply(ring, { kind: "join", member }), first);
+}
+
+function placesOf(ring: Ring): PreferenceList[] {
+  return ring.owners.map((_, partition) => new PreferenceList(ring, partition, ring.members[0]!.id));
+}
+
+/** Returns the stand-ins that a write chooses for those owners that are down. */
+function chooseStandIns(place: PreferenceList, down: readonly string[]): string[] {
+  const chosen: string[] = [];
+  for (const replica of place.replicas.filter((id) => down.includes(id))) {
+    const standIn = place.nextStandIn((id) => down.includes(id), replica, chosen);
+    if (standIn !== undefined) chosen.push(standIn);
+  }
+  return chosen;
+}
+
+for (const layout of LAYOUTS) {
+  const members = [...layout].map(createMember);
+
+  Deno.test(`machines ${layout}: no machine has two copies of a partition, in whatever order the nodes join`, () => {
+    for (const order of [members, members.toReversed(), members.toSorted((a, b) => a.id < b.id ? -1 : 1)]) {
+      joinAll(order);
+    }
+  });
+
+  Deno.test(`machines ${layout}: the copies stay apart if a node or a machine is removed, or a node is replaced`, () => {
+    const ring = joinAll(members);
+    for (const zone of new Set(layout)) {
+      const own = members.filter((member) => member.zone === zone);
+      own.reduce((before, { id }) => apply(before, { kind: "force-remove", id }), ring);
+      apply(ring, { kind: "leave", id: own[0]!.id });
+      for (const successor of [zone, "a", "new"]) {
+        apply(ring, { kind: "replace", id: own[0]!.id, member: createMember(successor, 99) });
+      }
+    }
+  });
+
+  Deno.test(`machines ${layout}: a write chooses the stand-ins that a read asks, whichever other nodes are down`, () => {
+    for (const place of placesOf(joinAll(members))) {
+      const mask = murmur3(Uint8Array.of(place.partition));
+      for (const others of [[], place.standIns.filter((_, index) => mask >> index & 1)]) {
+        const down = [...place.replicas, ...others];
+        const asked = place.nearestHintHolders((id) => down.includes(id));
+        assertEquals(chooseStandIns(place, down).toSorted(), asked.toSorted());
+      }
+    }
+  });
+
+  Deno.test(`machines ${layout}: if owners are down, stand-ins keep the copies on as many machines as they can`, () => {
+    const count = (ids: readonly string[]) => countZones(members.filter(({ id }) => ids.includes(id)));
+    for (const place of placesOf(joinAll(members))) {
+      for (const away of [1, 2, 3]) {
+        const up = place.replicas.slice(away);
+        const chosen = chooseStandIns(place, place.replicas.slice(0, away));
+        assertEquals(count([...up, ...chosen]), Math.min(3, count([...up, ...place.standIns])));
+      }
+    }
+  });
+}

@@ -1,0 +1,233 @@
+/** Several nodes on each machine, with the machine as their zone, as "More cores than one" in `cli/RUNNING.md` says. */
+
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import type { Client } from "../../../net/client/client.ts";
+import type { NodeOptions } from "../../../net/server/node.ts";
+import { failureOf, indexOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { down, isAtRest, KEYS, underLoad } from "./under_load.ts";
+
+/** The setting of the guide, with which only owners acknowledge a write. */
+const STRICT: NodeOptions = { quorum: { sloppy: false } };
+const PATIENT = { timeoutMs: 60_000 };
+
+/** The nodes of a cluster, with one letter each that names the node's machine: `aab` is three nodes on two machines. */
+class Machines {
+  constructor(readonly stage: Stage, readonly layout: string) {}
+
+  /** The indexes of the nodes on these machines. */
+  on(names: string): number[] {
+    return [...this.layout].flatMap((name, index) => names.includes(name) ? [index] : []);
+  }
+
+  /** The indexes of the nodes on all other machines. */
+  notOn(names: string): number[] {
+    return [...this.layout].flatMap((name, index) => names.includes(name) ? [] : [index]);
+  }
+
+  /** Starts a node. It joins by itself if its address is free. */
+  async start(index: number): Promise<void> {
+    const seeds = this.stage.cluster.addresses.slice(0, 3);
+    await this.stage.cluster.start(index, { zone: this.layout[index]!, seeds });
+  }
+
+  /** Cuts the power of a machine. With `isLost`, its disks are lost, too. */
+  crash(name: string, isLost = false): void {
+    for (const index of this.on(name)) {
+      this.stage.cluster.kill(index, { power: true });
+      if (isLost) this.stage.world.disk(machine(index)).wipe();
+    }
+  }
+
+  /** Waits until all running nodes agree that the cluster has this many members, and that nothing moves. */
+  async untilAtRest(members: number): Promise<void> {
+    const { cluster, sleep } = this.stage;
+    for (const address of cluster.addresses) {
+      await using client = await cluster.connect({ to: [indexOf(address)] });
+      for (let tries = 0; !await isAtRest(client, members); tries++) {
+        assert(tries < 240, `${address} is not at rest with ${members} members`);
+        await sleep(500);
+      }
+    }
+  }
+}
+
+/** Runs `play` in a cluster whose first `founders` nodes were started at once. */
+function onMachines(
+  { layout, founders = layout.length, node = STRICT }: {
+    layout: string;
+    founders?: number;
+    node?: NodeOptions;
+  },
+  play: (stage: Stage, machines: Machines) => Promise<void>,
+): Promise<void> {
+  return onStage(
+    { nodes: 1, machines: layout.length, node: { ...node, zone: layout[0]! } },
+    async (stage) => {
+      const machines = new Machines(stage, layout);
+      await Promise.all(Array.from({ length: founders - 1 }, (_, index) => machines.start(index + 1)));
+      await machines.untilAtRest(founders);
+      await stage.sleep(2_000);
+      await play(stage, machines);
+    },
+  );
+}
+
+async function assertSpread(client: Client): Promise<void> {
+  const { members, owners } = await client.admin("ring", {});
+  const machines = owners.map((list) => new Set(list.map((owner) => members[owner]!.zone)).size);
+  assertEquals(new Set(machines), new Set([3]), "each partition is on three machines");
+}
+
+/** Sets keys, increments counters and takes names, and remembers what was acknowledged. */
+class Ledger {
+  readonly #values = new Map<string, number>();
+  readonly #counts = new Map<string, number>();
+  readonly #names: string[] = [];
+  readonly #repeated: string[] = [];
+  #round = 0;
+  isOver = false;
+  failures = 0;
+
+  async write(client: Client, { sleep }: Stage): Promise<void> {
+    while (!this.isOver) {
+      const round = ++this.#round;
+      const key = KEYS[round % KEYS.length]!;
+      const calls = await Promise.allSettled([
+        client.set(key, `${round}`).then(() => this.#values.set(key, round)),
+        client.increment(`count ${key}`).then((count) => this.#count(key, count)),
+        client.compareAndSet(`name ${round}`, "taken").then(() => this.#names.push(`name ${round}`)),
+      ]);
+      this.failures += calls.filter(({ status }) => status === "rejected").length;
+      await sleep(100);
+    }
+  }
+
+  #count(key: string, count: number): void {
+    if (count <= (this.#counts.get(key) ?? 0)) this.#repeated.push(`${count} of ${key}`);
+    this.#counts.set(key, count);
+  }
+
+  async check(client: Client): Promise<void> {
+    assertEquals([this.#values.size, this.#counts.size], [KEYS.length, KEYS.length]);
+    for (const [key, round] of this.#values) {
+      assert((await client.get(key)).texts().some((text) => Number(text) >= round), `${key} is lost`);
+      this.#count(key, await client.increment(`count ${key}`));
+    }
+    assertEquals(this.#repeated, [], "no counter repeats a number");
+    for (const name of this.#names) assert(!(await client.compareAndSet(name, "again")).isWritten, name);
+  }
+}
+
+for (const layout of ["aabbcc", "aaabbccd", "aabbccdde"]) {
+  Deno.test(`machines ${layout}: if one is lost while a client writes, all acknowledged writes and changes stay`, () =>
+    onMachines({ layout }, async (stage, machines) => {
+      const client = await stage.cluster.connect();
+      await assertSpread(client);
+      const ledger = new Ledger();
+      const writing = ledger.write(client, stage);
+      await stage.sleep(8_000);
+      machines.crash("a", true);
+      await stage.sleep(10_000);
+      ledger.failures = 0;
+      await stage.sleep(3_000);
+      ledger.isOver = true;
+      await writing;
+      assertEquals(ledger.failures, 0, "requests succeed again");
+      await ledger.check(client);
+    }));
+}
+
+Deno.test("machines: nodes that join one by one, a whole machine first, end with one copy on each machine", () =>
+  onMachines({ layout: "aaabbcc", founders: 3 }, async (stage, machines) => {
+    const { lost, failures } = await underLoad(stage, async (client) => {
+      for (const index of machines.notOn("a")) {
+        await machines.start(index);
+        await machines.untilAtRest(index + 1);
+        if (machines.layout[index] === "c") await assertSpread(client);
+      }
+      return client;
+    });
+    assertEquals([lost, failures], [[], []]);
+  }));
+
+Deno.test("machines: the nodes of a lost machine are replaced one after the other, while a client writes", () =>
+  onMachines({ layout: "aabbcc" }, async (stage, machines) => {
+    const { cluster } = stage;
+    const { lost, failures } = await underLoad(stage, async (client) => {
+      const old = machines.on("c").map((index) => [index, cluster.node(index).id] as const);
+      machines.crash("c", true);
+      await stage.until(async () => await down(client) === old.length);
+      for (const [index] of old) await machines.start(index);
+      for (const [index, id] of old) {
+        await using empty = await cluster.connect({ to: [index] });
+        const outcome = await empty.admin("replace", { known: cluster.node(0).address, old: id }, PATIENT);
+        assert(outcome.ok, JSON.stringify(outcome));
+        await stage.until(() => isAtRest(client, 6));
+        await assertSpread(client);
+      }
+      return client;
+    });
+    assertEquals([lost, failures], [[], []]);
+  }));
+
+Deno.test("machines: the nodes of a lost machine are removed, while a client writes", () =>
+  onMachines({ layout: "aabbccddd" }, async (stage, machines) => {
+    const { lost, failures } = await underLoad(stage, async (client) => {
+      const old = machines.on("d").map((index) => stage.cluster.node(index).id);
+      machines.crash("d", true);
+      await stage.until(async () => await down(client) === old.length);
+      // A removal may give partitions to another lost node, and waits until the command has named that node, too.
+      for (let round = 0; round < 10 && !await isAtRest(client, 6); round++) {
+        for (const id of old) {
+          const outcome = await client.admin("forceRemove", { id, alive: false }, PATIENT);
+          assert(outcome.ok || outcome.code === "change-under-way", JSON.stringify(outcome));
+        }
+        await stage.sleep(2_000);
+      }
+      assert(await isAtRest(client, 6));
+      await assertSpread(client);
+      return client;
+    });
+    assertEquals([lost, failures], [[], []]);
+  }));
+
+Deno.test("machines: if one with half of the members is lost, requests succeed, but no member can be removed", () =>
+  onMachines({ layout: "aabc" }, async ({ cluster, until }, machines) => {
+    const client = await cluster.connect({ to: machines.notOn("a") });
+    const { id } = cluster.node(0);
+    await client.increment("count");
+    machines.crash("a", true);
+    await until(async () => await down(client) === 2);
+    assertEquals(await client.increment("count"), 2);
+    const outcome = await client.admin("forceRemove", { id, alive: false }, PATIENT);
+    assertEquals(outcome.ok || outcome.code, "unreachable");
+  }));
+
+Deno.test("machines: one that is cut off acknowledges no write, unless the quorum is sloppy, and then the result says so", () =>
+  onMachines({ layout: "aaabbbccc" }, async ({ cluster, world, until }, machines) => {
+    const client = await cluster.connect({ to: machines.on("a") });
+    world.network.partition(machines.on("a").map(machine), machines.notOn("a").map(machine));
+    await failureOf(client.put("at once", "v"));
+    await until(async () => await down(client) === 6);
+    for (const key of KEYS.slice(0, 4)) {
+      await failureOf(client.put(key, "v"));
+      await failureOf(client.set(key, "v"));
+      await failureOf(client.increment(key));
+      assert((await client.put(key, "v", { sloppy: true })).sloppy);
+    }
+  }));
+
+Deno.test("machines: if all three owners of a key are down, stand-ins take a sloppy write, and a read finds it", () =>
+  onMachines({ layout: "aaabbbcccddd", node: {} }, async (stage, machines) => {
+    const { cluster, sleep } = stage;
+    const operator = await cluster.connect();
+    for (const key of KEYS.slice(0, 6)) {
+      const owners = await replicasOf(operator, key);
+      await using client = await cluster.connect({ to: others(12, ...owners).slice(0, 1) });
+      for (const index of owners) cluster.kill(index);
+      assert((await client.put(key, "v")).sloppy);
+      assertEquals((await client.get(key)).texts(), ["v"]);
+      for (const index of owners) await machines.start(index);
+      await sleep(2_000);
+    }
+  }));
