@@ -85,6 +85,41 @@ Deno.test("problems: copies that share a zone although another zone has none are
   ]);
 });
 
+/** The messages and the first advice for members at these hosts, with these owners of each partition. */
+function crowding(hosts: readonly string[], ...owners: number[][]): string[] {
+  const members = hosts.map((host, at) => ({
+    ...MEMBERS[0]!,
+    id: `${at + 1}`.repeat(32),
+    address: `${host}:300${at}`,
+  }));
+  return findProblems({ ...WELL, ring: { ...RING, members, owners, partitions: owners.length } })
+    .filter(({ code }) => code === "crowded-machine")
+    .flatMap(({ message, help }) => [message, help[0]!.purpose]);
+}
+
+Deno.test("problems: copies on one machine are reported, with the advice to add machines or to correct the zones", () => {
+  const message = "1 of 2 partitions have several copies on one machine, " +
+    "so the loss of one machine can lose acknowledged writes";
+  assertEquals(crowding([..."aabbc"], [0, 1, 2], [0, 2, 4]), [
+    message,
+    "give all nodes of a machine its name as their zone, restart them, and see which data must move",
+  ]);
+  assertEquals(
+    crowding([..."aabb"], [0, 1, 2], [0, 2, 3])[1],
+    "use at least 3 machines, each with a zone of its own; then check",
+  );
+  assertEquals(crowding([..."aabbc"], [1, 3, 4], [0, 2, 4]), []);
+  assertEquals(crowding(["localhost", "127.0.0.1", "127.0.0.2", "[::1]"], [0, 1, 2]), []);
+});
+
+Deno.test("problems: a machine that runs half of the members is reported, unless it runs only one", () => {
+  assertEquals(
+    crowding([..."baac"], [0, 1, 3])[0],
+    "a runs 2 of 4 members: if it is lost, the others are no majority, and can neither replace nor remove these members",
+  );
+  assertEquals(crowding([..."ab"], [0, 1]), []);
+});
+
 Deno.test("health report: it shows how long each problem has lasted, and omits a problem such as an unreachable member for the first seconds", () => {
   const memory = new Memory();
   const down = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });

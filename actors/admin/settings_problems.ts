@@ -1,8 +1,9 @@
-/** Finds settings that are not in effect, and settings in which the members contradict each other. */
+/** Finds settings that are not in effect, that contradict each other, or that put too much on one machine. */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { applyUpdates, effectiveQuorum, type Ring } from "../dynamo/ring/ring.ts";
-import { run } from "./advice.ts";
+import { isLoopback } from "../../storage/env/address.ts";
+import { run, split } from "./advice.ts";
 import { pendingUpdates, zoneAndWeight } from "./member_settings.ts";
 import type { MemberSettings } from "../messages/operator_protocol.ts";
 import type { Finding, Help } from "../messages/verdict.ts";
@@ -16,7 +17,11 @@ interface SettingsFacts {
 
 export function settingsProblems(facts: SettingsFacts): Finding[] {
   const pending = notInRing(facts);
-  return [...contradictions(facts), ...pending.length > 0 ? pending : sharedZones(facts)];
+  return [
+    ...contradictions(facts),
+    ...pending.length > 0 ? pending : sharedZones(facts),
+    ...crowdedMachines(facts),
+  ];
 }
 
 function rebalanceHelp(address: string, condition = ""): Help[] {
@@ -60,6 +65,37 @@ function sharedZones({ address, ring: { members, owners, change } }: SettingsFac
     message,
     help: rebalanceHelp(address),
   }];
+}
+
+/**
+ * Reports a machine with several nodes whose loss the cluster would not survive. The hosts in the members' addresses
+ * tell the machines apart, because the zones may be wrong. A cluster on a single machine promises nothing of this kind.
+ */
+function crowdedMachines({ address, ring: { n, members, owners, change } }: SettingsFacts): Finding[] {
+  const hosts = members.map((member) => split(member.address).host)
+    .map((host) => isLoopback(host) ? "localhost" : host);
+  const machines = Map.groupBy(hosts, (host) => host);
+  if (machines.size === 1 || machines.size === members.length || change !== null) return [];
+  const report = (message: string, help: Help[]): Finding[] => [
+    { code: "crowded-machine", member: null, severity: "degraded", message, help },
+  ];
+  const count = owners.filter((list) => new Set(list.map((owner) => hosts[owner])).size < list.length).length;
+  if (count > 0) {
+    return report(
+      `${count} of ${owners.length} partitions have several copies on one machine, ` +
+        "so the loss of one machine can lose acknowledged writes",
+      machines.size < n
+        ? [run("health", address, `use at least ${n} machines, each with a zone of its own; then check`)]
+        : rebalanceHelp(address, "give all nodes of a machine its name as their zone, restart them, and "),
+    );
+  }
+  const [host, { length }] = [...machines].reduce((a, b) => b[1].length > a[1].length ? b : a);
+  if (2 * length < members.length) return [];
+  return report(
+    `${host} runs ${length} of ${members.length} members: if it is lost, the others are no majority, ` +
+      "and can neither replace nor remove these members",
+    [run("health", address, "start more nodes on the other machines, or let some leave there; then check")],
+  );
 }
 
 /** Reports members whose settings break a promise of this node's settings. */

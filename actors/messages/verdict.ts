@@ -33,6 +33,7 @@ export type ProblemCode =
   | "paused"
   | "rebalance-needed"
   | "settings-differ"
+  | "crowded-machine"
   | "under-replicated";
 
 /** A problem of a node. */

@@ -70,6 +70,7 @@ Deno.test({
     await t.step("status advises how to replace a member that has lost its disk", async () => {
       const lost = startAsInGuide(2);
       await hasMembers(3);
+      await advice("crowded-machine", "denamo health"); // two of them run on the first machine
       await client.set("k", "v", { w: 3 });
       await lost.kill();
       Deno.removeSync(operator.on(2, "/var/lib/denamo"), { recursive: true });

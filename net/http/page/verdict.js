@@ -78,7 +78,7 @@ export function useFew(items, few, noun) {
 }
 
 /** The problems of the whole cluster. All others belong to the members that report them. */
-const OF_CLUSTER = ["no-quorum", "change-waits", "under-replicated"];
+const OF_CLUSTER = ["no-quorum", "change-waits", "crowded-machine", "under-replicated"];
 
 function Problem({ problem, nowMs, alive, onPlan }) {
   const { code, message, severity, forMs, by, member, help } = problem;
