@@ -411,6 +411,25 @@ Deno.test("server: without configuration it starts a single node, and a signal s
   }
 });
 
+Deno.test("server: storage.memory reaches the node in bytes, and is refused if it is too small or has no effect", async () => {
+  const world = new CliWorld({ environment: machine({}) });
+  let memoryBytes: number | undefined;
+  world.startNode = ({ storage }) => {
+    memoryBytes = storage?.memoryBytes;
+    world.signal();
+    return new Promise(() => {});
+  };
+  assertEquals([await run(["server", "--storage-memory", "100"], world), memoryBytes], [
+    0,
+    100 * 1024 * 1024,
+  ]);
+  for (const wrong of ["63", "1G", "100 --storage-engine bitcask", "100 --storage-persist false"]) {
+    const world = new CliWorld();
+    assertEquals(await run(["server", "--storage-memory", ...wrong.split(" ")], world), 2);
+    assertMatch(world.stderr, /storage.memory/);
+  }
+});
+
 Deno.test("server: if a signal interrupts the start after the node has founded a new cluster, the warning about the new cluster is still printed", async () => {
   for (const hasFounded of [false, true]) {
     const nodes: Record<string, "runs"> = {};

@@ -48,6 +48,7 @@ const PURE = new Set([
   ...["command", "config", "flags", "kinds", "paint"].map((name) => `cli/common/${name}.ts`),
   ...["block", "block_cache", "bloom", "cursor", "edit_codec", "index", "memtable"]
     .map((name) => `storage/lsm/${name}.ts`),
+  "storage/engine/backlog.ts",
   ...["options", "pick", "table_key", "version", "write_control"].map((name) => `storage/lsm/${name}.ts`),
   "actors/runtime/messages.ts",
   "actors/runtime/restart_policy.ts",

@@ -4,6 +4,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { SyncPolicy } from "../../storage/engine/engine.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../storage/engine/engines.ts";
 import { isLoopback, isWildcard, parseAddress } from "../../storage/env/address.ts";
+import { defaultMemoryBytes } from "./memory.ts";
 import { validateOptions } from "./options_schema.ts";
 
 /** The options of a node. Each of them has a default; see `cli/README.md`. */
@@ -59,6 +60,11 @@ export interface NodeOptions {
     readonly persist?: boolean;
     /** Disk space to reserve for restarts and membership changes on a full disk. Default 72 MiB; 0 reserves none. */
     readonly reserveBytes?: number;
+    /**
+     * Memory for the memtables and block caches of the `lsm` engine, from 64 MiB to 64 GiB. Default: a quarter of the
+     * memory of the machine or its container, but at most 1 GiB; 512 MiB without `--allow-sys=systemMemoryInfo`.
+     */
+    readonly memoryBytes?: number;
   };
   /** A port for Redis clients. Default none. */
   readonly resp?: RespOptions | undefined;
@@ -120,8 +126,11 @@ export interface HttpOptions {
 /** The options of a node (`NodeOptions`), with defaults for those that are absent. */
 export type Settings = Readonly<ReturnType<typeof resolveSettings>>;
 
-/** Fill in the defaults. Throws a `RangeError` if an option is not valid. */
-export function resolveSettings(options: NodeOptions) {
+/**
+ * Fill in the defaults. `machineBytes` is the memory of the machine, or null if it is unknown. Throws a `RangeError` if
+ * an option is not valid.
+ */
+export function resolveSettings(options: NodeOptions, machineBytes: number | null = null) {
   validateOptions(options);
   const { host = "127.0.0.1", port = 3001, secrets = [], advertise, seeds = [], cluster = "denamo" } =
     options;
@@ -134,6 +143,9 @@ export function resolveSettings(options: NodeOptions) {
   if (r > n || w > n) throw new RangeError(`quorum: R = ${r} and W = ${w} must be at most N = ${n}`);
   if (!persist && engine !== "memory") {
     throw new RangeError(`storage: persist: false needs the memory engine, not ${engine}`);
+  }
+  if (storage.memoryBytes !== undefined && engine !== "lsm") {
+    throw new RangeError(`storage.memoryBytes: expected only with the lsm engine, not with ${engine}`);
   }
   if (advertise !== undefined && parseAddress(advertise) === null) {
     throw new RangeError(`advertise: ${advertise} is not host:port`);
@@ -159,6 +171,7 @@ export function resolveSettings(options: NodeOptions) {
     sync,
     persist,
     reserveBytes,
+    memoryBytes: storage.memoryBytes ?? defaultMemoryBytes(machineBytes),
     flags: options.flags ?? {},
   };
 }

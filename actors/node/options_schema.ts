@@ -57,6 +57,7 @@ const OPTIONS = group<NodeOptions>({
     sync,
     persist: flag,
     reserveBytes: integer(0),
+    memoryBytes: integer(LIMITS.leastMemoryBytes, LIMITS.mostMemoryBytes),
   }),
   resp: group<NodeOptions["resp"]>({ port, host: string, certificate: string, key: string, plaintext: flag }),
   http: group<NodeOptions["http"]>({

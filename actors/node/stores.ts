@@ -3,13 +3,12 @@
 import { encodeUtf8, equalBytes, fromHex } from "../../storage/util/bytes.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { murmur3 } from "../../storage/util/murmur3.ts";
-import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
 import { DEFAULTS } from "../../storage/lsm/options.ts";
 import { lookInto, openEngine, type OpenEngineOptions } from "../../storage/open.ts";
 import { hintsDirectory, journalDirectory } from "./data_directory.ts";
+import { dataMemory, hintsMemory } from "./memory.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
 import { reserveDisk } from "../../storage/env/reserve.ts";
@@ -23,20 +22,11 @@ const HINTS = "hints";
 /** The placeholder that the journal saves as the id of a store that keeps its data only in memory. */
 const VOLATILE = encodeUtf8("volatile");
 
-const MIB = 1024 * 1024;
-/** The hint store usually has few hints, so it needs little memory and disk space. */
-const SMALL = { segmentBytes: 4 * MIB, memtableBytes: 4 * MIB, cacheBytes: 4 * MIB } as const;
-
-/**
- * The size of a node's memtable: 24 to 32 MiB, depending on its id. A flush slows a node down for a moment. Replicas
- * get the same writes, so with equal sizes they would all flush at the same time, and every quorum would be slow.
- */
-function memtableBytesOf(node: NodeId): number {
-  return 32 * MIB - murmur3(encodeUtf8(node)) % (8 * MIB);
-}
+/** The hint store usually has few hints, so its log has small segments. */
+const HINT_SEGMENT_BYTES = 4 * 1024 * 1024;
 
 /** Files do not get smaller than with a reserve of this size, because small files slow a store down. */
-const SCALED_RESERVE_MIN_BYTES = 4 * MIB;
+const SCALED_RESERVE_MIN_BYTES = 4 * 1024 * 1024;
 
 /**
  * Returns the sizes of a store's files. An engine frees space by rewriting one file at a time, so each file must fit
@@ -73,8 +63,9 @@ export type EngineOpener = (
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
 export async function openStore(materials: NodeServices): Promise<{ engine: Engine; reclaimer: Reclaimer }> {
-  const { settings: { path, engine: name }, journal, reserve, state: { trust } } = materials;
-  const sizes = fileSizes(reserve.wantedBytes, memtableBytesOf(journal.identity));
+  const { settings: { path, engine: name, memoryBytes }, journal, reserve, state: { trust } } = materials;
+  const memory = dataMemory(memoryBytes, journal.identity);
+  const sizes = { ...memory, ...fileSizes(reserve.wantedBytes, memory.memtableBytes) };
   const opened = await openAndReport(materials, "data", sizes, async (engine) => {
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
@@ -102,8 +93,9 @@ export async function openStore(materials: NodeServices): Promise<{ engine: Engi
  * @throws {Error} when the directory has hints of another engine
  */
 export function openHintStore(materials: NodeServices): Promise<{ engine: Engine; lossy: boolean }> {
-  const { journal } = materials;
-  return openAndReport(materials, "hints", SMALL, async (engine) => {
+  const { journal, settings } = materials;
+  const sizes = { ...hintsMemory(settings.memoryBytes), segmentBytes: HINT_SEGMENT_BYTES };
+  return openAndReport(materials, "hints", sizes, async (engine) => {
     const { facts, hadStore, isTheSame } = compareId(journal, HINTS, engine);
     await journal.setAll(facts);
     const isDamaged = engine.damageAtOpen.some(({ kind }) => kind === "corrupt");

@@ -3,7 +3,14 @@ import { shellWord } from "../../storage/util/shell_word.ts";
 import { FIELDS } from "../common/config.ts";
 import { defaulted, optional } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
-import { freePorts, invocation, type LocalNode, settled, startNumbered } from "../common/local_node.ts";
+import {
+  freePorts,
+  invocation,
+  type LocalNode,
+  memoryFlags,
+  settled,
+  startNumbered,
+} from "../common/local_node.ts";
 import { type Paint, paint } from "../common/paint.ts";
 
 const NODE_PORT = 3001;
@@ -42,6 +49,7 @@ export const cluster = command({
     const stopped = new Promise<"stopped">((resolve) => terminal.onStop(() => resolve("stopped")));
     const print = (line: string) => terminal.out(line);
     const level = ["--log-level", flags["log-level"]];
+    const memory = await memoryFlags(flags.nodes, terminal.variables());
     const inUse: number[] = [];
     const free = (first: number, taken: readonly number[] = []) =>
       freePorts(flags.nodes, first, taken, (port) => inUse.push(port));
@@ -50,7 +58,7 @@ export const cluster = command({
     const httpPorts = free(HTTP_PORT + flags.port - NODE_PORT, [...ports, ...redisPorts]);
     const nodes = ports.map((_, index) => {
       const others = ["--resp-port", String(redisPorts[index]), "--http-port", String(httpPorts[index])];
-      return startNumbered(index, ports, directory, colours, print, [...others, ...level]);
+      return startNumbered(index, ports, directory, colours, print, [...others, ...memory, ...level]);
     });
     const bringUp = async () => {
       // If a node exits while it starts, continue without it. It may have been removed from the cluster, for example.

@@ -165,6 +165,7 @@ function nodeOptions(config: settings.Config): NodeOptions {
   const { host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts } = config;
   const { "quorum.n": n, "quorum.r": r, "quorum.w": w, "quorum.sloppy": sloppy } = config;
   const sync = config["storage.sync"];
+  const memory = config["storage.memory"];
   const endpoint = config["tracing.endpoint"];
   return given({
     ...{ host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts },
@@ -176,6 +177,7 @@ function nodeOptions(config: settings.Config): NodeOptions {
       sync: typeof sync === "number" ? { intervalMs: sync } : sync,
       persist: config["storage.persist"],
       reserveBytes: config["storage.reserve"] * settings.MIB,
+      memoryBytes: memory === undefined ? undefined : memory * settings.MIB,
     }),
     tracing: endpoint === undefined ? undefined : { endpoint, sample: config["tracing.sample"] },
     logLevel: config["log.level"],

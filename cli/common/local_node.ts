@@ -3,7 +3,8 @@ import type { Paint } from "./paint.ts";
 
 /** The permissions that denamo needs from Deno. Only the commands `cluster` and `demo` need `run`, to start nodes. */
 export const PERMISSIONS: readonly string[] =
-  "--no-prompt --allow-net --allow-read --allow-write --allow-env --allow-run --allow-sys=statfs".split(" ");
+  "--no-prompt --allow-net --allow-read --allow-write --allow-env --allow-run --allow-sys=statfs,systemMemoryInfo"
+    .split(" ");
 
 /** Enlarges the young generation of V8's heap. This makes writes cheaper in CPU time, but uses more memory. */
 export const V8_FLAGS = "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64";
@@ -94,6 +95,18 @@ export class LocalNode {
     await this.ended;
     clearTimeout(timer);
   }
+}
+
+/** Returns the flags with which `nodes` nodes share the default memory of one, unless `variables` decide otherwise. */
+export async function memoryFlags(
+  nodes: number,
+  variables: Readonly<Record<string, string>>,
+): Promise<string[]> {
+  const deciding = ["STORAGE_MEMORY", "STORAGE_ENGINE", "STORAGE_PERSIST", "CONFIG_PATH"];
+  if (deciding.some((name) => variables[`DENAMO_${name}`])) return [];
+  const { defaultMemoryBytes } = await import("../../actors/node/memory.ts");
+  const { machineMemoryBytes } = await import("../../storage/env/real/process.ts");
+  return ["--storage-memory", `${defaultMemoryBytes(machineMemoryBytes(), nodes) / 2 ** 20}`];
 }
 
 /** Start one node of a local cluster, named `n1`, `n2` and so on. Its seed is `n1`. `print` gets its log lines. */

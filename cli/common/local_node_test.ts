@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { NodeClient } from "./node_client.ts";
-import { freePorts, invocation, settled } from "./local_node.ts";
+import { freePorts, invocation, memoryFlags, settled } from "./local_node.ts";
 import { STATUS } from "../testing/states.ts";
 
 Deno.test("settled() waits until every node is a member and is connected to the others", async () => {
@@ -29,4 +29,10 @@ Deno.test("invocation() returns the command that runs denamo in the same way as 
 Deno.test("freePorts: ports that the caller has reserved are skipped", () => {
   const [port] = freePorts(1, 20_000) as [number];
   assert(!freePorts(3, port, [port]).includes(port));
+});
+
+Deno.test("the nodes of a local cluster share the default memory, unless a variable decides it", async () => {
+  assertEquals(await memoryFlags(1_000_000, {}), ["--storage-memory", "64"]);
+  assertEquals(await memoryFlags(4, { DENAMO_STORAGE_MEMORY: "128" }), []);
+  assertEquals(await memoryFlags(4, { DENAMO_STORAGE_ENGINE: "bitcask" }), []);
 });

@@ -8,7 +8,7 @@ import { Reserve, reserveDisk } from "../../storage/env/reserve.ts";
 import { nodeTree } from "../../actors/node/tree.ts";
 import { CountedLog } from "../../storage/env/counted_log.ts";
 import type { Endpoint, Environment } from "../../storage/env/environment.ts";
-import { absolutePath, realEnvironment } from "../sockets/real_environment.ts";
+import { absolutePath, machineMemoryBytes, realEnvironment } from "../sockets/real_environment.ts";
 import type { Tracer } from "../../actors/runtime/tracing.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
 import { refuseSecondProcess } from "../../actors/node/saved_addresses.ts";
@@ -91,7 +91,7 @@ export class Node implements AsyncDisposable {
     internals: object = {},
   ): Promise<Node> {
     const { version = PROTOCOL_VERSION, tuning = {}, openEngine } = internals as NodeInternals;
-    const given = resolveSettings(options);
+    const given = resolveSettings(options, environment ? null : machineMemoryBytes());
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : { ...given, path: absolutePath(given.path) };
     const node = options.advertise ?? `${settings.host}:${settings.port}`;
@@ -186,12 +186,12 @@ async function serve(
   { http: httpOptions, resp, tracing }: NodeOptions,
   native: Pick<Ports, "socket" | "openNetwork">,
 ): Promise<Ports> {
-  const { env, reserve, budget, state, tracer, system } = materials;
+  const { settings, env, reserve, budget, state, tracer, system } = materials;
   const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
   const traces = tracing === undefined ? null : createTraceExport(tracing, env, tracer);
   const openHttp = openHttpOf(httpOptions);
   const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
-  if (http !== null) http.hasUsers = materials.settings.keys.secrets.length > 0;
+  if (http !== null) http.hasUsers = settings.keys.secrets.length > 0;
   void system.terminated.then(() => http?.close());
   if (openHttp !== null) {
     env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });
@@ -206,6 +206,7 @@ async function serve(
     address: state.facts.address,
     node: state.facts.nodeId,
     epoch: state.ring.epoch,
+    ...settings.engine === "lsm" && { memoryMiB: Math.round(settings.memoryBytes / 2 ** 20) },
   });
   return ports;
 }

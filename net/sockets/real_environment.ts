@@ -9,7 +9,12 @@ import { RealRandom } from "../../storage/env/real/random.ts";
 
 export type { LogFormat, LogLevel };
 export { logToStderr };
-export { absolutePath, removeDirectory, temporaryDirectory } from "../../storage/env/real/process.ts";
+export {
+  absolutePath,
+  machineMemoryBytes,
+  removeDirectory,
+  temporaryDirectory,
+} from "../../storage/env/real/process.ts";
 
 /** The options of {@link realEnvironment}. */
 export interface RealOptions {

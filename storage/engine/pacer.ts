@@ -10,18 +10,15 @@
  * slices in a turn. So the debt levels off where the two rates are equal, and the work is spread evenly over the writes
  * (Sears and Ramakrishnan, "bLSM: A General Purpose Log Structured Merge Tree", SIGMOD 2012, section 4).
  *
- * The disk may be too slow for that. It would then be simple to accept all writes until the backlog reaches a limit,
- * and then none until it is shorter. But no write would be answered for seconds (Luo and Carey, "On Performance
- * Stability in LSM-based Storage Systems", VLDB 2019, section 5). Here the answers to writes are delayed, and the delay
- * grows with the backlog. So clients that wait for the answer write more slowly. Clients that do not wait are refused
- * when the backlog reaches the limit.
+ * If the disk is too slow for that, the answers to writes are delayed: see `backlog.ts`.
  *
  * @module
  */
 
 import type { Clock } from "../env/environment.ts";
 import { sleep } from "../env/sleep.ts";
-import { type Change, EngineError, type Pace } from "./engine.ts";
+import { backlogShare, delayOf } from "./backlog.ts";
+import type { Change, Pace } from "./engine.ts";
 
 /** Writes owe work above this fullness. Fullness is the size of a level or a log; compaction is due at 1. */
 const OWING_FULLNESS = 1.25;
@@ -31,8 +28,6 @@ const URGENT_FULLNESS = 2;
 const SLICES_PER_TURN = 8;
 /** When the budget is spent, compaction waits this long before it asks again. */
 const PACE_MS = 10;
-/** The longest delay of a write's acknowledgement. It applies when the backlog is at its limit. */
-const MAX_DELAY_MS = 100;
 
 /** The compaction that a {@link Pacer} paces. */
 export interface PacedWork {
@@ -70,8 +65,8 @@ export class Pacer {
   }
 
   /**
-   * Compaction calls this after each slice of `workBytes`, for which it has written `spentBytes`. Resolves when the next
-   * slice may begin. If other work has to run first, it calls `pause`, and rejects if `pause` rejects.
+   * Compaction calls this after each slice of `workBytes`, for which it has written `spentBytes`. Resolves when the
+   * next slice may begin. If other work has to run first, it calls `pause`, and rejects if `pause` rejects.
    */
   async turn(workBytes: number, spentBytes: number, pause: () => Promise<void>): Promise<void> {
     // A slice may do more than was owed, and later writes profit from that. Work within the budget earns no credit.
@@ -96,20 +91,4 @@ export class Pacer {
     this.#delayed = { durable, later };
     return later;
   }
-}
-
-/** Where a backlog stands between the size that is `free` (0) and its `limit` (1). May be below 0 or above 1. */
-export function backlogShare(backlog: number, free: number, limit: number): number {
-  return (backlog - free) / (limit - free);
-}
-
-/** How long to delay the answer to a write, in milliseconds. `pressure` is a {@link backlogShare}. */
-export function delayOf(pressure: number): number {
-  return pressure <= 0 ? 0 : MAX_DELAY_MS * Math.min(1, pressure) ** 2;
-}
-
-/** @throws {EngineError} `overloaded` if the backlog is at its limit. `pressure` is a {@link backlogShare}. */
-export function refuseAtLimit(pressure: number): void {
-  if (pressure < 1) return;
-  throw new EngineError("overloaded", "compaction is too far behind the writes; try again later");
 }

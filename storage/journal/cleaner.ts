@@ -21,7 +21,8 @@
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
 import { type Change, EngineError, type Pace, type ReclaimOptions } from "../engine/engine.ts";
-import { backlogShare, Pacer, refuseAtLimit } from "../engine/pacer.ts";
+import { backlogShare, refuseAtLimit } from "../engine/backlog.ts";
+import { Pacer } from "../engine/pacer.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalOptions } from "./options.ts";
 

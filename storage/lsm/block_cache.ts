@@ -35,6 +35,8 @@ export class BlockCache {
   readonly #next: Uint32Array;
   readonly #mask: number;
   #hand = 0;
+  /** Slots whose blocks were forgotten. They are used first, so the cache grows only if its blocks are still needed. */
+  readonly #free: number[] = [];
 
   /** `sizeBytes` is the memory for all slots together. `slotBytes` is the maximum size of a cached block. */
   constructor(sizeBytes: number, slotBytes: number) {
@@ -62,7 +64,7 @@ export class BlockCache {
 
   /** Reserve a slot for a block that is not cached. The caller must write the block to the slot at once. */
   claim(table: number, block: number): number {
-    const slot = this.#evict();
+    const slot = this.#free.pop() ?? this.#evict();
     if (this.#bytes[slot] === undefined) this.#makeSlab(slot);
     this.#table[slot] = table;
     this.#block[slot] = block;
@@ -78,6 +80,24 @@ export class BlockCache {
   }
 
   forget(slot: number): void {
+    this.#unlink(slot);
+    this.#free.push(slot);
+  }
+
+  /** Forget all blocks of a table. */
+  forgetTable(table: number): void {
+    const tables = this.#table.subarray(0, this.#bytes.length);
+    for (let slot = tables.indexOf(table); slot >= 0; slot = tables.indexOf(table, slot + 1)) {
+      this.forget(slot);
+    }
+  }
+
+  /** The memory that the slots take now. */
+  get sizeBytes(): number {
+    return this.#bytes.length * this.slotBytes;
+  }
+
+  #unlink(slot: number): void {
     const hash = this.#hash(this.#table[slot]!, this.#block[slot]!);
     if (this.#heads[hash] === slot + 1) this.#heads[hash] = this.#next[slot]!;
     else {
@@ -100,7 +120,7 @@ export class BlockCache {
       this.#hand = slot + 1 === this.#slots ? 0 : slot + 1;
       if (this.#table[slot] === 0) return slot;
       if (this.#used[slot] === 0) {
-        this.forget(slot);
+        this.#unlink(slot);
         return slot;
       }
       this.#used[slot] = 0;

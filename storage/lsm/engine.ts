@@ -26,7 +26,7 @@ import {
   type ScanOptions,
   type ScanPage,
 } from "../engine/engine.ts";
-import { refuseAtLimit } from "../engine/pacer.ts";
+import { refuseAtLimit } from "../engine/backlog.ts";
 import { CHANGES_RECORD, DROP_RECORD, encodeChanges, encodeDrop } from "../journal/log_records.ts";
 import { Background } from "./background.ts";
 import { openTree } from "./open.ts";

@@ -199,6 +199,21 @@ Deno.test("lsm: compaction waits until its disk budget allows it, and the engine
   await world.settle(engine.close());
 });
 
+Deno.test("lsm: the block cache reuses the memory of removed tables, so it stays as small as the data", async () => {
+  const world = simulatedWorld(1);
+  const { tree, damage } = await world.settle(openTree({ ...world.place(), ...TINY, cacheBytes: 1 << 24 }));
+  const engine = new LsmEngine(tree, damage);
+  const sizes = new Set<number>();
+  for (let round = 0; round < 8; round++) {
+    await put(world, engine, 0, 60, 200);
+    await world.settle(engine.compact());
+    for (let n = 0; n < 60; n++) assertEquals(engine.get(n % 3, key(n)), record(n, 200));
+    sizes.add(tree.tables.cache.sizeBytes);
+  }
+  assertEquals(sizes.size, 1);
+  await world.settle(engine.close());
+});
+
 Deno.test("lsm: an obsolete table is deleted only after a running verification or backup has finished", async () => {
   const world = simulatedWorld(1);
   const { tree, damage } = await world.settle(openTree({ ...world.place(), ...TINY }));

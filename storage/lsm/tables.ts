@@ -48,6 +48,7 @@ export class Tables {
   /** Close a table, and remove its file. @throws {DiskError} */
   remove(number: number): void {
     this.#open.delete(number);
+    this.cache.forgetTable(number);
     this.files.closeWhere((open) => open === number);
     const { disk } = this.#options;
     const path = this.path(number);

@@ -1,12 +1,12 @@
 /**
- * Says how far flushing and compacting are behind. `storage/engine/pacer.ts` slows writes down accordingly.
+ * Says how far flushing and compacting are behind. `storage/engine/backlog.ts` slows writes down accordingly.
  *
  * Only level 0 counts for compaction. The fullest level is compacted first, so level 0 fills up if any level is behind.
  *
  * @module
  */
 
-import { backlogShare } from "../engine/pacer.ts";
+import { backlogShare } from "../engine/backlog.ts";
 import type { LsmSettings } from "./options.ts";
 
 /** How far flushes and compactions are behind. Above 0, writes are delayed. At 1 or more, writes are refused. */

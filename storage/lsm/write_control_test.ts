@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { DEFAULTS } from "./options.ts";
-import { delayOf } from "../engine/pacer.ts";
+import { delayOf } from "../engine/backlog.ts";
 import { pressureOf } from "./write_control.ts";
 
 Deno.test("write control: while the backlog grows, answers to writes are delayed more and more, up to 100 ms", () => {

@@ -120,6 +120,10 @@ export const LIMITS = {
   journalBacklogBytes: 64 * MIB,
   /** Disk space that a node reserves for times when the disk is full, for example to repair its log after a crash. */
   reserveBytes: 72 * MIB,
+  /** The least memory that a node may be given for its memtables and block caches. */
+  leastMemoryBytes: 64 * MIB,
+  /** The most memory that a node may be given for its memtables and block caches. */
+  mostMemoryBytes: 65_536 * MIB,
   /** Size of the hints for one member that is away. At the limit, the node accepts no more hints for this member. */
   hintTargetBytes: 256 * MIB,
   /** Maximum size of the hints that a node keeps for all other members together. */
