@@ -40,6 +40,11 @@ export function rounded(figure: number, digits = 2): number {
   return Number(figure.toFixed(digits));
 }
 
+/** Says whether a figure keeps its goal, as in "at most 2: met". Empty without a goal. NaN misses every goal. */
+export function atMost(figure: number, goal: number | undefined): string {
+  return goal === undefined ? "" : `at most ${goal}: ${figure <= goal ? "met" : "missed"}`;
+}
+
 export function mib(sizeBytes: number): number {
   return Math.round(sizeBytes / 2 ** 20);
 }

@@ -2,6 +2,7 @@
 
 import { sleep } from "../../cli/common/local_node.ts";
 import {
+  atMost,
   BenchCluster,
   measured,
   mib,
@@ -67,11 +68,9 @@ export async function joinUnderLoad(data: Dataset, seconds: number, restSeconds:
   printTable(Object.entries(parts).map(([part, figures]) => ({ part, ...figures })));
   const movedBytes = SHARE * data.sizeBytes;
   const rate = rounded(movedBytes / 2 ** 20 / busy.seconds, 1);
-  print(
-    `\nThe join multiplied p99 by ${
-      rounded(busy.p99Ms / quiet.p99Ms)
-    }. At its end ${overdue} requests were overdue.`,
-  );
+  const factor = busy.p99Ms / quiet.p99Ms;
+  print(`\nThe join multiplied p99 by ${rounded(factor)} (${atMost(factor, 2)}).`);
+  print(`At its end ${overdue} requests were overdue. Their waits are not in p99.`);
   print(`It took ${busy.seconds} s for ${mib(movedBytes)} MiB of keys and values: ${rate} MiB/s.\n`);
   printTable(disks.map(({ when, sizeBytes }) => ({
     "disk of an old node": when,
@@ -94,9 +93,6 @@ export async function joinManyPartitions(partitions: number): Promise<void> {
   await cluster.awaitJoin();
   const seconds = rounded((performance.now() - startedAt) / 1000, 1);
   await load.verify();
-  print(
-    `With ${
-      partitions.toLocaleString("en")
-    } partitions and ${data}, a node started and joined in ${seconds} s.`,
-  );
+  print(`${partitions.toLocaleString("en")} partitions, ${data}:`);
+  print(`A node started and joined in ${seconds} s (${atMost(seconds, 120)}).`);
 }

@@ -1,7 +1,17 @@
 /** Measures how much slower three nodes become when their data no longer fits in their caches. */
 
 import { sleep } from "../../cli/common/local_node.ts";
-import { BenchCluster, measured, mib, print, printTable, rounded, say, sum } from "./bench_cluster.ts";
+import {
+  atMost,
+  BenchCluster,
+  measured,
+  mib,
+  print,
+  printTable,
+  rounded,
+  say,
+  sum,
+} from "./bench_cluster.ts";
 import { Dataset } from "./dataset.ts";
 import { type BenchMix, nativePort, redisPort, UNDER_WAY, VerifiedLoad } from "./verified_load.ts";
 
@@ -20,6 +30,8 @@ export interface LargeOptions {
 
 /** The reads come first, so that they all see the same files. */
 const MIXES: readonly BenchMix[] = ["get, Zipfian", "get, uniform", "set, uniform"];
+/** The large dataset may cost at most this many times the CPU time of the small one. */
+const GOALS: Readonly<Record<string, number>> = { "get, uniform": 2.5, "set, uniform": 1.5 };
 /** The longest time before a measurement, in which code is compiled and caches fill. */
 const WARM_UP_S = 3;
 
@@ -35,10 +47,12 @@ export async function large(options: LargeOptions): Promise<void> {
     `\n${options.keys.at(-1)!.toLocaleString("en")} keys against ${options.keys[0]!.toLocaleString("en")}:`,
   );
   printTable(last.map((row, i) => ({
+    port: row.port,
     requests: row.requests,
     "ratio of rates": rounded(row["per second"] / first[i]!["per second"]),
     "of p99": rounded(row["p99 ms"] / first[i]!["p99 ms"]),
     "of CPU time": rounded(row["cpu us"] / first[i]!["cpu us"]),
+    goal: atMost(row["cpu us"] / first[i]!["cpu us"], GOALS[row.requests]),
   })));
 }
 
@@ -51,7 +65,6 @@ async function measureDataset(data: Dataset, { seconds, restSeconds, ports: name
   const rows = [];
   for (const mix of MIXES) {
     for (const name of names) {
-      const requests = `${name} ${mix}`;
       const streams = load.start(mix, { ports: ports[name] });
       await sleep(1000 * Math.min(WARM_UP_S, seconds));
       const period = sleep(1000 * seconds * (mix.startsWith("set") ? 2 : 1));
@@ -62,9 +75,10 @@ async function measureDataset(data: Dataset, { seconds, restSeconds, ports: name
       const perRequest = (of: "cpuMs" | "readBytes" | "writtenBytes") =>
         (sum(after, of) - sum(before, of)) / succeeded;
       const perNode = (of: "memoryBytes" | "diskBytes" | "debtBytes") => mib(sum(after, of) / after.length);
-      say(`${requests}: ${perSecond}/s`);
+      say(`${name} ${mix}: ${perSecond}/s`);
       rows.push({
-        requests,
+        port: name,
+        requests: mix,
         "per second": perSecond,
         "p99 ms": rounded(p99Ms),
         "cpu us": rounded(1000 * perRequest("cpuMs"), 1),

@@ -12,6 +12,7 @@ import * as kind from "../../cli/common/kinds.ts";
 import { eachLine, freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
 import { paint, table } from "../../cli/common/paint.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
+import { atMost } from "./bench_cluster.ts";
 import { collectionCosts } from "./collections.ts";
 import { Dataset } from "./dataset.ts";
 import { steady } from "./endurance.ts";
@@ -123,6 +124,9 @@ const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Pro
   increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),
   values: ({ seconds = 60 }) => largeValues(seconds),
 };
+
+/** By pipeline, how many times the CPU time of the floor a request may cost. */
+const FLOOR_GOALS: Readonly<Record<number, number>> = { 1: 2, 16: 3 };
 
 /** The keys of each round begin this much higher. No round writes as many keys. */
 const KEYS_PER_ROUND = 5_000_000;
@@ -296,7 +300,7 @@ function clusterTable(measured: readonly Compared[]): string {
     ">pipeline",
     ">per second",
     ">cpu us",
-    ...measured[0]!.floorCpuUs === undefined ? [] : [">floor", ">ratio", ">to its put"],
+    ...measured[0]!.floorCpuUs === undefined ? [] : [">floor", ">ratio", ">to its put", "goal of the ratio"],
     ">p50 ms",
     ">p99 ms",
     ">p99.9 ms",
@@ -315,6 +319,7 @@ function clusterTable(measured: readonly Compared[]): string {
       more.floorCpuUs.toFixed(1),
       (more.cpuUs / more.floorCpuUs).toFixed(2),
       more.floorPutCpuUs === undefined ? "" : (more.cpuUs / more.floorPutCpuUs).toFixed(2),
+      atMost(more.cpuUs / more.floorCpuUs, FLOOR_GOALS[pipeline]),
     ],
     ...[more.p50, more.p99, more.p999].map((ms) => ms.toFixed(2)),
     Object.entries(more.failed).map(([code, count]) => `${count} ${code}`).join(", "),

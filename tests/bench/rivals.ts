@@ -7,7 +7,16 @@ import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { Streams } from "../../cli/bench/streams.ts";
 import { freePorts, sleep } from "../../cli/common/local_node.ts";
-import { BenchCluster, measured, printTable, randomKeys, rounded, say } from "./bench_cluster.ts";
+import {
+  atMost,
+  BenchCluster,
+  measured,
+  print,
+  printTable,
+  randomKeys,
+  rounded,
+  say,
+} from "./bench_cluster.ts";
 import { median } from "./floor.ts";
 
 /** Starts a server. Disposing of the result kills it. */
@@ -112,9 +121,12 @@ export async function besideEtcd(rounds: number, seconds: number = XL.seconds): 
       "denamo failed": denamo.failed,
     });
   }
-  const medians = Object.keys(rows[0]!).map((name) => [name, median(rows.map((row) => row[name]!))]);
+  const middle = (name: string) => median(rows.map((row) => row[name]!));
+  const medians = Object.keys(rows[0]!).map((name) => [name, middle(name)]);
   const numbered = rows.map((row, i) => ({ round: i + 1, ...row }));
   printTable([...numbered, { round: "median", ...Object.fromEntries(medians) }]);
+  print(`Goal for the ratio: at least 2: ${middle("ratio") >= 2 ? "met" : "missed"}.`);
+  print(`Goal for denamo's p99 in ms: ${atMost(middle("denamo p99 ms"), 500)}.`);
 }
 
 async function measureDenamo(seconds: number) {
