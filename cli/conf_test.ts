@@ -59,6 +59,30 @@ Deno.test("the systemd unit starts a node with the settings from RUNNING.md", as
   check(await started(line!, { files }), `/var/lib/${directory}`);
 });
 
+Deno.test("the systemd template starts a further node, which shares no port or directory with the first one", async () => {
+  const [unit, template] = [read("conf/denamo.service"), read("conf/denamo@.service")];
+  const section = PAGE.split("\n## More cores than one\n")[1]!;
+  const [, instance] = /^systemctl enable --now denamo@(\S+)$/m.exec(section)!;
+  const [first, further] = await Promise.all([[unit, PAGE], [template, section]].map(([service, text]) => {
+    const line = /^ExecStart=\S+\/denamo (.*)$/m.exec(service!)![1]!.replace("%i", instance!);
+    const [[path], [, settings]] = [
+      /\/etc\/denamo\/\w+\.json/.exec(text!)!,
+      /^```json\n(.*?)^```$/ms.exec(text!)!,
+    ];
+    return started(line, { files: { [path]: settings!, "/etc/denamo/cluster.secret": SECRET } });
+  })) as [NodeOptions, NodeOptions];
+  assertEquals(further.advertise, `${further.zone}.example:${further.port}`);
+  assertEquals([further.seeds, further.secrets, further.quorum?.sloppy], [first.seeds, [SECRET], false]);
+  assert(further.port !== first.port && further.http?.port !== first.http?.port);
+  assert(
+    further.storage!.path!.startsWith("/var/lib/denamo/") && further.storage!.path !== first.storage!.path,
+  );
+  assertEquals(further.storage!.memoryBytes, 512 * 2 ** 20);
+  const common = (service: string) =>
+    service.split("\n").filter((line) => !/^(#|Description|ExecStart)/.test(line));
+  assertEquals(common(template), common(unit));
+});
+
 Deno.test("the image installs an init process and starts denamo with it, and no file replaces this entry point", () => {
   const [init, ...rest] = JSON.parse(/^ENTRYPOINT (.*)$/m.exec(IMAGE)![1]!) as string[];
   assertEquals([init, rest.at(-1)], ["tini", "denamo"]);
@@ -152,14 +176,16 @@ Deno.test("the alerts and the dashboard for Grafana use only metrics that a node
 const hasSystemd = Deno.build.os === "linux" && exists("/usr/bin/systemd-analyze");
 
 Deno.test({
-  name: "systemd finds nothing wrong with the unit",
+  name: "systemd finds nothing wrong with the unit and the template",
   ignore: !hasSystemd,
   fn() {
     const directory = Deno.makeTempDirSync();
     try {
-      const unit = read("conf/denamo.service").replace("/usr/local/bin/denamo", Deno.execPath());
-      Deno.writeTextFileSync(`${directory}/denamo.service`, unit);
-      const args = ["verify", `${directory}/denamo.service`];
+      for (const name of ["denamo.service", "denamo@.service"]) {
+        const unit = read(`conf/${name}`).replace("/usr/local/bin/denamo", Deno.execPath());
+        Deno.writeTextFileSync(`${directory}/${name}`, unit);
+      }
+      const args = ["verify", `${directory}/denamo.service`, `${directory}/denamo@3002.service`];
       const { code, stderr } = new Deno.Command("/usr/bin/systemd-analyze", { args }).outputSync();
       assertEquals([code, new TextDecoder().decode(stderr)], [0, ""]);
     } finally {
