@@ -10,6 +10,7 @@ import {
 } from "../dynamo/object/stored_key.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import { OTHER_DATABASES } from "../messages/listing_protocol.ts";
+import { filledUp, keyBefore } from "../../storage/keys/neighbours.ts";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
@@ -79,22 +80,6 @@ export function itemRange(parent: Uint8Array, from: Cut, to: Cut): KeyRange {
     after: keyBefore(from === null ? all : itemKeyOf(parent, from)),
     upTo: to === null ? filledUp(all) : keyBefore(itemKeyOf(parent, to)),
   };
-}
-
-/** The greatest possible key that is less than `key`; null if there is none. */
-function keyBefore(key: Uint8Array): Cut {
-  const last = key.at(-1)!;
-  if (last === 0) return key.length === 1 ? null : key.slice(0, -1);
-  const before = key.slice();
-  before[key.length - 1] = last - 1;
-  return filledUp(before);
-}
-
-/** The greatest possible key that begins with these bytes. */
-function filledUp(bytes: Uint8Array): Uint8Array {
-  const key = new Uint8Array(LIMITS.storedKeyBytes).fill(0xff);
-  key.set(bytes.subarray(0, key.length));
-  return key;
 }
 
 /** The later of two positions at which a range can begin. Null is the beginning of the partition. */

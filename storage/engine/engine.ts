@@ -41,14 +41,27 @@ export interface Entry {
   readonly record: Uint8Array;
 }
 
+/** The head of a record is its first bytes, at most this many. A shorter record is its own head. */
+export const HEAD_BYTES = 512;
+
 /** The range and the limits of a scan. Keys come in ascending byte order, with bytes compared as unsigned numbers. */
 export interface ScanOptions {
   readonly partition: number;
   /** Return only keys that are greater than this one. Default: begin with the first key. */
   readonly after?: Uint8Array;
+  /** Return only keys that are not greater than this one. Default: end with the last key. */
+  readonly upTo?: Uint8Array;
+  /**
+   * Return only the head of each record ({@link HEAD_BYTES}). `lsm` then does not read large records. `bitcask` still
+   * reads them, because a checksum covers only the whole record.
+   */
+  readonly headsOnly?: boolean;
   /** Return at most this many entries (at least 1). */
   readonly limit: number;
-  /** Largest size of a page: its keys and records together. The first entry is returned even if it is larger. */
+  /**
+   * Largest size of a page: its keys and records together. The first entry is returned even if it is larger. With
+   * `headsOnly`, an engine may count the whole records.
+   */
   readonly limitBytes: number;
   /** If set, a scan reports damage to this callback and skips the affected keys. Otherwise damage fails the scan. */
   readonly onDamaged?: (error: EngineError) => void;
@@ -56,7 +69,7 @@ export interface ScanOptions {
 
 export interface ScanPage {
   readonly entries: readonly Entry[];
-  /** Whether this is the last page: the partition has no keys after it. */
+  /** Whether this is the last page: the range has no keys after it. */
   readonly done: boolean;
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Change, Entry, ScanOptions, ScanPage } from "../engine/engine.ts";
+import { type Change, type Entry, HEAD_BYTES, type ScanOptions, type ScanPage } from "../engine/engine.ts";
 import { Arena } from "./arena.ts";
 import { KeyOrder, type SortedRun } from "./key_order.ts";
 import { hashKey, KeyTable } from "./key_table.ts";
@@ -101,11 +101,12 @@ export class KeyIndex {
 
   /** See `Engine.scan`. The callback `record` returns the record of an entry, or null to leave out the entry. */
   scan(
-    { partition, after, limit, limitBytes }: ScanOptions,
+    { partition, after, upTo, headsOnly, limit, limitBytes }: ScanOptions,
     recordBytes: (entry: number) => number = (entry) => this.arena.recordBytes(entry),
     record: (entry: number, key: Uint8Array) => Uint8Array | null = (entry) => this.arena.record(entry),
   ): ScanPage {
-    const { sorted, from, to } = this.ordered(partition, after);
+    const { sorted, from, to: end } = this.ordered(partition, after);
+    const to = upTo ? this.ordered(partition, upTo).from : end;
     const entries: Entry[] = [];
     let sizeBytes = 0;
     let at = from;
@@ -115,7 +116,7 @@ export class KeyIndex {
       sizeBytes += key.length + recordBytes(entry);
       if (entries.length > 0 && sizeBytes > limitBytes) break;
       const found = record(entry, key);
-      if (found !== null) entries.push({ key, record: found });
+      if (found !== null) entries.push({ key, record: headsOnly ? found.subarray(0, HEAD_BYTES) : found });
     }
     return { entries, done: at >= to };
   }

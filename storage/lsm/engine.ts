@@ -75,7 +75,7 @@ export class LsmEngine implements Engine {
     if (changes.length === 0) return DONE;
     refuseAtLimit(pressure);
     const durable = tree.wal.append(CHANGES_RECORD, encodeChanges(changes));
-    for (const change of changes) tree.view.memtables[0].apply(change);
+    for (const change of changes) tree.view.apply(change);
     this.#freezeIfFull();
     return this.#background.onWrite(changes, durable, pressure);
   }

@@ -19,7 +19,7 @@ const FOOTER_COPY_BYTES = 32;
 export const FOOTER_BYTES: number = 2 * FOOTER_COPY_BYTES;
 
 /** Kinds of frames, by their content. */
-export const FRAME = { data: 1, filter: 2, index: 3 } as const;
+export const FRAME = { data: 1, filter: 2, index: 3, head: 4 } as const;
 export const COMPRESSION = { none: 0, zstd: 1 } as const;
 
 const MAGIC = encodeUtf8("denamost");
@@ -32,6 +32,10 @@ export function sealFrame(bytes: Uint8Array, seed: number, offset: number): void
 /** Size of the content of the frame at `bytes[at]`. It may be wrong if the checksum was not verified. */
 export function contentBytesAt(bytes: Uint8Array, at: number): number {
   return u32At(bytes, at + 4);
+}
+
+export function kindAt(bytes: Uint8Array, at: number): number {
+  return bytes[at + 8]!;
 }
 
 export function compressionAt(bytes: Uint8Array, at: number): number {

@@ -106,6 +106,11 @@ export class BlockIndex {
     return u32At(this.#bytes, this.#boundAt[block]! - ENTRY_BYTES + 4);
   }
 
+  /** The size of the frame before a block that has the head of the block's only record; 0 if there is none. */
+  headBytes(block: number): number {
+    return this.offset(block) - (block === 0 ? 0 : this.offset(block - 1) + this.sizeBytes(block - 1));
+  }
+
   #boundBytes(block: number): number {
     return u16At(this.#bytes, this.#boundAt[block]! - 2);
   }

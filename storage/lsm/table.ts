@@ -23,8 +23,10 @@ import {
   decodeFooter,
   type Footer,
   FOOTER_BYTES,
+  FRAME,
   FRAME_HEADER_BYTES,
   isIntact,
+  kindAt,
 } from "./format.ts";
 import { BlockIndex, boundBetween, IndexBuilder } from "./index.ts";
 import type { Tables } from "./tables.ts";
@@ -122,6 +124,12 @@ export class Table {
     return this.contentOf(bytes, 0, sizeBytes, offset);
   }
 
+  /** Returns a block with the head of the only record of `block`. Null if the table has no intact one. */
+  readHead(block: number): Uint8Array | null {
+    const [offset, headBytes] = [this.index.offset(block), this.index.headBytes(block)];
+    return headBytes === 0 ? null : this.#accessory(offset - headBytes, offset);
+  }
+
   /** Report damage to the `Tables` object that this table belongs to. Returns an error for the caller to throw. */
   damage(offset: number, detail: string): EngineError {
     this.#owner.onDamage(this.meta, offset, detail);
@@ -150,7 +158,9 @@ export class Table {
     yield { offset: indexAt, sizeBytes: this.meta.sizeBytes - FOOTER_BYTES - indexAt };
     yield { offset: filterAt, sizeBytes: indexAt - filterAt };
     for (let block = 0; block < this.index.count; block++) {
-      yield { offset: this.index.offset(block), sizeBytes: this.index.sizeBytes(block) };
+      const [offset, headBytes] = [this.index.offset(block), this.index.headBytes(block)];
+      if (headBytes > 0) yield { offset: offset - headBytes, sizeBytes: headBytes };
+      yield { offset, sizeBytes: this.index.sizeBytes(block) };
     }
   }
 
@@ -186,7 +196,13 @@ export class Table {
       if (offset + sizeBytes > dataEnd) {
         throw this.damage(offset, "the index is damaged, and so is the length of a block");
       }
-      const content = this.contentAt(offset, sizeBytes);
+      const frame = new Uint8Array(sizeBytes);
+      this.read(frame, offset);
+      const content = this.contentOf(frame, 0, sizeBytes, offset);
+      if (kindAt(frame, 0) === FRAME.head) {
+        offset += sizeBytes;
+        continue;
+      }
       walker.enter(content, 0, content.length);
       walker.next();
       const { key, keyBytes } = walker;
@@ -198,7 +214,7 @@ export class Table {
     return index.finish();
   }
 
-  /** Read the table's Bloom filter or index. Returns null if it is damaged, because reads can do without it. */
+  /** Read the Bloom filter, the index or a head. Returns null if it is damaged, because reads can do without it. */
   #accessory(offset: number, end: number): Uint8Array | null {
     try {
       return this.contentAt(offset, Math.max(0, end - offset));

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { concatBytes } from "../util/bytes.ts";
 import { type EngineError, isDamage } from "../engine/engine.ts";
+import { justAfter } from "../keys/neighbours.ts";
 import { BlockWalker } from "./block.ts";
 import type { Cursor } from "./cursor.ts";
 import type { BlockIndex } from "./index.ts";
@@ -31,6 +31,8 @@ export interface Reading {
   readonly open: (table: TableMeta) => Table;
   /** How many bytes the cursor reads from each table at first. Later reads are longer. */
   readonly aheadBytes: number;
+  /** Whether the cursor may show only the head of a large record, so that it need not read the record. */
+  readonly headsOnly?: boolean | undefined;
   /** Called for each damaged range of keys, which the cursor then skips. If this is absent, damage throws an error. */
   readonly onHole?: ((hole: Hole) => void) | undefined;
 }
@@ -63,7 +65,7 @@ export class TableCursor extends BlockWalker implements Cursor {
   /** Yields the data blocks, starting at the key `from`. The buffer `from` is needed only until the first yield. */
   *#read(
     tables: readonly TableMeta[],
-    { open, aheadBytes, onHole }: Reading,
+    { open, aheadBytes, headsOnly, onHole }: Reading,
     from: Uint8Array,
     fromBytes: number,
   ): Generator<Uint8Array, void, void> {
@@ -88,7 +90,9 @@ export class TableCursor extends BlockWalker implements Cursor {
         const offset = index.offset(block);
         let content: Uint8Array;
         try {
-          content = readBlock(offset, index.sizeBytes(block));
+          content = headsOnly
+            ? table.readHead(block) ?? readBlock(offset, index.sizeBytes(block), findNextHead(index, block))
+            : readBlock(offset, index.sizeBytes(block));
         } catch (error) {
           const isLast = block + 1 === index.count;
           const to = isLast ? justAfter(meta.last) : index.bound(block + 1);
@@ -101,17 +105,17 @@ export class TableCursor extends BlockWalker implements Cursor {
   }
 }
 
-/** Returns a function that reads a block. It also reads the blocks after it, and keeps them for the next calls. */
+/** Returns a function that reads a block. It also reads ahead, at most to the offset `end`, for the next calls. */
 function createBlockReader(
   table: Table,
   aheadBytes: number,
-): (offset: number, sizeBytes: number) => Uint8Array {
+): (offset: number, sizeBytes: number, end?: number) => Uint8Array {
   let chunk = new Uint8Array(0);
   let from = 0;
   let to = 0;
-  return (offset, sizeBytes) => {
+  return (offset, sizeBytes, end = Infinity) => {
     if (offset < from || offset + sizeBytes > to) {
-      const wanted = Math.max(sizeBytes, Math.min(aheadBytes, table.dataEnd - offset));
+      const wanted = Math.max(sizeBytes, Math.min(aheadBytes, table.dataEnd - offset, end - offset));
       aheadBytes = Math.min(READ_AHEAD_BYTES, aheadBytes * AHEAD_GROWTH);
       if (chunk.length < wanted) chunk = new Uint8Array(wanted);
       table.read(chunk.subarray(0, wanted), offset);
@@ -122,7 +126,11 @@ function createBlockReader(
   };
 }
 
-/** The smallest key that is greater than `key`. */
-export function justAfter(key: Uint8Array): Uint8Array {
-  return concatBytes(key, Uint8Array.of(0));
+/** The offset of the next head after `block`, if read-ahead could reach it. A scan of heads reads no further. */
+function findNextHead(index: BlockIndex, block: number): number {
+  const reach = index.offset(block) + READ_AHEAD_BYTES;
+  for (let next = block + 1; next < index.count && index.offset(next - 1) < reach; next++) {
+    if (index.headBytes(next) > 0) return index.offset(next) - index.headBytes(next);
+  }
+  return Infinity;
 }

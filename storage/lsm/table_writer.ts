@@ -7,6 +7,7 @@
 import { zstdCompressSync } from "node:zlib";
 import { ByteWriter } from "../util/byte_writer.ts";
 import type { DiskFile } from "../env/environment.ts";
+import { HEAD_BYTES } from "../engine/engine.ts";
 import { writeAll } from "../engine/files.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { BlockBuilder } from "./block.ts";
@@ -21,6 +22,8 @@ import type { TableMeta } from "./version.ts";
 const WRITE_BYTES = 256 * 1024;
 /** A block is stored compressed only if compression saves at least this fraction of its size. */
 const WORTHWHILE = 1 / 8;
+/** A record gets a copy of its head if it is this many times as long as a block, and as a head. */
+const LARGE_TIMES = 4;
 
 export interface TableOptions {
   readonly number: number;
@@ -62,6 +65,11 @@ export class TableWriter {
     if (this.#block.entries > 0 && longest > this.#options.blockBytes) {
       this.#endBlock();
       this.#bound = boundBetween(this.#block.lastKey, this.#block.lastKeyBytes, key, keyBytes);
+    }
+    if (length >= LARGE_TIMES * Math.max(this.#options.blockBytes, HEAD_BYTES)) {
+      // The record gets a block of its own. Its head stands before that block, so a scan of heads reads only the head.
+      this.#block.add(key, keyBytes, bytes, recordAt, HEAD_BYTES);
+      this.#frame(FRAME.head, COMPRESSION.none, this.#block.finish());
     }
     this.#block.add(key, keyBytes, bytes, recordAt, recordBytes);
     this.#first ??= key.slice(0, keyBytes);

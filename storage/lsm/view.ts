@@ -8,7 +8,15 @@
  */
 
 import { Slab } from "../util/slab.ts";
-import { EngineError, type Entry, type ScanOptions, type ScanPage } from "../engine/engine.ts";
+import {
+  type Change,
+  EngineError,
+  type Entry,
+  HEAD_BYTES,
+  type ScanOptions,
+  type ScanPage,
+} from "../engine/engine.ts";
+import { DeadRanges, LONG_RUN } from "../keys/dead_ranges.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { filterHash } from "./bloom.ts";
 import { type Cursor, MergingCursor, REMOVED } from "./cursor.ts";
@@ -37,10 +45,14 @@ const slab = new Slab(64 * 1024, 4096);
 /** Memtables, the youngest first. In the current view, the first memtable takes the writes. */
 export type Memtables = readonly [Memtable, ...Memtable[]];
 
+type Walk = Pick<ScanOptions, "partition" | "after" | "upTo" | "headsOnly">;
+
 export class View {
   readonly #tables: Tables;
   /** Caches one existing key of each partition that `#holds` has searched; null if the partition was empty. */
   readonly #found = new Map<number, Uint8Array | null>();
+  /** The long runs of removals that scans have passed. A new view starts again, because salvage may bring keys back. */
+  readonly #removed = new DeadRanges();
 
   constructor(readonly memtables: Memtables, readonly version: LsmVersion, tables: Tables) {
     this.#tables = tables;
@@ -72,24 +84,61 @@ export class View {
     return null;
   }
 
-  scan({ partition, after, limit, limitBytes, onDamaged }: ScanOptions): ScanPage {
+  /** Applies a change to the first memtable. */
+  apply(change: Change): void {
+    this.memtables[0].apply(change);
+    if (change.record !== null) this.#removed.revive(change.partition, change.key);
+  }
+
+  scan(options: ScanOptions): ScanPage {
+    const { partition, limit, limitBytes, headsOnly, onDamaged } = options;
     const entries: Entry[] = [];
     let sizeBytes = 0;
     const holes: Hole[] = [];
     const onHole = onDamaged ? (hole: Hole) => onDamaged(holes[holes.push(hole) - 1]!.error) : undefined;
-    const merge = this.#seek(partition, after, onHole);
-    for (let at = nextLiveEntry(merge, partition); at !== null; at = nextLiveEntry(merge, partition)) {
-      if (holes.some((hole) => isHidden(at, hole)) && !this.#isShown(partition, at)) {
-        merge.next();
-        continue;
-      }
-      sizeBytes += at.keyBytes - PARTITION_BYTES + at.recordBytes;
+    const next = this.#walk(options, onHole, holes);
+    for (let at = next(); at !== null; at = next()) {
+      if (holes.some((hole) => isHidden(at, hole)) && !this.#isShown(partition, at)) continue;
+      const recordBytes = headsOnly ? Math.min(at.recordBytes, HEAD_BYTES) : at.recordBytes;
+      sizeBytes += at.keyBytes - PARTITION_BYTES + recordBytes;
       const isFull = entries.length === limit || entries.length > 0 && sizeBytes > limitBytes;
       if (isFull) return { entries, done: false };
-      entries.push(copyEntry(at));
-      merge.next();
+      entries.push(copyEntry(at, recordBytes));
     }
     return { entries, done: true };
+  }
+
+  /**
+   * Returns a function that goes to the next entry of a range that has a record, and returns null at the end. It
+   * remembers long runs of removals and jumps over known ones, unless there are `holes`, which may hide records.
+   */
+  #walk(range: Walk, onHole?: (hole: Hole) => void, holes: readonly Hole[] = []): () => Cursor | null {
+    const { partition, upTo } = range;
+    let merge: MergingCursor | null = null;
+    const current = () => {
+      const at = merge!.current;
+      if (at === null || partitionOf(at.key) !== partition) return null;
+      const keyBytes = at.keyBytes - PARTITION_BYTES;
+      return upTo && compareKeys(at.key, keyBytes, upTo, upTo.length, PARTITION_BYTES) > 0 ? null : at;
+    };
+    return () => {
+      if (merge === null) merge = this.#seek(range, onHole);
+      else merge.next();
+      let first: Uint8Array | null = null;
+      let last: Uint8Array | null = null;
+      let at = current();
+      for (let passed = 1; at?.recordBytes === REMOVED; passed++, at = current()) {
+        // Most runs are short. So look only at every so many removals.
+        const key = passed % LONG_RUN === 0 ? at.key.slice(PARTITION_BYTES, at.keyBytes) : null;
+        const end = key && this.#removed.findEnd(partition, key);
+        first ??= key;
+        last = end ?? key ?? last;
+        if (end) merge = this.#seek({ ...range, after: end }, onHole);
+        else merge.next();
+      }
+      if (first !== last && holes.length === 0) this.#removed.add(partition, first!, last!);
+      return at;
+    };
   }
 
   /**
@@ -186,7 +235,7 @@ export class View {
     // An earlier search found the key `last`. It still exists unless the active memtable has a change of that key.
     if (last && this.memtables[0]!.get(partition, hashKey(last), last) === undefined) return true;
     try {
-      const at = nextLiveEntry(this.#seek(partition, last), partition);
+      const at = this.#walk({ partition, ...last && { after: last }, headsOnly: true })();
       this.#found.set(partition, at && at.key.slice(PARTITION_BYTES, at.keyBytes));
       return at !== null;
     } catch (error) {
@@ -196,7 +245,7 @@ export class View {
   }
 
   /** Returns the entries of a partition after the key `after`, in order. Entries of later partitions may follow. */
-  #seek(partition: number, after: Uint8Array | undefined, onHole?: (hole: Hole) => void): MergingCursor {
+  #seek({ partition, after, headsOnly }: Walk, onHole?: (hole: Hole) => void): MergingCursor {
     const cursors: Cursor[] = [];
     for (const memtable of this.memtables) {
       cursors.push(memtable.cursor([partition], after));
@@ -207,7 +256,7 @@ export class View {
     if (after) wanted[keyBytes++] = 0;
     const line = this.version.dropCutoff(partition);
     const open = (table: TableMeta) => this.#tables.get(table);
-    const reading = { open, aheadBytes: FIRST_READ_BYTES, onHole };
+    const reading = { open, aheadBytes: FIRST_READ_BYTES, headsOnly, onHole };
     this.version.levels.forEach((tables, level) => {
       // Leave out tables that have no entries of the partition. Otherwise a block of each would be read for nothing.
       const visible = tables.filter((table) =>
@@ -236,16 +285,7 @@ function isWithin({ first, last }: TableMeta, keyBytes: number): boolean {
     compareKeys(last, last.length, wanted, keyBytes) >= 0;
 }
 
-/** Skip removed keys. Returns the next entry of the partition that has a record, or null if there is none. */
-function nextLiveEntry(merge: MergingCursor, partition: number): Cursor | null {
-  for (let at = merge.current; at !== null && partitionOf(at.key) === partition; at = merge.current) {
-    if (at.recordBytes !== REMOVED) return at;
-    merge.next();
-  }
-  return null;
-}
-
-function copyEntry({ key, keyBytes, bytes, recordAt, recordBytes }: Cursor): Entry {
+function copyEntry({ key, keyBytes, bytes, recordAt }: Cursor, recordBytes: number): Entry {
   const userBytes = keyBytes - PARTITION_BYTES;
   const copy = slab.take(userBytes + recordBytes);
   for (let i = 0; i < userBytes; i++) copy[i] = key[PARTITION_BYTES + i]!;

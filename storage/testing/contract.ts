@@ -16,7 +16,7 @@ import {
   assertRejects,
   assertThrows,
 } from "../util/testing/assert.ts";
-import { type Engine, EngineError, type Entry, type ScanPage } from "../engine/engine.ts";
+import { type Engine, EngineError, type Entry, HEAD_BYTES, type ScanPage } from "../engine/engine.ts";
 import { removeAll } from "./directory.ts";
 import { calmOperation, keyOf, recordOf } from "./operation.ts";
 import { stories } from "./stories.ts";
@@ -73,6 +73,23 @@ async function pagesOfAScan(subject: EngineSubject, newWorld: (seed: number) => 
     done: true,
   });
   assertEquals(await engine.scan({ partition: 8, ...SCAN_ALL }), { entries: [], done: true });
+  const between = async (after: number, upTo: number, limit: number) => {
+    const range = { after: Uint8Array.of(after), upTo: Uint8Array.of(upTo) };
+    const { entries, done } = await engine.scan({ partition: 9, ...range, ...SCAN_ALL, limit });
+    return [entries.map(({ key }) => key[0]), done];
+  };
+  assertEquals(await between(4, 6, 2), [[5, 6], true]);
+  assertEquals(await between(4, 7, 2), [[5, 6], false]);
+  assertEquals(await between(6, 4, 2), [[], true]);
+  const records = [HEAD_BYTES - 1, HEAD_BYTES + 1, 20_000, 0, 20_001]
+    .map((length) => Uint8Array.from({ length }, (_, i) => i + length));
+  await world.settle(engine.write(records.map((record, i) => ({ partition: 7, key: keys[i]!, record }))));
+  for (let round = 0; round < 2; round++) {
+    const heads = await engine.scan({ partition: 7, headsOnly: true, ...SCAN_ALL });
+    assertEquals(heads.entries.map(({ record }) => record), records.map((one) => one.slice(0, HEAD_BYTES)));
+    assertEquals((await scanAll(engine, 7)).map(({ record }) => record), records);
+    await world.settle(engine.compact());
+  }
   await world.settle(engine.close());
 }
 

@@ -13,6 +13,7 @@ import {
   type Engine,
   EngineError,
   type Entry,
+  HEAD_BYTES,
   type ScanOptions,
   type ScanPage,
 } from "../engine/engine.ts";
@@ -193,7 +194,9 @@ class NaiveEngine implements Engine {
     });
   }
 
-  #page(all: readonly Entry[], { after, limit, limitBytes }: ScanOptions): ScanPage {
+  #page(held: readonly Entry[], { after, upTo, headsOnly, limit, limitBytes }: ScanOptions): ScanPage {
+    const all = held.filter(({ key }) => !upTo || compareBytes(key, upTo) <= 0)
+      .map(({ key, record }) => ({ key, record: headsOnly ? record.subarray(0, HEAD_BYTES) : record }));
     const isThere = this.bug === "restarts a scan whose last key was removed";
     const at = isThere && after
       ? 1 + all.findIndex(({ key }) => equalBytes(key, after))

@@ -1,0 +1,91 @@
+/**
+ * Remembers ranges of keys in which a scan has found only tombstones, so that later scans can jump over them.
+ *
+ * A queue deletes its oldest keys, and then asks for its first key. Each such scan would have to pass all tombstones
+ * again, until they are removed much later. So the first scan remembers the range that they fill, and a write of a live
+ * record takes its key out of the range. The ranges are only a cache: if one is forgotten, the next scan is slower.
+ *
+ * The LSM engine uses this class for its removals, and the replica store for the tombstones of deleted keys.
+ *
+ * @module
+ */
+
+import { compareBytes } from "../util/bytes.ts";
+import { justAfter, keyBefore } from "./neighbours.ts";
+
+/** A run of fewer tombstones is not worth remembering, because a jump costs as much as passing them. */
+export const LONG_RUN = 64;
+/** A partition keeps at most this many ranges: those that scans have used last. */
+const MOST_RANGES = 64;
+
+/** The keys from `first` to `last`, both included. */
+interface DeadRange {
+  readonly first: Uint8Array;
+  readonly last: Uint8Array;
+  /** The number of the latest call of `add` that covered this range. */
+  readonly usedAt: number;
+}
+
+export class DeadRanges {
+  /** For each partition: ranges that do not overlap, in ascending order. */
+  readonly #ranges = new Map<number, DeadRange[]>();
+  #calls = 0;
+
+  /** Returns the last key of the range that contains `key`; null if no range contains it. */
+  findEnd(partition: number, key: Uint8Array): Uint8Array | null {
+    const ranges = this.#ranges.get(partition) ?? [];
+    const range = ranges[firstReaching(ranges, key)];
+    return range !== undefined && compareBytes(range.first, key) <= 0 ? range.last : null;
+  }
+
+  /** Remembers that no key from `first` to `last` has a live record now. Copies both keys. */
+  add(partition: number, first: Uint8Array, last: Uint8Array): void {
+    const ranges = this.#ranges.get(partition) ?? [];
+    const from = firstReaching(ranges, first);
+    let to = from;
+    for (; to < ranges.length && compareBytes(ranges[to]!.first, last) <= 0; to++) {
+      if (compareBytes(ranges[to]!.first, first) < 0) first = ranges[to]!.first;
+      if (compareBytes(ranges[to]!.last, last) > 0) last = ranges[to]!.last;
+    }
+    ranges.splice(from, to - from, { first: first.slice(), last: last.slice(), usedAt: ++this.#calls });
+    this.#keep(partition, ranges);
+  }
+
+  /** Takes a key out of its range. Call this whenever the key gets a live record. */
+  revive(partition: number, key: Uint8Array): void {
+    const ranges = this.#ranges.get(partition);
+    if (ranges === undefined) return;
+    const at = firstReaching(ranges, key);
+    const range = ranges[at];
+    if (range === undefined || compareBytes(range.first, key) > 0) return;
+    const rest: DeadRange[] = [];
+    if (compareBytes(range.first, key) < 0) rest.push({ ...range, last: keyBefore(key)! });
+    if (compareBytes(key, range.last) < 0) rest.push({ ...range, first: justAfter(key) });
+    ranges.splice(at, 1, ...rest);
+    this.#keep(partition, ranges);
+  }
+
+  forget(partition: number): void {
+    this.#ranges.delete(partition);
+  }
+
+  #keep(partition: number, ranges: DeadRange[]): void {
+    if (ranges.length > MOST_RANGES) {
+      ranges.splice(ranges.indexOf(ranges.reduce((a, b) => b.usedAt < a.usedAt ? b : a)), 1);
+    }
+    if (ranges.length === 0) this.#ranges.delete(partition);
+    else this.#ranges.set(partition, ranges);
+  }
+}
+
+/** The index of the first range that does not end before `key`. */
+function firstReaching(ranges: readonly DeadRange[], key: Uint8Array): number {
+  let low = 0;
+  let high = ranges.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (compareBytes(ranges[middle]!.last, key) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

@@ -1,0 +1,29 @@
+/**
+ * Computes the neighbours of a key in the byte order of keys.
+ *
+ * @module
+ */
+
+import { concatBytes } from "../util/bytes.ts";
+import { LIMITS } from "../util/limits.ts";
+
+/** The smallest key that is greater than `key`. */
+export function justAfter(key: Uint8Array): Uint8Array {
+  return concatBytes(key, Uint8Array.of(0));
+}
+
+/** The greatest possible key that is less than `key`; null if there is none. */
+export function keyBefore(key: Uint8Array): Uint8Array | null {
+  const last = key.at(-1)!;
+  if (last === 0) return key.length === 1 ? null : key.slice(0, -1);
+  const before = key.slice();
+  before[key.length - 1] = last - 1;
+  return filledUp(before);
+}
+
+/** The greatest possible key that begins with these bytes. */
+export function filledUp(bytes: Uint8Array): Uint8Array {
+  const key = new Uint8Array(LIMITS.storedKeyBytes).fill(0xff);
+  key.set(bytes.subarray(0, key.length));
+  return key;
+}

@@ -1,0 +1,96 @@
+/** A scan reads neither the large records of which it needs only the heads, nor the same removals again and again. */
+
+import { assert, assertEquals } from "../util/testing/assert.ts";
+import { HEAD_BYTES, type ScanOptions } from "../engine/engine.ts";
+import { simulatedWorld } from "../testing/worlds.ts";
+import { Memtable } from "./memtable.ts";
+import { tablePath } from "./table.ts";
+import { Tables } from "./tables.ts";
+import { DIRECTORY, type MadeEntries, makeTable } from "./testing/made_table.ts";
+import { TINY } from "./testing/tiny.ts";
+import { firstEdit, LsmVersion } from "./version.ts";
+import { View } from "./view.ts";
+
+const keyOf = (n: number) => Uint8Array.of(n >> 8, n & 255);
+const ALL = { partition: 0, limit: 100_000, limitBytes: Infinity };
+
+/** A view of one table, whose record number `n` has `sizeOf(n)` bytes. Null is a removal. */
+function stage(count: number, sizeOf: (n: number) => number | null) {
+  const entries: MadeEntries = Array.from({ length: count }, (_, n) => {
+    const length = sizeOf(n);
+    return { partition: 0, key: keyOf(n), record: length === null ? null : new Uint8Array(length).fill(n) };
+  });
+  const made = makeTable(entries, { world: simulatedWorld(1) });
+  const tables = new Tables({ ...TINY, disk: made.disk, directory: DIRECTORY });
+  const damaged: number[] = [];
+  tables.onDamage = (_, offset) => void damaged.push(offset);
+  let readBytes = 0;
+  const read = tables.files.read.bind(tables.files);
+  tables.files.read = (number, into, offset) => (readBytes += into.length, read(number, into, offset));
+  const edit = {
+    ...firstEdit({ serial: 1, bytes: new Uint8Array(16) }),
+    added: [{ level: 1, table: made.meta }],
+  };
+  const view = new View([new Memtable(7, 1)], new LsmVersion(edit, null), tables);
+  const scan = (options: Partial<ScanOptions>) => {
+    readBytes = 0;
+    const { entries } = view.scan({ ...ALL, ...options });
+    const keys = entries.map(({ key }) => key[0]! << 8 | key[1]!);
+    return { keys, records: entries.map(({ record }) => record), readBytes };
+  };
+  const damage = (offset: number) => made.world.disk.flipBit(tablePath(DIRECTORY, 1), offset);
+  return { entries, view, scan, damage, damaged, frames: [...made.open().frames()] };
+}
+
+const largeAndSmall = (n: number) => n % 2 === 0 ? 50_000 : 20;
+const headsOf = (entries: MadeEntries) => entries.map(({ record }) => record!.slice(0, HEAD_BYTES));
+
+Deno.test("lsm: a scan of heads does not read large records, even between small ones", () => {
+  const { entries, scan } = stage(40, largeAndSmall);
+  const { records, readBytes } = scan({ headsOnly: true });
+  assertEquals(records, headsOf(entries));
+  assert(readBytes < 20_000, `${readBytes} bytes were read, of 1,000,000`);
+  assertEquals(scan({}).records, entries.map(({ record }) => record));
+});
+
+Deno.test("lsm: a damaged head is reported, and the scan reads the whole record instead", () => {
+  const { entries, scan, damage, damaged, frames: [, , head] } = stage(4, largeAndSmall);
+  damage(head!.offset + 100);
+  assertEquals([scan({ headsOnly: true }).records, damaged], [headsOf(entries), [0]]);
+});
+
+Deno.test("lsm: a rebuilt index does not mistake a head for its record", () => {
+  const { entries, scan, damage, frames: [index] } = stage(4, largeAndSmall);
+  damage(index!.offset + 20);
+  assertEquals(scan({}).records, entries.map(({ record }) => record));
+  assert(scan({ headsOnly: true }).readBytes < 5_000);
+});
+
+Deno.test("lsm: only the first scan reads a long run of removals, and later scans find new keys within it", () => {
+  const { view, scan } = stage(60_001, (n) => n < 60_000 ? null : 1);
+  const [first, second] = [scan({ limit: 1 }), scan({ limit: 1 })];
+  assertEquals([first.keys, second.keys], [[60_000], [60_000]]);
+  assert(second.readBytes < first.readBytes / 20, `${second.readBytes} bytes, after ${first.readBytes}`);
+  const revived = [0, 63, 64, 30_000, 59_999];
+  for (const n of revived) view.apply({ partition: 0, key: keyOf(n), record: keyOf(n) });
+  const third = scan({});
+  assertEquals(third.keys, [...revived, 60_000]);
+  assert(third.readBytes < first.readBytes / 10, `${third.readBytes} bytes, after ${first.readBytes}`);
+  assertEquals(scan({ after: keyOf(100), upTo: keyOf(29_999) }).keys, []);
+});
+
+Deno.test("lsm: a scan does not read the removals behind its range", () => {
+  const { scan } = stage(60_000, (n) => n === 0 ? 1 : null);
+  scan({ upTo: keyOf(0) }); // reads the index
+  assert(scan({ upTo: keyOf(5) }).readBytes <= 4_096);
+});
+
+Deno.test("lsm: damage among removals is reported to every scan", () => {
+  const { scan, damage, frames } = stage(2_000, (n) => n === 1_000 ? 1 : null);
+  for (const { offset } of frames.slice(10, -10)) damage(offset + 20);
+  for (let round = 0; round < 2; round++) {
+    let reports = 0;
+    scan({ onDamaged: () => reports++ });
+    assert(reports > 0);
+  }
+});
