@@ -2,9 +2,10 @@
  * The key lister lists the keys of the whole cluster, some keys per message. It does for a range of keys what a read
  * does for one key: it asks R owners of each partition, and merges their answers.
  *
- * Values can be large. So the owners first send the keys with the hashes of their objects, as they do when they compare
- * their copies (`actors/repair/exchange.ts`). Then the lister fetches one object for each key, or several if the hashes
- * differ, to see whether the key was deleted or has expired.
+ * Values can be large, and deleted keys can be many. So the owners first leave out their deleted keys, and only one of
+ * them sends objects. The others send hashes. The objects have no values, unless the caller wants items. Usually all
+ * owners name the same keys with the same hashes, and that is the answer. Otherwise a tombstone that one owner has left
+ * out may replace a value of another. So the lister asks again, and now all owners send all their objects.
  *
  * If fewer than R owners can answer, the request fails: no key is left out silently. But if a new key was written while
  * its owners were down, only stand-ins have it. The list lacks this key until they have delivered their hints.
@@ -21,28 +22,27 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { type ReadKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { Questions } from "../kv/pending_requests.ts";
-import type { Placement } from "../dynamo/ring/ownership.ts";
-import { type Stretch, TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { type StoreListRequest, TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import { keyBefore } from "../../storage/keys/neighbours.ts";
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type AskOptions } from "../runtime/messages.ts";
 import {
+  agreeOnSkipped,
   first,
   type FoundKey,
-  hasAll,
   isComplete,
   isEmpty,
   joined,
   keepExisting,
   keepWinners,
   type KeyBatch,
-  type KeyToFetch,
   lookahead,
+  type MergedKey,
   mergePages,
   type Named,
   named,
-  type OwnerObjects,
   type OwnerPage,
   type StoredName,
 } from "./key_pages.ts";
@@ -100,12 +100,15 @@ interface ReadTask {
   readonly range: KeyRange;
   readonly most: number;
   readonly deadline: number;
+  /** Whether to ask a majority of the owners instead of R. */
+  readonly isStrict?: boolean;
+  /** Whether the objects must have their values. */
+  readonly withValues?: boolean;
 }
 
-/** A page of keys, and the objects that their owners have sent. */
+/** A page of keys with their objects. */
 interface Fetched {
-  readonly part: KeyBatch<KeyToFetch>;
-  readonly objects: readonly OwnerObjects[];
+  readonly part: KeyBatch<MergedKey>;
   /** The cluster's time when the read began. Expiry is judged at this time, as for a single key. */
   readonly begunMs: number | null;
 }
@@ -139,7 +142,8 @@ class KeyLister {
     const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
     const range = itemRange(key, from, to);
     const deadline = this.#now() + timeoutMs;
-    const part = await this.#readExisting({ partition, range, most: Math.min(most, MOST_LISTED), deadline });
+    const task = { partition, range, most: Math.min(most, MOST_LISTED), deadline, withValues: true };
+    const part = await this.#readExisting(task);
     if ("ok" in part) return part;
     const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!;
     const { clusterId } = this.options.ring();
@@ -235,8 +239,8 @@ class KeyLister {
     const read = async (range: KeyRange): Promise<KeyBatch<StoredName> | Failure> => {
       if (!isStrict) return await this.#readExisting({ ...task, range });
       if (isOfItems(range)) return NOTHING;
-      const fetched = await this.#read({ ...task, range }, majorityOf);
-      return "ok" in fetched ? fetched : keepWinners(fetched.part, fetched.objects, fetched.begunMs);
+      const fetched = await this.#read({ ...task, range, isStrict });
+      return "ok" in fetched ? fetched : keepWinners(fetched.part, fetched.begunMs);
     };
     const parts: KeyBatch<StoredName>[] = [];
     for (const part of await Promise.all(ranges.map(read))) {
@@ -247,81 +251,73 @@ class KeyLister {
   }
 
   async #readExisting(task: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
-    const { r, conflicts } = this.options;
-    const fetched = await this.#read(task, (owners) => Math.min(r, owners));
+    const fetched = await this.#read(task);
     if ("ok" in fetched) return fetched;
-    return keepExisting(fetched.part, fetched.objects, conflicts, () => fetched.begunMs);
+    return first(keepExisting(fetched.part, this.options.conflicts, () => fetched.begunMs), task.most);
   }
 
-  /** Reads a range of keys from as many owners as `quorumOf` returns. If this fails, tries again for a while. */
-  async #read(task: ReadTask, quorumOf: (owners: number) => number): Promise<Fetched | Failure> {
+  /** Reads a range of keys from a quorum of its owners. If this fails, tries again for a while. */
+  async #read(task: ReadTask): Promise<Fetched | Failure> {
     const { clock } = this.context.environment;
     const until = Math.min(task.deadline, clock.now() + PATIENCE_MS);
     for (;;) {
-      const fetched = await this.#tryToRead(task, quorumOf);
-      if (!("ok" in fetched) || clock.now() >= until) return fetched;
+      const begunMs = this.options.wallMs();
+      const part = await this.#tryToRead(task);
+      if (!("ok" in part)) return { part, begunMs };
+      if (clock.now() >= until) return part;
       await sleep(clock, PAUSE_MS);
     }
   }
 
-  async #tryToRead(
-    { partition, range, most }: ReadTask,
-    quorumOf: (owners: number) => number,
-  ): Promise<Fetched | Failure> {
-    const begunMs = this.options.wallMs();
+  async #tryToRead(task: ReadTask): Promise<KeyBatch<MergedKey> | Failure> {
+    const { partition, range, most, isStrict } = task;
     const ring = this.options.ring();
-    if (partition >= ring.partitions) return { part: NOTHING, objects: [], begunMs };
-    const owners = preferenceList(ring, partition).map(({ id }) => id);
-    const needed = quorumOf(owners.length);
-    const stretch = { partition, epoch: ring.epoch, ...range, most };
-    const pages: OwnerPage[] = [];
-    for (const waiting = this.#ranked(owners); pages.length < needed && waiting.length > 0;) {
-      const asked = waiting.splice(0, needed - pages.length);
-      const answers = await Promise.all(asked.map((owner) => this.#keysOf(owner, stretch)));
-      pages.push(...answers.filter((page) => page !== null));
-    }
-    if (pages.length < needed) return shortage(partition, pages.length, needed, owners.length);
+    if (partition >= ring.partitions) return NOTHING;
+    const pages = await this.#askOwners(ring, task, false);
+    if ("ok" in pages) return pages;
     const part = first(mergePages(pages), most);
-    const objects = await this.#objectsOf(part, stretch);
-    return objects === null
-      ? shortage(partition, needed - 1, needed, owners.length)
-      : { part, objects, begunMs };
+    // A strict listing also needs the owners to agree that a key is deleted.
+    if (part.keys.every(({ isAgreed }) => isAgreed) && (!isStrict || agreeOnSkipped(pages))) return part;
+    // Otherwise, no owner has a value before the first key that was named, so the tombstones there do not matter.
+    const after = isStrict ? range.after : keyBefore(part.keys[0]!.key);
+    const rest = { ...task, range: { ...range, after } };
+    const hasSkipped = pages.some((page) => page.hasSkipped);
+    const all = await this.#askOwners(ring, { ...rest, most: hasSkipped ? MOST_LISTED : most }, true);
+    return "ok" in all ? all : mergePages(all);
+  }
+
+  /** Returns the pages of a quorum. The first page has objects. The others have them only if `withDeleted` is set. */
+  async #askOwners(
+    ring: Ring,
+    { partition, range, most, isStrict, withValues }: ReadTask,
+    withDeleted: boolean,
+  ): Promise<OwnerPage[] | Failure> {
+    const owners = preferenceList(ring, partition).map(({ id }) => id);
+    const needed = isStrict ? majorityOf(owners.length) : Math.min(this.options.r, owners.length);
+    const request = { partition, epoch: ring.epoch, ...range, most, withDeleted };
+    const waiting = this.#ranked(owners);
+    // The next owner takes the place of one that fails.
+    const pageOf = async (shows: StoreListRequest["shows"]): Promise<OwnerPage[]> => {
+      for (let owner = waiting.shift(); owner !== undefined; owner = waiting.shift()) {
+        const page = await this.#ask(
+          owner,
+          partition,
+          (store, requestOptions) => store.ask("listKeys", { ...request, shows }, requestOptions),
+        );
+        if (page?.ok) return [page];
+      }
+      return [];
+    };
+    const shown = withValues ? "objects" : "outlines";
+    const asked = Array.from({ length: needed }, (_, i) => pageOf(i === 0 || withDeleted ? shown : "hashes"));
+    const pages = (await Promise.all(asked)).flat();
+    return pages.length < needed ? shortage(partition, pages.length, needed, owners.length) : pages;
   }
 
   /** The order in which the owners are asked: first this node, last those that have failed. */
   #ranked(owners: readonly NodeId[]): NodeId[] {
     const rank = (owner: NodeId) => this.#hasFailed(owner) ? 2 : owner === this.options.node ? 0 : 1;
     return [...owners].sort((a, b) => rank(a) - rank(b));
-  }
-
-  /** Asks an owner for keys. Returns null without an answer, or if the owner's copy of the partition is not intact. */
-  async #keysOf(owner: NodeId, stretch: Stretch & { readonly most: number }): Promise<OwnerPage | null> {
-    const page = await this.#ask(
-      owner,
-      stretch.partition,
-      (store, requestOptions) => store.ask("treeKeys", stretch, requestOptions),
-    );
-    return page?.ok && !page.isDamaged ? { owner, ...page } : null;
-  }
-
-  async #objectsOf({ keys }: KeyBatch<KeyToFetch>, placement: Placement): Promise<OwnerObjects[] | null> {
-    const wanted = Map.groupBy(
-      keys.flatMap(({ key, owners }) => owners.map((owner) => ({ key, owner }))),
-      (one) => one.owner,
-    );
-    const { partition, epoch } = placement;
-    const answers = await Promise.all([...wanted].map(async ([owner, some]) => {
-      const asked = some.map(({ key }) => key);
-      const body = { partition, epoch, keys: asked };
-      const answer = await this.#ask(
-        owner,
-        partition,
-        (store, requestOptions) => store.ask("treeObjects", body, requestOptions),
-      );
-      return answer?.ok && hasAll(answer) ? { ...answer, asked } : null;
-    }));
-    const arrived = answers.filter((answer) => answer !== null);
-    return arrived.length === answers.length ? arrived : null;
   }
 
   /**

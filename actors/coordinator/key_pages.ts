@@ -2,34 +2,32 @@
 
 import { decodeObject } from "../dynamo/object/codec.ts";
 import { type ConflictPolicy, type Shown, shownValues } from "../dynamo/object/conflicts.ts";
-import type { NodeId } from "../dynamo/object/ids.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { clientKeyOf, isItemKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
-import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { chooseWinner } from "../dynamo/object/winner.ts";
 import { decodeDigest, isWithin } from "../dynamo/merkle/digest.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
-import type { Objects } from "../messages/tree_protocol.ts";
-import type { KeyPage } from "../dynamo/merkle/difference.ts";
-import { compareBytes, equalBytes, toHex } from "../../storage/util/bytes.ts";
+import type { StoreListing } from "../messages/tree_protocol.ts";
+import { compareBytes, equalBytes } from "../../storage/util/bytes.ts";
 import type { ListedKey, ListPosition } from "../messages/listing_protocol.ts";
 
-/** The keys of one owner of a partition, in order, each with the hash of its object. */
-export interface OwnerPage extends Pick<KeyPage, "keys" | "next"> {
-  readonly owner: NodeId;
-}
+/** The keys of one owner of a partition, in order. Each has the hash of its object, and perhaps the object. */
+export type OwnerPage = Omit<StoreListing, "ok">;
 
-export interface KeyToFetch {
+/** The answers of several owners for one key. */
+export interface MergedKey {
   readonly key: Uint8Array;
-  /** The owners from which to fetch the key's object: one owner for each distinct version of the object. */
-  readonly owners: readonly NodeId[];
-  /** The hash of the object, if all owners that were asked have the same one. */
-  readonly commonHash?: Uint8Array;
+  /** The objects that the owners have sent; only one if they agree. */
+  readonly objects: readonly EncodedObject[];
+  /** Whether all owners that were asked have named the key, with the same hash. */
+  readonly isAgreed: boolean;
 }
 
 /** A key that exists, with the values that a reader gets. */
-export interface FoundKey extends KeyToFetch, Shown {
+export interface FoundKey extends Shown {
+  readonly key: Uint8Array;
   readonly object: StoredObject;
 }
 
@@ -45,11 +43,6 @@ export interface KeyBatch<K> {
   readonly next: Uint8Array | null;
 }
 
-/** One owner's answer to a request for the objects of the keys `asked`. It may cover only the first `done` keys. */
-export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
-  readonly asked: readonly Uint8Array[];
-}
-
 const MOST_AT_ONCE = 16;
 
 /** Whether a replica's copy of a partition was complete both before and after the replica answered a listing. */
@@ -57,37 +50,27 @@ export function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
   return before.ok && after.ok;
 }
 
-/** Whether an owner has sent an object for each key that its answer covers. An owner omits damaged records. */
-export function hasAll({ entries, done }: Pick<Objects, "entries" | "done">): boolean {
-  return done > 0 && entries.length === done;
+/** Merges the owners' pages of keys, up to the page that ends first. Later keys are not yet known from all owners. */
+export function mergePages(pages: readonly OwnerPage[]): KeyBatch<MergedKey> {
+  const next = earliest(pages.map((page) => page.next));
+  const all = pages.flatMap(({ keys }) => keys).filter(({ key }) => isWithin(key, next))
+    .sort((a, b) => compareBytes(a.key, b.key));
+  const keys: MergedKey[] = [];
+  for (let from = 0, to = 0; from < all.length; from = to) {
+    const { key, hash } = all[from]!;
+    while (to < all.length && equalBytes(all[to]!.key, key)) to++;
+    const copies = all.slice(from, to);
+    const isAgreed = copies.length === pages.length && copies.every((one) => equalBytes(one.hash, hash));
+    const objects = copies.flatMap(({ object }) => object ? [object] : []);
+    keys.push({ key, objects: isAgreed ? objects.slice(0, 1) : objects, isAgreed });
+  }
+  return { keys, next };
 }
 
-/** Merges the owners' pages of keys, up to the page that ends first. Later keys are not yet known from all owners. */
-export function mergePages(pages: readonly OwnerPage[]): KeyBatch<KeyToFetch> {
-  const next = earliest(pages.map((page) => page.next));
-  const all = pages
-    .flatMap(({ owner, keys }) => keys.map((one) => ({ ...one, owner })))
-    .filter(({ key }) => next === null || compareBytes(key, next) <= 0)
-    .sort((a, b) => compareBytes(a.key, b.key));
-  const keys: { key: Uint8Array; owners: NodeId[]; hashes: Uint8Array[]; same: number }[] = [];
-  for (const { key, hash, owner } of all) {
-    const last = keys.at(-1);
-    if (last === undefined || !equalBytes(last.key, key)) {
-      keys.push({ key, owners: [owner], hashes: [hash], same: 1 });
-    } else if (equalBytes(last.hashes[0]!, hash)) last.same++;
-    else if (!last.hashes.some((known) => equalBytes(known, hash))) {
-      last.owners.push(owner);
-      last.hashes.push(hash);
-    }
-  }
-  return {
-    keys: keys.map(({ key, owners, hashes, same }) => ({
-      key,
-      owners,
-      ...same === pages.length && { commonHash: hashes[0]! },
-    })),
-    next,
-  };
+/** Whether the owners agree about the deleted keys that they have left out: their whole partitions are equal. */
+export function agreeOnSkipped(pages: readonly OwnerPage[]): boolean {
+  return pages.every(({ hasSkipped }) => !hasSkipped) ||
+    pages.every(({ root }) => root !== null && equalBytes(root, pages[0]!.root!));
 }
 
 export function first<K extends { readonly key: Uint8Array }>(
@@ -97,29 +80,18 @@ export function first<K extends { readonly key: Uint8Array }>(
   return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
 }
 
-/** Drops deleted and expired keys from `part`. Cuts `part` off at the first key that an owner has left unanswered. */
+/** Merges the objects of each key, and drops deleted and expired keys. */
 export function keepExisting(
-  part: KeyBatch<KeyToFetch>,
-  answers: readonly OwnerObjects[],
+  part: KeyBatch<MergedKey>,
   policy: ConflictPolicy,
   wallMs: () => number | null,
 ): KeyBatch<FoundKey> {
-  const next = endOf(part, answers);
-  const objects = new Map<string, StoredObject>();
-  for (const { key, object } of answers.flatMap(({ entries }) => entries)) {
-    const name = toHex(key);
-    const known = objects.get(name);
-    const decoded = decodeObject(object);
-    objects.set(name, known === undefined ? decoded : merge(known, decoded));
-  }
-  const keys = part.keys.flatMap((candidate) => {
-    const { key } = candidate;
-    const object = isWithin(key, next) ? objects.get(toHex(key)) : undefined;
-    if (object === undefined) return [];
+  const keys = part.keys.flatMap(({ key, objects }) => {
+    const object = objects.map(decodeObject).reduce((a, b) => merge(a, b));
     const shown = shownValues(policy, object, wallMs);
-    return shown.values.length === 0 ? [] : [{ ...candidate, object, ...shown }];
+    return shown.values.length === 0 ? [] : [{ key, object, ...shown }];
   });
-  return { keys, next };
+  return { keys, next: part.next };
 }
 
 /**
@@ -127,39 +99,21 @@ export function keepExisting(
  * or has expired. A merge of different answers would not do: it may show a write that has reached one owner and never
  * takes effect. Such a key stays, without `agreed`. So does a key that can expire while the time is unknown.
  */
-export function keepWinners(
-  part: KeyBatch<KeyToFetch>,
-  answers: readonly OwnerObjects[],
-  wallMs: number | null,
-): KeyBatch<StoredName> {
-  const next = endOf(part, answers);
-  const records = new Map(
-    answers.flatMap(({ entries }) => entries).map(({ key, object }) => [toHex(key), object]),
-  );
-  const keys = part.keys.filter(({ key }) => isWithin(key, next)).flatMap(
-    ({ key, commonHash }): StoredName[] => {
-      const record = commonHash && records.get(toHex(key));
-      // The object may have changed since its owner has sent the hash.
-      if (!record || !equalBytes(encodeHash(objectHash(key, record)), commonHash)) return [{ key }];
-      const winner = chooseWinner(decodeObject(record).siblings);
-      if (winner === undefined || winner.tombstone) return [];
-      const { contentType, expiresMs } = winner;
-      if (expiresMs !== undefined && wallMs === null) return [{ key }];
-      if (expiresMs !== undefined && expiresMs <= wallMs!) return [];
-      const agreed = {
-        ...contentType !== undefined && { contentType },
-        ...expiresMs !== undefined && { expiresMs },
-      };
-      return [{ key, agreed }];
-    },
-  );
-  return { keys, next };
-}
-
-/** The last key of `part` for which all owners have answered; null if nothing follows. */
-function endOf(part: KeyBatch<KeyToFetch>, answers: readonly OwnerObjects[]): Uint8Array | null {
-  const ends = answers.map(({ asked, done }) => done < asked.length ? asked[done - 1]! : null);
-  return earliest([part.next, ...ends]);
+export function keepWinners(part: KeyBatch<MergedKey>, wallMs: number | null): KeyBatch<StoredName> {
+  const keys = part.keys.flatMap(({ key, objects, isAgreed }): StoredName[] => {
+    if (!isAgreed) return [{ key }];
+    const winner = chooseWinner(decodeObject(objects[0]!).siblings);
+    if (winner === undefined || winner.tombstone) return [];
+    const { contentType, expiresMs } = winner;
+    if (expiresMs !== undefined && wallMs === null) return [{ key }];
+    if (expiresMs !== undefined && expiresMs <= wallMs!) return [];
+    const agreed = {
+      ...contentType !== undefined && { contentType },
+      ...expiresMs !== undefined && { expiresMs },
+    };
+    return [{ key, agreed }];
+  });
+  return { keys, next: part.next };
 }
 
 /**

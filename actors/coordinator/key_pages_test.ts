@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
-import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
 import { compareBytes, equalBytes, toHex } from "../../storage/util/bytes.ts";
@@ -9,6 +8,7 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { clientKeyOf, isItemKey, itemKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import {
+  agreeOnSkipped,
   first,
   joined,
   keepExisting,
@@ -17,41 +17,44 @@ import {
   lookahead,
   mergePages,
   named,
-  type OwnerObjects,
   type OwnerPage,
 } from "./key_pages.ts";
 import { rangesAfter } from "./range.ts";
 
 const keyOf = (n: number) => Uint8Array.of(n);
 
+const WHOLE: OwnerPage = { keys: [], next: null, hasSkipped: false, root: null };
+
 /** The copy of one owner: maps keys to small numbers, which stand for objects. */
 const copy = fc.dictionary(fc.integer({ min: 1, max: 30 }).map(String), fc.integer({ min: 1, max: 3 }));
 
 /** The first keys of a copy, as an owner sends them. */
-function pageOf(owner: string, held: Record<string, number>, count: number): OwnerPage {
+function pageOf(held: Record<string, number>, count: number): OwnerPage {
   const all = Object.entries(held).map(([key, object]) => ({
     key: keyOf(Number(key)),
     hash: Uint8Array.of(object),
+    object: Uint8Array.of(object),
   }));
   all.sort((a, b) => compareBytes(a.key, b.key));
   const keys = all.slice(0, count);
-  return { owner, keys, next: keys.length < all.length ? keys.at(-1)!.key : null };
+  return { ...WHOLE, keys, next: keys.length < all.length ? keys.at(-1)!.key : null };
 }
 
-Deno.test("listing: the merged page has the keys from all replicas' pages, and names one replica for each distinct version of a key", () => {
+Deno.test("listing: the merged page has the keys from all replicas' pages, and all versions of each key", () => {
   const copies = fc.array(fc.tuple(copy, fc.integer({ min: 1, max: 40 })), { minLength: 1, maxLength: 4 });
   fc.assert(fc.property(copies, (copies) => {
-    const { keys, next } = mergePages(copies.map(([held, count], i) => pageOf(`${i}`, held, count)));
+    const { keys, next } = mergePages(copies.map(([held, count]) => pageOf(held, count)));
     const end = next === null ? Infinity : next[0]!;
     const expected = new Set(copies.flatMap(([held]) => Object.keys(held).map(Number)));
     assertEquals(
       keys.map(({ key }) => key[0]!),
       [...expected].filter((key) => key <= end).sort((a, b) => a - b),
     );
-    for (const { key, owners } of keys) {
-      const objects = (some: readonly number[]) => some.map((i) => copies[i]![0][key[0]!]);
-      const all = new Set(objects(copies.map((_, i) => i)).filter((object) => object !== undefined));
-      assertEquals(objects(owners.map(Number)).sort(), [...all].sort());
+    for (const { key, objects, isAgreed } of keys) {
+      const all = new Set(copies.map(([held]) => held[key[0]!]));
+      assertEquals(isAgreed, all.size === 1);
+      all.delete(undefined);
+      assertEquals(new Set(objects.map((object) => object[0])), all);
     }
   }));
 });
@@ -71,55 +74,47 @@ function objectOf(actor: string, text: string | null, over?: StoredObject): Stor
   return outcome.object;
 }
 
-function answer(
-  keys: readonly number[],
-  objects: Record<number, EncodedObject>,
-  done = keys.length,
-): OwnerObjects {
-  const entries = keys.slice(0, done).flatMap((n) =>
-    objects[n] ? [{ key: keyOf(n), object: objects[n] }] : []
-  );
-  return { asked: keys.map(keyOf), entries, done };
+/** The page of an owner that has these objects, by the numbers of their keys. */
+function answer(objects: Record<number, StoredObject>): OwnerPage {
+  const keys = Object.entries(objects).map(([n, held]) => {
+    const [key, object] = [keyOf(Number(n)), encodeObject(held)];
+    return { key, hash: encodeHash(objectHash(key, object)), object };
+  });
+  return { ...WHOLE, keys };
 }
 
 Deno.test("listing: a key is left out if any of its replicas knows that its values were deleted", () => {
   const old = objectOf("a", "old");
   const deleted = objectOf("b", null, old);
   const rewritten = objectOf("c", "new", deleted);
-  const candidates = [1, 2, 3, 4].map((n) => ({ key: keyOf(n), owners: [] }));
-  const [live, gone, back] = [old, deleted, rewritten].map((object) => encodeObject(object));
-  const answers = [
-    answer([1, 2, 3, 4], { 1: live!, 2: live!, 3: gone! }),
-    answer([2, 3], { 2: gone!, 3: back! }),
-  ];
-  const { keys, next } = keepExisting({ keys: candidates, next: null }, answers, "siblings", () => null);
-  assertEquals(keys.map(({ key }) => key[0]), [1, 3]); // no owner has an object of key 4 any more
-  assertEquals(next, null);
-  assertEquals(merge(old, deleted).siblings[0]!.tombstone, true);
+  const pages = [answer({ 1: old, 2: old, 3: deleted }), answer({ 2: deleted, 3: rewritten })];
+  const { keys, next } = keepExisting(mergePages(pages), "siblings", () => null);
+  assertEquals([keys.map(({ key }) => key[0]), next], [[1, 3], null]);
 });
 
-Deno.test("listing: if a replica has sent only some of the requested objects, the page ends before the first missing one", () => {
-  const live = encodeObject(objectOf("a", "value"));
-  const all = Object.fromEntries([1, 2, 3, 4, 5].map((n) => [n, live]));
-  const part = { keys: [1, 2, 3, 4, 5].map((n) => ({ key: keyOf(n), owners: [] })), next: keyOf(5) };
-  const found = keepExisting(part, [answer([1, 4, 5], all, 2), answer([2, 3], all)], "siblings", () => null);
-  assertEquals(found.keys.map(({ key }) => key[0]), [1, 2, 3, 4]);
-  assertEquals(found.next, keyOf(4));
+Deno.test("strict listing: owners that have left out deleted keys agree only if their partitions are equal", () => {
+  const skipped = (root: number | null) => ({
+    ...WHOLE,
+    hasSkipped: true,
+    root: root === null ? null : keyOf(root),
+  });
+  assertEquals([agreeOnSkipped([WHOLE, WHOLE]), agreeOnSkipped([skipped(1), skipped(1)])], [true, true]);
+  for (const other of [WHOLE, skipped(2), skipped(null)]) {
+    assertEquals([agreeOnSkipped([skipped(1), other]), agreeOnSkipped([other, skipped(1)])], [false, false]);
+  }
+  assertEquals(agreeOnSkipped([skipped(null), skipped(null)]), false);
 });
 
 Deno.test("strict listing: only agreeing owners decide about a key, and a winner that is deleted or expired drops it", () => {
   const live = objectOf("a", "value");
   const deleted = objectOf("b", null, live);
   const withTime = (expiresMs: number) => ({ ...live, siblings: [{ ...live.siblings[0]!, expiresMs }] });
-  /** The listing of one key. The owners name `held`, and then the first owner sends `sent`. */
-  const listed = (held: (StoredObject | null)[], nowMs: number | null = 100, sent = held[0]!) => {
-    const key = keyOf(1);
-    const pages = held.map((object, i) => ({
-      owner: `${i}`,
-      keys: object === null ? [] : [{ key, hash: encodeHash(objectHash(key, encodeObject(object))) }],
-      next: null,
-    }));
-    const { keys } = keepWinners(mergePages(pages), [answer([1], { 1: encodeObject(sent) })], nowMs);
+  /** The listing of one key, of which the owners hold these objects. */
+  const listed = (held: (StoredObject | null)[], nowMs: number | null = 100) => {
+    const { keys } = keepWinners(
+      mergePages(held.map((object) => answer(object ? { 1: object } : {}))),
+      nowMs,
+    );
     return keys.map(({ agreed }) => agreed ?? "unknown");
   };
   assertEquals(listed([live, live]), [{}]);
@@ -131,7 +126,6 @@ Deno.test("strict listing: only agreeing owners decide about a key, and a winner
   for (const held of [[deleted, live], [live, deleted], [live, null], [deleted, deleted, live]]) {
     assertEquals(listed(held), ["unknown"]);
   }
-  assertEquals(listed([live, live], 100, deleted), ["unknown"]);
   assertEquals(listed([withTime(100), withTime(100)], null), ["unknown"]);
 });
 

@@ -277,7 +277,7 @@ export interface ExpiredKey {
   readonly vector: VersionVector;
 }
 
-/** The expired keys in one page of a partition, and the number of bytes read. */
+/** Some expired keys of one partition, and the number of bytes read. */
 export interface ExpiryStep {
   readonly due: readonly ExpiredKey[];
   readonly readBytes: number;

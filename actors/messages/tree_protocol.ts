@@ -1,5 +1,6 @@
 /**
- * The messages with which the replicas of a partition find and repair differences (`actors/repair/exchange.ts`).
+ * The messages with which the replicas of a partition find and repair differences (`actors/repair/exchange.ts`), and
+ * with which the key lister reads their keys (`actors/coordinator/key_lister.ts`).
  *
  * A store refuses a request if it does not own the partition, or if the owners have changed since the epoch of the
  * sender's ring. In an answer, `ok` is false if the request was refused or the disk cannot be read.
@@ -44,6 +45,11 @@ export interface CutDigests extends Digests {
   readonly cuts: readonly Cut[];
 }
 
+const hashedKeys = list(
+  record({ key: FIELD.key, hash: FIELD.hash, object: optional(FIELD.object) }),
+  PAGE_ENTRIES,
+);
+
 export const TREE_MESSAGES = {
   /** Return the digests of whole partitions. */
   treeRoots: {
@@ -63,12 +69,33 @@ export const TREE_MESSAGES = {
     }),
     reply: record({
       ok: flag,
-      keys: list(record({ key: FIELD.key, hash: FIELD.hash, object: optional(FIELD.object) }), PAGE_ENTRIES),
+      keys: hashedKeys,
       /** The next page begins after this key; null if the range has no more keys. */
       next: cut,
       isDamaged: flag,
       gcRound: optional(gcTagged.gcRound),
       ...rest,
+    }),
+  },
+  /** Like `treeKeys`, for a listing. The store reads no large values that it does not send, and refuses on damage. */
+  listKeys: {
+    body: record({
+      ...stretch,
+      most: integer(1, PAGE_ENTRIES),
+      /** What each key comes with besides its hash. An outline may lack its values (`object/outline.ts`). */
+      shows: oneOf("hashes", "outlines", "objects"),
+      /** Whether to return the keys that have only tombstones, too. */
+      withDeleted: flag,
+    }),
+    reply: record({
+      ok: flag,
+      keys: hashedKeys,
+      /** The next page begins after this key; null if the range has no more keys. */
+      next: cut,
+      /** Whether deleted keys were left out. */
+      hasSkipped: flag,
+      /** The digest of the whole partition, if deleted keys were left out and the store knows it. */
+      root: nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)),
     }),
   },
   /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */
@@ -86,6 +113,8 @@ export const TREE_MESSAGES = {
   },
 };
 export type KeyRequest = Infer<typeof TREE_MESSAGES.treeKeys.body>;
+export type StoreListRequest = Infer<typeof TREE_MESSAGES.listKeys.body>;
+export type StoreListing = Infer<typeof TREE_MESSAGES.listKeys.reply>;
 export type Objects = Infer<typeof TREE_MESSAGES.treeObjects.reply>;
 export type MergeAnswer = Infer<typeof TREE_MESSAGES.treeMerge.reply>;
 
@@ -93,6 +122,7 @@ export type MergeAnswer = Infer<typeof TREE_MESSAGES.treeMerge.reply>;
 export const NO_DIGESTS: Digests = { ok: false, digests: [] };
 export const NO_PIECES: CutDigests = { ok: false, digests: [], cuts: [] };
 export const NO_KEYS: KeyPage = { ok: false, keys: [], next: null, isDamaged: false };
+export const NO_LISTING: StoreListing = { ok: false, keys: [], next: null, hasSkipped: false, root: null };
 export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, gcRound: 0 };
 
 export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {

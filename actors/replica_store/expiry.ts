@@ -2,43 +2,68 @@
  * Finds the keys whose values have all expired. `actors/repair/expirer.ts` deletes them.
  *
  * A replica does not remove an expired value on its own, because repair would bring it back from a replica whose clock
- * is behind. Instead the value is deleted by a write that replaces exactly the expired versions.
+ * is behind. Instead the value is deleted by a write that replaces exactly the expired versions. The second owner of a
+ * partition deletes an expired key only if the first owner has not done so in time. So usually only one owner creates a
+ * tombstone.
  *
- * The store remembers for each partition when its first key expires. At that time, it reads the whole partition, one
- * page at a time. The second owner of a partition deletes an expired key only if the first owner has not done so in
- * time. So usually only one owner creates a tombstone.
+ * Each partition has a queue of its expiring keys, ordered by time. The queues are in memory. Every write with a time
+ * to live enters its key, and after a start the store enters the keys that it reads to build its hash trees. So the
+ * index has no state that a crash, a move or a restore could leave behind. It only says when to look at a key, and the
+ * stored record decides whether the key has expired. So a write without a time to live need not change the index.
+ *
+ * The memory is limited. When it is full, the largest queue drops its later half, and remembers the earliest time that
+ * it has dropped: its horizon. At that time the store scans the heads of the partition's records to fill the queue
+ * again. So one scan serves all keys that a queue can hold.
  */
 
+import { fromHex, toHex } from "../../storage/util/bytes.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { expiresAt } from "../dynamo/object/conflicts.ts";
+import { isDeleted } from "../dynamo/object/history.ts";
+import { readHead, scanHeads } from "./heads.ts";
 import type { Records } from "./records.ts";
+import { TimeQueue } from "./time_queue.ts";
 import type { ExpiredKey, ExpiryStep } from "../messages/store_protocol.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner before it deletes an expired key. */
 const TURN_MS = 15_000;
 /** If an expired key still exists after this time, its delete may have failed, and is repeated. */
 const DELETE_RETRY_MS = 30_000;
-const PAGE = { limit: 256, limitBytes: 512 * 1024 };
+/** A step ends after this many keys or bytes. */
+const STEP_KEYS = 256;
+const STEP_BYTES = 512 * 1024;
+/** The memory of all queues together. It holds some 200,000 keys of 16 bytes. */
+const MOST_BYTES = 32 * 1024 * 1024;
+
+class ExpiringKeys {
+  readonly queue = new TimeQueue();
+  /** Keys that expire at this time or later may be missing in the queue. */
+  horizonMs = Infinity;
+  /** The scan that fills the queue again, with the last key that it has read. Null if there is no scan. */
+  scan: { after: Uint8Array | null } | null = null;
+}
 
 export class ExpiryIndex {
-  /** Maps each partition to the earliest time at which a key in it may expire. */
-  readonly #soonest = new Map<number, number>();
-  /** The scan in progress: its partition, the last key read, and the earliest time to scan the partition again. */
-  #current: { readonly partition: number; after: Uint8Array | null; soonest: number } | null = null;
+  readonly #partitions = new Map<number, ExpiringKeys>();
+  #sizeBytes = 0;
 
-  constructor(readonly records: Records) {}
+  /** @param mostBytes the memory that the index may take */
+  constructor(readonly records: Records, readonly mostBytes: number = MOST_BYTES) {}
 
   /** Remembers when an object expires. Called for each object that is written, or read to build a hash tree. */
-  note(partition: number, object: StoredObject): void {
-    const at = expiresAt(object);
-    if (at < this.#soonestOf(partition)) this.#soonest.set(partition, at);
-    const current = this.#current;
-    if (current?.partition === partition) current.soonest = Math.min(current.soonest, at);
+  note(partition: number, key: Uint8Array, object: StoredObject): void {
+    const atMs = expiresAt(object);
+    if (atMs < Infinity || isDeleted(object)) this.#schedule(partition, key, atMs);
+  }
+
+  forget(partition: number): void {
+    this.#sizeBytes -= this.#partitions.get(partition)?.queue.sizeBytes ?? 0;
+    this.#partitions.delete(partition);
   }
 
   /**
-   * Reads one page of a partition and returns the expired keys in that page. Returns null if no key is due yet.
-   * `turnOf` returns the position of this node among the owners of a partition; -1 if this node is not an owner.
+   * Returns some expired keys of one partition, possibly none. Returns null if nothing is due. `turnOf` returns the
+   * position of this node among the owners of a partition; -1 if this node is not an owner.
    *
    * @throws {EngineError} `io`
    */
@@ -47,43 +72,91 @@ export class ExpiryIndex {
     nowMs: number,
     turnOf: (partition: number) => number,
   ): Promise<ExpiryStep | null> {
-    if (this.#current !== null && turnOf(this.#current.partition) < 0) this.#current = null;
-    const current = this.#current ??= this.#begin(partitions, nowMs, turnOf);
-    if (current === null) return null;
-    const { partition, after } = current;
-    const options = { partition, ...PAGE, ...(after && { after }), onDamaged: () => {} };
-    const { entries, done } = await this.records.engine.scan(options);
+    for (const [partition, keys] of this.#partitions) {
+      const { queue, horizonMs, scan } = keys;
+      if (partition >= partitions || scan === null && Math.min(queue.firstMs, horizonMs) > nowMs) continue;
+      const turn = turnOf(partition);
+      const times = { nowMs, dueMs: nowMs - TURN_MS * turn };
+      const isQueued = queue.firstMs <= times.dueMs;
+      if (turn < 0 || !isQueued && scan === null && horizonMs > times.dueMs) continue;
+      // The partition goes to the end of the map, so that a busy partition does not keep the others waiting.
+      this.#partitions.delete(partition);
+      this.#partitions.set(partition, keys);
+      return isQueued ? this.#takeDue(partition, queue, times) : await this.#scan(partition, keys, times);
+    }
+    return null;
+  }
+
+  #takeDue(partition: number, queue: TimeQueue, times: Times): ExpiryStep {
     const due: ExpiredKey[] = [];
     let readBytes = 0;
-    // The second and later owners wait longer, so that usually only the first owner deletes an expired key.
-    const patientMs = nowMs - TURN_MS * Math.max(0, turnOf(partition));
-    for (const { key, record } of entries) {
-      readBytes += key.length + record.length;
-      const object = this.records.decode(record);
-      if (object === null) continue;
-      const at = expiresAt(object);
-      const isDue = at <= patientMs;
-      if (isDue) due.push({ key, vector: object.vector });
-      const again = isDue ? nowMs + DELETE_RETRY_MS : at <= nowMs ? nowMs + TURN_MS : at;
-      current.soonest = Math.min(current.soonest, again);
-    }
-    current.after = done ? null : entries.at(-1)?.key ?? null;
-    if (current.after === null) {
-      this.#soonest.set(partition, current.soonest);
-      this.#current = null;
+    for (let n = 0; n < STEP_KEYS && readBytes < STEP_BYTES && queue.firstMs <= times.dueMs; n++) {
+      const key = fromHex(queue.firstName)!;
+      const record = this.records.read(partition, key);
+      if (typeof record === "string") {
+        this.#schedule(partition, key, times.nowMs + DELETE_RETRY_MS);
+        continue;
+      }
+      readBytes += key.length + (record?.length ?? 0);
+      // A damaged record leaves the queue. The write that repairs it enters the key again.
+      this.#judge(partition, key, record && this.records.decode(record), times, due);
     }
     return { due, readBytes };
   }
 
-  #soonestOf(partition: number): number {
-    return this.#soonest.get(partition) ?? Infinity;
+  async #scan(partition: number, keys: ExpiringKeys, times: Times): Promise<ExpiryStep> {
+    if (keys.scan === null) keys.horizonMs = Infinity;
+    const scan = keys.scan ??= { after: null };
+    const scanned = scanHeads(this.records, partition, scan.after);
+    // An `await` would let a write run, whose time this page would then replace by an older one.
+    const { entries, done } = scanned instanceof Promise ? await scanned : scanned;
+    const due: ExpiredKey[] = [];
+    let readBytes = 0;
+    for (const entry of entries) {
+      const found = readHead(this.records, partition, entry);
+      readBytes += entry.key.length + (found?.read.length ?? 0);
+      if (found !== null) this.#judge(partition, entry.key, found.object, times, due);
+      else this.#schedule(partition, entry.key, times.nowMs + DELETE_RETRY_MS);
+      scan.after = entry.key;
+      if (readBytes >= STEP_BYTES) return { due, readBytes };
+    }
+    if (done) keys.scan = null;
+    return { due, readBytes };
   }
 
-  #begin(partitions: number, nowMs: number, turnOf: (partition: number) => number) {
-    for (let partition = 0; partition < partitions; partition++) {
-      if (this.#soonestOf(partition) > nowMs - TURN_MS * Math.max(0, turnOf(partition))) continue;
-      if (turnOf(partition) >= 0) return { partition, after: null, soonest: Infinity };
-    }
-    return null;
+  /** Adds a key to `due` if its object has expired, and decides when to look at the key again. */
+  #judge(partition: number, key: Uint8Array, object: StoredObject | null, times: Times, due: ExpiredKey[]) {
+    const atMs = object === null ? Infinity : expiresAt(object);
+    if (atMs > times.dueMs) return this.#schedule(partition, key, atMs);
+    due.push({ key, vector: object!.vector });
+    this.#schedule(partition, key, times.nowMs + DELETE_RETRY_MS);
   }
+
+  /** Sets the time at which to look at a key. `Infinity` means never. */
+  #schedule(partition: number, key: Uint8Array, atMs: number): void {
+    let keys = this.#partitions.get(partition);
+    if (keys === undefined) {
+      if (atMs === Infinity) return;
+      this.#partitions.set(partition, keys = new ExpiringKeys());
+    }
+    const { queue } = keys;
+    this.#sizeBytes -= queue.sizeBytes;
+    if (atMs < keys.horizonMs) queue.set(toHex(key), atMs);
+    else if (queue.sizeBytes > 0) queue.delete(toHex(key));
+    this.#sizeBytes += queue.sizeBytes;
+    while (this.#sizeBytes > this.mostBytes) this.#makeRoom();
+  }
+
+  #makeRoom(): void {
+    const keys = this.#partitions.values().reduce((a, b) => b.queue.sizeBytes > a.queue.sizeBytes ? b : a);
+    this.#sizeBytes -= keys.queue.sizeBytes;
+    keys.horizonMs = Math.min(keys.horizonMs, keys.queue.dropLaterHalf());
+    this.#sizeBytes += keys.queue.sizeBytes;
+  }
+}
+
+interface Times {
+  readonly nowMs: number;
+  /** This node deletes the keys that have expired by this time. The second and later owners wait longer. */
+  readonly dueMs: number;
 }

@@ -77,10 +77,11 @@ Deno.test("partitions: a node does not answer requests about the hash tree of a 
       store.ask("treePieces", { ...range, most: 1 }, ASK),
       store.ask("treeDigests", { ...range, cuts: [null, null] }, ASK),
       store.ask("treeKeys", range, ASK),
+      store.ask("listKeys", { ...range, most: 1, shows: "hashes", withDeleted: false }, ASK),
       store.ask("treeObjects", { ...range, keys: [KEY] }, ASK),
     ]);
     return all.map(({ ok }) => ok);
   };
-  assertEquals([await answers(0), await answers(1)], [Array(4).fill(false), Array(4).fill(true)]);
+  assertEquals([await answers(0), await answers(1)], [Array(5).fill(false), Array(5).fill(true)]);
   await stage.stop();
 });

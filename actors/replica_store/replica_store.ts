@@ -28,7 +28,14 @@ import { type Incoming, Merger } from "./merger.ts";
 import { Remover } from "./remover.ts";
 import { Sender } from "./sender.ts";
 import { partitionOf } from "../dynamo/ring/ring.ts";
-import { NO_DIGESTS, NO_KEYS, NO_OBJECTS, NO_PIECES, type TreeProtocol } from "../messages/tree_protocol.ts";
+import {
+  NO_DIGESTS,
+  NO_KEYS,
+  NO_LISTING,
+  NO_OBJECTS,
+  NO_PIECES,
+  type TreeProtocol,
+} from "../messages/tree_protocol.ts";
 import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { isUnchanged, merge } from "../dynamo/object/merge.ts";
@@ -148,7 +155,7 @@ class ReplicaStore {
   }
 
   #treeHandlers(): Handlers<TreeProtocol & Pick<ReplicaStoreProtocol, "readSmall" | "mergeSmall">> {
-    const { trees } = this.#index;
+    const { trees, listings } = this.#index;
     const sender = new Sender(trees, this.options.budget);
     const { groups } = this.#objects;
     const { gcRounds } = this.options;
@@ -167,6 +174,7 @@ class ReplicaStore {
       treeDigests: (body) =>
         partitions.mayCompare(body) ? trees.digests(body.partition, body.cuts) : NO_DIGESTS,
       treeKeys: (body) => partitions.mayCompare(body) ? sender.keys(body, gcRounds.announced) : NO_KEYS,
+      listKeys: (body) => partitions.mayCompare(body) ? listings.list(body) : NO_LISTING,
       treeObjects: (body) =>
         partitions.mayCompare(body) ? sender.objects(body, gcRounds.announced) : NO_OBJECTS,
       treeMerge: (body) => {
@@ -198,7 +206,7 @@ class ReplicaStore {
       hashes: ({ keys, withHistories, ...placement }) => this.#remover.hashes(placement, keys, withHistories),
       remove: async (body) => {
         const removed = await this.#remover.remove(body);
-        this.#index.surveyExhausted();
+        this.#index.searchLeftOut();
         return removed;
       },
       standing: () => partitions.standing(),

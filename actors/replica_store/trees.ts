@@ -147,7 +147,8 @@ export class Trees {
     if (place !== null) {
       const limit = Math.min(SLICE_ENTRIES, (place.keys ?? SLICE_ENTRIES) + 1);
       const limits = { limit, limitBytes: SLICE_BYTES };
-      const slice = await this.#read(partition, place.after, limits, place.keys !== null);
+      // A slice may reach into the next leaf. So its objects were met before only if all leaves are known.
+      const slice = await this.#read(partition, place.after, limits, tree.digest() !== null);
       if (slice === null) return "failed";
       this.#learn(partition, place.after, slice);
     }
@@ -184,8 +185,7 @@ export class Trees {
     const { isDamaged, isEnd } = slice;
     const inside = slice.keys.filter(({ key }) => isWithin(key, upTo));
     const isAll = isEnd || inside.length < slice.keys.length || inside.length === 0 ||
-      isSameCut(inside.at(-1)!.key, upTo) ||
-      request.most !== undefined && await this.#endsAt(partition, inside.at(-1)!.key, upTo);
+      isSameCut(inside.at(-1)!.key, upTo);
     // End a full page of keys at a leaf boundary of the hash tree, so that no leaf is split across two pages.
     const end = isAll || most < PAGE_ENTRIES ? -1 : inside.findLastIndex(({ key }) => tree.hasEnd(key));
     const keys = (end < 0 ? inside : inside.slice(0, end + 1))
@@ -197,16 +197,6 @@ export class Trees {
       isDamaged,
       ...withObjects && { gcRound },
     };
-  }
-
-  /**
-   * Whether no key follows `last` up to `upTo`. A listing needs the exact answer. Otherwise its cursor would show a
-   * user whether the partition has keys beyond the range that this user may read.
-   */
-  async #endsAt(partition: number, last: Uint8Array, upTo: Cut): Promise<boolean> {
-    if (upTo === null) return false;
-    const slice = await this.#read(partition, last, { limit: 1, limitBytes: PAGE_BYTES }, true);
-    return slice !== null && !slice.isDamaged && !slice.keys.some(({ key }) => isWithin(key, upTo));
   }
 
   objects(partition: number, keys: readonly Uint8Array[], gcRound: number, mostBytes = PAGE_BYTES): Objects {

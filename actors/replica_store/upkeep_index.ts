@@ -1,14 +1,18 @@
 /**
  * An index of the keys in a replica store: the hash trees, the keys with tombstones or old metadata that can be
- * removed, and the times at which values expire. Every write updates the index. After a start, the store reads all
- * records to build the hash trees (`trees.ts`), and also fills the rest of the index.
+ * removed, the times at which values expire, and runs of deleted keys. Every write updates the index. After a start,
+ * the store reads all records to build the hash trees (`trees.ts`), and also fills the rest of the index.
  */
 
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { hasLongHistory, isDeleted } from "../dynamo/object/history.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { fromHex, toHex } from "../../storage/util/bytes.ts";
+import { justAfter, keyBefore } from "../../storage/keys/neighbours.ts";
 import { ExpiryIndex } from "./expiry.ts";
+import { readHead, scanHeads } from "./heads.ts";
+import { Listings } from "./listings.ts";
+import type { Records } from "./records.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import { Trees } from "./trees.ts";
@@ -32,11 +36,12 @@ export class UpkeepKeys {
   readonly histories: KnownKeys;
   readonly expiry: ExpiryIndex;
   readonly trees: Trees;
+  readonly listings: Listings;
   #isSurveying = false;
 
   constructor(
     { leafKeys, longHistory }: ReplicaStoreOptions,
-    objects: ObjectStore,
+    readonly objects: ObjectStore,
     readonly context: Pick<NodeContext<ReplicaStoreProtocol>, "after">,
   ) {
     this.histories = new KnownKeys((object) => hasLongHistory(object, longHistory));
@@ -47,6 +52,7 @@ export class UpkeepKeys {
       wake: () => this.#surveyAfter(0),
       onMet: (partition, key, object) => this.#note(partition, key, object),
     });
+    this.listings = new Listings(objects, this.trees);
   }
 
   /**
@@ -65,21 +71,23 @@ export class UpkeepKeys {
   }
 
   forget(partition: number): void {
-    for (const known of [this.tombstones, this.histories]) known.forget(partition);
+    for (const part of [this.tombstones, this.histories, this.expiry, this.listings.deleted]) {
+      part.forget(partition);
+    }
     this.trees.forget(partition);
   }
 
-  /** Rescans a partition whose keys to clean up overflowed {@link KnownKeys}, after the listed keys were cleaned up. */
-  surveyExhausted(): void {
-    for (const known of [this.tombstones, this.histories]) {
-      const partition = known.takeExhausted();
-      if (partition !== null) this.trees.resurvey(partition);
-    }
+  /** Begins to search for the keys that did not fit into {@link KnownKeys}. Call this after keys were cleaned up. */
+  searchLeftOut(): void {
+    this.#surveyAfter(0);
   }
 
-  /** Reads a part of the store to build the hash trees, and schedules the next part. Clients are served in between. */
+  /** Reads a part of the store to fill the index, and schedules the next part. Clients are served in between. */
   async survey(): Promise<void> {
-    const result = await this.trees.survey();
+    let result = await this.trees.survey();
+    for (const known of [this.tombstones, this.histories]) {
+      if (result === "done") result = await known.search(this.objects);
+    }
     this.#isSurveying = false;
     if (result !== "done") this.#surveyAfter(result === "more" ? SURVEY_PAUSE_MS : SURVEY_RETRY_MS);
   }
@@ -91,7 +99,8 @@ export class UpkeepKeys {
   }
 
   #note(partition: number, key: Uint8Array, object: StoredObject | null): void {
-    if (object !== null) this.expiry.note(partition, object);
+    if (object !== null) this.expiry.note(partition, key, object);
+    if (object === null || !isDeleted(object)) this.listings.deleted.revive(partition, key);
     this.tombstones.note(partition, key, object);
     this.histories.note(partition, key, object);
   }
@@ -99,15 +108,15 @@ export class UpkeepKeys {
 
 /**
  * A bounded set of keys whose tombstones or old metadata can be removed. The predicate `isOne` selects these keys. When
- * the set is full, further keys are left out. After the remembered keys of a partition are cleaned up, the store scans
- * the partition again to find the rest.
+ * the set is full, it remembers only the range in which further keys lie. When it has room again, it scans the heads of
+ * that range until it is full, and later continues from there.
  */
 export class KnownKeys {
   size = 0;
   /** The number of keys whose tombstones or old metadata were removed since the store started. */
   collected = 0;
-  /** Partitions with keys that need a cleanup but were left out of this set because it was full. */
-  readonly #more = new Set<number>();
+  /** For each partition: the range of the keys that were left out because this set was full. Both ends are in hex. */
+  readonly #more = new Map<number, { first: string; last: string }>();
   readonly #keys = new Map<number, Set<string>>();
 
   constructor(readonly isOne: (object: StoredObject) => boolean) {}
@@ -123,7 +132,7 @@ export class KnownKeys {
     }
     const name = toHex(key);
     if (keys?.has(name)) return;
-    if (this.size >= MOST || (keys?.size ?? 0) >= MOST_OF_ONE) return void this.#more.add(partition);
+    if (!this.#hasRoom(partition)) return this.#leaveOut(partition, name);
     if (keys === undefined) this.#keys.set(partition, new Set([name]));
     else keys.add(name);
     this.size++;
@@ -144,17 +153,36 @@ export class KnownKeys {
     this.#more.delete(partition);
   }
 
-  /**
-   * Returns a partition to rescan, or null. A partition needs a rescan if some of its keys did not fit in this set, and
-   * the set now holds none of its keys.
-   */
-  takeExhausted(): number | null {
-    if (this.size >= MOST) return null;
-    for (const partition of this.#more) {
-      if (this.#keys.has(partition)) continue;
-      this.#more.delete(partition);
-      return partition;
+  /** Reads one page to find keys that were left out. Returns `done` if there are none, or there is no room for them. */
+  async search(records: Records): Promise<"more" | "done" | "failed"> {
+    const [partition, range] = this.#more.entries().find(([partition]) => this.#hasRoom(partition)) ?? [];
+    if (partition === undefined || range === undefined || records.isClosed) return "done";
+    try {
+      const scanned = scanHeads(records, partition, keyBefore(fromHex(range.first)!), fromHex(range.last));
+      // An `await` would let a write run between reading a key and noting it.
+      const { entries, done } = scanned instanceof Promise ? await scanned : scanned;
+      for (const entry of entries) {
+        if (!this.#hasRoom(partition)) return "more";
+        const outline = readHead(records, partition, entry)?.object;
+        // An outline has no values, and the size of the values decides whether a history is worth removing.
+        const record = outline && this.isOne(outline) ? records.read(partition, entry.key) : null;
+        if (record instanceof Uint8Array) this.note(partition, entry.key, records.decode(record));
+        range.first = toHex(justAfter(entry.key));
+      }
+      if (done && this.#more.get(partition) === range) this.#more.delete(partition);
+      return "more";
+    } catch (error) {
+      if (!records.isClosed) records.unreadable("the search for tombstones failed", error);
+      return "failed";
     }
-    return null;
+  }
+
+  #hasRoom(partition: number): boolean {
+    return this.size < MOST && (this.#keys.get(partition)?.size ?? 0) < MOST_OF_ONE;
+  }
+
+  #leaveOut(partition: number, name: string): void {
+    const { first = name, last = name } = this.#more.get(partition) ?? {};
+    this.#more.set(partition, { first: name < first ? name : first, last: name > last ? name : last });
   }
 }

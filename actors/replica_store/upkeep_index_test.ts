@@ -1,18 +1,11 @@
-import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { isDeleted } from "../dynamo/object/history.ts";
+import { CountedRecords, keyOf, numberOf, objectOf, PARTITION } from "./testing/counted_records.ts";
 import { KnownKeys } from "./upkeep_index.ts";
 
 /** A deleted object, and one that has a value beside a tombstone. */
-const [DELETED, ALIVE] = [objectOf(true), objectOf(true, false)];
+const [DELETED, ALIVE] = [objectOf(null), objectOf(null, {})];
 const [A, B] = [keyOf(1), keyOf(2)];
-
-function objectOf(...tombstones: readonly boolean[]) {
-  return { siblings: tombstones.map((tombstone) => ({ tombstone })) } as never;
-}
-
-function keyOf(n: number): Uint8Array {
-  return Uint8Array.of(n >> 8, n & 255);
-}
 
 Deno.test("known keys: a deleted key is listed only once, and is forgotten when it gets a value or its tombstone is removed", () => {
   const tombstones = new KnownKeys(isDeleted);
@@ -26,31 +19,42 @@ Deno.test("known keys: a deleted key is listed only once, and is forgotten when 
   assertEquals([tombstones.size, tombstones.partitions()], [0, []]);
 });
 
-Deno.test("known keys: at most 1,000 tombstones per partition are indexed; a later rescan finds the rest", () => {
-  const tombstones = new KnownKeys(isDeleted);
-  for (const partition of [3, 4]) {
-    for (let n = 0; n < 1_100; n++) tombstones.note(partition, keyOf(n), DELETED);
+Deno.test("known keys: at most 1,000 tombstones per partition are indexed; one scan of heads finds the rest", async () => {
+  const [tombstones, stage] = [new KnownKeys(isDeleted), new CountedRecords()];
+  const large = objectOf({ sizeBytes: 2_000 });
+  for (let n = 0; n < 10_000; n++) {
+    const [number, object] = [n * 7 % 10_000, n % 2 === 0 ? DELETED : large];
+    stage.store(number, object);
+    tombstones.note(PARTITION, keyOf(number), object);
   }
-  assertEquals([tombstones.size, tombstones.takeExhausted()], [2_000, null]);
-  for (const partition of [4, 3]) {
-    for (const gone of tombstones.of(partition, 2_000)) tombstones.note(partition, gone, null);
-    assertEquals([tombstones.takeExhausted(), tombstones.takeExhausted()], [partition, null]);
+  for (let round = 0; round < 5; round++) {
+    assertEquals([tombstones.size, await tombstones.search(stage.records)], [1_000, "done"]);
+    for (const gone of tombstones.of(PARTITION, 2_000)) {
+      stage.store(numberOf(gone), null);
+      tombstones.note(PARTITION, gone, null);
+    }
+    while (await tombstones.search(stage.records) === "more") continue;
   }
   assertEquals(tombstones.size, 0);
+  assert(stage.readBytes < 4_000_000, `${stage.readBytes} bytes were read, of 10,000,000`);
 });
 
-Deno.test("known keys: after a partition was dropped, none of its deleted keys is remembered", () => {
+Deno.test("known keys: after a partition was dropped, none of its deleted keys is remembered", async () => {
   const tombstones = new KnownKeys(isDeleted);
   for (let n = 0; n < 1_100; n++) tombstones.note(3, keyOf(n), DELETED);
   tombstones.forget(3);
-  assertEquals([tombstones.size, tombstones.partitions(), tombstones.takeExhausted()], [0, [], null]);
+  const searched = await tombstones.search(new CountedRecords().records);
+  assertEquals([tombstones.size, tombstones.partitions(), searched], [0, [], "done"]);
 });
 
-Deno.test("known keys: at most 65,536 tombstones are indexed in total; the rest wait until there is room", () => {
-  const tombstones = new KnownKeys(isDeleted);
+Deno.test("known keys: at most 65,536 tombstones are indexed in total; the rest wait until there is room", async () => {
+  const [tombstones, stage] = [new KnownKeys(isDeleted), new CountedRecords()];
   tombstones.size = 65_535; // as if other partitions had this many keys
-  for (const partition of [3, 4]) tombstones.note(partition, A, DELETED);
-  assertEquals([tombstones.size, tombstones.of(4, 1), tombstones.takeExhausted()], [65_536, [], null]);
+  stage.store(numberOf(A), DELETED);
+  for (const partition of [3, PARTITION]) tombstones.note(partition, A, DELETED);
+  await tombstones.search(stage.records);
+  assertEquals([tombstones.size, tombstones.of(PARTITION, 1)], [65_536, []]);
   tombstones.note(3, A, null);
-  assertEquals(tombstones.takeExhausted(), 4);
+  await tombstones.search(stage.records);
+  assertEquals(tombstones.of(PARTITION, 1), [A]);
 });

@@ -24,7 +24,7 @@ interface ItemRequests {
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>>;
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>>;
   items(
-    request: Omit<ItemsRequest, "most" | "timeoutMs">,
+    request: Omit<ItemsRequest, "timeoutMs">,
     options: CallOptions,
   ): Promise<Outcome<ListedItems>>;
 }
@@ -109,12 +109,15 @@ export class Items {
     const last = to !== null && (end === null || compareBytes(to, end) < 0) ? to : end;
     let next: Uint8Array | null = compareBytes(from, begin) > 0 ? from : begin;
     let left = limit;
+    // Expired items can fill a page. So each further request asks for more items.
+    let most = Math.ceil(limit);
     while (next !== null && left > 0 && (last === null || compareBytes(next, last) < 0)) {
-      const request = { key: this.#key, from: next, to: last };
+      const request = { key: this.#key, from: next, to: last, most };
       const listed: ListedItems = unwrap(await this.#verbs.items(request, rest));
       for (const item of listed.items.slice(0, left)) yield new Item(item);
       left -= listed.items.length;
       next = listed.next;
+      most *= 4;
     }
   }
 

@@ -38,7 +38,7 @@ import { backoffMs } from "../../storage/util/backoff.ts";
 export type Merge = (values: readonly Uint8Array[], found: GetResult) => Bytes | null | undefined;
 
 /** A request for one page of a listing, without the fields that `#list` adds. */
-type PageRequest<T> = Omit<T, "most" | "timeoutMs">;
+type PageRequest<T> = Omit<T, "most" | "timeoutMs"> & { readonly most?: number };
 
 /** The error codes after which a request is retried, as long as the call's own deadline has not passed. */
 const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
@@ -159,7 +159,7 @@ export class Retrier {
     // Give the first node at most half of the call's time, so that there is time to ask another node if it fails.
     const timeoutMs = Math.ceil(Math.min(callMs, LIMITS.defaultDeadlineMs) / 2);
     const deadline = this.environment.clock.now() + callMs;
-    const page = { ...request, most: MOST_LISTED, timeoutMs };
+    const page = { ...request, most: Math.min(request.most ?? Infinity, MOST_LISTED), timeoutMs };
     let reason: ClientFailure | null = null;
     return await this.#persist<T>(options, deadline, PASSING_FOR_LIST, async () => {
       const outcome = await this.requests.list<T>(kind, page, key, this.#until(deadline, options));

@@ -166,12 +166,14 @@ testWithSubstitutes("planted bug is caught: a strict listing asks one owner", as
   await assertRejects(listAtReturnedNode, Error, "stale listing");
 });
 
-function flushBesideHalfDelete(): Promise<void> {
+/** Node 0 alone has a delete. Node 1 has the deleted value, unless it `hasMissed` its write. */
+function flushBesideHalfDelete(hasMissed = false): Promise<void> {
   return withCluster(async (connect, cluster) => {
     await using native = await cluster.connect({ to: [0], discover: false });
-    await native.set("key", "v", { w: 3 });
-    await pauseRepair(cluster, [0]);
-    for (const index of [1, 2]) await cluster.stop(index);
+    await pauseRepair(cluster, [0, 2]);
+    if (hasMissed) await cluster.stop(1);
+    await native.set("key", "v", { w: hasMissed ? 2 : 3 });
+    for (const index of hasMissed ? [2] : [1, 2]) await cluster.stop(index);
     await native.delete("key", { context: (await native.get("key")).context, w: 1 });
     await cluster.sleep(10_000);
     await cluster.start(1);
@@ -185,16 +187,26 @@ function flushBesideHalfDelete(): Promise<void> {
 
 Deno.test(
   "a key whose delete has reached only one owner does not return after FLUSHDB",
-  flushBesideHalfDelete,
+  async () => {
+    for (const hasMissed of [false, true]) await flushBesideHalfDelete(hasMissed);
+  },
+);
+
+testWithSubstitutes(
+  "planted bug is caught: a strict listing trusts the tombstones of one owner",
+  async () => {
+    substitute(pagesModule, () => ({ agreeOnSkipped: () => true }));
+    await assertRejects(() => flushBesideHalfDelete(true), Error, "the key is back");
+  },
 );
 
 testWithSubstitutes(
   "planted bug is caught: a strict listing trusts the merge of different answers",
   async () => {
     substitute(pagesModule, ({ keepExisting }) => ({
-      keepWinners: (part, answers, wallMs) => keepExisting(part, answers, "last-write-wins", () => wallMs),
+      keepWinners: (part, wallMs) => keepExisting(part, "last-write-wins", () => wallMs),
     }));
-    await assertRejects(flushBesideHalfDelete, Error, "the key is back");
+    await assertRejects(() => flushBesideHalfDelete(), Error, "the key is back");
   },
 );
 

@@ -17,12 +17,12 @@ import * as conflictsModule from "../../../actors/dynamo/object/conflicts.ts";
 import * as expirerModule from "../../../actors/repair/expirer.ts";
 import * as givingUp from "../../../net/client/giving_up.ts";
 
-/** Plants a bug: if the owners have different versions of a key, a listing fetches only one of them. */
+/** Plants a bug: if the owners have different versions of a key, a listing uses only one of them. */
 export function fetchOneVersion(): void {
   substitute(keyPages, (honest) => ({
     mergePages: (pages) => {
       const { keys, next } = honest.mergePages(pages);
-      return { keys: keys.map(({ key, owners }) => ({ key, owners: owners.slice(0, 1) })), next };
+      return { keys: keys.map((one) => ({ ...one, objects: one.objects.slice(0, 1) })), next };
     },
   }));
 }

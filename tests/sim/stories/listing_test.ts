@@ -121,7 +121,7 @@ testWithSubstitutes(
 );
 
 testWithSubstitutes(
-  "planted bug is caught: if the owners have different versions of a key, a listing fetches only one of them",
+  "planted bug is caught: if the owners have different versions of a key, a listing uses only one of them",
   async () => {
     fetchOneVersion();
     const { deleted } = await mistakesOf();
@@ -188,7 +188,7 @@ testWithSubstitutes("planted bug is caught: a listing trusts incomplete copies o
   assert(Array.isArray(await listedAfterLoss()));
 });
 
-/** Lists one item at node 0. `fault` happens after that node names the item, and before it sends the value. */
+/** Lists one item at node 0. `fault` happens after that node has answered, and before the other owners do. */
 async function listDuring({ cluster, world, sleep }: Stage, fault: () => void): Promise<string[]> {
   const cart = (await cluster.connect({ to: [0] })).items("cart");
   await cart.set("book", "1");
@@ -217,14 +217,6 @@ testWithSubstitutes(
   "listing: no item is missing if an owner loses its data in the middle of the listing (seed 9301905)",
   async () => {
     assertEquals(await itemsDuringLoss(), ["book"]);
-  },
-);
-
-testWithSubstitutes(
-  "planted bug is caught: a listing accepts values from an owner that has lost its data",
-  async () => {
-    substitute(keyPages, () => ({ isComplete: () => true, hasAll: () => true }));
-    assertEquals(await itemsDuringLoss(), []);
   },
 );
 

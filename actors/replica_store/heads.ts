@@ -1,0 +1,53 @@
+/** Makes objects without values from a scan of heads (`ScanOptions.headsOnly`). */
+
+import { type Entry, HEAD_BYTES, type ScanOptions, type ScanPage } from "../../storage/engine/engine.ts";
+import type { Cut } from "../dynamo/merkle/digest.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
+import { makeOutline } from "../dynamo/object/outline.ts";
+import type { Records } from "./records.ts";
+
+/** An object that a scan has found. Its values may be empty (`actors/dynamo/object/outline.ts`). */
+export interface Scanned {
+  readonly object: StoredObject;
+  readonly encoded: EncodedObject;
+  /** The bytes of the record that were read. They have the same hash as the whole record. */
+  readonly read: Uint8Array;
+}
+
+/** Reads one page of heads from the keys after `after`, up to and including `upTo`. Skips damaged records. */
+export function scanHeads(
+  { engine }: Records,
+  partition: number,
+  after: Cut,
+  upTo: Cut = null,
+  more: Partial<ScanOptions> = {},
+): ScanPage | Promise<ScanPage> {
+  const range = { partition, ...after && { after }, ...upTo && { upTo } };
+  return engine.scan({ ...range, headsOnly: true, ...PAGE, onDamaged: () => {}, ...more });
+}
+
+const PAGE = { limit: 256, limitBytes: 512 * 1024 };
+
+/** Decodes a whole record. Returns null if it is damaged. */
+export function readWhole(records: Records, record: EncodedObject): Scanned | null {
+  const object = records.decode(record);
+  return object && { object, encoded: record, read: record };
+}
+
+/**
+ * Decodes the head of a record. Reads the whole record only if the head is too short for the outline, as it is for
+ * large siblings. Returns null if the record is damaged or cannot be read.
+ */
+export function readHead(records: Records, partition: number, { key, record: head }: Entry): Scanned | null {
+  if (head.length < HEAD_BYTES) return readWhole(records, head);
+  let read = head;
+  let encoded = makeOutline(head);
+  if (encoded === null) {
+    const record = records.read(partition, key);
+    if (!(record instanceof Uint8Array) || records.decode(record) === null) return null;
+    encoded = makeOutline(read = record)!;
+  }
+  const object = records.decode(encoded);
+  return object && { object, encoded, read };
+}

@@ -1,0 +1,96 @@
+/**
+ * Lists the keys of a range for the key lister (`actors/coordinator/key_lister.ts`).
+ *
+ * A listing reads only the heads of records, unless it returns their values. It usually leaves out deleted keys, and
+ * remembers long runs of them. So a later listing jumps over these tombstones.
+ */
+
+import { DeadRanges, LONG_RUN } from "../../storage/keys/dead_ranges.ts";
+import type { Cut } from "../dynamo/merkle/digest.ts";
+import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
+import { isDeleted } from "../dynamo/object/history.ts";
+import { isLoneTombstone } from "../dynamo/object/outline.ts";
+import { PAGE_ENTRIES } from "../messages/store_protocol.ts";
+import { NO_LISTING, type StoreListing, type StoreListRequest } from "../messages/tree_protocol.ts";
+import { readHead, readWhole, scanHeads } from "./heads.ts";
+import type { Records } from "./records.ts";
+import type { Trees } from "./trees.ts";
+
+/** An answer ends when it has read this many bytes of live keys, or passed this many tombstones. */
+const PAGE_BYTES = 512 * 1024;
+const PAGE_TOMBSTONES = 8_192;
+const FIRST_KEY = Uint8Array.of(0);
+
+export class Listings {
+  /** Ranges that have only deleted keys. Every write of another object must revive its key. */
+  readonly deleted = new DeadRanges();
+
+  constructor(readonly records: Records, readonly trees: Pick<Trees, "root" | "doubt">) {}
+
+  /** Answers the message `listKeys`. Refuses it if a record of the range is damaged or cannot be read. */
+  async list(request: StoreListRequest): Promise<StoreListing> {
+    const { records } = this;
+    if (records.isClosed) return NO_LISTING;
+    try {
+      return await this.#list(request);
+    } catch (error) {
+      if (!records.isClosed) records.unreadable("keys cannot be listed now", error);
+      return NO_LISTING;
+    }
+  }
+
+  async #list({ partition, after, upTo, most, shows, withDeleted }: StoreListRequest): Promise<StoreListing> {
+    const { records, deleted } = this;
+    const keys: StoreListing["keys"][number][] = [];
+    const headsOnly = shows !== "objects";
+    let [readBytes, skipped] = [0, 0];
+    /** The first key of the present run of tombstones, and how many of them this listing has passed or jumped. */
+    let run: { readonly first: Uint8Array; length: number } | null = null;
+    // The previous answer may have ended within a run. Then this one makes the same range longer.
+    if (after !== null && !withDeleted && deleted.findEnd(partition, after)) {
+      run = { first: after, length: Infinity };
+    }
+    const answer = (next: Cut): StoreListing => {
+      const root = skipped > 0 ? this.trees.root(partition) : null;
+      return { ok: true, keys, next, hasSkipped: skipped > 0, root };
+    };
+    const onDamaged = (error: Error) => {
+      this.trees.doubt(partition, after ?? FIRST_KEY);
+      throw error;
+    };
+    // The first page is short, because it may only show that a known run of tombstones begins.
+    for (let longest = LONG_RUN;; longest = Math.min(4 * longest, PAGE_ENTRIES)) {
+      const limit = Math.min(longest, most - keys.length + skipped);
+      const scanned = scanHeads(records, partition, after, upTo, { headsOnly, limit, onDamaged });
+      // An `await` would let a write run between reading a run of tombstones and remembering it.
+      if (scanned instanceof Promise) run = null;
+      const { entries, done } = scanned instanceof Promise ? await scanned : scanned;
+      for (const entry of entries) {
+        if (keys.length === most || readBytes >= PAGE_BYTES) return answer(after);
+        const { key, record } = entry;
+        const found = !withDeleted && isLoneTombstone(record)
+          ? "deleted"
+          : headsOnly
+          ? readHead(records, partition, entry)
+          : readWhole(records, record);
+        if (found === null) return this.trees.doubt(partition, key), NO_LISTING;
+        if (found === "deleted" || !withDeleted && isDeleted(found.object)) {
+          skipped++;
+          (run ??= { first: key, length: 0 }).length++;
+        } else {
+          if (run !== null && run.length >= LONG_RUN) deleted.add(partition, run.first, after!);
+          run = null;
+          readBytes += key.length + found.read.length;
+          const hash = encodeHash(objectHash(key, found.read));
+          keys.push({ key, hash, ...shows !== "hashes" && { object: found.encoded } });
+        }
+        after = key;
+      }
+      if (run !== null && run.length >= LONG_RUN) deleted.add(partition, run.first, after!);
+      if (done) return answer(null);
+      if (keys.length === most || readBytes >= PAGE_BYTES || skipped >= PAGE_TOMBSTONES) return answer(after);
+      const end: Cut = run && deleted.findEnd(partition, after!);
+      if (end) [after, run!.length] = [end, Infinity];
+    }
+  }
+}
