@@ -7,6 +7,8 @@ import type { StoredObject } from "../dynamo/object/object.ts";
 import { makeOutline } from "../dynamo/object/outline.ts";
 import type { Records } from "./records.ts";
 
+const PAGE = { limit: 256, limitBytes: 512 * 1024 };
+
 /** An object that a scan has found. Its values may be empty (`actors/dynamo/object/outline.ts`). */
 export interface Scanned {
   readonly object: StoredObject;
@@ -26,8 +28,6 @@ export function scanHeads(
   const range = { partition, ...after && { after }, ...upTo && { upTo } };
   return engine.scan({ ...range, headsOnly: true, ...PAGE, onDamaged: () => {}, ...more });
 }
-
-const PAGE = { limit: 256, limitBytes: 512 * 1024 };
 
 /** Decodes a whole record. Returns null if it is damaged. */
 export function readWhole(records: Records, record: EncodedObject): Scanned | null {

@@ -35,7 +35,7 @@ Deno.test("store listing: outlines and hashes need only the heads, and objects c
   const objects = await stage.page({ shows: "objects" });
   assertEquals(decodeObject(objects.keys[0]!.object!), objectOf({ sizeBytes: 100_000, expiresMs: 9 }));
   for (const { keys } of [outlines, objects]) {
-    assertEquals(keys.map(({ key, hash }) => ({ key, hash })), hashes.keys);
+    assertEquals(keys.map(({ key, hash }) => ({ key, hash })), [...hashes.keys]);
   }
 });
 

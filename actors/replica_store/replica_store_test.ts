@@ -440,8 +440,10 @@ Deno.test("replica store: objects that arrive at the same time are merged one af
 Deno.test("replica store: while the disk cannot be read, no key expires, and a warning is logged", async () => {
   const stage = await storeStage();
   await stage.write(objectWith(1, 5_000), 1);
-  Object.assign(stage.engine(), { scan: () => Promise.reject(new EngineError("io", "the disk says no")) });
-  assertEquals(await stage.store.ask("expired", { nowMs: 5_000 }, ASK), null);
+  stage.engine().get = () => {
+    throw new EngineError("io", "the disk says no");
+  };
+  assertEquals((await stage.store.ask("expired", { nowMs: 5_000 }, ASK))?.due, []);
   assertEquals(stage.lines.filter((line) => line.startsWith("warn")).length, 1);
   await stage.stop();
 });

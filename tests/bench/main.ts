@@ -26,6 +26,7 @@ import type { LoadPlan, Scenario, ScenarioResult, Target } from "./load.ts";
 import { straightToOwners } from "./owners.ts";
 import { hottest } from "./profile.ts";
 import { besideEtcd, besideRedis } from "./rivals.ts";
+import { scanCosts } from "./scans.ts";
 import { benchStorage } from "./storage/main.ts";
 import { benchTrees } from "./trees.ts";
 
@@ -108,6 +109,7 @@ const OTHER_FLAGS = {
     kind.integer(1, 1e6),
     "increment: how long each part runs (10); etcd: how long denamo runs (60); values: the limit of a call (60)",
   ),
+  case: optional(kind.choice("expiry", "listing", "tombstones"), "scans: measure only this case"),
   checkout: optional(kind.name("DIRECTORY"), "increment: another version of denamo, to be measured in turn"),
   profile: optional(
     kind.name("ROW"),
@@ -122,6 +124,7 @@ const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Pro
   etcd: ({ rounds, seconds }) => besideEtcd(rounds, seconds),
   owners: ({ rounds }) => straightToOwners(rounds),
   increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),
+  scans: (flags) => scanCosts(flags.case),
   values: ({ seconds = 60 }) => largeValues(seconds),
 };
 

@@ -81,6 +81,7 @@ export class TestSide implements Side {
       treeRoots: ({ partitions }) => ({ ok: true, digests: partitions.map((one) => trees.root(one)) }),
       treePieces: (stretch) => trees.pieces(stretch, stretch.most),
       treeDigests: ({ partition, cuts }) => trees.digests(partition, cuts),
+      listKeys: () => assert(false, "an exchange lists no keys for clients"),
       treeKeys: (stretch) => trees.keys(stretch),
       treeObjects: ({ partition, keys }) => trees.objects(partition, keys, 0),
       treeMerge: ({ partition, entries }): MergeAnswer => {
