@@ -13,21 +13,21 @@ export function merge(a: StoredObject, b: StoredObject): StoredObject {
   if (a === b) return a;
   const vector = join(a.vector, b.vector);
   assert(descends(vector, a.vector) && descends(vector, b.vector), "a merge forgets versions");
-  // A sibling stays if both sides hold it, or if the other side has never heard of it.
   const siblings: Sibling[] = b.siblings.filter(({ dot }) => !covers(a.vector, dot));
-  for (const mine of a.siblings) {
-    const isShared = b.siblings.some(({ dot }) => compareDots(dot, mine.dot) === 0);
-    if (isShared || !covers(b.vector, mine.dot)) siblings.push(mine);
-  }
+  for (const mine of a.siblings) if (survives(mine, b)) siblings.push(mine);
   siblings.sort((x, y) => compareDots(x.dot, y.dot));
   return { vector, siblings: siblings.filter((sibling) => !isAbandoned(vector, sibling)) };
 }
 
+/** A sibling survives a merge if the other object holds it too, or has never heard of it. */
+function survives({ dot }: Sibling, other: StoredObject): boolean {
+  return !covers(other.vector, dot) || other.siblings.some((one) => compareDots(one.dot, dot) === 0);
+}
+
 /** Whether `a` already contains everything that `b` contains. Then a replica that holds `a` need not merge `b`. */
 export function includes(a: StoredObject, b: StoredObject): boolean {
-  if (!descends(a.vector, b.vector)) return false;
-  const { siblings } = merge(a, b);
-  return siblings.length === a.siblings.length && siblings.every((sibling, i) => sibling === a.siblings[i]);
+  return descends(a.vector, b.vector) &&
+    a.siblings.every((mine) => survives(mine, b) && !isAbandoned(a.vector, mine));
 }
 
 /** Whether a merge has kept the vector and the very siblings of `part`, and nothing else. Then both encode alike. */

@@ -68,7 +68,7 @@ export function withDot(vector: VersionVector, dot: Dot): VersionVector {
   const at = indexOf(vector, dot.writerId);
   const present = vector[at]?.writerId === dot.writerId;
   if (present && vector[at]!.counter >= dot.counter) return vector;
-  return [...vector.slice(0, at), dot, ...vector.slice(present ? at + 1 : at)];
+  return present ? vector.with(at, dot) : vector.toSpliced(at, 0, dot);
 }
 
 /** Merges two vectors. The result includes exactly the writes that `a` or `b` includes. */
