@@ -14,9 +14,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 
 const MIB = 1024 * 1024;
 /** The largest default. The operating system caches files too, so a larger block cache saves little. */
-const DEFAULT_MAX_BYTES = 1024 * MIB;
-/** The default if the size of the machine is unknown, as in a simulation. */
-const UNKNOWN_MACHINE_BYTES = 512 * MIB;
+const DEFAULT_MAX_BYTES = 512 * MIB;
 /** The hint store usually has few hints, so its memtable and its block cache have at most this size each. */
 const HINTS_MAX_BYTES = 4 * MIB;
 /** Writes are refused when this many full memtables wait to be flushed. */
@@ -27,10 +25,10 @@ export type StoreMemory = Pick<LsmSettings, "memtableBytes" | "waitingBytes" | "
 
 /**
  * Returns the default of `storage.memory` in bytes: a quarter of the machine's memory, divided among the `nodes` that
- * run on it. The result is a whole number of MiB from 64 to 1,024. `machineBytes` is null if it is unknown.
+ * run on it. The result is a whole number of MiB from 64 to 512. `machineBytes` is null if it is unknown.
  */
 export function defaultMemoryBytes(machineBytes: number | null, nodes = 1): number {
-  const shareBytes = (machineBytes === null ? UNKNOWN_MACHINE_BYTES : machineBytes / 4) / nodes;
+  const shareBytes = (machineBytes === null ? DEFAULT_MAX_BYTES : machineBytes / 4) / nodes;
   return Math.max(LIMITS.leastMemoryBytes, Math.min(DEFAULT_MAX_BYTES, Math.floor(shareBytes / MIB) * MIB));
 }
 

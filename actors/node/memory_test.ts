@@ -11,9 +11,9 @@ const MIB = 1024 * 1024;
 const sum = (stores: readonly StoreMemory[]) =>
   stores.reduce((sum, store) => sum + store.memtableBytes + store.waitingBytes + store.cacheBytes, 0);
 
-Deno.test("memory: the default is a quarter of the machine, shared by its nodes, from 64 MiB to 1 GiB", () => {
+Deno.test("memory: the default is a quarter of the machine, shared by its nodes, from 64 MiB to 512 MiB", () => {
   const mebibytes = (machine: number, nodes?: number) => defaultMemoryBytes(machine * MIB, nodes) / MIB;
-  assertEquals([128, 513, 2048, 65_536].map((machine) => mebibytes(machine)), [64, 128, 512, 1024]);
+  assertEquals([128, 513, 2048, 65_536].map((machine) => mebibytes(machine)), [64, 128, 512, 512]);
   assertEquals([3, 20].map((nodes) => mebibytes(4096, nodes)), [341, 64]);
   assertEquals(defaultMemoryBytes(null) / MIB, 512);
 });

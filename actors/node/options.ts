@@ -62,7 +62,7 @@ export interface NodeOptions {
     readonly reserveBytes?: number;
     /**
      * Memory for the memtables and block caches of the `lsm` engine, from 64 MiB to 64 GiB. Default: a quarter of the
-     * memory of the machine or its container, but at most 1 GiB; 512 MiB without `--allow-sys=systemMemoryInfo`.
+     * memory of the machine or its container, but at most 512 MiB; 512 MiB without `--allow-sys=systemMemoryInfo`.
      */
     readonly memoryBytes?: number;
   };

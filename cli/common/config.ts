@@ -87,7 +87,7 @@ export const FIELDS = {
   "storage.memory": unset(
     kind.integer(LIMITS.leastMemoryBytes / MIB, LIMITS.mostMemoryBytes / MIB, "MIB"),
     "by the machine",
-    "Mebibytes for memtables and block caches (lsm engine only); by default a quarter of the memory, at most 1024",
+    "Mebibytes for memtables and block caches (lsm engine only); by default a quarter of the memory, at most 512",
   ),
   "resp.port": unset(kind.port, "off", "Port for Redis clients"),
   "resp.host": defaulted(
