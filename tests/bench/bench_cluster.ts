@@ -40,9 +40,14 @@ export function rounded(figure: number, digits = 2): number {
   return Number(figure.toFixed(digits));
 }
 
-/** Says whether a figure keeps its goal, as in "at most 2: met". Empty without a goal. NaN misses every goal. */
-export function atMost(figure: number, goal: number | undefined): string {
-  return goal === undefined ? "" : `at most ${goal}: ${figure <= goal ? "met" : "missed"}`;
+/**
+ * Says whether a figure keeps its goal, as in "at most 2: met". Empty without a goal. The figures leave out the
+ * requests that have `failed`, so a single failure misses the goal.
+ */
+export function atMost(figure: number, goal: number | undefined, failed = 0): string {
+  if (goal === undefined) return "";
+  if (failed > 0) return `at most ${goal}: missed, because ${failed} requests failed`;
+  return `at most ${goal}: ${figure <= goal ? "met" : "missed"}`;
 }
 
 export function mib(sizeBytes: number): number {
@@ -127,7 +132,7 @@ export class BenchCluster implements AsyncDisposable {
       if (performance.now() > deadline) throw new Error("the join has not ended after half an hour");
       const left = moves === null ? mostLeft : moves.copying + moves.settling;
       mostLeft = Math.max(mostLeft, left);
-      progress.show(1 - left / mostLeft, `node ${this.nodes.length} joins: ${left} partitions are left`);
+      progress.show(1 - left / mostLeft, `node ${this.nodes.length} joins; partitions left: ${left}`);
       await sleep(200);
     }
   }

@@ -50,7 +50,6 @@ export async function steady(data: Dataset, minutes: number, perSecond?: number)
     });
   }
   await streams.stop();
-  await load.verify();
   print(`Overwrites of ${data}. Each sample is that of the node that uses most.`);
   printTable(rows);
   print("");
@@ -59,4 +58,5 @@ export async function steady(data: Dataset, minutes: number, perSecond?: number)
     const means = { "middle third": mib(middle), "last third": mib(last) };
     return { "mean MiB": name, ...means, "tolerated growth": mib(tolerated), verdict };
   }));
+  await load.verify();
 }

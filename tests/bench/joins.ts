@@ -61,15 +61,16 @@ export async function joinUnderLoad(data: Dataset, seconds: number, restSeconds:
     await noteDisk(`${rounded(sample * restSeconds / DISK_SAMPLES, 1)} s later`);
     progress.show(sample / DISK_SAMPLES, `each old node has ${mib(disks.at(-1)!.sizeBytes)} MiB on disk`);
   }
-  await load.verify();
 
-  print(`Gets and sets in equal parts, on ${data}. Every value read was right.\n${rest}`);
+  print(`Gets and sets in equal parts, on ${data}.\n${rest}`);
   const parts = { "highest rate": highest, "half of it": quiet, "during the join": busy };
   printTable(Object.entries(parts).map(([part, figures]) => ({ part, ...figures })));
   const movedBytes = SHARE * data.sizeBytes;
   const rate = rounded(movedBytes / 2 ** 20 / busy.seconds, 1);
   const factor = busy.p99Ms / quiet.p99Ms;
-  print(`\nThe join multiplied p99 by ${rounded(factor)} (${atMost(factor, 2)}).`);
+  print(
+    `\nThe join multiplied p99 by ${rounded(factor)} (${atMost(factor, 2, quiet.failed + busy.failed)}).`,
+  );
   print(`At its end ${overdue} requests were overdue. Their waits are not in p99.`);
   print(`It took ${busy.seconds} s for ${mib(movedBytes)} MiB of keys and values: ${rate} MiB/s.\n`);
   printTable(disks.map(({ when, sizeBytes }) => ({
@@ -79,6 +80,7 @@ export async function joinUnderLoad(data: Dataset, seconds: number, restSeconds:
     "to before the join": rounded(sizeBytes / disks[1]!.sizeBytes),
   })));
   print(`An old node keeps ${SHARE} of its keys.`);
+  await load.verify();
 }
 
 /** `deno task bench join`: the time of a join that moves many partitions, but hardly any data. */
@@ -92,7 +94,7 @@ export async function joinManyPartitions(partitions: number): Promise<void> {
   await cluster.add();
   await cluster.awaitJoin();
   const seconds = rounded((performance.now() - startedAt) / 1000, 1);
-  await load.verify();
   print(`${partitions.toLocaleString("en")} partitions, ${data}:`);
   print(`A node started and joined in ${seconds} s (${atMost(seconds, 120)}).`);
+  await load.verify();
 }

@@ -52,7 +52,7 @@ export async function large(options: LargeOptions): Promise<void> {
     "ratio of rates": rounded(row["per second"] / first[i]!["per second"]),
     "of p99": rounded(row["p99 ms"] / first[i]!["p99 ms"]),
     "of CPU time": rounded(row["cpu us"] / first[i]!["cpu us"]),
-    goal: atMost(row["cpu us"] / first[i]!["cpu us"], GOALS[row.requests]),
+    goal: atMost(row["cpu us"] / first[i]!["cpu us"], GOALS[row.requests], row.failed + first[i]!.failed),
   })));
 }
 
@@ -91,13 +91,13 @@ async function measureDataset(data: Dataset, { seconds, restSeconds, ports: name
       });
     }
   }
-  await load.verify();
   print(
-    `\n${data} (${mib(data.sizeBytes)} MiB), ${UNDER_WAY} requests under way. Every value read was right.`,
+    `\n${data} (${mib(data.sizeBytes)} MiB), ${UNDER_WAY} requests under way.`,
   );
   print(rest);
   print("CPU time and bytes of files are per request, for all nodes together. MiB are per node.");
   printTable(rows);
+  await load.verify();
   return rows;
 }
 

@@ -126,7 +126,7 @@ export async function besideEtcd(rounds: number, seconds: number = XL.seconds): 
   const numbered = rows.map((row, i) => ({ round: i + 1, ...row }));
   printTable([...numbered, { round: "median", ...Object.fromEntries(medians) }]);
   print(`Goal for the ratio: at least 2: ${middle("ratio") >= 2 ? "met" : "missed"}.`);
-  print(`Goal for denamo's p99 in ms: ${atMost(middle("denamo p99 ms"), 500)}.`);
+  print(`Goal for denamo's p99 in ms: ${atMost(middle("denamo p99 ms"), 500, middle("denamo failed"))}.`);
 }
 
 async function measureDenamo(seconds: number) {

@@ -7,7 +7,7 @@ import { DenamoError } from "../../net/client/errors.ts";
 import type { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { type BenchCluster, progress, say } from "./bench_cluster.ts";
+import { type BenchCluster, print, progress, say } from "./bench_cluster.ts";
 import type { Dataset } from "./dataset.ts";
 
 /** The number of requests under way in a load without a rate. */
@@ -97,6 +97,7 @@ export class VerifiedLoad {
     await forEach(numbers, UNDER_WAY, (number) => this.#read(port, number));
     const { length, 0: first } = this.#wrongKeys;
     if (length > 0) throw new Error(`${length} reads returned a wrong value, the first for the key ${first}`);
+    print("Every value that was read was right.");
   }
 
   #sender(mix: BenchMix, port: BenchPort): Send {
