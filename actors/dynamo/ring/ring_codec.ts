@@ -27,7 +27,7 @@
 
 import { ByteReader, LayoutError } from "../../../storage/util/byte_reader.ts";
 import { ByteWriter } from "../../../storage/util/byte_writer.ts";
-import { u32At } from "../../../storage/util/bytes.ts";
+import { equalBytes, u32At } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { checkRing, type Member, type Motion, type Ring, type RingChange } from "./ring.ts";
 
@@ -44,7 +44,26 @@ export type DecodedRing =
   | { readonly ok: true; readonly ring: Ring }
   | { readonly ok: false; readonly code: "damaged" | "newer-format" | "unsound"; readonly message: string };
 
+const encodings = new WeakMap<Ring, Uint8Array<ArrayBuffer>>();
+/**
+ * The rings that were decoded last, the latest first. A vote sends and saves the same two rings many times. Decoding
+ * 65,536 partitions takes longer than the proposer waits before it repeats a request, so the requests would pile up.
+ */
+let decodedLast: readonly Ring[] = [];
+const DECODED_RINGS = 3;
+
+/** Returns the bytes of a ring. The caller may change them. */
 export function encodeRing(ring: Ring): Uint8Array<ArrayBuffer> {
+  return encodingOf(ring).slice();
+}
+
+function encodingOf(ring: Ring): Uint8Array<ArrayBuffer> {
+  let bytes = encodings.get(ring);
+  if (bytes === undefined) encodings.set(ring, bytes = writeRing(ring));
+  return bytes;
+}
+
+function writeRing(ring: Ring): Uint8Array<ArrayBuffer> {
   const writer = new ByteWriter(4 * ring.partitions);
   writer.u8(FORMAT);
   writer.hex(ring.clusterId);
@@ -99,6 +118,13 @@ function writeChange(writer: ByteWriter, change: RingChange): void {
 
 /** Decodes and checks a ring. If the bytes are damaged, `ok` is false; the function never throws. */
 export function decodeRing(bytes: Uint8Array): DecodedRing {
+  const known = decodedLast.find((ring) => equalBytes(encodingOf(ring), bytes));
+  const decoded: DecodedRing = known ? { ok: true, ring: known } : readAndCheck(bytes);
+  if (decoded.ok) decodedLast = [...new Set([decoded.ring, ...decodedLast])].slice(0, DECODED_RINGS);
+  return decoded;
+}
+
+function readAndCheck(bytes: Uint8Array): DecodedRing {
   if (bytes.length < 1 + CHECKSUM_BYTES) return failed("damaged", "too short");
   const body = bytes.subarray(0, bytes.length - CHECKSUM_BYTES);
   if (crc32c(body) !== u32At(bytes, body.length)) return failed("damaged", "the checksum does not match");
@@ -119,7 +145,7 @@ const digests = new WeakMap<Ring, RingDigest>();
 export function ringDigest(ring: Ring): RingDigest {
   let digest = digests.get(ring);
   if (digest === undefined) {
-    const bytes = encodeRing(ring);
+    const bytes = encodingOf(ring);
     digest = { epoch: ring.epoch, checksum: u32At(bytes, bytes.length - CHECKSUM_BYTES) };
     digests.set(ring, digest);
   }

@@ -302,3 +302,13 @@ Deno.test("ring: `checkRing` names the fault of an invalid membership change", (
   const joined = { ...moving, owners: [[0, 1], [1, 2]] };
   assertMatch(checkRing(joined)!, /was the joining member's before it moved/);
 });
+
+Deno.test("ring codec: a ring that arrives again is not decoded again, but bytes that differ in one bit are refused", () => {
+  const member = { id: "ab".repeat(16), address: "a:1", zone: "z", weight: 1 };
+  const ring = createRing({ clusterId: "cd".repeat(16), cluster: "c", n: 3, partitions: 8, member });
+  const bytes = encodeRing(ring);
+  const [first, second] = [decodeRing(bytes), decodeRing(encodeRing(ring))];
+  assert(first.ok && second.ok && first.ring === second.ring);
+  bytes[bytes.length >> 1]! ^= 1;
+  assertEquals([decodeRing(bytes).ok, decodeRing(encodeRing(ring)).ok], [false, true]);
+});
