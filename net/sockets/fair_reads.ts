@@ -59,9 +59,17 @@ export class FairReads {
   };
 
   readonly #onTurnEnd = (): void => {
-    if (this.#completed >= FULL_TURN) this.#quiet = this.clock.after(QUIET_MS, this.#onQuiet);
+    if (this.#completed >= FULL_TURN) this.#quiet = this.clock.after(QUIET_MS, this.#onTimer);
     else this.#endRound();
     this.#completed = 0;
+  };
+
+  /**
+   * Deno runs the timers of a turn before its reads, and after a long turn this timer is due at once. So only the end
+   * of the turn shows whether the sockets are quiet. Otherwise each busy turn would end the round.
+   */
+  readonly #onTimer = (): void => {
+    this.#quiet = this.clock.after(0, this.#onQuiet);
   };
 
   readonly #onQuiet = (): void => {

@@ -29,6 +29,22 @@ Deno.test("fair reads: connections that were held back read again as soon as the
   assertEquals(await turn(FULL_TURN), SHORT_ROUND, "the next round begins at once");
 });
 
+Deno.test("fair reads: a round goes on if reads complete in the same turn as its timer", async () => {
+  const due = new Set<() => void>();
+  const after = (_: number, task: () => void) => (due.add(task), { cancel: () => void due.delete(task) });
+  const runDue = () => [...due].forEach((task) => due.delete(task) && task());
+  const rounds = new FairReads({ after, now: () => 0 });
+  rounds.connections = 1_000;
+  let readingAgain = 0;
+  for (let turn = 0; turn < 3; turn++) {
+    runDue(); // the timers
+    for (let i = 0; i < FULL_TURN; i++) void rounds.onRead()?.then(() => readingAgain++);
+    runDue(); // the end of the turn
+  }
+  await undefined;
+  assertEquals(readingAgain, 0);
+});
+
 Deno.test("fair reads: if holding back reads has left the event loop idle, no reads are held back for a short time", async () => {
   const { rounds, turn } = crowded();
   assertEquals(await turn(FULL_TURN, 5), FULL_TURN);
