@@ -88,7 +88,10 @@ export class Listings {
       }
       if (run !== null && run.length >= LONG_RUN) deleted.add(partition, run.first, after!);
       if (done) return answer(null);
-      if (keys.length === most || readBytes >= PAGE_BYTES || skipped >= PAGE_TOMBSTONES) return answer(after);
+      // If the engine has cut its page short, the records are large enough for an answer.
+      const isFull = keys.length === most || readBytes >= PAGE_BYTES ||
+        keys.length > 0 && entries.length < limit;
+      if (isFull || skipped >= PAGE_TOMBSTONES) return answer(after);
       const end: Cut = run && deleted.findEnd(partition, after!);
       if (end) [after, run!.length] = [end, Infinity];
     }
