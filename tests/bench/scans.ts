@@ -52,9 +52,9 @@ async function listing() {
   ];
 }
 
-/** On three nodes, a key has 100,000 deleted items, and one item behind them. */
+/** A key of one node has 100,000 deleted items, and one item behind them. */
 async function tombstones() {
-  await using cluster = await BenchCluster.start(3);
+  await using cluster = await BenchCluster.start(1);
   const queue = (await cluster.connect(0)).items("queue");
   const nameOf = (n: number) => `${n}`.padStart(6, "0");
   await inParallel(100_001, 512, async (n) => {
@@ -89,6 +89,7 @@ async function measure(name: string, cluster: BenchCluster, work: () => Promise<
 /** Waits until compactions have ended: the nodes read almost nothing for two seconds. */
 async function untilQuiet(cluster: BenchCluster): Promise<void> {
   const readBytes = async () => sum(await cluster.usage(), "readBytes");
+  say("waiting for compactions");
   let before: number;
   do {
     before = await readBytes();

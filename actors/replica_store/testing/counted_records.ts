@@ -56,7 +56,8 @@ export class CountedRecords {
     ) => (this.reads++, this.readBytes += record?.length ?? 0, record);
     const get = (partition: number, key: Uint8Array) => count(this.#index.get(partition, key));
     const scan = (options: ScanOptions) => {
-      const page = this.#index.scan(options);
+      // Like `lsm`, this engine does not count the whole records in a page of heads.
+      const page = this.#index.scan(options.headsOnly ? { ...options, limitBytes: Infinity } : options);
       for (const { record } of page.entries) count(record);
       return page;
     };
