@@ -34,7 +34,10 @@ export type BudgetStatus = BudgetSettings & {
 };
 
 const TICK_MS = 1_000;
-/** One piece of a transfer has the bytes that the rate allows in this time, within the bounds below. */
+/**
+ * One piece of a transfer has the bytes that the rate allows in this time, within the bounds below. If requests take
+ * longer, their latency counts instead: a request for a piece waits as long, and could not reach the rate otherwise.
+ */
 const PIECE_MS = 8;
 const PIECE_MIN_BYTES = 32 * 1024;
 const PIECE_MAX_BYTES = 512 * 1024;
@@ -62,8 +65,8 @@ export class Budget implements Throttle {
   #spentBeforeBytes = 0;
   /** Whether the rate has held up any work in the current second. */
   #wasShort = false;
-  /** Whether the last second had enough client requests to have a latency. */
-  #hasClients = false;
+  /** The clients' latency in the last second; null if there were too few requests. */
+  #p99Ms: number | null = null;
   /** Bytes that can be transferred now. Negative for some time after a large transfer. */
   #availableBytes = 0;
   #filledAt: number;
@@ -82,7 +85,7 @@ export class Budget implements Throttle {
 
   get pieceBytes(): number {
     this.#tick();
-    const sizeBytes = Math.floor(this.#bytesPerS * PIECE_MS / 1000);
+    const sizeBytes = Math.floor(this.#bytesPerS * Math.max(PIECE_MS, this.#p99Ms ?? 0) / 1000);
     return Math.min(PIECE_MAX_BYTES, Math.max(PIECE_MIN_BYTES, sizeBytes));
   }
 
@@ -116,7 +119,7 @@ export class Budget implements Throttle {
     if (!this.#settings.isPaused && this.#waiting.length > 0) this.#grant();
     this.#take(sizeBytes);
     // Beside clients, saved bytes do not shorten the rest, because the clients would feel a burst of pieces.
-    const owedBytes = Math.max(this.#hasClients ? sizeBytes : 0, -this.#availableBytes);
+    const owedBytes = Math.max(this.#p99Ms === null ? 0 : sizeBytes, -this.#availableBytes);
     const restMs = Math.floor(1000 * owedBytes / this.#bytesPerS);
     this.#wasShort ||= restMs > 0;
     return restMs;
@@ -211,7 +214,7 @@ export class Budget implements Throttle {
       this.#control.onSecond({ p99Ms, spentBytes, wasShort: this.#wasShort }, this.#limits());
       this.#spentBeforeBytes = this.#spentBytes;
       this.#wasShort = false;
-      this.#hasClients = p99Ms !== null;
+      this.#p99Ms = p99Ms;
     }
     this.#availableBytes += this.#bytesPerS * (now - this.#filledAt) / 1000;
     this.#availableBytes = Math.min(this.#availableBytes, this.#bytesPerS / 10);

@@ -128,13 +128,21 @@ Deno.test("budget: beside clients the pieces of a transfer are small, and they g
   for (const quietMs of [60_000, 600_000]) {
     const clock = new FakeClock();
     const budget = new Budget(clock);
-    for (let request = 0; request < 100; request++) budget.observe(200);
+    for (let request = 0; request < 100; request++) budget.observe(2);
     const after = (ms: number) => {
       clock.jump(ms);
       return [budget.status().bytesPerS, budget.pieceBytes >> 10];
     };
     assertEquals([after(1_000), after(quietMs)], [[SECOND / 16, 32], [SECOND, 512]]);
   }
+});
+
+Deno.test("budget: on a saturated node the pieces are large, so that a transfer reaches its rate", () => {
+  const clock = new FakeClock();
+  const budget = new Budget(clock);
+  for (let request = 0; request < 100; request++) budget.observe(64);
+  clock.jump(1_000);
+  assertEquals(budget.pieceBytes, Math.floor(budget.status().bytesPerS * 0.064));
 });
 
 Deno.test("budget: the receivers of a node rest for all bytes that it has sent, and its own work gets turns between them", async () => {
