@@ -9,6 +9,10 @@
  * was not used since the last check (Corbató, "A Paging Experiment with the Multics System", 1968). This is nearly the
  * least recently used slot, and a hit only has to set one byte.
  *
+ * Random reads of a large store seldom need a block twice. Keeping each block would push out the useful ones, and a
+ * read into memory that the processor has not used lately costs a fifth more. So a block gets a slot only when it
+ * misses the second time in a short while (the doorkeeper of Einziger, Friedman and Manes, "TinyLFU", 2017).
+ *
  * A slot is used for other blocks later. So callers must copy the bytes that they want to keep. A block that is longer
  * than a slot is not cached.
  *
@@ -16,6 +20,9 @@
  */
 
 const SLAB_SLOTS = 256;
+/** The cache remembers one recent miss for this many slots, but at least `MIN_MISSES`. */
+const SLOTS_PER_MISS = 8;
+const MIN_MISSES = 1024;
 
 /** Caches blocks of tables. The cache key is the number of the table and the number of the block in that table. */
 export class BlockCache {
@@ -34,6 +41,8 @@ export class BlockCache {
   readonly #heads: Uint32Array;
   readonly #next: Uint32Array;
   readonly #mask: number;
+  /** The hashes of blocks that have missed lately. A new hash replaces the one at its position. */
+  readonly #missed: Int32Array;
   #hand = 0;
   /** Slots whose blocks were forgotten. They are used first, so the cache grows only if its blocks are still needed. */
   readonly #free: number[] = [];
@@ -50,6 +59,7 @@ export class BlockCache {
     this.#mask = 2 ** Math.ceil(Math.log2(this.#slots + 1)) - 1;
     this.#heads = new Uint32Array(this.#mask + 1);
     this.#next = new Uint32Array(this.#slots);
+    this.#missed = new Int32Array(Math.max(MIN_MISSES, Math.floor(this.#slots / SLOTS_PER_MISS)));
   }
 
   /** The slot of a block, or -1. Valid until the next {@link BlockCache.claim}. */
@@ -60,6 +70,15 @@ export class BlockCache {
     }
     if (slot >= 0) this.#used[slot] = 1;
     return slot;
+  }
+
+  /** Note that a block was not found. Returns whether it is worth a slot, because it has missed lately, too. */
+  admits(table: number, block: number): boolean {
+    const hash = hashBlock(table, block);
+    const at = (hash >>> 1) % this.#missed.length;
+    if (this.#missed[at] === hash) return true;
+    this.#missed[at] = hash;
+    return false;
   }
 
   /** Reserve a slot for a block that is not cached. The caller must write the block to the slot at once. */
@@ -109,8 +128,7 @@ export class BlockCache {
   }
 
   #hash(table: number, block: number): number {
-    const mixed = Math.imul(Math.imul(table, 0x9e3779b1) ^ block, 0x85ebca6b);
-    return (mixed ^ mixed >>> 15) & this.#mask;
+    return hashBlock(table, block) & this.#mask;
   }
 
   /** Find a slot for a new block, and forget its old block. */
@@ -135,4 +153,9 @@ export class BlockCache {
       this.#bytes[first + i] = slab.subarray(i * this.slotBytes, (i + 1) * this.slotBytes);
     }
   }
+}
+
+function hashBlock(table: number, block: number): number {
+  const mixed = Math.imul(Math.imul(table, 0x9e3779b1) ^ block, 0x85ebca6b);
+  return mixed ^ mixed >>> 15;
 }

@@ -207,10 +207,29 @@ Deno.test("lsm: the block cache reuses the memory of removed tables, so it stays
   for (let round = 0; round < 8; round++) {
     await put(world, engine, 0, 60, 200);
     await world.settle(engine.compact());
-    for (let n = 0; n < 60; n++) assertEquals(engine.get(n % 3, key(n)), record(n, 200));
+    for (let n = 0; n < 120; n++) assertEquals(engine.get(n % 3, key(n % 60)), record(n % 60, 200));
     sizes.add(tree.tables.cache.sizeBytes);
   }
   assertEquals(sizes.size, 1);
+  await world.settle(engine.close());
+});
+
+Deno.test("lsm: a block is cached when it is read the second time, and not before", async () => {
+  const world = simulatedWorld(1);
+  const options = { ...world.place(), ...TINY, cacheBytes: 1 << 20, openTables: 100 };
+  const { tree, damage } = await world.settle(openTree(options));
+  const engine = new LsmEngine(tree, damage);
+  await put(world, engine, 0, 10, 200);
+  await world.settle(engine.compact());
+  await world.runFor(1000); // until no compaction reads any more
+  const readAll = () => {
+    const records = Array.from({ length: 10 }, (_, n) => engine.get(n % 3, key(n)));
+    records.forEach((found, n) => assertEquals(found, record(n, 200)));
+  };
+  readAll();
+  assertEquals(tree.tables.cache.sizeBytes, 0);
+  readAll();
+  assertEquals(await turnsWithReads(world, () => Promise.resolve(readAll())), 0);
   await world.settle(engine.close());
 });
 

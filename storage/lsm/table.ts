@@ -35,6 +35,8 @@ import type { TableMeta } from "./version.ts";
 /** Memory for copies of records, and for blocks that are too long for the cache. */
 const records = new Slab(64 * 1024, 4096);
 const blocks = new Slab(256 * 1024, 32 * 1024);
+/** The memory for a block that is read once, and not cached. */
+const scratch = new Uint8Array(8 * 1024);
 /** Records up to this size are copied byte by byte, because creating a view would take longer. */
 const SHORT_BYTES = 128;
 
@@ -80,6 +82,13 @@ export class Table {
     const { cache } = this.#owner;
     let slot = cache.find(this.meta.number, block);
     if (slot < 0) {
+      const sizeBytes = this.index.sizeBytes(block);
+      if (sizeBytes <= scratch.length && !cache.admits(this.meta.number, block)) {
+        const offset = this.index.offset(block);
+        this.read(scratch.subarray(0, sizeBytes), offset);
+        const content = this.contentOf(scratch, 0, sizeBytes, offset);
+        return findRecord(content, 0, content.length, key, keyBytes, true);
+      }
       const alone = this.#fetch(block);
       if (typeof alone !== "number") return findRecord(alone, 0, alone.length, key, keyBytes, false);
       slot = alone;
