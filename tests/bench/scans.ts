@@ -86,15 +86,16 @@ async function measure(name: string, cluster: BenchCluster, work: () => Promise<
   };
 }
 
-/** Waits until compactions have ended: the nodes read almost nothing for two seconds. */
+/** Waits until the nodes read almost nothing for two seconds, but at most two minutes. */
 async function untilQuiet(cluster: BenchCluster): Promise<void> {
   const readBytes = async () => sum(await cluster.usage(), "readBytes");
-  say("waiting for compactions");
-  let before: number;
-  do {
-    before = await readBytes();
+  for (let tries = 0; tries < 60; tries++) {
+    const before = await readBytes();
     await sleep(2_000);
-  } while (await readBytes() - before > 100_000);
+    const sizeBytes = await readBytes() - before;
+    if (!(sizeBytes > 100_000)) return;
+    say(`background work has read ${sizeBytes} bytes in two seconds`);
+  }
 }
 
 async function inParallel(count: number, width: number, run: (n: number) => Promise<unknown>): Promise<void> {
