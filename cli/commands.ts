@@ -1,6 +1,6 @@
 /** All commands. `denamo help` loads them and must be fast, so a command imports large modules only when it runs. */
 
-import { type Command, command, CommandError, EXIT } from "./common/command.ts";
+import { type Command, command, CommandError, EXIT, type HelpSection } from "./common/command.ts";
 import { backup } from "./commands/backup.ts";
 import { bench } from "./commands/bench.ts";
 import { cluster } from "./commands/cluster.ts";
@@ -15,7 +15,7 @@ import {
   replace,
   restoreVotes,
 } from "./commands/member_commands.ts";
-import { del, get, ping, put } from "./commands/key_commands.ts";
+import { del, get, keys, ping, put } from "./commands/key_commands.ts";
 import { restore } from "./commands/restore.ts";
 import { certificateNew, secretNew } from "./commands/secrets.ts";
 import { server } from "./commands/server.ts";
@@ -53,11 +53,25 @@ const completions = command({
   },
 });
 
-/** All commands, in the order in which help lists them. */
-export const COMMANDS: readonly Command[] = [
-  ...[server, joinCluster, leave, replace, forceRemove, rebalance, cancel, restoreVotes],
-  ...[put, get, del, ping, health, watch, clusterState, status, ring, explain],
-  ...[secretNew, certificateNew, userAdd, userPassword, userRemove, userList],
-  ...[storageVerify, storageStats, storageCompact, storageDump, background],
-  ...[backup, restore, exportKeys, importKeys, bench, cluster, demo, completions, help, version],
+/** All commands, as help lists them. */
+export const SECTIONS: readonly HelpSection[] = [
+  { title: "Run nodes", commands: [cluster, demo, server] },
+  { title: "Read and write", commands: [get, put, del, keys] },
+  { title: "Monitor", commands: [status, watch, clusterState, health, ping, ring, explain] },
+  {
+    title: "Change the members",
+    commands: [joinCluster, leave, replace, forceRemove, rebalance, cancel, restoreVotes],
+  },
+  {
+    title: "Secrets and users",
+    commands: [secretNew, certificateNew, userAdd, userPassword, userRemove, userList],
+  },
+  { title: "Back up and move data", commands: [backup, restore, exportKeys, importKeys] },
+  {
+    title: "Maintain and measure",
+    commands: [background, bench, storageVerify, storageStats, storageCompact, storageDump],
+  },
+  { title: "This program", commands: [help, version, completions] },
 ];
+
+export const COMMANDS: readonly Command[] = SECTIONS.flatMap(({ commands }) => commands);

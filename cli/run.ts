@@ -1,9 +1,18 @@
 /** Runs a command line: finds the command, parses its flags, runs it, and turns errors into exit codes. */
 
+import { isWildcard } from "../storage/env/address.ts";
 import { didYouMean } from "../storage/util/suggest.ts";
-import { type Command, CommandError, type Context, EXIT, WHERE } from "./common/command.ts";
+import { type Command, CommandError, type Context, EXIT, type HelpSection, WHERE } from "./common/command.ts";
 import { version } from "./commands/version.ts";
-import { asksForHelp, describeFlags, type Flags, isHelp, parseFlags } from "./common/flags.ts";
+import {
+  asksForHelp,
+  describeFlags,
+  type Flags,
+  isHelp,
+  type Parsed,
+  parseFlags,
+  spelled,
+} from "./common/flags.ts";
 import { isRequestFailure, messageOf, type RequestFailure } from "./common/node_client.ts";
 import { type Paint, paint } from "./common/paint.ts";
 
@@ -13,19 +22,20 @@ const SYNONYMS: ReadonlyMap<string, string> = new Map([
   ["delete", "del"],
   ["rm", "del"],
   ["remove", "del or force-remove"],
-  ["keys", "export"],
-  ["list", "export or cluster-state"],
+  ["ls", "keys"],
+  ["scan", "keys"],
+  ["list", "keys or cluster-state"],
 ]);
 
 export async function run(line: readonly string[], context: Context): Promise<number> {
   const isVersion = line[0] === "version" || line[0] === "--version" || line[0] === "-V";
   if (isVersion) return await runCommand(version, line.slice(1), context); // does not load the other commands
-  const { COMMANDS } = await import("./commands.ts");
+  const { COMMANDS, SECTIONS } = await import("./commands.ts");
   for (const words of [2, 1]) {
     const command = COMMANDS.find(({ name }) => name === line.slice(0, words).join(" "));
     if (command) return await runCommand(command, line.slice(words), context);
   }
-  return runNone(line, COMMANDS, context);
+  return runNone(line, SECTIONS, context);
 }
 
 async function runCommand(command: Command, rest: readonly string[], context: Context): Promise<number> {
@@ -34,10 +44,11 @@ async function runCommand(command: Command, rest: readonly string[], context: Co
     terminal.out(commandHelp(command, paint(terminal.coloured)));
     return EXIT.done;
   }
-  const { flags, problems } = await withVariables(command.flags, context);
-  const parsed = parseFlags(rest, flags);
-  const problem = problems[0] ?? garbled(rest, command) ??
-    (parsed.ok ? wordsProblem(parsed.words, command) ?? rivalry(parsed.values, command) : parsed.problem);
+  const parsed = await parseWithSettings(rest, command.flags, context);
+  const problem = garbled(rest, command) ??
+    (parsed.ok
+      ? wordsProblem(parsed, command) ?? rivalry(parsed.values, command)
+      : parsed.problem + dashHint(parsed.problem, command));
   if (problem !== undefined || !parsed.ok) {
     const shown = problem?.replace(/:\/\/.*@/s, "://…@"); // a URL may contain a password
     terminal.err(`denamo ${command.name}: ${shown}\ndenamo ${command.name} --help lists the flags\n`);
@@ -54,19 +65,27 @@ async function runCommand(command: Command, rest: readonly string[], context: Co
 }
 
 /**
- * Applies the `DENAMO_*` variables to a command that asks a node. `DENAMO_PORT` becomes the default of `-p`, or the
- * command would change another node than the one that the variable names. A variable is a problem if it is wrong or
- * misspelt, and concerns the port, the user or the secret. Only `denamo server` reads the others.
+ * Parse a command line. If the command asks a node, the defaults of `-p` and `--host` come from the variables and the
+ * node's file. Otherwise the command would change another node than the one that they name.
  */
-async function withVariables(flags: Flags, { terminal }: Context) {
-  if (flags["port"] !== WHERE.port) return { flags, problems: [] };
-  const { values: { port }, problems } = (await import("./common/config.ts")).readVariables(
-    terminal.variables(),
-  );
-  return {
-    flags: port ? { ...flags, port: { ...WHERE.port, absent: { value: port } } } : flags,
-    problems: problems.filter((problem) => /DENAMO_(USER|SECRET|PORT\b)/.test(problem)),
-  };
+async function parseWithSettings(
+  line: readonly string[],
+  flags: Flags,
+  { terminal }: Context,
+): Promise<Parsed<Flags>> {
+  const parsed = parseFlags(line, flags);
+  if (!parsed.ok || flags["port"] !== WHERE.port) return parsed;
+  const { commandSettings, PATH_VARIABLE } = await import("./common/config.ts");
+  const path = parsed.values["config-path"];
+  if (typeof path === "string") terminal.setVariable(PATH_VARIABLE, path); // every connection looks for the secret there
+  const { config: { port, host }, problems: [problem] } = commandSettings(terminal);
+  if (problem !== undefined) return { ok: false, problem };
+  const loopback = host.includes(":") ? "::1" : "127.0.0.1";
+  return parseFlags(line, {
+    ...flags,
+    port: { ...WHERE.port, absent: port === 0 ? null : { value: port } }, // with 0 the node has taken any free port
+    host: { ...WHERE.host, absent: { value: isWildcard(host) ? loopback : host } },
+  });
 }
 
 const EXIT_BY_CODE: Readonly<Record<string, number>> = {
@@ -91,20 +110,23 @@ function reportFailure({ terminal }: Context, failure: RequestFailure): number {
  * Handle a command line that matches no command. If it is empty or names a group such as `storage`, list the available
  * commands. Otherwise report an unknown command.
  */
-function runNone(line: readonly string[], commands: readonly Command[], { terminal }: Context): number {
+function runNone(line: readonly string[], sections: readonly HelpSection[], { terminal }: Context): number {
+  const commands = sections.flatMap(({ commands }) => commands);
   const helpAt = line.findIndex(isHelp);
   const [first, second] = helpAt < 0 ? line : line.slice(0, helpAt);
   const group = commands.filter(({ name }) => first === undefined || name.startsWith(`${first} `));
   if (first !== undefined && (group.length === 0 || second !== undefined)) {
     const name = group.length === 0 ? first : `${first} ${second}`;
     const synonym = SYNONYMS.get(name.toLowerCase());
-    const hint = synonym === undefined
+    const hint = name.startsWith("-")
+      ? "; write the command first, and then its flags"
+      : synonym === undefined
       ? didYouMean(name, commands.map((command) => command.name))
       : `; did you mean ${synonym}?`;
     terminal.err(`denamo: unknown command ${name}${hint}\ndenamo help lists the commands\n`);
     return EXIT.usage;
   }
-  const text = overview(group, paint(terminal.coloured));
+  const text = overview(sections, group, paint(terminal.coloured));
   if (helpAt < 0) terminal.err(text);
   else terminal.out(text);
   return helpAt < 0 ? EXIT.usage : EXIT.done;
@@ -117,15 +139,39 @@ function runNone(line: readonly string[], commands: readonly Command[], { termin
 function garbled(line: readonly string[], command: Command): string | undefined {
   const argument = line.find((argument) => argument.includes("\ufffd") || !argument.isWellFormed());
   if (argument === undefined) return undefined;
-  const way = "value" in command.flags ? "; -v - reads a value of any bytes from standard input" : "";
+  const way = "value" in command.flags ? "; - in place of the value reads any bytes from standard input" : "";
   return `"${argument}" is not valid UTF-8 on the command line${way}`;
 }
 
-/** Returns an error message if a command got too few or too many arguments besides its flags. */
-function wordsProblem(given: readonly string[], { words = [] }: Command): string | undefined {
+const DASH_ADVICE = "write -- before a key or value that begins with a dash";
+
+/** Returns advice for a line in which an unknown flag may be meant as a key or a value. */
+function dashHint(problem: string, { wordFlags }: Command): string {
+  return wordFlags !== undefined && /^unknown flag \S+$/.test(problem) ? `; ${DASH_ADVICE}` : "";
+}
+
+/** Returns an error message if a command got too few or too many arguments, or got them as both words and flags. */
+function wordsProblem(
+  { words: given, values }: Extract<Parsed<Flags>, { ok: true }>,
+  command: Command,
+): string | undefined {
+  const { words = [], wordFlags = [], flags } = command;
+  if (wordFlags.some((name) => values[name] !== undefined)) {
+    if (given.length > 0) {
+      return `write either ${usages(command).join(" or ")}, not a mixture; ${DASH_ADVICE}`;
+    }
+    const missing = wordFlags.find((name) => values[name] === undefined);
+    return missing && `${spelled(missing, flags[missing]!)} is missing`;
+  }
   const missing = words.find((word, index) => index >= given.length && !word.startsWith("["));
   if (missing !== undefined) return `${missing} is missing`;
   return given.length > words.length ? `unexpected argument "${given[words.length]}"` : undefined;
+}
+
+/** The forms of a command, such as `get KEY` and `get -k KEY`. */
+function usages({ name, flags, words = [], wordFlags }: Command): string[] {
+  const flagged = wordFlags?.map((flag, index) => `-${flags[flag]!.short} ${words[index]}`);
+  return (flagged ? [words, flagged] : [words]).map((rest) => [name, ...rest].join(" "));
 }
 
 /** Returns an error message if flags were given that cannot be used together. */
@@ -137,15 +183,19 @@ function rivalry(values: Readonly<Record<string, unknown>>, { rivals = [] }: Com
   return undefined;
 }
 
-/** The text that `denamo` shows without a command. */
-function overview(commands: readonly Command[], paint: Paint): string {
-  const width = Math.max(...commands.map(({ name }) => name.length));
-  const lines = commands.map(({ name, summary }) => `  ${paint.green(name.padEnd(width))}  ${summary}`);
+/** The text that `denamo` shows without a command. It lists only the commands in `shown`. */
+function overview(sections: readonly HelpSection[], shown: readonly Command[], paint: Paint): string {
+  const width = Math.max(...shown.map(({ name }) => name.length));
+  const blocks = sections.flatMap(({ title, commands }) => {
+    const lines = commands.filter((command) => shown.includes(command))
+      .map(({ name, summary }) => `  ${paint.green(name.padEnd(width))}  ${summary}`);
+    return lines.length === 0 ? [] : [[paint.bold(`${title}:`), ...lines].join("\n")];
+  });
   return `${paint.bold("denamo")}: a leaderless, replicated key-value store that is always writeable
 
 ${paint.bold("Usage:")} denamo COMMAND [FLAGS]
 
-${lines.join("\n")}
+${blocks.join("\n\n")}
 
 denamo COMMAND --help tells more. Exit codes:
 0 done, 1 failed, 2 usage, 3 not found, 4 siblings where one value was asked for,
@@ -155,13 +205,15 @@ denamo COMMAND --help tells more. Exit codes:
 }
 
 function commandHelp(command: Command, paint: Paint): string {
-  const { name, summary, details, examples, flags, words = [] } = command;
+  const { summary, details, examples, flags } = command;
   const described = describeFlags(flags);
   return [
     summary,
     ...details === undefined ? [] : ["", details],
     "",
-    `${paint.bold("Usage:")} denamo ${[name, ...words].join(" ")} [FLAGS]`,
+    ...usages(command).map((usage, at) =>
+      `${at === 0 ? paint.bold("Usage:") : "   or:"} denamo ${usage} [FLAGS]`
+    ),
     ...described === "" ? [] : ["", described],
     "",
     paint.bold("Examples:"),

@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "../storage/util/testing/assert.ts";
 import { type Disk, DiskError, type Environment } from "../storage/env/environment.ts";
 import { COMMANDS } from "./commands.ts";
+import { connectOptionsFrom } from "./common/keys.ts";
 import { run } from "./run.ts";
 import { CliWorld, Exited, FakeRequestError, type WorldOptions } from "./testing/world.ts";
 
@@ -64,19 +65,59 @@ Deno.test("put, get and del ask a member in the zone that --zone names", async (
 Deno.test("get: for a missing key, it prints a context and an empty list of values, and exits with 3", async () => {
   const world = await denamo("get -k nothing");
   assertEquals([world.code, world.stdout], [3, `{"values":[],"context":"0709"}\n`]);
-  assertEquals((await denamo("get -k nothing --raw")).code, 3);
+  const short = await denamo("get nothing");
+  assertEquals([short.code, short.stdout, short.stderr], [3, "", "denamo get: the key has no value\n"]);
 });
 
-Deno.test("get --raw: it prints the bytes of a single value, and fails if there are siblings", async () => {
+Deno.test("get KEY: a pipe gets the bytes, and a terminal gets a line that cannot control it", async () => {
+  const cases: [value: Uint8Array, shown: string][] = [
+    [encode("é\tb\nc\n"), "é\tb\nc\n"],
+    [encode('"a"'), '"a"\n'],
+    [encode("\x1b[2J\r"), '"\\x1b[2J\\r"\n'],
+    [Uint8Array.of(0, 255, 34, 92), '"\\x00\\xff\\"\\\\"\n'],
+  ];
+  for (const [value, shown] of cases) {
+    const [pipe, terminal] = [new CliWorld(), new CliWorld({ interactive: true })];
+    for (const world of [pipe, terminal]) {
+      world.store.set("k", [value]);
+      assertEquals((await denamo("get k", world)).code, 0);
+    }
+    assertEquals([pipe.bytes, pipe.stdout, terminal.stdout], [value, "", shown]);
+  }
+});
+
+Deno.test("get KEY: it lists siblings that differ, prints no value, and exits with 4", async () => {
   const world = new CliWorld();
-  const bytes = Uint8Array.of(0, 255, 10, 13);
-  world.store.set("k", [bytes]);
-  assertEquals((await denamo("get -k k --raw", world)).code, 0);
-  assertEquals([world.bytes, world.stdout], [bytes, ""]);
-  world.store.set("k", [bytes, bytes]);
-  assertEquals((await denamo("get -k k --raw", world)).code, 4);
-  assertEquals(world.stdout, "");
-  assertMatch(world.stderr, /2 siblings/);
+  world.store.set("k", [encode("a"), encode("a"), encode("b\nc")]);
+  assertEquals([(await denamo("get k", world)).code, world.stdout, world.bytes.length], [4, "", 0]);
+  assertMatch(world.stderr, /3 values \(siblings\).*\n.*  a\n.*  a\n.*  "b\\nc"\n.*put KEY VALUE replaces/);
+  world.store.set("k", [encode("a"), encode("a")]);
+  assertEquals([(await denamo("get k", world)).code, world.bytes], [0, encode("a")]);
+});
+
+Deno.test("put KEY VALUE: a negative number needs no --, and - is standard input", async () => {
+  const input = Uint8Array.of(0, 200, 13, 10);
+  const world = new CliWorld({ input });
+  for (const line of ["a -5 -w 1", "b -.5", "c -- --help", "-- -k -v", "d -", "007 1e3"]) {
+    assertEquals((await denamo(`put ${line}`, world)).code, 0, line);
+  }
+  const texts = { "a": "-5", "b": "-.5", "c": "--help", "-k": "-v", "007": "1e3" };
+  for (const [key, text] of Object.entries(texts)) assertEquals(world.store.get(key), [encode(text)]);
+  assertEquals(world.store.get("d"), [input]);
+});
+
+Deno.test("keys: it prints one line for each key with the prefix, and says that * is no pattern", async () => {
+  const listed = async (line: string) => {
+    const world = new CliWorld();
+    for (const key of ["user:1", "user:a\nb", '"q"']) world.store.set(key, [encode("v")]);
+    const { code, stdout, stderr } = await denamo(line, world);
+    assertEquals(code, 0);
+    return stdout + stderr;
+  };
+  assertEquals(await listed("keys"), 'user:1\n"user:a\\nb"\n"\\"q\\""\n');
+  assertEquals(await listed("keys user:a --json"), '{"key":"user:a\\nb"}\n');
+  assertEquals(await listed("keys none"), "");
+  assertMatch(await listed("keys user:*"), /PREFIX is no pattern/);
 });
 
 Deno.test("get: a value that is not UTF-8 is printed in base64, and a byte order mark is kept", async () => {
@@ -106,15 +147,14 @@ Deno.test("put, get and del use the quorum, timeout, context and host from their
   ]);
 });
 
-Deno.test("put --replace overwrites all values, and cannot be combined with --context", async () => {
+Deno.test("put KEY VALUE overwrites all values, or with --context those that were read", async () => {
   const world = new CliWorld();
-  await denamo("put -k k -v a", world);
-  await denamo("put -k k -v b --replace --ttl 60", world);
-  assertEquals(world.asked.at(-1), ["set", "k", { ttlMs: 60_000 }]);
-  assertEquals(world.store.get("k"), [encode("b")]);
-  const both = await denamo("put -k k -v c --replace -c 0709");
-  assertEquals([both.code, both.asked], [2, []]);
-  assertMatch(both.stderr, /--context and --replace cannot be used together/);
+  await denamo("put k b --ttl 60", world);
+  await denamo("put k c -c 0709 --json", world);
+  assertEquals(world.asked, [["set", "k", { ttlMs: 60_000 }], ["put", "k", {
+    context: Uint8Array.of(7, 9),
+  }]]);
+  assertEquals(world.stdout, `OK\n{"message":"Ok","context":"08"}\n`);
 });
 
 Deno.test("a failed request prints one line of JSON to standard error, and the exit code shows the cause", async () => {
@@ -140,11 +180,19 @@ Deno.test("usage errors: the exit code is 2, and a message says what was expecte
     ["SET foo bar", /unknown command SET; did you mean put\?/],
     ["remove foo", /did you mean del or force-remove\?/],
     ["xyzzyxyzzy", /unknown command xyzzyxyzzy\n/],
-    ["get", /-k, --key is missing: The key/],
+    ["get", /KEY is missing/],
+    ["put foo", /VALUE is missing/],
+    ["put -k foo", /-v, --value is missing/],
+    ["put foo -v bar", /either put KEY VALUE or put -k KEY -v VALUE, not a mixture/],
+    ["put -k foo bar", /not a mixture/],
+    ["put foo -very", /not a mixture; write -- before/],
+    ["put foo --verbose", /unknown flag --verbose; write -- before/],
+    ["put foo two words", /unexpected argument "words"/],
+    ["-p 3002 get foo", /write the command first/],
     ["get -k", /-k needs a value/],
     ["get -k a -p seven", /-p, --port: expected an integer from 1 to 65535, not "seven"/],
     ["get -k a --tiemout 5", /unknown flag --tiemout; did you mean --timeout\?/],
-    ["get -k a extra", /unexpected argument "extra"/],
+    ["del -k a extra", /either del KEY or del -k KEY, not a mixture/],
     ["put -k a -v b -c xyz", /-c, --context: expected bytes in hexadecimal/],
     ["put -k a -k b -v c", /-k, --key is given twice/],
     ["status --json=yes", /--json takes no value/],
@@ -182,12 +230,13 @@ Deno.test("usage errors: an argument that is not valid UTF-8 is refused in every
     ["put", `-k=${lossy}`, "-v", "x"],
     ["del", "-k", "a", "-c", lossy],
     ["get", "-k", "\ud800"],
+    ["put", "a", lossy],
   ];
   for (const line of lines) {
     const world = new CliWorld();
     assertEquals([await run(line, world), world.asked], [2, []]);
     assertMatch(world.stderr, /not valid UTF-8 on the command line/);
-    assertEquals(world.stderr.includes("; -v - reads"), line[0] === "put");
+    assertEquals(world.stderr.includes("; - in place of the value reads"), line[0] === "put");
   }
   const world = await denamo("put -k é -v 𐀀");
   assertEquals([world.code, world.asked], [0, [["put", "é", {}]]]);
@@ -574,4 +623,33 @@ Deno.test("a command asks the node at DENAMO_PORT unless it has -p, and refuses 
   assertEquals(await asked("leave -p 3003", { DENAMO_PORT: "3002" }), "127.0.0.1:3003");
   assertEquals(await asked("leave", { DENAMO_PORT: "tcp://10.0.0.1:3002" }), "127.0.0.1:3001");
   assertMatch(await asked("leave", { DENAMO_USER_PAHT: "shop.user" }), /did you mean DENAMO_USER_PATH/);
+});
+
+Deno.test("a command finds its node and its secret in the node's file; flags and variables come first", async () => {
+  const [SECRET, OTHER] = ["x7Kq9ZpL2mWv8RtB4nYc6HsD1fGj3AeU", "Pz5uE0wNk8TbQ3rXh6LmV9cJy2GdS7aF"];
+  const files = {
+    "node": '{"port":3002,"host":"10.0.0.2","secret":{"path":"secret"},"http":{"port":9001}}',
+    "any": '{"host":"0.0.0.0"}',
+    "any6": '{"host":"::"}',
+    "free": '{"port":0}',
+    "wrong": '{"prot":3002}',
+    "secret": SECRET,
+    "other": OTHER,
+  };
+  const asked = async (line: string, variables: Record<string, string> = {}) => {
+    const world = await denamo(`ping ${line}`.trim(), { files, variables });
+    return world.stderr || [...world.addresses, ...connectOptionsFrom(world, []).secrets!].join(" ");
+  };
+  assertEquals(await asked("--config-path node"), `10.0.0.2:3002 ${SECRET}`);
+  assertEquals(await asked("", { DENAMO_CONFIG_PATH: "node" }), `10.0.0.2:3002 ${SECRET}`);
+  assertEquals(await asked("--config-path any", { DENAMO_CONFIG_PATH: "node" }), "127.0.0.1:3001");
+  assertEquals(await asked("--config-path any6"), "[::1]:3001");
+  assertEquals(await asked("--config-path node -p 4001 --host b"), `b:4001 ${SECRET}`);
+  const variables = { DENAMO_PORT: "3003", DENAMO_HOST: "c", DENAMO_SECRET_PATH: "other" };
+  assertEquals(await asked("--config-path node", variables), `c:3003 ${OTHER}`);
+  // In each of these cases, port 3001 could be the wrong node.
+  assertMatch(await asked("--config-path free"), /--port is missing/);
+  assertMatch(await asked("--config-path wrong"), /wrong: prot: unknown field; did you mean port/);
+  assertMatch(await asked("--config-path gone"), /gone: cannot be read/);
+  assertMatch(await asked("", { DENAMO_CONFIG: "node" }), /DENAMO_CONFIG: unknown variable/);
 });

@@ -1,17 +1,25 @@
+/**
+ * The commands for keys. `put`, `get` and `del` have two forms. The short one, `put foo bar`, acts like redis-cli: it
+ * overwrites, and prints plain text. RLDB's form, `put -k foo -v bar`, adds a sibling, and prints JSON. The forms
+ * cannot be mixed, because it would be unclear whether the write overwrites.
+ */
+
+import { decodeLatin1, decodeUtf8Strict, equalBytes } from "../../storage/util/bytes.ts";
+import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import type { GetResult, Written } from "../../net/client/found.ts";
 import { answer, command, CommandError, type Context, EXIT, given, WHERE } from "../common/command.ts";
-import { optional, required, toggled, type Values } from "../common/flags.ts";
+import { optional, toggled, type Values } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo, type NodeClient } from "../common/node_client.ts";
+import { clip } from "../common/paint.ts";
 import { TRACE, traced } from "../common/trace.ts";
-import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
-import { showValue } from "../../actors/datatypes/readable.ts";
+import { showCollection, showValue } from "../../actors/datatypes/readable.ts";
 
 const REQUEST = {
   ...WHERE,
-  key: required(kind.text("KEY"), "The key", "k"),
+  key: optional(kind.text("KEY"), "The key, in RLDB's form of the command, which prints JSON", "k"),
   strict: toggled("Count only the key's own replicas, no stand-ins"),
   sloppy: toggled("If replicas are down, count other nodes that stand in for them"),
   zone: optional(kind.label("ZONE"), "Ask a member in this zone if one is up; -p may name any member"),
@@ -20,13 +28,14 @@ const REQUEST = {
 };
 
 const WRITE = {
-  context: optional(kind.context, "The context that get printed", "c"),
+  context: optional(kind.context, "Replace only the values that get printed with this context", "c"),
   w: optional(kind.integer(1, 16), "Replicas that must acknowledge (default the cluster's W)", "w"),
-  json: toggled("Also print the new context; a later write with it replaces this one"),
+  json: toggled("Print JSON with the new context; a later write with it replaces this one"),
 };
 
 /** The flags of `get`, `put` and `del`. Each optional flag exists only for some of these commands. */
 type RequestFlags = Values<typeof REQUEST> & {
+  readonly json: boolean;
   readonly r?: number | undefined;
   readonly w?: number | undefined;
   readonly ttl?: number | undefined;
@@ -55,27 +64,34 @@ async function request<T>(
   return await traced(flags, context, client, name, (trace) => send(client, { ...options, ...trace }));
 }
 
+/** Whether `put`, `get` or `del` prints JSON. */
+function printsJson({ key, json }: RequestFlags): boolean {
+  return json || key !== undefined;
+}
+
 const CONDITIONS = ["if-absent", "if-context"];
 
 export const put = command({
   name: "put",
   summary: "Write a key",
   details:
-    "With the context of a get, the value replaces the values that this get returned. With --replace it replaces\n" +
-    "all values of the key. With neither, it becomes a sibling of the present values.\n" +
+    "put KEY VALUE replaces all values of the key. With -k and -v, the value becomes a sibling of the present ones.\n" +
+    "The value - is read from standard input. Write -- before a key or value that begins with a dash.\n" +
     "--if-absent and --if-context are atomic: they need a majority of the key's owners, and of several such writes\n" +
-    "at most one succeeds. If the condition does not hold, put prints the key as get does, and exits 7.",
+    "at most one succeeds. The others exit 7; if they print JSON, they print the key as get does.",
   examples: [
-    "put -p 3001 -k foo -v bar",
-    "put -k foo -v bar --replace",
-    "put -k foo -v resolved -c CONTEXT",
-    "put -k name:ann -v user7 --if-absent",
-    "put -k photo -v - < photo.jpg",
+    "put foo bar",
+    "put session:7 ann --ttl 3600",
+    "put name:ann user7 --if-absent",
+    "put photo - < photo.jpg",
+    "put options -- --verbose",
+    "put -p 3001 -k foo -v resolved -c CONTEXT",
   ],
+  words: ["KEY", "VALUE"],
+  wordFlags: ["key", "value"],
   flags: {
     ...REQUEST,
-    value: required(kind.text("VALUE"), "The value; - reads it from standard input", "v"),
-    replace: toggled("Replace every value of the key"),
+    value: optional(kind.text("VALUE"), "The value, together with -k", "v"),
     "if-absent": toggled("Write only if the key has no value"),
     "if-context": optional(kind.context, "Write only if the key is unchanged since this context was printed"),
     ttl: optional(kind.integer(1, LIMITS.ttlMs / 1000, "SECONDS"), "Seconds to live (default never)"),
@@ -83,22 +99,21 @@ export const put = command({
   },
   rivals: [
     ["strict", "sloppy"],
-    ["context", "replace", ...CONDITIONS],
+    ["context", ...CONDITIONS],
     ...["w", "strict", "sloppy"].map((flag) => [...CONDITIONS, flag]),
   ],
-  async run(flags, context) {
-    const value = flags.value === "-" ? await context.terminal.readInput() : flags.value;
+  async run(flags, context, [key = flags.key!, text = flags.value!]) {
+    const value = text === "-" ? await context.terminal.readInput() : text;
     const expected = flags["if-absent"] ? null : flags["if-context"];
+    const replacesAll = flags.key === undefined && flags.context === undefined;
     const isWritten = await request("put", flags, context, async (client, how) => {
       if (expected === undefined) {
-        answer(
-          context,
-          shownWritten(flags, await client[flags.replace ? "set" : "put"](flags.key, value, how)),
-        );
+        printWritten(flags, context, await client[replacesAll ? "set" : "put"](key, value, how));
         return true;
       }
-      const result = await client.compareAndSet(flags.key, value, { ...how, context: expected });
-      answer(context, result.isWritten ? shownWritten(flags, result) : shownFound(result.current));
+      const result = await client.compareAndSet(key, value, { ...how, context: expected });
+      if (result.isWritten) printWritten(flags, context, result);
+      else if (printsJson(flags)) answer(context, shownFound(result.current));
       return result.isWritten;
     });
     if (isWritten) return;
@@ -110,51 +125,92 @@ export const put = command({
 });
 
 /**
- * The result that `put` and `del` print. It says if the write went on without a quorum of the key's owners. With
- * `--json`, it includes the key's new causal context in hex.
+ * Print the result of `put` or `del`. It says if the write went on without a quorum of the key's owners. With `--json`,
+ * it includes the key's new causal context in hex.
  */
-function shownWritten(
-  { json }: { readonly json: boolean },
-  { context, sloppy }: Pick<Written, "context"> & Partial<Written>,
-): object {
-  return { message: "Ok", ...(sloppy && { sloppy }), ...(json && { context: context.toHex() }) };
+function printWritten(
+  flags: RequestFlags,
+  context: Context,
+  written: Pick<Written, "context"> & Partial<Written>,
+): void {
+  const { sloppy } = written;
+  if (printsJson(flags)) {
+    const hex = flags.json && { context: written.context.toHex() };
+    answer(context, { message: "Ok", ...(sloppy && { sloppy }), ...hex });
+  } else context.terminal.out(sloppy ? `OK, but sloppy: ${SLOPPY}\n` : "OK\n");
 }
+
+const SLOPPY = "too few owners of the key are up, so reads may show the old value until they are back";
 
 export const get = command({
   name: "get",
-  summary: "Read a key: its values and the context to write it back with",
+  summary: "Read a key",
   details:
-    "Prints JSON. A value that is not UTF-8 is shown as value_base64. Exits 3 if the list of values is empty.\n" +
-    "A Redis collection is shown as hash, set, zset or list, and cannot be read with --raw.\n" +
-    "--raw prints a single value, byte for byte. If there are several, it prints none of them, and exits 4.",
-  examples: ["get -p 3001 -k foo", "get -k photo --raw > photo.jpg"],
+    "get KEY prints the value: byte for byte into a pipe or a file, and on a terminal as a line, in quotes if it is\n" +
+    "not text. It exits 3 if the key has no value. If the key has several values (siblings), it lists them on\n" +
+    "standard error, and exits 4. A Redis collection is printed as JSON: a hash, set, zset or list.\n" +
+    "With --json or -k it prints all values and their context. A value that is not UTF-8 is shown as value_base64.",
+  examples: ["get foo", "get photo > photo.jpg", "get foo --json", "get -p 3001 -k foo"],
+  words: ["KEY"],
+  wordFlags: ["key"],
   flags: {
     ...REQUEST,
     r: optional(kind.integer(1, 16), "Replicas that must answer (default the cluster's R)", "r"),
     linearizable: toggled("Read a majority of the owners, and see every atomic change that has ended"),
-    raw: toggled("Print the bytes of the single value"),
+    json: toggled("Print all values, and the context to write the key back with"),
   },
   rivals: [["strict", "sloppy", "linearizable"], ["r", "linearizable"]],
-  async run(flags, context) {
-    const { values, contentTypes } = await request("get", flags, context, async (client, how) => {
-      const found = await client.get(flags.key, how);
-      if (!flags.raw) answer(context, shownFound(found));
+  async run(flags, context, [key = flags.key!]) {
+    const found = await request("get", flags, context, async (client, how) => {
+      const found = await client.get(key, how);
+      if (printsJson(flags)) answer(context, shownFound(found));
       return found;
     });
-    const type = redisTypeOf({ contentType: contentTypes[0] ?? "" });
-    // `put` would write the bytes of a collection back as a string.
-    if (flags.raw && values.length === 1 && type !== "string") {
-      throw new CommandError(`the key holds a Redis ${type}: read it without --raw, or copy it with export`);
-    }
-    // Print a raw value last, after the request's trace, because the value may not end with a line break.
-    if (flags.raw && values.length === 1) context.terminal.outBytes(values[0]!);
-    else if (flags.raw && values.length > 1) {
-      const advice = "read them without --raw, then put one value with the context";
-      throw new CommandError(`the key has ${values.length} siblings: ${advice}`, EXIT.siblings);
-    }
-    return values.length === 0 ? EXIT.notFound : EXIT.done;
+    // Print a plain value after the request's trace, because the value may not end with a line break.
+    if (!printsJson(flags)) printValue(found, context);
+    return found.values.length === 0 ? EXIT.notFound : EXIT.done;
   },
 });
+
+/** The list of siblings shows at most this many characters of each one. */
+const SIBLING_COLUMNS = 100;
+
+/** Print the key's one value. Throws if it has none, or several that differ. */
+function printValue(found: GetResult, { terminal }: Context): void {
+  if (found.value === undefined) throw new CommandError("the key has no value", EXIT.notFound);
+  const values = found.values.map((bytes, at) => {
+    const collection = showCollection(bytes, found.contentTypes[at]);
+    return collection === null ? bytes : new TextEncoder().encode(JSON.stringify(collection));
+  });
+  const value = values[0]!;
+  // A write that was sent twice can leave the same value twice.
+  if (values.some((other) => !equalBytes(other, value))) {
+    const lines = [
+      `the key has ${values.length} values (siblings), because their writes did not see each other:`,
+      ...values.map((bytes) => `  ${clip(asLine(bytes), SIBLING_COLUMNS)}`),
+      "get KEY --json shows them whole, and put KEY VALUE replaces them all",
+    ];
+    throw new CommandError(lines.join("\n"), EXIT.siblings);
+  }
+  if (!terminal.interactive) return terminal.outBytes(value);
+  const text = decodeUtf8Strict(value);
+  const isText = text !== null && !/(?![\t\n]|\r\n)\p{Cc}/u.test(text);
+  terminal.out((isText ? text.replace(/\n$/, "") : asLine(value)) + "\n");
+}
+
+/**
+ * Bytes as one line that cannot control a terminal. Plain text stays as it is. Other bytes, and text that begins with a
+ * quote, are put in quotes with escapes, as redis-cli does: `"a\x00\xff"`.
+ */
+function asLine(bytes: Uint8Array): string {
+  const text = decodeUtf8Strict(bytes);
+  if (text !== null && !/^"|^$|\p{Cc}/u.test(text)) return text;
+  const escape = (one: string) =>
+    /["\\\t\n\r]/.test(one)
+      ? JSON.stringify(one).slice(1, -1)
+      : `\\x${one.charCodeAt(0).toString(16).padStart(2, "0")}`;
+  return `"${decodeLatin1(bytes).replace(/["\\]|[^ -~]/g, escape)}"`;
+}
 
 export function shownFound({ values, checksums, contentTypes, context }: GetResult) {
   const shown = values.map((bytes, at) => ({
@@ -167,14 +223,41 @@ export function shownFound({ values, checksums, contentTypes, context }: GetResu
 export const del = command({
   name: "del",
   summary: "Delete a key",
-  details: "With the context of a get, it deletes only the values that this get returned.",
-  examples: ["del -p 3001 -k foo", "del -k foo -c CONTEXT"],
+  details: "It exits 0 also if the key had no value. With -c it deletes only the values that a get printed.",
+  examples: ["del foo", "del -p 3001 -k foo -c CONTEXT"],
+  words: ["KEY"],
+  wordFlags: ["key"],
   flags: { ...REQUEST, ...WRITE },
   rivals: [["strict", "sloppy"]],
-  async run(flags, context) {
+  async run(flags, context, [key = flags.key!]) {
     await request("del", flags, context, async (client, how) => {
-      answer(context, shownWritten(flags, await client.delete(flags.key, how)));
+      printWritten(flags, context, await client.delete(key, how));
     });
+  },
+});
+
+export const keys = command({
+  name: "keys",
+  summary: "List the keys that begin with a prefix, or all keys",
+  details:
+    "Prints one key per line, in no particular order; in quotes if it is not plain text. Keys that have only items\n" +
+    "are listed, too. While the members change, a key may come twice. PREFIX is no pattern: * matches only itself.",
+  examples: ["keys user:", "keys | sort"],
+  words: ["[PREFIX]"],
+  flags: { ...WHERE, json: toggled("Print a line of JSON for each key, with key or key_base64") },
+  async run(flags, context, [prefix = ""]) {
+    const { terminal } = context;
+    await using client = await connectTo(flags, context);
+    let isEmpty = true;
+    for await (const { key } of client.listed({ prefix })) {
+      isEmpty = false;
+      if (flags.json) answer(context, shownBytes("key", key));
+      else terminal.out(`${asLine(key)}\n`);
+      if (terminal.abandoned) break;
+    }
+    if (isEmpty && prefix.includes("*")) {
+      terminal.err("denamo keys: no key begins with this; PREFIX is no pattern, so leave the * out\n");
+    }
   },
 });
 

@@ -1,4 +1,4 @@
-/** Tests of the atomic flags of `denamo put` and `denamo get`, with a simulated cluster. */
+/** Tests of the commands for keys, with a simulated cluster. */
 
 import { Cluster } from "../../net/cluster/cluster.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
@@ -10,6 +10,32 @@ async function denamo(line: string, cluster?: Cluster) {
   const code = await run(line.split(" "), world);
   return { code, out: world.stdout === "" ? null : JSON.parse(world.stdout), err: world.stderr };
 }
+
+Deno.test("put foo bar overwrites, get foo shows it or all siblings, and keys follows put and del", async () => {
+  await using cluster = await Cluster.inProcess({ seed: 1, nodes: 5, node: { partitions: 8 } });
+  const said = async (line: string) => {
+    const world = Object.assign(new CliWorld({ interactive: true }), { connect: () => cluster.connect() });
+    return `${await run(line.split(" "), world)} ${world.stdout}${world.stderr}`;
+  };
+  await cluster.run(async () => {
+    for (const line of ["put foo old", "put foo bar", "put foo bar", "put other x"]) {
+      assertEquals(await said(line), "0 OK\n");
+    }
+    assertEquals([await said("get foo"), await said("keys f")], ["0 bar\n", "0 foo\n"]);
+    assertMatch(await said("put foo new --if-absent"), /^7 denamo put: the key has a value/);
+    await said("put -k foo -v sibling");
+    assertMatch(await said("get foo"), /^4 (?=.*  bar\n)(?=.*  sibling\n)/s);
+    await said("put foo one");
+    assertEquals(await said("get foo"), "0 one\n");
+    assertEquals([await said("del foo"), await said("keys")], ["0 OK\n", "0 other\n"]);
+    assertMatch(await said("get foo"), /^3 /);
+
+    for (const index of [2, 3, 4]) cluster.kill(index);
+    await cluster.sleep(100);
+    const answers = await Promise.all([..."abcdefgh"].map((key) => said(`put ${key} v`)));
+    assertMatch(answers.join(""), /^0 OK, but sloppy: /m);
+  });
+});
 
 Deno.test("put --if-absent and --if-context write once; then they print the key and exit with 7", async () => {
   await using cluster = await Cluster.inProcess({ seed: 1, node: { partitions: 8 } });
@@ -37,9 +63,7 @@ Deno.test("put --if-absent and --if-context write once; then they print the key 
 
 Deno.test("the atomic flags cannot be combined with each other, or with the flags of plain requests", async () => {
   const lines = [
-    ...["--if-context 00", "--replace", "-c 00", "-w 1", "--strict"].map((flag) =>
-      `put -v v --if-absent ${flag}`
-    ),
+    ...["--if-context 00", "-c 00", "-w 1", "--strict"].map((flag) => `put -v v --if-absent ${flag}`),
     "put -v v --if-context 00 --sloppy",
     ...["-r 1", "--sloppy", "--strict"].map((flag) => `get --linearizable ${flag}`),
   ];

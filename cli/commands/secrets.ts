@@ -10,7 +10,8 @@ export const secretNew = command({
   summary: "Make the secret that lets the nodes of a cluster run on several machines",
   details:
     "Writes a new file that only you can read. Copy it to every machine of the cluster, and start each node\n" +
-    "with --secret-path FILE. Other commands read it from DENAMO_SECRET_PATH. The secret gives every right.",
+    "with --secret-path FILE. Other commands find it by DENAMO_SECRET_PATH, or by the node's --config-path.\n" +
+    "The secret gives every right.",
   examples: ["secret new cluster.secret"],
   words: ["FILE"],
   flags: {},

@@ -3,7 +3,7 @@ import type { NodeOptions } from "../../net/server/node.ts";
 import { hostProblem, respProblem, secretProblem } from "../../actors/node/options.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { formatAddress } from "../../storage/env/address.ts";
-import { command, CommandError, type Context, EXIT, given, reasonOf } from "../common/command.ts";
+import { command, CommandError, type Context, EXIT, given } from "../common/command.ts";
 import * as settings from "../common/config.ts";
 import { optional, toggled } from "../common/flags.ts";
 import { followKeys, type NodeKeys, nodeKeysFrom } from "../common/keys.ts";
@@ -97,24 +97,18 @@ async function isNew(config: settings.Config, context: Context): Promise<boolean
 function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Context) {
   const environment = terminal.variables();
   const variables = settings.readVariables(environment);
-  const problems = [...variables.problems];
-  const path = flags["config-path"] ?? settings.bareText(environment[settings.PATH_VARIABLE] ?? "");
-  let file: settings.PartialConfig = {};
-  if (typeof path === "string" && path !== "") {
-    try {
-      const reading = settings.readFile(terminal.readFile(path));
-      problems.push(...reading.problems.map((problem) => `${path}: ${problem}`));
-      file = reading.values;
-    } catch (error) {
-      problems.push(`${path}: cannot be read: ${reasonOf(error)}`);
-    }
-  }
+  const file = settings.loadFile(terminal, flags["config-path"] as string | undefined);
+  const problems = [...variables.problems, ...file.problems];
   if (flags["tracing-jaeger"] === true && flags["tracing-endpoint"] !== undefined) {
     problems.push("give only one of --tracing-jaeger and --tracing-endpoint");
   }
   if (problems.length > 0) throw new CommandError(problems.join("\n"), EXIT.usage);
   const jaeger = flags["tracing-jaeger"] === true ? { "tracing.endpoint": JAEGER } : {};
-  const resolved = settings.resolve({ ...jaeger, ...settings.readFlags(flags) }, variables.values, file);
+  const resolved = settings.resolve(
+    { ...jaeger, ...settings.readFlags(flags) },
+    variables.values,
+    file.values,
+  );
   problems.push(...resolved.problems, ...settings.idleFields(resolved.config));
   const hasSecret = settings.bareText(environment[settings.SECRET_VARIABLE] ?? "") !== "";
   if (hasSecret && resolved.config["secret.path"] !== undefined) {

@@ -14,44 +14,66 @@ import { movesInWords } from "./member_commands.ts";
 
 export const status = command({
   name: "status",
-  summary: "Show the state of one node: problems and what to do about them, requests, store, actors",
+  summary: "Show whether a node and its cluster are well, and what to do if not",
   details: VERDICT_EXIT,
-  examples: ["status -p 3001", "status --json"],
-  flags: { ...WHERE, ...JSON_FLAG },
+  examples: ["status", "status -p 3002 --actors", "status --json"],
+  flags: {
+    ...WHERE,
+    actors: toggled("Also list the node's actors, with their messages and restarts"),
+    ...JSON_FLAG,
+  },
   async run(flags, context) {
     await using client = await connectTo(flags, context);
     const status = await client.admin("status", {});
-    show(flags, context, status, showStatus);
+    show(flags, context, status, (status, paint) => {
+      return showStatus(status, paint) + (flags.actors ? `\n${showActors(status, paint)}` : "");
+    });
     return exitCodeOf(status.verdict);
   },
 });
 
+/** The verdict, then the answers to an operator's first questions, and then the details of the node. */
 export function showStatus(status: NodeStatus, paint: Paint): string {
-  const alive = status.alive === status.members ? paint.green : paint.yellow;
-  const lines = [
-    showVerdict(status.verdict, paint),
-    `${paint.bold(status.address)}  node ${brief(status.node)}  up ${duration(status.uptimeMs)}  ` +
-    `denamo ${status.version}  data in ${status.directory}`,
-    `${status.cluster}  ${alive(`${status.alive} of ${status.members} alive`)}  ring epoch ${status.epoch}`,
-    "",
-    ...facts(status, paint).map(([name, text]) => `${paint.dim(name.padEnd(12))}${text}`),
-    "",
+  const block = (rows: readonly [name: string, text: string][]) =>
+    rows.map(([name, text]) => `${paint.dim(name.padEnd(12))}${text}\n`).join("");
+  return [showVerdict(status.verdict, paint), block(summary(status, paint)), block(facts(status, paint))]
+    .join("\n");
+}
+
+function summary(status: NodeStatus, paint: Paint): [name: string, text: string][] {
+  const { alive, members, space, moves, verdict } = status;
+  const down = verdict.problems.filter(({ code }) => code === "member-down").map(({ member }) => member);
+  const silent = down.length === 0 ? "" : `; no answer from ${paint.red(down.join(", "))}`;
+  const count = (alive === members ? paint.green : paint.yellow)(`${alive} of ${members} alive`);
+  const node = `${paint.bold(status.address)} (${brief(status.node)})`;
+  const free = space === null
+    ? "free space unknown"
+    : `${size(space.freeBytes)} of ${size(space.totalBytes)} free`;
+  return [
+    ["cluster", `${status.cluster}, ${count}, ring epoch ${status.epoch}${silent}`],
+    ["node", `${node}, up ${duration(status.uptimeMs)}, denamo ${status.version}`],
+    ["space", `${free}; ${size(status.store.engine.diskBytes)} of data in ${status.directory}`],
+    ["moves", moves === null ? "none" : paint.yellow(movesInWords(moves))],
   ];
+}
+
+function showActors({ actors }: NodeStatus, paint: Paint): string {
   const marked = (count: number) => count > 0 ? paint.yellow(String(count)) : "0";
-  const actors = status.actors.map(({ name, handled, waiting, refused, restarts }) => {
+  const rows = actors.map(({ name, handled, waiting, refused, restarts }) => {
     return [name, String(handled), String(waiting), marked(refused), marked(restarts)];
   });
-  return lines.join("\n") + "\n" +
-    table(paint, ["actor", ">handled", ">waiting", ">refused", ">restarts"], actors);
+  return table(paint, ["actor", ">handled", ">waiting", ">refused", ">restarts"], rows);
 }
 
 /** Returns the rows of the table that describes the node. Rows without text are left out. */
 function facts(status: NodeStatus, paint: Paint): [name: string, text: string][] {
-  const { coordinator, store, copies, repair, messages, connections, openHttp, space, certificates } = status;
+  const { coordinator, store, copies, repair, messages, connections, openHttp, certificates } = status;
   const { engine } = store;
   const alarm = (count: number, text: string) => count > 0 ? "  " + paint.red(text) : "";
   const failures = Object.entries(coordinator.failures).filter(([, count]) => count > 0)
     .map(([code, count]) => `${count} ${code}`).join(", ");
+  const troubled = status.actors.filter(({ restarts, refused }) => restarts + refused > 0)
+    .map(({ name }) => name).join(", ");
   const keys = `${engine.engine === "lsm" ? "at most " : ""}${counted(engine.keys, "key")}`;
   const rows: [name: string, text: string][] = [
     [
@@ -75,8 +97,6 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
     ["repair", repaired(repair)],
     ["tombstones", tombstones(status, paint)],
     ["disk", disk(engine)],
-    ["free space", space === null ? "unknown" : `${size(space.freeBytes)} of ${size(space.totalBytes)}`],
-    ["moves", status.moves === null ? "" : paint.yellow(movesInWords(status.moves))],
     ["background", showBackground(status.background, paint)],
     ["hints", hintsHeld(status.hints, paint)],
     ["connections", `${counted(connections.clients, "client")}, ${counted(connections.peers, "peer")}`],
@@ -87,6 +107,7 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
       `${subject} in ${setting}, valid until ${new Date(expiresMs).toISOString().slice(0, 10)}`,
     ]),
     ["messages", `${counted(messages.deadLetters, "dead letter")}, ${messages.lostToPeers} lost in transit`],
+    ["actors", troubled && paint.yellow(`restarts or refused messages at ${troubled}; see --actors`)],
   ];
   return rows.filter(([, text]) => text !== "");
 }

@@ -2,7 +2,7 @@ import type { Explanation, ReplicaExplanation } from "../../actors/messages/expl
 import type { ClusterState, MemberState, RingView } from "../../actors/messages/operator_protocol.ts";
 import type { Verdict } from "../../actors/messages/verdict.ts";
 import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
-import { defaulted, required } from "../common/flags.ts";
+import { defaulted, optional } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo } from "../common/node_client.ts";
 import { bar, brief, duration, type Paint, size, table } from "../common/paint.ts";
@@ -107,19 +107,21 @@ function count(members: number, lists: readonly (readonly number[])[]): number[]
 export const explain = command({
   name: "explain",
   summary: "Show a key's partition and preference list, and what each replica answers",
-  examples: ["explain -p 3001 -k foo"],
+  examples: ["explain foo", "explain -p 3001 -k foo"],
+  words: ["KEY"],
+  wordFlags: ["key"],
   flags: {
     ...WHERE,
-    key: required(kind.text("KEY"), "The key", "k"),
+    key: optional(kind.text("KEY"), "The key", "k"),
     timeout: defaulted(kind.integer(1, 59_000, "MS"), 1000, "Milliseconds to wait for each replica"),
     ...JSON_FLAG,
   },
-  async run(flags, context) {
-    const request = { key: new TextEncoder().encode(flags.key), timeoutMs: flags.timeout };
+  async run(flags, context, [key = flags.key!]) {
+    const request = { key: new TextEncoder().encode(key), timeoutMs: flags.timeout };
     await using client = await connectTo(flags, context);
     // The node waits up to `--timeout` for the replicas. So wait a little longer than that for the node's answer.
     const explanation = await client.admin("explain", request, { timeoutMs: flags.timeout + 1000 });
-    show(flags, context, explanation, (explanation, paint) => showExplanation(flags.key, explanation, paint));
+    show(flags, context, explanation, (explanation, paint) => showExplanation(key, explanation, paint));
   },
 });
 

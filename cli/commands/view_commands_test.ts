@@ -51,6 +51,17 @@ Deno.test("status: it shows the state of the node, and everything that may need 
   await test.assertSnapshot(showStatus(STATUS, plain));
 });
 
+Deno.test("status: it names the members that are down, and lists the actors only with --actors", async () => {
+  const down = { code: "member-down", member: "a:3", severity: "degraded", message: "", forMs: 0, help: [] };
+  const status = { ...STATUS, verdict: { severity: "degraded", problems: [down] } };
+  for (const flags of [[], ["--actors"]]) {
+    const world = new CliWorld({ interactive: true, admin: { status } });
+    await run(["status", ...flags], world);
+    assert(world.stdout.includes("2 of 3 alive, ring epoch 3; no answer from a:3\n"));
+    assertEquals(/^coordinator +12345 /m.test(world.stdout), flags.length > 0);
+  }
+});
+
 Deno.test("status: it says when tombstones are collected, unless the collection waits for a member", () => {
   const collection = { ...STATUS.collection, says: "", waitedFor: [] };
   assert(showStatus({ ...STATUS, collection }, plain).includes("round 5; collection takes about 5 min"));
@@ -62,7 +73,7 @@ Deno.test("commands print tables on a terminal, and otherwise JSON; colours do n
   const state = { ...STATE, verdict: WELL };
   const json = { "status": STATUS, "cluster-state": state, "ring": RING, "explain": EXPLANATION };
   for (const [command, value] of Object.entries(json)) {
-    const line = command === "explain" ? [command, "-k", "a"] : [command];
+    const line = command === "explain" ? [command, "a"] : [command];
     for (const [interactive, more] of [[false, []], [true, ["--json"]]] as const) {
       const world = new CliWorld({ interactive, admin });
       assertEquals(await run([...line, ...more], world), 0);

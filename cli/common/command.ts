@@ -1,6 +1,6 @@
 import type { Environment } from "../../storage/env/environment.ts";
 import type { Node, NodeOptions } from "../../net/server/node.ts";
-import { defaulted, type Flags, toggled, type Values } from "./flags.ts";
+import { defaulted, type Flags, optional, toggled, type Values } from "./flags.ts";
 import * as kind from "./kinds.ts";
 import type { NodeClient } from "./node_client.ts";
 import { type Paint, paint } from "./paint.ts";
@@ -48,10 +48,18 @@ export interface Command<F extends Flags = Flags> {
   readonly flags: F;
   /** The positional arguments, as help shows them: `PATH` is required, `[COMMAND]` is optional. Default: none. */
   readonly words?: readonly string[];
+  /** Flags that may take the place of `words`, one for each word. A command line has all the words or all the flags. */
+  readonly wordFlags?: readonly string[];
   /** Groups of flags that cannot be used together. */
   readonly rivals?: readonly (readonly string[])[];
   /** Run the command. Returns the exit code; undefined means {@link EXIT}.done. */
   run(values: Values<F>, context: Context, words: readonly string[]): Promise<number | void> | number | void;
+}
+
+/** Commands that `denamo help` lists under one title. */
+export interface HelpSection {
+  readonly title: string;
+  readonly commands: readonly Command[];
 }
 
 /** Returns the command unchanged. TypeScript uses this call to derive the types of the flags' values. */
@@ -59,9 +67,14 @@ export function command<const F extends Flags>(definition: Command<F>): Command<
   return definition;
 }
 
+/** The flags of a command that asks a node. `run.ts` takes their defaults from the variables and the node's file. */
 export const WHERE = {
   port: defaulted(kind.port, 3001, "The node's port", "p"),
   host: defaulted(kind.host, "127.0.0.1", "The node's host"),
+  "config-path": optional(
+    kind.name("FILE"),
+    "Take port, host and secret from this file (DENAMO_CONFIG_PATH)",
+  ),
 };
 
 export const JSON_FLAG = { json: toggled("Print JSON, also on a terminal") };

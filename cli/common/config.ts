@@ -11,8 +11,10 @@ import { CONFLICT_POLICIES } from "../../actors/dynamo/object/conflicts.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { DEFAULT_ENGINE, ENGINES } from "../../storage/engine/engines.ts";
+import { reasonOf } from "./command.ts";
 import { defaulted, type Flag, type Flags, optional } from "./flags.ts";
 import * as kind from "./kinds.ts";
+import type { Terminal } from "./terminal.ts";
 import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 
@@ -282,6 +284,32 @@ export function readFile(source: string): { values: PartialConfig; problems: rea
     else for (const [key, inner] of Object.entries(value)) read(`${name}.${key}`, inner);
   }
   return { values: values as PartialConfig, problems };
+}
+
+/** Read the file that `path` names, or else `DENAMO_CONFIG_PATH`. Each problem begins with the name of the file. */
+export function loadFile(
+  terminal: Terminal,
+  path: string = bareText(terminal.variables()[PATH_VARIABLE] ?? ""),
+): { values: PartialConfig; problems: readonly string[] } {
+  if (path === "") return { values: {}, problems: [] };
+  try {
+    const { values, problems } = readFile(terminal.readFile(path));
+    return { values, problems: problems.map((problem) => `${path}: ${problem}`) };
+  } catch (error) {
+    return { values: {}, problems: [`${path}: cannot be read: ${reasonOf(error)}`] };
+  }
+}
+
+/**
+ * The settings of a command that asks a node: the variables and the file, merged as the server merges them. A variable
+ * is a problem only if it concerns the node's address, the user, the secret or the file: only the server reads others.
+ */
+export function commandSettings(terminal: Terminal): { config: Config; problems: readonly string[] } {
+  const [variables, file] = [readVariables(terminal.variables()), loadFile(terminal)];
+  const own = variables.problems.filter((problem) =>
+    /DENAMO_(USER|SECRET|CONFIG|(PORT|HOST)\b)/.test(problem)
+  );
+  return { config: resolve(variables.values, file.values).config, problems: [...own, ...file.problems] };
 }
 
 /** An invisible character that JSON does not allow between values. */

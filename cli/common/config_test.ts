@@ -312,13 +312,15 @@ Deno.test("config: the manual's table of settings is generated from the code; UP
 });
 
 Deno.test("permissions: the tasks in deno.json grant exactly the permissions that denamo needs", () => {
-  for (const task of ["denamo", "cluster", "demo", "bench"] as const) {
+  for (const task of ["denamo", "install", "cluster", "demo", "bench"] as const) {
     const granted = denoJson.tasks[task].command.split(" ").filter((word) =>
       /^--(allow|no-prompt)/.test(word)
     );
     assertEquals(granted, [...PERMISSIONS]);
   }
-  assert(denoJson.tasks.denamo.command.split(" ").includes(V8_FLAGS), "a node runs without its V8 flags");
+  for (const task of ["denamo", "install"] as const) {
+    assert(denoJson.tasks[task].command.split(" ").includes(V8_FLAGS), "a node runs without its V8 flags");
+  }
 });
 
 Deno.test("version: net/server/node.ts and deno.json contain the same version", () =>

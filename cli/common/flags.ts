@@ -93,7 +93,10 @@ function keyOf(name: string): string {
   return name.replaceAll(/[.-]/g, "_");
 }
 
-/** Write each flag of a line as `--key=value`. Returns an error message if a flag is unknown or lacks its value. */
+/**
+ * Write each flag of a line as `--key=value`, and put the positional arguments behind `--`. A negative number is no
+ * flag. Returns an error message if a flag is unknown or lacks its value.
+ */
 function joinValues(line: readonly string[], flags: Flags): string[] | string {
   const bySpelling = new Map<string, string>();
   for (const [name, { short }] of Object.entries(flags)) {
@@ -101,15 +104,16 @@ function joinValues(line: readonly string[], flags: Flags): string[] | string {
     if (short !== undefined) bySpelling.set(`-${short}`, name);
   }
   const joined: string[] = [];
+  const words: string[] = [];
   for (let index = 0; index < line.length; index++) {
     const token = line[index]!;
-    if (token === "--") return [...joined, ...line.slice(index)];
+    if (token === "--") return [...joined, "--", ...words, ...line.slice(index + 1)];
     const [spelling, attached] = split(token, bySpelling);
     const name = bySpelling.get(spelling);
     if (name === undefined) {
       const known = Object.keys(flags).map((flag) => `--${flag}`);
-      if (/^-./s.test(token)) return `unknown flag ${spelling}${didYouMean(spelling, known)}`;
-      joined.push(token);
+      if (/^-(?!\.?\d)./s.test(token)) return `unknown flag ${spelling}${didYouMean(spelling, known)}`;
+      words.push(token);
       continue;
     }
     const flag = flags[name]!;
@@ -125,7 +129,7 @@ function joinValues(line: readonly string[], flags: Flags): string[] | string {
     }
     joined.push(`--${keyOf(name)}=${value}`);
   }
-  return joined;
+  return [...joined, "--", ...words];
 }
 
 /** Split `--name=value`, `-n=value` or `-nvalue` into the flag and its value. */
@@ -141,7 +145,7 @@ function takesNoValue(flag: Flag<unknown>): boolean {
 }
 
 /** A flag as errors show it: `-p, --port`. */
-function spelled(name: string, flag: Flag<unknown>): string {
+export function spelled(name: string, flag: Flag<unknown>): string {
   return flag.short === undefined ? `--${name}` : `-${flag.short}, --${name}`;
 }
 

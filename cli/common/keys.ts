@@ -11,7 +11,7 @@ import { DenamoError } from "../../net/client/errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
 import { given, reasonOf, type RunningNode } from "./command.ts";
-import { bareText, type Config, SECRET_VARIABLE, USER_VARIABLE, variableName } from "./config.ts";
+import { bareText, commandSettings, type Config, SECRET_VARIABLE, USER_VARIABLE } from "./config.ts";
 import { NOT_ASKED } from "./node_client.ts";
 import type { Terminal } from "./terminal.ts";
 
@@ -43,14 +43,14 @@ export function secretsFrom(terminal: Terminal, path: string | undefined): strin
   return secrets;
 }
 
-/** Returns the user's credentials from the environment variables. If none are set, returns the cluster's secrets. */
+/** Returns the user's credentials from the variables, or else the secrets that the variables or the file name. */
 export function connectOptionsFrom(terminal: Terminal, addresses: string | string[]): ConnectOptions {
   const variable = (name: string) => bareText(terminal.variables()[name] ?? "");
   const [user, path] = [variable(USER_VARIABLE), variable(`${USER_VARIABLE}_PATH`)];
   try {
     if (user !== "") return readUser(user, USER_VARIABLE);
     if (path !== "") return readUser(terminal.readSecret(path), path);
-    return { secrets: secretsFrom(terminal, variable(variableName("secret.path"))) };
+    return { secrets: secretsFrom(terminal, commandSettings(terminal).config["secret.path"]) };
   } catch (error) {
     throw new DenamoError(definitely("connect", `${reasonOf(error)}; ${addresses} ${NOT_ASKED}`));
   }

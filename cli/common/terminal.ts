@@ -177,6 +177,10 @@ export class RealTerminal {
     return Deno.env.toObject();
   }
 
+  setVariable(name: string, value: string): void {
+    Deno.env.set(name, value);
+  }
+
   /** Call `task` at SIGINT and SIGTERM, and when the terminal is closed. Returns a function that stops listening. */
   onStop(task: () => void): () => void {
     let last = -Infinity;

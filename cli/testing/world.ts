@@ -84,10 +84,12 @@ export class CliWorld implements Context, Terminal {
   /** How many connections are open. */
   open = 0;
   readonly #options: WorldOptions;
+  readonly #variables: Record<string, string>;
   readonly #stops = new Set<() => void>();
 
   constructor(options: WorldOptions = {}) {
     this.#options = options;
+    this.#variables = { ...options.variables };
     this.interactive = options.interactive ?? false;
   }
 
@@ -129,7 +131,10 @@ export class CliWorld implements Context, Terminal {
     this.written.delete(path);
   }
   variables(): Readonly<Record<string, string>> {
-    return this.#options.variables ?? {};
+    return this.#variables;
+  }
+  setVariable(name: string, value: string): void {
+    this.#variables[name] = value;
   }
   onStop(task: () => void): () => void {
     this.#stops.add(task);

@@ -14,8 +14,13 @@ export function blocksOf(title: string): string[] {
   return [...section.matchAll(/^```(?:sh|json)\n(.*?)^```$/gms)].map(([, text]) => text!);
 }
 
-/** The variables that all commands need, and fewer partitions than usual, so that moving them takes less time. */
-const PROFILE = `${blocksOf("The other nodes")[0]}export DENAMO_PARTITIONS=16\n`;
+/**
+ * The variable that commands need on a machine with a node, and fewer partitions than usual, so that moving them takes
+ * less time.
+ */
+const PROFILE = `if [ -f /etc/denamo/denamo.json ]; then ${blocksOf("The other nodes")[0]}fi
+export DENAMO_PARTITIONS=16
+`;
 
 /** Runs the commands of the page on hosts. Each host has its own directories, and addresses replace host names. */
 export class GuideRunner {

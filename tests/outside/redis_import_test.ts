@@ -154,8 +154,8 @@ test("import --from copies all types, databases and times to live, also twice; e
 
   const shown = '"zset":[[{"base64":"AP8NCg=="},"-inf"],["small",5e-324],["a",0.1],["b",0.1],';
   assert((await denamo(["get", "-k", "zset", ...target.where])).stdout.includes(shown));
-  const raw = await denamo(["get", "-k", "zset", "--raw", ...target.where]);
-  assertEquals([raw.code, raw.stderr.includes("the key holds a Redis zset")], [1, true]);
+  const short = await denamo(["get", "zset", ...target.where], new Reaching({ interactive: true }));
+  assert(short.stdout.startsWith(`{${shown}`));
   const { stdout } = await denamo(["export", ...target.where]);
   assert(stdout.includes(shown));
   await using other = await startNode();

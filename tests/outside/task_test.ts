@@ -63,8 +63,8 @@ Deno.test("deno task cluster: it starts three nodes that serve; Ctrl-C ends them
     return known.length === 3 ? known : null;
   });
   const [, directory] = await cluster.said(/data in (\S+), removed by Ctrl-C/);
-  assertEquals((await denamo(["put", "-p", ports[0]!, "-k", "foo", "-v", "bar"])).code, 0);
-  assertEquals((await denamo(["get", "-p", ports[2]!, "-k", "foo", "--raw"])).out, "bar");
+  assertEquals((await denamo(["put", "-p", ports[0]!, "foo", "bar"])).code, 0);
+  assertEquals((await denamo(["get", "-p", ports[2]!, "foo"])).out, "bar");
   await cluster.said(
     new RegExp(` server -p ${ports[2]} --seeds 127.0.0.1:${ports[0]},127.0.0.1:${ports[1]} `),
   );
@@ -132,7 +132,7 @@ Deno.test("deno task cluster: it exits when its last node has died, and prints a
   const [, newPort] = await again.said(/ get -p (\d+)/);
   await until(
     "the value",
-    async () => (await denamo(["get", "-p", newPort!, "-k", "foo", "--raw"])).out === "bar",
+    async () => (await denamo(["get", "-p", newPort!, "foo"])).out === "bar",
   );
   again.signal("SIGINT");
   assertEquals(await again.ended, 0);

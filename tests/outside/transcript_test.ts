@@ -77,9 +77,9 @@ Deno.test("the commands in the README of RLDB, denamo's predecessor, work the sa
       { value: "bar2", crc32c: 1093081014 },
       { value: "bar3", crc32c: 3008140469 },
     ]);
-    const raw = await denamo(["get", "-p", one, "-k", "foo2", "--raw"]);
+    const raw = await denamo(["get", "-p", one, "foo2"]);
     assertEquals([raw.code, raw.out], [4, ""], "exit code 4: siblings where one value was asked for");
-    assertMatch(raw.err, /3 siblings/);
+    assertMatch(raw.err, /3 values \(siblings\)/);
 
     assertEquals(
       (await answer<typeof OK>("put", "-p", two, "-k", "foo2", "-v", "conflicts_resolved", "-c", context))
@@ -94,11 +94,11 @@ Deno.test("the commands in the README of RLDB, denamo's predecessor, work the sa
     assertEquals([errorOf(elsewhere.err).code, errorOf(elsewhere.err).definite], ["bad-context", true]);
   });
 
-  await t.step("get --raw prints the bytes of a value, and put -v - reads standard input", async () => {
+  await t.step("get KEY prints the bytes of a value, and put -v - reads standard input", async () => {
     const text = "two lines\nand no newline at the end: \u{1f600}";
     const put = await denamo(["put", "-p", one, "-k", "raw", "-v", "-"], text);
     assertEquals([put.code, JSON.parse(put.out).message], [0, "Ok"]);
-    const got = await denamo(["get", "-p", two, "-k", "raw", "--raw"]);
+    const got = await denamo(["get", "-p", two, "raw"]);
     assertEquals([got.code, got.out, got.err], [0, text, ""]);
   });
 
