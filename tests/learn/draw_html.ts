@@ -1,29 +1,55 @@
 /**
- * Draws an experiment as a single HTML file. The reader steps through it in a browser. Without JavaScript, all steps
- * are visible at once.
+ * Draws an experiment as a single HTML file. The reader guesses, and then steps through it in a browser. Without
+ * JavaScript, all steps are folded below the question.
  */
 
 import { escape } from "../sim/report/timeline_html.ts";
-import type { Arrow, Column, Experiment, NodePicture, Played, Step } from "./experiment.ts";
+import type { Flags, Values } from "../../cli/common/flags.ts";
+import {
+  type Arrow,
+  type Column,
+  describeAnswer,
+  type Experiment,
+  letteredChoices,
+  letterOf,
+  type NodePicture,
+  type Played,
+  rightChoice,
+  type Step,
+} from "./experiment.ts";
 import CSS from "./page.css" with { type: "text" };
 import SCRIPT from "./page.js" with { type: "text" };
 
 /** The size of a picture, and the circle on which the nodes stand. */
-const [WIDTH, HEIGHT] = [480, 330];
-const CENTRE = [WIDTH / 2, HEIGHT / 2] as const;
-const [RADIUS_X, RADIUS_Y] = [178, 95];
-const [BOX_WIDTH, LINE_HEIGHT] = [122, 15];
-/** How far a client stands above or below its node. */
-const CLIENT_AWAY = 62;
+const [WIDTH, HEIGHT] = [520, 380];
+const CENTRE = [WIDTH / 2, HEIGHT / 2 + 10] as const;
+const [RADIUS_X, RADIUS_Y] = [180, 105];
+/** A box has this width, or more if a line needs it. */
+const [BOX_WIDTH, LINE_HEIGHT, LETTER_WIDTH] = [122, 15, 7.5];
+/** How far a client stands above or below its node's box. */
+const CLIENT_AWAY = 54;
 /** The space between a box and an arrow. */
 const MARGIN = 4;
 /** The length of an arrowhead. */
 const HEAD = 9;
+/** Each arrow keeps this far to its right, so that two arrows in opposite directions stay apart. */
+const LANE = 5;
+/** The size of an arrow's number, and its places along the arrow, the best one first. */
+const BADGE = 16;
+const BADGE_SHARES = [0.5, 0.35, 0.65, 0.2, 0.8];
 /** The number of colours for values. */
 const HUES = 5;
 
 /** Draw an experiment. Returns the text of an HTML file. */
-export function drawHtml({ columns }: Played, of: Experiment): string {
+export function drawHtml(played: Played, of: Experiment, settings: Values<Flags>): string {
+  const { columns } = played;
+  const choices = letteredChoices(of.guess).map((choice, index) =>
+    `<label><input type="radio" name="guess" value="${letterOf(index)}"> ${escape(choice)}</label>`
+  );
+  const answer = [
+    `<p id="answer" data-right="${letterOf(rightChoice(played, of.guess))}"><span id="verdict"></span>`,
+    `${escape(describeAnswer(played, of.guess))}</p><p>${escape(of.idea)}</p>`,
+  ].join("");
   const hues = new Hues();
   const steps = columns[0]!.steps.map(({ caption }, index) =>
     section(
@@ -41,14 +67,16 @@ export function drawHtml({ columns }: Played, of: Experiment): string {
     `<style>\n${CSS}</style>`,
     `</head>`,
     `<body>`,
-    `<header><h1>${escape(of.question)}</h1><p class="faint">${escape(of.section)}</p>`,
-    `<p>${escape(of.idea)}</p></header>`,
+    `<header><h1>${escape(of.question)}</h1><p class="faint">${escape(of.section)}</p></header>`,
     `<main>`,
+    `<section><h2>Guess first</h2><p>${escape(of.guess.ask(settings))}</p>${choices.join("")}</section>`,
+    `<details><summary>The experiment, and the answer</summary>`,
     ...steps,
-    section("Result", columns.map(drawResult)),
+    section("Result", columns.map(drawResult), answer),
     `<section><h2>Where it is decided</h2><ul>${
       of.files.map(([path, decides]) => `<li><code>${escape(path)}</code>: ${escape(decides)}</li>`).join("")
     }</ul><p>${escape(of.exercise)}</p></section>`,
+    `</details>`,
     `</main>`,
     `<nav hidden><button id="back">Back</button><span id="place"></span><button id="next">Next</button></nav>`,
     `<script type="module">\n${SCRIPT}</script>`,
@@ -58,9 +86,9 @@ export function drawHtml({ columns }: Played, of: Experiment): string {
   ].join("\n");
 }
 
-function section(title: string, columns: readonly string[]): string {
+function section(title: string, columns: readonly string[], below = ""): string {
   const articles = columns.map((column) => `<article>${column}</article>`).join("\n");
-  return `<section><h2>${title}</h2><div class="columns">\n${articles}\n</div></section>`;
+  return `<section><h2>${title}</h2><div class="columns">\n${articles}\n</div>${below}</section>`;
 }
 
 function drawResult({ title, result: { isKept, text } }: Column): string {
@@ -83,44 +111,49 @@ function drawStep({ nodes, messages, calls }: Step, hues: Hues): string {
 
 type Point = readonly [x: number, y: number];
 
+/** The texts of messages do not fit between the nodes. So each arrow has a number, and a list explains the numbers. */
 function drawRing(nodes: readonly NodePicture[], messages: readonly Arrow[], hues: Hues): string {
-  const places = new Map<string, Point>(nodes.map(({ name }, index) => {
+  const boxes = new Map<string, Box>(nodes.map(({ name, holds }, index) => {
     const angle = 2 * Math.PI * index / nodes.length - Math.PI / 2;
-    return [name, [CENTRE[0] + RADIUS_X * Math.cos(angle), CENTRE[1] + RADIUS_Y * Math.sin(angle)]];
+    return [name, {
+      x: CENTRE[0] + RADIUS_X * Math.cos(angle),
+      y: CENTRE[1] + RADIUS_Y * Math.sin(angle),
+      width: Math.max(BOX_WIDTH, ...holds.map((line) => line.length * LETTER_WIDTH)),
+      height: (Math.max(1, holds.length) + 1) * LINE_HEIGHT + 10,
+    }];
   }));
   for (const { from, to } of messages) {
-    if (places.has(from)) continue;
-    const [x, y] = places.get(to)!;
-    places.set(from, [x, y + (y < CENTRE[1] ? -CLIENT_AWAY : CLIENT_AWAY)]);
+    if (boxes.has(from)) continue;
+    const { x, y, height } = boxes.get(to)!;
+    boxes.set(from, {
+      x,
+      y: y + Math.sign(y - CENTRE[1]) * (height / 2 + CLIENT_AWAY),
+      width: 40,
+      height: 14,
+    });
   }
-  const heights = new Map(nodes.map((node) => [node.name, heightOf(node)]));
-  const boxOf = (name: string): Box => {
-    const [x, y] = places.get(name)!;
-    const height = heights.get(name);
-    return height === undefined ? { x, y, width: 40, height: 14 } : { x, y, width: BOX_WIDTH, height };
-  };
-  const clients = [...places].filter(([name]) => !heights.has(name));
-  const arrows = [...Map.groupBy(messages, ({ from, to }) => `${from} ${to}`).values()];
+  const groups = groupMessages(messages);
+  const taken = [...boxes.values()];
+  const arrows = groups.map((same, index) => ({
+    open: `<g class="${isLost(same) ? "arrow lost" : "arrow"}">`,
+    ...drawArrow(boxes.get(same[0]!.from)!, boxes.get(same[0]!.to)!, index + 1, taken),
+  }));
   return [
     `<svg viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img">`,
-    ...arrows.map((same) => drawArrow(same, boxOf)),
-    ...nodes.map((node) => drawNode(node, places.get(node.name)!, hues)),
-    ...clients.map(([name, [x, y]]) =>
+    ...arrows.map(({ open, line }) => `${open}${line}</g>`),
+    ...arrows.map(({ open, badge }) => `${open}${badge}</g>`), // after all lines, so that no line crosses a number
+    ...nodes.map((node) => drawNode(node, boxes.get(node.name)!, hues)),
+    ...[...boxes].slice(nodes.length).map(([name, { x, y }]) =>
       `<text class="client" x="${round(x)}" y="${round(y + 4)}">${escape(name)}</text>`
     ),
     `</svg>`,
+    `<ol class="messages">${groups.map(describeArrow).join("")}</ol>`,
   ].join("\n");
 }
 
-/** The height of a node's box. */
-function heightOf({ holds }: NodePicture): number {
-  return (Math.max(1, holds.length) + 1) * LINE_HEIGHT + 10;
-}
-
-function drawNode(node: NodePicture, [x, y]: Point, hues: Hues): string {
-  const { name, isUp, holds } = node;
+function drawNode({ name, isUp, holds }: NodePicture, box: Box, hues: Hues): string {
   const lines = holds.length > 0 ? holds : ["nothing"];
-  const height = heightOf(node);
+  const { x, y, height } = box;
   const top = y - height / 2;
   const text = lines.map((line, index) =>
     `<text class="${line === "nothing" ? "faint" : `value${hues.of(line)}`}" x="${round(x)}" y="${
@@ -129,9 +162,7 @@ function drawNode(node: NodePicture, [x, y]: Point, hues: Hues): string {
   );
   return [
     `<g class="${isUp ? "node" : "node down"}">`,
-    `<rect x="${round(x - BOX_WIDTH / 2)}" y="${
-      round(top)
-    }" width="${BOX_WIDTH}" height="${height}" rx="8"/>`,
+    drawBox(box),
     `<text class="name" x="${round(x)}" y="${round(top + LINE_HEIGHT)}">${escape(name)}${
       isUp ? "" : " (down)"
     }</text>`,
@@ -140,7 +171,7 @@ function drawNode(node: NodePicture, [x, y]: Point, hues: Hues): string {
   ].join("");
 }
 
-/** A machine in the picture. `x` and `y` are its middle. */
+/** A machine or a number in the picture. `x` and `y` are its middle. */
 interface Box {
   readonly x: number;
   readonly y: number;
@@ -155,28 +186,53 @@ function edgeOf({ x, y, width, height }: Box, to: Box): Point {
   return [x + dx * share, y + dy * share];
 }
 
-/** Draws all messages from one machine to another as one arrow. */
-function drawArrow(same: readonly Arrow[], boxOf: (name: string) => Box): string {
-  const [from, to] = [boxOf(same[0]!.from), boxOf(same[0]!.to)];
-  const [[x1, y1], [x2, y2]] = [edgeOf(from, to), edgeOf(to, from)];
-  const length = Math.hypot(x2 - x1, y2 - y1);
-  const [ux, uy] = [(x2 - x1) / length, (y2 - y1) / length];
-  const [neckX, neckY] = [x2 - ux * HEAD, y2 - uy * HEAD];
-  const head = [[x2, y2], [neckX - uy * HEAD / 2, neckY + ux * HEAD / 2], [
-    neckX + uy * HEAD / 2,
-    neckY - ux * HEAD / 2,
-  ]];
-  const hasArrived = same.every((one) => one.hasArrived);
-  const text = [...new Set(same.map((one) => one.text))].join(", ") + (hasArrived ? "" : " ✗");
-  const isUpright = Math.abs(ux) < 0.1; // then there is room for the text beside the arrow
-  return [
-    `<g class="${hasArrived ? "arrow" : "arrow lost"}">`,
-    `<line x1="${round(x1)}" y1="${round(y1)}" x2="${round(neckX)}" y2="${round(neckY)}"/>`,
-    `<polygon points="${head.map((point) => point.map(round).join(",")).join(" ")}"/>`,
-    `<text ${isUpright ? `class="beside" ` : ""}x="${round((x1 + x2) / 2 + (isUpright ? 8 : 0))}" y="${
-      round((y1 + y2) / 2 + 4)
-    }">${escape(text)}</text></g>`,
-  ].join("");
+/** The messages from one machine to another, for each such pair, in the order of their first messages. */
+function groupMessages(messages: readonly Arrow[]): Arrow[][] {
+  return [...Map.groupBy(messages, ({ from, to }) => `${from} ${to}`).values()];
+}
+
+function isLost(same: readonly Arrow[]): boolean {
+  return same.some(({ hasArrived }) => !hasArrived);
+}
+
+/** The line below the picture that explains an arrow. */
+function describeArrow(same: readonly Arrow[]): string {
+  const texts = new Set(same.map(({ text, hasArrived }) => hasArrived ? text : `${text} ✗ never arrives`));
+  const line = `${same[0]!.from} → ${same[0]!.to}: ${[...texts].join(", ")}`;
+  return `<li${isLost(same) ? ` class="bad"` : ""}>${escape(line)}</li>`;
+}
+
+function overlap(a: Box, b: Box): boolean {
+  return 2 * Math.abs(a.x - b.x) < a.width + b.width && 2 * Math.abs(a.y - b.y) < a.height + b.height;
+}
+
+/** Draws one arrow, and its number at a place that is free. Adds that place to `taken`. */
+function drawArrow(from: Box, to: Box, number: number, taken: Box[]): { line: string; badge: string } {
+  const [start, end] = [edgeOf(from, to), edgeOf(to, from)];
+  const length = Math.hypot(end[0] - start[0], end[1] - start[1]);
+  const [ux, uy] = [(end[0] - start[0]) / length, (end[1] - start[1]) / length];
+  const at = (along: number, aside = 0): Point => [
+    round(start[0] + ux * along - uy * (LANE + aside)),
+    round(start[1] + uy * along + ux * (LANE + aside)),
+  ];
+  const neck = length - HEAD;
+  const places = [0, BADGE].flatMap((aside) => BADGE_SHARES.map((share) => at(share * neck, aside)))
+    .map(([x, y]): Box => ({ x, y, width: BADGE + 2, height: BADGE + 2 }));
+  const place = places.find((one) => !taken.some((other) => overlap(one, other))) ?? places[0]!;
+  taken.push(place);
+  const head = [at(length), at(neck, HEAD / 2), at(neck, -HEAD / 2)];
+  return {
+    line: `<polyline points="${at(0)} ${at(neck)}"/><polygon points="${head.join(" ")}"/>`,
+    badge: `${drawBox({ ...place, width: BADGE, height: BADGE })}<text x="${place.x}" y="${
+      round(place.y + 4)
+    }">${number}</text>`,
+  };
+}
+
+function drawBox({ x, y, width, height }: Box): string {
+  return `<rect x="${round(x - width / 2)}" y="${
+    round(y - height / 2)
+  }" width="${width}" height="${height}" rx="8"/>`;
 }
 
 // --- other pictures --------------------------------------------------------------------------------------------

@@ -3,7 +3,19 @@
  */
 
 import { bar, clip, type Paint, width, wrap } from "../../cli/common/paint.ts";
-import type { Arrow, Column, Experiment, NodePicture, Played, Step } from "./experiment.ts";
+import type { Flags, Values } from "../../cli/common/flags.ts";
+import {
+  type Arrow,
+  type Column,
+  describeAnswer,
+  type Experiment,
+  letteredChoices,
+  letterOf,
+  type NodePicture,
+  type Played,
+  rightChoice,
+  type Step,
+} from "./experiment.ts";
 
 /** The narrowest column that is drawn beside others. */
 const NARROWEST = 32;
@@ -13,8 +25,29 @@ const BAR = 14;
 /** The most messages and the most calls that are listed for one step. */
 const MOST_LINES = 8;
 
-/** Draw an experiment, from its question to the files that decide. */
-export function drawText({ columns }: Played, of: Experiment, paint: Paint, room: number): string {
+/** Draw everything that the reader sees before the guess. */
+export function drawQuestion(of: Experiment, settings: Values<Flags>, paint: Paint, room: number): string {
+  return [
+    ...wrap(of.question, room).map(paint.bold),
+    paint.dim(of.section),
+    "",
+    ...wrap(of.guess.ask(settings), room),
+    "",
+    ...letteredChoices(of.guess).map((choice) => `  ${choice}`),
+    "",
+    "",
+  ].join("\n");
+}
+
+/** Draw the steps, the answer, its reason, and the files that decide. `guessed` is the index of the reader's choice. */
+export function drawText(
+  played: Played,
+  of: Experiment,
+  paint: Paint,
+  room: number,
+  guessed?: number,
+): string {
+  const { columns } = played;
   const isWide = (room - GAP.length * (columns.length - 1)) / columns.length >= NARROWEST;
   const each = isWide ? Math.floor((room - GAP.length * (columns.length - 1)) / columns.length) : room;
   const beside = (lines: (column: Column) => string[]) =>
@@ -36,18 +69,22 @@ export function drawText({ columns }: Played, of: Experiment, paint: Paint, room
     const colour = isKept ? paint.green : paint.red;
     return [...isWide ? [] : titled(column), ...wrap(`${isKept ? "✓" : "✗"} ${text}`, each).map(colour)];
   });
+  const verdict = guessed === undefined
+    ? ""
+    : guessed === rightChoice(played, of.guess)
+    ? "You guessed right. "
+    : `You guessed ${letterOf(guessed)}. `;
   return [
-    ...wrap(of.question, room).map(paint.bold),
-    paint.dim(of.section),
-    "",
-    ...wrap(of.idea, room),
-    "",
     ...isWide ? [...beside(titled), ...beside(() => [paint.dim("─".repeat(each))])] : [],
     ...steps,
     "",
     paint.bold("Result"),
     "",
     ...results,
+    "",
+    ...wrap(verdict + describeAnswer(played, of.guess), room).map(paint.bold),
+    "",
+    ...wrap(of.idea, room),
     "",
     paint.bold("Where it is decided"),
     "",

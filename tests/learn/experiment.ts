@@ -3,9 +3,12 @@
  * uses a naive solution, and the other one is denamo.
  */
 
-import type { Flags, Values } from "../../cli/common/flags.ts";
+import { type Flags, parseFlags, type Values } from "../../cli/common/flags.ts";
 
-/** An experiment. `deno task learn NAME` runs it. */
+/**
+ * An experiment. `deno task learn NAME` runs it. Before the guess, the reader sees only the name, the section, the
+ * question and `guess`, so these must not give the answer away.
+ */
 export interface Experiment<F extends Flags = Flags> {
   /** The name that the reader types. */
   readonly name: string;
@@ -13,6 +16,8 @@ export interface Experiment<F extends Flags = Flags> {
   readonly section: string;
   /** The question that the experiment answers. */
   readonly question: string;
+  /** The prediction that the reader makes before the experiment runs. */
+  readonly guess: Guess<F>;
   /** Two or three sentences: the naive solution, and the idea of the paper. */
   readonly idea: string;
   /** The result to notice, as one sentence. */
@@ -25,6 +30,45 @@ export interface Experiment<F extends Flags = Flags> {
   readonly exercise: string;
   /** Runs the experiment. The same seed gives the same result. */
   play(values: Values<F>, seed: number): Promise<Played>;
+}
+
+/** A question with several possible answers. The run decides which one is right: see {@link Result.choice}. */
+export interface Guess<F extends Flags = Flags> {
+  /** Describes the situation with these settings, and asks what happens. */
+  ask(values: Values<F>): string;
+  readonly choices: readonly string[];
+  /** The index of the column that the question is about. */
+  readonly column: number;
+  /** The index of the right choice with the default settings, for `LEARN.md`. A test compares it with the run. */
+  readonly byDefault: number;
+}
+
+/** The letter of the choice with this index: a, b, c. */
+export function letterOf(index: number): string {
+  return String.fromCharCode(97 + index);
+}
+
+/** The choices with their letters, for example `b) tea`. */
+export function letteredChoices({ choices }: Guess): string[] {
+  return choices.map((choice, index) => `${letterOf(index)}) ${choice}`);
+}
+
+/** The index of the choice that this run has shown to be right. */
+export function rightChoice({ columns }: Played, { column }: Guess): number {
+  return columns[column]!.result.choice;
+}
+
+/** The sentence that names the right choice. */
+export function describeAnswer(played: Played, guess: Guess): string {
+  const answer = letteredChoices(guess)[rightChoice(played, guess)] ?? "none of the choices";
+  return `The answer is ${answer}. See the column "${played.columns[guess.column]!.title}".`;
+}
+
+/** The settings of an experiment if the reader changes none. */
+export function defaultSettings({ flags }: Experiment): Values<Flags> {
+  const parsed = parseFlags([], flags);
+  if (!parsed.ok) throw new Error(parsed.problem);
+  return parsed.values;
 }
 
 /** Returns the experiment unchanged. TypeScript uses this call to derive the types of the settings. */
@@ -82,6 +126,8 @@ export interface Arrow {
 export interface Result {
   /** Whether the promise was kept. */
   readonly isKept: boolean;
+  /** The index of the choice in {@link Guess.choices} that describes this result; -1 if none does. */
+  readonly choice: number;
   /** A sentence about the result. */
   readonly text: string;
 }

@@ -1,7 +1,7 @@
 /** Writes the part of `LEARN.md` that leads through the experiments: `deno run -A tests/learn/guide.ts`. */
 
 import { wrap } from "../../cli/common/paint.ts";
-import type { Experiment } from "./experiment.ts";
+import { defaultSettings, type Experiment, letteredChoices } from "./experiment.ts";
 import { EXPERIMENTS } from "./experiments/all.ts";
 
 /** The width of the text in `LEARN.md`. */
@@ -17,17 +17,25 @@ export function withGuide(text: string): string {
   return `${before}${BEGIN}\n\n${EXPERIMENTS.map(partOf).join("\n")}\n${END}${after}`;
 }
 
-function partOf({ name, section, question, see, files, exercise }: Experiment): string {
+function partOf(experiment: Experiment): string {
+  const { name, section, question, guess, see, files, exercise } = experiment;
+  const choices = letteredChoices(guess);
   return [
     `### ${question}`,
     "",
     `_${section}._`,
     "",
+    ...wrap(guess.ask(defaultSettings(experiment)), COLUMNS),
+    "",
+    ...choices.map((choice) => `- ${choice}`),
+    "",
     "```sh",
     `deno task learn ${name}`,
     "```",
     "",
-    ...wrap(`**You should see:** ${see}`, COLUMNS),
+    "<details><summary>The answer</summary>",
+    "",
+    ...wrap(`**${choices[guess.byDefault]}.** ${see}`, COLUMNS),
     "",
     ...wrap(
       `**Decided in:** ${files.map(([path, decides]) => `[\`${path}\`](${path}) (${decides})`).join(", ")}.`,
@@ -35,6 +43,8 @@ function partOf({ name, section, question, see, files, exercise }: Experiment): 
     ),
     "",
     ...wrap(`**Exercise:** ${exercise}`, COLUMNS),
+    "",
+    "</details>",
     "",
   ].join("\n");
 }

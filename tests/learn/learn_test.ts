@@ -8,8 +8,8 @@ import { parseFlags } from "../../cli/common/flags.ts";
 import { paint, width } from "../../cli/common/paint.ts";
 import { CliWorld } from "../../cli/testing/world.ts";
 import { drawHtml } from "./draw_html.ts";
-import { drawText } from "./draw_text.ts";
-import type { Experiment, Played } from "./experiment.ts";
+import { drawQuestion, drawText } from "./draw_text.ts";
+import { defaultSettings, type Experiment, type Played, rightChoice } from "./experiment.ts";
 import { EXPERIMENTS } from "./experiments/all.ts";
 import { withGuide } from "./guide.ts";
 import { main } from "./main.ts";
@@ -31,9 +31,38 @@ async function kept(name: string, ...settings: readonly string[]): Promise<boole
   return (await play(name, ...settings)).columns.map(({ result }) => result.isKept);
 }
 
-for (const { name } of EXPERIMENTS) {
-  Deno.test(`experiment ${name}: the naive solution fails, and denamo does not`, async () => {
-    const { columns } = await play(name);
+/** The boxes of nodes and the numbers of arrows that overlap in a picture of this page. */
+function findOverlaps(page: string): string[] {
+  return page.split("<svg").flatMap((picture) => {
+    const boxes = Array.from(
+      picture.matchAll(/<rect x="(.*?)" y="(.*?)" width="(.*?)" height="(.*?)"/g),
+      ([text, x, y, width, height]) => ({
+        text,
+        x: +x!,
+        y: +y!,
+        right: +x! + +width!,
+        bottom: +y! + +height!,
+      }),
+    );
+    return boxes.flatMap((a, index) =>
+      boxes.slice(0, index).filter((b) => a.x < b.right && b.x < a.right && a.y < b.bottom && b.y < a.bottom)
+        .map((b) => `${a.text} and ${b.text}`)
+    );
+  });
+}
+
+for (const experiment of EXPERIMENTS) {
+  const { name, guess } = experiment;
+  Deno.test(`experiment ${name}: the naive solution fails, denamo does not, and the guide has the right answer`, async () => {
+    const played = await play(name);
+    const { columns } = played;
+    assertEquals(rightChoice(played, guess), guess.byDefault);
+    const page = drawHtml(played, experiment, defaultSettings(experiment));
+    assertEquals(findOverlaps(page), []);
+    assert(
+      !/The answer is|<article>/.test(page.split("<details>")[0]!),
+      "the page folds steps and answer away",
+    );
     assert(columns.length > 1 && !columns[0]!.result.isKept, "the naive solution does not fail");
     assert(columns.at(-1)!.result.isKept, columns.at(-1)!.result.text);
     const captions = columns.map(({ steps }) => steps.map(({ caption }) => caption));
@@ -48,6 +77,33 @@ Deno.test("the result of a tutorial experiment changes with its command-line fla
   assertEquals(await kept("repair", "--without", "repair"), [false, false], "nothing repairs node3");
   assertEquals(await kept("partition", "--tokens", "100"), [false, true, true], "many tokens share the load");
   assertEquals(await kept("lock", "--pause", "2"), [true, true], "a short pause does not end the lease");
+});
+
+Deno.test("in the experiment handoff, only the sloppy side holds hints, unless an owner has stored the write", async () => {
+  const holdsHints = async (...settings: string[]) =>
+    (await play("handoff", ...settings)).columns.map(({ steps }) =>
+      steps.some(({ nodes }) => nodes.some(({ holds }) => holds.some((line) => line.startsWith("for "))))
+    );
+  assertEquals(await holdsHints(), [false, true]);
+  assertEquals(await holdsHints("--down", "2"), [true, true], "the exercise says so");
+});
+
+Deno.test("an experiment shows only its question until the reader has guessed, and the run judges the guess", async () => {
+  const run = async (line: string, typed: (string | null)[], interactive = true) => {
+    const world = new CliWorld({ interactive });
+    await main(line.split(" "), world, () => {
+      assertMatch(world.stdout, /c\) more than a tenth\n\n$/);
+      assert(!world.stdout.includes("zone") && typed.length > 0);
+      return typed.shift()!;
+    });
+    assertEquals(typed, []);
+    return /^(.*The answer is .)\)/m.exec(world.stdout)?.[1];
+  };
+  assertEquals(await run("replicas", ["d", "yes", " C) "]), "You guessed right. The answer is c");
+  assertEquals(await run("replicas --nodes 3", ["c"]), "You guessed c. The answer is a");
+  assertEquals(await run("replicas", [""]), "The answer is c");
+  assertEquals(await run("replicas", [null]), "The answer is c", "the input is no terminal");
+  assertEquals(await run("replicas", [], false), "The answer is c", "the output is no terminal");
 });
 
 Deno.test("the command line lists the experiments, and explains what is wrong with a setting", async () => {
@@ -80,7 +136,10 @@ Deno.test("the output of an experiment fits into terminals of 60, 80 and 120 col
   const quorum = find("quorum");
   const played = await play("quorum");
   for (const columns of [60, 80, 120]) {
-    const lines = drawText(played, quorum, paint(true), columns).split("\n");
+    const lines = [
+      ...EXPERIMENTS.map((one) => drawQuestion(one, defaultSettings(one), paint(true), columns)),
+      drawText(played, quorum, paint(true), columns),
+    ].join("").split("\n");
     const widest = lines.reduce((a, b) => width(b) > width(a) ? b : a);
     assert(width(widest) <= columns, `${columns}: ${widest}`);
   }
@@ -90,8 +149,9 @@ Deno.test("the HTML page of a tutorial experiment escapes values that look like 
   const holds = ["<script>alert(1)</script>"];
   const step = { caption: "<b>", nodes: [{ name: "node1", isUp: true, holds }], messages: [], calls: holds };
   const page = drawHtml(
-    { columns: [{ title: "<i>", steps: [step], result: { isKept: true, text: "&" } }] },
-    find("quorum"),
+    { columns: [{ title: "<i>", steps: [step], result: { isKept: true, choice: 0, text: "&" } }] },
+    find("deletes"),
+    {},
   );
   assert(!/<script>alert|<b>|<i>/.test(page));
   assertMatch(page, /&lt;script&gt;alert/);

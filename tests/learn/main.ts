@@ -1,6 +1,6 @@
 /**
- * `deno task learn` runs experiments about the ideas of the Dynamo paper. Each shows a naive solution fail beside
- * denamo.
+ * `deno task learn` runs experiments about the ideas of the Dynamo paper. Each asks the reader for a guess, and then
+ * shows a naive solution beside denamo.
  */
 
 import { defaulted, describeFlags, isHelp, optional, parseFlags } from "../../cli/common/flags.ts";
@@ -9,8 +9,8 @@ import { paint, wrap } from "../../cli/common/paint.ts";
 import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 import { drawHtml } from "./draw_html.ts";
-import { drawText } from "./draw_text.ts";
-import type { Experiment } from "./experiment.ts";
+import { drawQuestion, drawText } from "./draw_text.ts";
+import { type Experiment, type Guess, letterOf } from "./experiment.ts";
 import { EXPERIMENTS } from "./experiments/all.ts";
 
 /** The settings of every experiment. */
@@ -23,8 +23,15 @@ const USAGE = 2;
 
 if (import.meta.main) Deno.exit(await main(Deno.args, new RealTerminal(Deno.stdout, Deno.stderr, "learn")));
 
+/** Shows a message, and returns the line that the reader types. Returns null at once if the input is no terminal. */
+type Prompt = (message: string) => string | null;
+
 /** Run a command line. Returns the exit code. It is also 0 if a naive solution fails, because that is the purpose. */
-export async function main([name, ...rest]: readonly string[], terminal: Terminal): Promise<number> {
+export async function main(
+  [name, ...rest]: readonly string[],
+  terminal: Terminal,
+  ask: Prompt = prompt,
+): Promise<number> {
   if (name === undefined || isHelp(name)) {
     terminal.out(overview(terminal));
     return 0;
@@ -49,21 +56,35 @@ export async function main([name, ...rest]: readonly string[], terminal: Termina
     return USAGE;
   }
   const { seed, html, ...settings } = parsed.values;
+  const [colours, room] = [paint(terminal.coloured), Math.min(terminal.columns, 130)];
+  if (html === undefined) terminal.out(drawQuestion(found, settings, colours, room));
+  const guessed = html === undefined && terminal.interactive ? readGuess(found.guess, ask) : undefined;
   if (terminal.watched) terminal.err("This takes some seconds …\r");
   const played = await found.play(settings, seed);
   if (terminal.watched) terminal.err("\x1b[K");
   if (html === undefined) {
-    terminal.out(drawText(played, found, paint(terminal.coloured), Math.min(terminal.columns, 130)));
+    terminal.out(drawText(played, found, colours, room, guessed));
     return 0;
   }
   try {
-    Deno.writeTextFileSync(html, drawHtml(played, found));
+    Deno.writeTextFileSync(html, drawHtml(played, found, settings));
   } catch (error) {
     terminal.err(`learn ${name}: ${html} cannot be written: ${(error as Error).message}\n`);
     return 1;
   }
   terminal.out(`${html} is ready: open it in a browser\n`);
   return 0;
+}
+
+/** Ask until the reader types the letter of a choice, and return its index. Undefined if the reader does not guess. */
+function readGuess({ choices }: Guess, ask: Prompt): number | undefined {
+  const letters = choices.map((_, index) => letterOf(index));
+  while (true) {
+    const typed = ask(`Your guess (${letters.join(", ")}), or Enter to go on:`)?.trim().toLowerCase();
+    if (!typed) return undefined;
+    const index = letters.indexOf(typed.replace(/\)$/, ""));
+    if (index >= 0) return index;
+  }
 }
 
 /** The list of experiments. */

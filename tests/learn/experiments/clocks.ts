@@ -8,12 +8,21 @@ export const clocks = experiment({
   name: "clocks",
   section: "Dynamo, section 4.4",
   question: "Two replicas hold different versions. Which one is newer?",
+  flags: { slow: defaulted(integer(0, 86_400), 600, "How many seconds the clock of node2 is behind") },
+  guess: {
+    ask: ({ slow }) =>
+      "A store keeps the write with the latest time. Ann writes Oslo at node1. One second later, Bob " +
+      `reads that at node2, and writes Rome there. The clock of node2 is ${slow} s behind. Then Ann ` +
+      "asks all three replicas. What does she read?",
+    choices: ["Oslo", "Rome", "both"],
+    column: 0,
+    byDefault: 0,
+  },
   idea: "The naive answer is the time at which they were written. But no two machines have the same time. " +
     "Dynamo counts instead. The version [n1:1 n2:1] says: node2 created this version, and its writer " +
     "had already read the first version of node1. A version that has seen the other one replaces it, " +
     "whatever the clocks say.",
   see: "The clock of node2 is slow, and the naive store drops the new address.",
-  flags: { slow: defaulted(integer(0, 86_400), 600, "How many seconds the clock of node2 is behind") },
   files: [
     ["actors/dynamo/object/version_vector.ts", "version vectors: who has seen what"],
     ["actors/dynamo/object/merge.ts", "which versions a merge keeps"],
@@ -45,9 +54,10 @@ export const clocks = experiment({
         await lab.step("Ann reads, and asks all three replicas.", async () => {
           values = await ann.get("city", { r: 3 });
         });
+        const choice = ["Oslo", "Rome", "Oslo,Rome"].indexOf(String(values));
         return String(values) === "Rome"
-          ? { isKept: true, text: "Ann reads the last write." }
-          : { isKept: false, text: "The last write is gone, because the clock of node2 is slow." };
+          ? { isKept: true, choice, text: "Ann reads the last write." }
+          : { isKept: false, choice, text: "The last write is gone, because the clock of node2 is slow." };
       },
     ),
 });

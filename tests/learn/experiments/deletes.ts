@@ -19,11 +19,20 @@ export const deletes = experiment({
   name: "deletes",
   section: "Beyond the paper",
   question: "A key was deleted. When may the store forget that it ever existed?",
+  flags: {},
+  guess: {
+    ask: () =>
+      "A store notes each delete with a mark, a tombstone. It removes the mark after some seconds, to " +
+      "free the space. A cart holds milk. Ann deletes it while one of its three owners is down for a " +
+      "minute. What does she read when that owner is back?",
+    choices: ["nothing", "milk", "an error"],
+    column: 0,
+    byDefault: 1,
+  },
   idea: "A delete is a write like any other. It leaves a tombstone, because otherwise a replica with the " +
     "old value would bring it back. Tombstones cost space, so they have to go some day. Several stores " +
     "remove them after a fixed time. denamo removes them when every owner has them.",
   see: "The store that forgets too early gets the deleted cart back.",
-  flags: {},
   files: [
     ["actors/dynamo/recovery/gc_rules.ts", "when a tombstone may be removed"],
     ["actors/repair/collector.ts", "how the members agree on it"],
@@ -51,15 +60,18 @@ export const deletes = experiment({
           await ann.delete("cart");
         });
         await lab.step("A minute passes.", () => lab.cluster.sleep(60_000));
+        let choice = 2;
         await lab.step(`${name} is back. Ten seconds later, Ann reads the cart.`, async () => {
           await lab.restart(away);
           await lab.cluster.sleep(10_000);
-          await ann.get("cart", { r: 3 });
+          choice = ["", "milk", "null"].indexOf(String(await ann.get("cart", { r: 3 })));
         });
         const values = await lab.valuesAt(first, "cart");
-        return values.length === 0
-          ? { isKept: true, text: "The cart stays deleted." }
-          : { isKept: false, text: `The deleted cart is back: ${name} has told the others about it.` };
+        return values.length === 0 ? { isKept: true, choice, text: "The cart stays deleted." } : {
+          isKept: false,
+          choice,
+          text: `The deleted cart is back: ${name} has told the others about it.`,
+        };
       },
     ),
 });

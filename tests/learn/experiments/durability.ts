@@ -16,15 +16,24 @@ export const durability = experiment({
   name: "durability",
   section: "Dynamo, section 6.1",
   question: "A write is on three machines. Is it safe when the power fails in the whole building?",
+  flags: {
+    delay: defaulted(integer(1, 60_000), 30, "Nodes that do not sync first sync so many milliseconds later"),
+    keys: defaulted(integer(5, 1_000), 50, "How many keys Ann writes"),
+  },
+  guess: {
+    ask: ({ delay, keys }) =>
+      `The nodes of a store acknowledge a write at once, and sync their disks ${delay} ms later. Ann ` +
+      `writes ${keys} keys, one after the other, and all three nodes acknowledge each of them. Then the ` +
+      "power fails on all machines. How many of the keys are there afterwards?",
+    choices: ["all", "some", "none"],
+    column: 0,
+    byDefault: 1,
+  },
   idea: "Writing to a disk takes time. So a store can acknowledge a write while it is only in memory, and " +
     "sync it a moment later. The paper describes a compromise: one of the three replicas syncs first. " +
     "denamo syncs on every replica, and many writes share one sync.",
   see: "All three machines had acknowledged the writes, and still the last ones are lost if everybody " +
     "syncs later.",
-  flags: {
-    delay: defaulted(integer(1, 60_000), 30, "Nodes that do not sync first sync so many milliseconds later"),
-    keys: defaulted(integer(5, 1_000), 50, "How many keys Ann writes"),
-  },
   files: [
     ["storage/journal/writer.ts", "how several writes share one sync"],
     ["actors/replica_store/commit_groups.ts", "when a write is acknowledged"],
@@ -60,8 +69,9 @@ export const durability = experiment({
           const bob = await lab.person("Bob", 1);
           for (const name of names) if (String(await bob.get(name)) !== "value") missing++;
         });
-        return missing === 0 ? { isKept: true, text: "All writes have survived." } : {
+        return missing === 0 ? { isKept: true, choice: 0, text: "All writes have survived." } : {
           isKept: false,
+          choice: missing < keys ? 1 : 2,
           text: `${missing} of ${keys} writes are gone, though three machines had acknowledged them.`,
         };
       },

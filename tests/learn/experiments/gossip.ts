@@ -60,26 +60,36 @@ function columnOf(title: string, nodes: number, seed: number, substitute?: () =>
   }
   const lastS = Math.max(...noticed.values()) / 1_000;
   const isKnown = known === nodes - 1;
+  const spreadS = isKnown ? lastS - Math.min(...noticed.values()) / 1_000 : Infinity;
   const text =
     (isKnown
       ? `After ${lastS.toFixed(1)} seconds, all nodes have noticed. `
       : `After ${seconds} seconds, ${nodes - 1 - known} nodes have not noticed. `) +
     `Each node sends ${rate.toFixed(1)} messages per second.`;
   removeSubstitutes();
-  return { title, steps, result: { isKept: isKnown, text } };
+  return { title, steps, result: { isKept: isKnown, text, choice: spreadS < 2 ? 0 : spreadS <= 15 ? 1 : 2 } };
 }
 
 export const gossip = experiment({
   name: "gossip",
   section: "Dynamo, section 4.8",
-  question: "A node dies. How do all the others notice it, if each of them sends only a few messages?",
+  question: "A node dies. How soon do all the others know it, if each of them sends only a few messages?",
+  flags: { nodes: defaulted(integer(10, 100), 60, "How many nodes there are") },
+  guess: {
+    ask: ({ nodes }) =>
+      `Twice a second, each of ${nodes} nodes tells two random members what it has heard of the others. ` +
+      "One node dies. After some seconds, the first node notices that. How much later does the last one " +
+      "know it?",
+    choices: ["less than 2 seconds", "2 to 15 seconds", "more than 15 seconds"],
+    column: 1,
+    byDefault: 0,
+  },
   idea: "Each node sends a message to two random members, twice a second. A large cluster needs no more " +
     "messages per node than a small one. But if a node believes only what it hears from a member " +
     "itself, it takes long to notice a death. If nodes also pass on what they have heard, all of them " +
     "know it soon.",
   see: "With gossip, all nodes notice the death within a second of each other. Without it, most of them " +
     "have not noticed after half a minute.",
-  flags: { nodes: defaulted(integer(10, 100), 60, "How many nodes there are") },
   files: [
     ["actors/dynamo/gossip/membership.ts", "what a node believes about the others"],
     ["actors/dynamo/gossip/failure_detector.ts", "how long a node may be silent"],

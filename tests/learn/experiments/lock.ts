@@ -22,13 +22,26 @@ function writeFenced(person: Person, text: string, { token }: HeldLock): Promise
 export const lock = experiment({
   name: "lock",
   section: "Beyond the paper",
-  question: "Ann holds a lock, and her program pauses. What keeps her from writing when the lock is Bob's?",
+  question: "Ann holds a lock, and her program pauses. What happens when it wakes up?",
+  flags: { pause: defaulted(integer(0, 60), 10, "How many seconds Ann pauses. Her lease is 5 seconds") },
+  guess: {
+    ask: ({ pause }) =>
+      "A lock guards a report. Its lease lasts 5 s unless the holder renews it. Ann checks that she " +
+      `holds the lock, and then her program pauses for ${pause} s. Bob asks for the lock, and writes ` +
+      "the report if he gets it. Ann wakes up, and writes. What happens?",
+    choices: [
+      "Bob does not get the lock",
+      "Bob writes, and Ann's write is refused",
+      "Bob writes, and Ann overwrites it",
+    ],
+    column: 0,
+    byDefault: 2,
+  },
   idea: "A holder may die, so a lock ends when its lease is not renewed. But a holder that has only paused " +
     "wakes up, and still believes in its lock. A check before the write does not help, because the pause " +
     "may come right after the check. So each holder gets a higher number, the fencing token, and the " +
     "guarded data refuses a lower token than it has seen.",
   see: "Without the token, Ann's late write destroys Bob's. With the token, it is refused.",
-  flags: { pause: defaulted(integer(0, 60), 10, "How many seconds Ann pauses. Her lease is 5 seconds") },
   files: [
     ["net/client/lock.ts", "the lease, its renewal, and the token"],
     ["actors/dynamo/atomic/batch.ts", "when a compare-and-set matches"],
@@ -67,11 +80,15 @@ export const lock = experiment({
         });
         for (const held of Object.values(locks)) await held?.release();
         if (locks.bob === null) {
-          return { isKept: true, text: "Ann still had the lock, so Bob did not get it." };
+          return { isKept: true, choice: 0, text: "Ann still had the lock, so Bob did not get it." };
         }
         return isWritten
-          ? { isKept: false, text: "Ann has overwritten Bob's report while Bob held the lock." }
-          : { isKept: true, text: "Ann's write is refused, because its token is lower than Bob's." };
+          ? { isKept: false, choice: 2, text: "Ann has overwritten Bob's report while Bob held the lock." }
+          : {
+            isKept: true,
+            choice: 1,
+            text: "Ann's write is refused, because its token is lower than Bob's.",
+          };
       });
       columns.push(...played.columns);
     }

@@ -85,7 +85,7 @@ function columnOf(title: string, nodes: number, placement: Placement, table: num
       ]),
       drawn("One more node joins.", nodes + 1, after, [`${percent(moved)} of the keys move to another node`]),
     ],
-    result: { isKept: isFair && isCalm, text },
+    result: { isKept: isFair && isCalm, text, choice: moved < 0.25 ? 0 : moved <= 0.75 ? 1 : 2 },
   };
 }
 
@@ -93,17 +93,26 @@ export const partition = experiment({
   name: "partition",
   section: "Dynamo, sections 4.2 and 6.2",
   question: "Which node has which keys, and what happens when a node joins?",
+  flags: {
+    nodes: defaulted(integer(1, 50), 5, "How many nodes there are at first"),
+    tokens: defaulted(integer(1, 500), 1, "How many tokens each node has, in the second column"),
+    partitions: defaulted(integer(64, 4_096), 256, "How many partitions there are, in the third column"),
+  },
+  guess: {
+    ask: ({ nodes }) =>
+      `20,000 keys are spread over ${counted(nodes, "node")}. The hash of a key, modulo the number of ` +
+      "nodes, is the number of its node. One more node joins. How many of the keys move to another " +
+      "node?",
+    choices: ["less than a quarter", "between a quarter and three quarters", "more than three quarters"],
+    column: 0,
+    byDefault: 2,
+  },
   idea: "The naive way is the remainder of the key's hash. Then nearly every key moves when the number of " +
     "nodes changes. Dynamo's first strategy gives each node some random tokens on a ring of hashes. " +
     "Few keys move, but the load is unfair. Its third strategy divides the ring into equal partitions, " +
     "and the nodes share these out.",
   see: "With the remainder of the hash, nearly every key moves. With equal partitions, only the new " +
     "node's share moves.",
-  flags: {
-    nodes: defaulted(integer(1, 50), 5, "How many nodes there are at first"),
-    tokens: defaulted(integer(1, 500), 1, "How many tokens each node has, in the second column"),
-    partitions: defaulted(integer(64, 4_096), 256, "How many partitions there are, in the third column"),
-  },
   files: [
     ["actors/dynamo/ring/ring.ts", "the partition of a key"],
     ["actors/dynamo/ring/claim.ts", "the owners of each partition"],

@@ -19,12 +19,25 @@ export const rebalance = experiment({
   name: "rebalance",
   section: "Dynamo, section 6.2",
   question: "A node joins and takes over some keys. Who answers for them while they are copied?",
+  flags: { keys: defaulted(integer(10, 1_000), 100, "How many keys there are") },
+  guess: {
+    ask: ({ keys }) =>
+      `A store has two copies of each of ${keys} keys, and a read asks one of them. A fourth node ` +
+      "joins. It answers for its keys at once, and gets their copies in the background. Ann reads all " +
+      "keys again and again. What does she see?",
+    choices: [
+      "she always finds every key",
+      "some keys are missing for a moment",
+      "some keys are gone for good",
+    ],
+    column: 0,
+    byDefault: 1,
+  },
   idea: "If the new owner answers at once, it does not find the keys that it has not copied yet. So in " +
     "denamo the old owner goes on answering until the copy is complete and verified. Writes go to both " +
     "of them meanwhile. A read asks only one of two replicas here (N = 2, R = 1), so that a mistake " +
     "shows at once.",
   see: "If the new owner answers at once, some keys seem to be gone for a moment.",
-  flags: { keys: defaulted(integer(10, 1_000), 100, "How many keys there are") },
   files: [
     ["actors/dynamo/ring/moves.ts", "when a partition gets its new owner"],
     ["actors/repair/refiller.ts", "how the copy is made and verified"],
@@ -65,10 +78,10 @@ export const rebalance = experiment({
           await lab.cluster.sleep(30_000);
           lost = await readAll();
         });
-        if (lost > 0) return { isKept: false, text: `${lost} of ${keys} keys are gone.` };
+        if (lost > 0) return { isKept: false, choice: 2, text: `${lost} of ${keys} keys are gone.` };
         return missing === 0
-          ? { isKept: true, text: "Every key is found at any time." }
-          : { isKept: false, text: `For a moment, ${missing} of ${keys} keys seemed to be gone.` };
+          ? { isKept: true, choice: 0, text: "Every key is found at any time." }
+          : { isKept: false, choice: 1, text: `For a moment, ${missing} of ${keys} keys seemed to be gone.` };
       },
     ),
 });

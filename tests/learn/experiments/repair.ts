@@ -5,14 +5,22 @@ import { NO_REPAIR, WITHOUT, without } from "../mechanisms.ts";
 export const repair = experiment({
   name: "repair",
   section: "Dynamo, sections 4.7 and 5",
-  question:
-    "A replica was away, and nobody kept hints for it. How does it get the writes that it has missed?",
+  question: "A replica was away, and has missed some writes. What does it hold afterwards?",
+  flags: { without: WITHOUT },
+  guess: {
+    ask: ({ without }) =>
+      "Ann changes two keys, cart and name, while node3 is down. No node keeps hints. node3 comes back, " +
+      "and Bob reads the cart. Nobody reads the name. Which changes does node3 have ten seconds later, in " +
+      `denamo${without ? ` without ${without}` : ""}?`,
+    choices: ["neither", "one of them", "both"],
+    column: 1,
+    byDefault: 2,
+  },
   idea: "There are two ways. A read that finds an old copy sends that replica the newer one (read repair). " +
     "And all owners of a partition compare their copies now and then, even if nobody reads " +
     "(anti-entropy). They compare hash trees, so that they exchange only what differs.",
   see: "Without repair, node3 keeps its old values. With repair it gets both new values: one because Bob " +
     "reads it, the other although nobody does.",
-  flags: { without: WITHOUT },
   files: [
     ["actors/dynamo/quorum/read_quorum.ts", "which replicas a read has to repair"],
     ["actors/repair/anti_entropy.ts", "when two owners compare their copies"],
@@ -49,8 +57,8 @@ export const repair = experiment({
         const copies = [await lab.valuesAt(2, "cart"), await lab.valuesAt(2, "name")].map(String);
         const old = copies.filter((copy) => copy === "milk" || copy === "Ann");
         return old.length === 0
-          ? { isKept: true, text: "node3 has both writes." }
-          : { isKept: false, text: `node3 still has old values: ${old.join(", ")}.` };
+          ? { isKept: true, choice: 2, text: "node3 has both writes." }
+          : { isKept: false, choice: 2 - old.length, text: `node3 still has old values: ${old.join(", ")}.` };
       },
     ),
 });

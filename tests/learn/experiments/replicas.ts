@@ -57,7 +57,7 @@ function columnOf(title: string, nodes: number, owners: readonly number[][]): Co
       step(`${nodes} nodes stand in three rooms. Each key has three copies.`, () => true, []),
       step("The power fails in room a.", lives, [`${percent(lost)} of the keys cannot be read`]),
     ],
-    result: { isKept: lost === 0, text },
+    result: { isKept: lost === 0, text, choice: lost === 0 ? 0 : lost <= 0.1 ? 1 : 2 },
   };
 }
 
@@ -65,11 +65,20 @@ export const replicas = experiment({
   name: "replicas",
   section: "Dynamo, sections 4.3 and 4.6",
   question: "Each key has three copies. On which machines should they be?",
+  flags: { nodes: defaulted(integer(3, 60), 6, "How many nodes there are") },
+  guess: {
+    ask: ({ nodes }) =>
+      `${nodes} nodes stand in three rooms. The copies of each key are on three different nodes, which ` +
+      "are chosen at random. A read needs two copies. The power fails in one room. How many keys cannot " +
+      "be read?",
+    choices: ["none", "up to a tenth", "more than a tenth"],
+    column: 0,
+    byDefault: 2,
+  },
   idea: "Three different machines are not enough: if they stand in the same room, one power failure stops " +
     "them all. The paper spreads the copies over several data centres. denamo calls such a place a " +
     "zone, and puts the copies into different zones if it can.",
   see: "If the rooms are ignored, some keys cannot be read after one power failure.",
-  flags: { nodes: defaulted(integer(3, 60), 6, "How many nodes there are") },
   files: [["actors/dynamo/ring/claim.ts", "the owners of each partition, with the rules and their order"]],
   exercise: "Try --nodes 4. Room a has two of the four nodes. Which nodes have to store more now, and why?",
   play: ({ nodes }, seed) =>

@@ -59,7 +59,17 @@ function pauseAfterRead(lab: Lab, lead: number): Promise<void> {
 export const unique = experiment({
   name: "unique",
   section: "Beyond the paper",
-  question: "Ann and Bob want the same user name. How can the store make sure that only one gets it?",
+  question: "Ann and Bob want the same user name. Who gets it?",
+  flags: {},
+  guess: {
+    ask: () =>
+      "In a store, one owner of the name, the lead, checks that it is free and then writes to a " +
+      "majority. The lead finds the name free for Ann, and hangs. Another owner takes over, and serves " +
+      "Bob. Then the first lead wakes up. Who is told that the name is theirs?",
+    choices: ["only Ann", "only Bob", "both", "neither"],
+    column: 0,
+    byDefault: 2,
+  },
   idea:
     "Siblings do not help here, because both clients are told that they have the name. So one owner, the " +
     "lead, checks and writes. But if the lead seems dead, another owner takes over, and the first one may " +
@@ -67,7 +77,6 @@ export const unique = experiment({
     "each answer, and a lead with an older term does not count them.",
   see: "Without terms, both are told that they have the name. With terms, only Bob is. Ann gets a " +
     "timeout, and no reader sees her version, because its ballot is lower.",
-  flags: {},
   files: [
     ["actors/dynamo/atomic/lead.ts", "the steps of a lead, and why they are safe"],
     ["actors/dynamo/atomic/reading.ts", "which answers count"],
@@ -106,9 +115,10 @@ export const unique = experiment({
         await lab.step("Bob reads who has the name.", async () => {
           await bob.get(NAME, { linearizable: true });
         });
+        const choice = ["Ann", "Bob", "Ann,Bob", ""].indexOf(String(winners.sort()));
         return winners.length === 1
-          ? { isKept: true, text: `Only ${winners[0]} is told that the name is theirs.` }
-          : { isKept: false, text: `${winners.length} clients are told that the name is theirs.` };
+          ? { isKept: true, choice, text: `Only ${winners[0]} is told that the name is theirs.` }
+          : { isKept: false, choice, text: `${winners.length} clients are told that the name is theirs.` };
       },
     ),
 });
