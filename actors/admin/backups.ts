@@ -1,38 +1,111 @@
-/** Makes backups of a node, one at a time. A backup may take longer than a request, so clients ask for its progress. */
+/**
+ * Makes backups of a node, one at a time. A backup may take longer than a request, so clients ask for its progress.
+ *
+ * A backup without a directory is a snapshot: the node keeps it beside its data while a client downloads it. The
+ * client can read the files of the snapshot, and no others. A snapshot holds on to disk space, so the node removes it
+ * when the client is done, or has been silent for {@link SNAPSHOT_LEASE_MS}.
+ */
 
-import type { Random } from "../../storage/env/environment.ts";
-import type { BackupBegun, BackupOutcome, BackupProgress } from "../messages/operator_protocol.ts";
+import { DiskError, type Environment } from "../../storage/env/environment.ts";
+import type {
+  BackupBegun,
+  BackupOutcome,
+  BackupPiece,
+  BackupProgress,
+} from "../messages/operator_protocol.ts";
 
-/** Makes a backup in a directory. Resolves to an outcome even if the backup fails. */
-export type BackUp = (directory: string, onProgress: (fraction: number) => void) => Promise<BackupOutcome>;
+/** The files of a node's backups. */
+export interface BackupFiles {
+  /** Makes a backup in a directory, or a snapshot if it is null. Resolves to an outcome even if the backup fails. */
+  make(directory: string | null, onProgress: (fraction: number) => void): Promise<BackupOutcome>;
+  /** Reads a piece of a file of the snapshot; null if the snapshot has no such file. Throws a `DiskError`. */
+  readSnapshot(path: string, offset: number): Uint8Array | null;
+  clearSnapshot(): void;
+}
 
+export const SNAPSHOT_LEASE_MS = 60_000;
 const NUMBERS = 2 ** 30;
 
+interface Job {
+  readonly number: number;
+  readonly isSnapshot: boolean;
+  fraction: number;
+  outcome: BackupOutcome | null;
+  /** When the client is taken to have gone, by `Clock.now`. */
+  leaseEndMs: number;
+}
+
 export class Backups {
-  readonly #last = { number: 0, fraction: 0, outcome: null as BackupOutcome | null };
+  #job: Job | null = null;
 
-  constructor(readonly backUp: BackUp, readonly random: Pick<Random, "integer">) {}
+  constructor(readonly files: BackupFiles, readonly environment: Pick<Environment, "random" | "clock">) {}
 
-  begin(directory: string): BackupBegun {
-    const last = this.#last;
-    if (last.number > 0 && last.outcome === null) {
-      return { ok: false, code: "busy", message: "another backup is being made; try again when it is done" };
+  begin(directory: string | null): BackupBegun {
+    this.expire();
+    if (this.#job?.outcome === null || this.#hasSnapshot) {
+      const message =
+        "another backup is being made or downloaded; try again when it is done, or a minute after " +
+        "its command has ended";
+      return { ok: false, code: "busy", message };
     }
     // The number is random: a counter would repeat after a restart, and a client could then poll the wrong backup.
-    const number = 1 + this.random.integer(NUMBERS);
-    Object.assign(last, { number, fraction: 0, outcome: null });
+    const number = 1 + this.environment.random.integer(NUMBERS);
+    const job: Job = { number, isSnapshot: directory === null, fraction: 0, outcome: null, leaseEndMs: 0 };
+    this.#job = job;
+    this.#renew(number);
     const failed = (error: unknown): BackupOutcome => ({ ok: false, code: "failed", message: String(error) });
-    void this.backUp(directory, (fraction) => last.fraction = fraction)
+    void this.files.make(directory, (fraction) => job.fraction = fraction)
       .catch(failed)
-      .then((outcome) => last.outcome = outcome);
+      .then((outcome) => job.outcome = outcome);
     return { ok: true, number };
   }
 
-  progress(asked: number): BackupProgress {
-    const { number, fraction, outcome } = this.#last;
-    if (asked === number) return { ok: true, fraction, outcome };
-    const message =
-      `the node does not know backup ${asked}, because it has restarted; begin the backup again`;
-    return { ok: false, code: "unknown", message };
+  progress(number: number): BackupProgress {
+    const job = this.#renew(number);
+    return job === null ? unknown(number) : { ok: true, fraction: job.fraction, outcome: job.outcome };
   }
+
+  read(number: number, path: string, offset: number): BackupPiece {
+    if (this.#renew(number) === null) return unknown(number);
+    try {
+      const bytes = this.#hasSnapshot ? this.files.readSnapshot(path, offset) : null;
+      if (bytes !== null) return { ok: true, bytes };
+      return { ok: false, code: "not-found", message: `backup ${number} has no such file to download` };
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      return { ok: false, code: "disk", message: error.message };
+    }
+  }
+
+  /** Gives up a snapshot. If it is still being made, the first {@link Backups.expire} after that removes it. */
+  end(number: number): { readonly ok: true } {
+    if (this.#job?.number === number) this.#job.leaseEndMs = -Infinity;
+    this.expire();
+    return { ok: true };
+  }
+
+  /** Removes the snapshot if its client has gone. Call this regularly. */
+  expire(): void {
+    if (!this.#hasSnapshot || this.environment.clock.now() < this.#job!.leaseEndMs) return;
+    this.#job = null;
+    this.files.clearSnapshot();
+  }
+
+  get #hasSnapshot(): boolean {
+    return this.#job?.isSnapshot === true && this.#job.outcome?.ok === true;
+  }
+
+  /** Returns the backup with this number, and notes that its client is still there. */
+  #renew(number: number): Job | null {
+    const job = this.#job;
+    if (job?.number !== number) return null;
+    if (job.leaseEndMs !== -Infinity) job.leaseEndMs = this.environment.clock.now() + SNAPSHOT_LEASE_MS;
+    return job;
+  }
+}
+
+function unknown(number: number) {
+  const message = `the node does not know backup ${number}, because it has restarted or waited too long; ` +
+    "begin the backup again";
+  return { ok: false, code: "unknown", message } as const;
 }

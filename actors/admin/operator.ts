@@ -8,7 +8,6 @@ import { storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { cached, periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
 import { admit } from "./admit.ts";
-import { Backups } from "./backups.ts";
 import { Health, LOOK_MS } from "./health.ts";
 import { askAgain, joinOnCommand, lookAgain, planToAsk, rejoin } from "./join.ts";
 import {
@@ -38,7 +37,7 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
     name: "operator",
     reentrant: true,
     async start(context) {
-      const backups = new Backups(options.backUp, context.environment.random);
+      const { backups } = options;
       const candidacy = new Candidacy(options.asked.load(), options.seeds.length > 0);
       const self: Operator = {
         options,
@@ -60,10 +59,12 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
       const reports = new Reports();
       const { clock } = context.environment;
       // Ignore a failed request to a local actor, which may be restarting or busy. The next health check retries.
-      const watch = () =>
-        health.watch().catch((error) => {
+      const watch = () => {
+        backups.expire();
+        return health.watch().catch((error) => {
           if (!(error instanceof AskError)) throw error;
         });
+      };
       return {
         status: () => views.status(self, health),
         health: async () => (await health.look({ asksOthers: true })).verdict,
@@ -84,6 +85,8 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         admit: (candidate) => admit(self, candidate),
         backup: ({ directory }) => backups.begin(directory),
         backupProgress: ({ number }) => backups.progress(number),
+        readBackup: ({ number, path, offset }) => backups.read(number, path, offset),
+        endBackup: ({ number }) => backups.end(number),
         background: ({ set }) => {
           if (set !== null) options.budget.set(set);
           return options.budget.status();

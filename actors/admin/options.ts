@@ -10,7 +10,7 @@ import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { Member } from "../dynamo/ring/ring.ts";
 import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
-import type { BackUp } from "./backups.ts";
+import type { Backups } from "./backups.ts";
 import type { HandshakeRefusal, HealthFacts } from "./health_facts.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
@@ -35,7 +35,7 @@ export interface OperatorOptions {
    */
   readonly asked: { load(): string | null; save(known: string | null): Promise<void> };
   readonly others: OtherNodes;
-  readonly backUp: BackUp;
+  readonly backups: Backups;
   readonly access: Pick<Access, "describe">;
   readonly budget: Pick<Budget, "set" | "status">;
   runtime(): RuntimeMetrics;

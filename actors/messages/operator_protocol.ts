@@ -248,9 +248,13 @@ export type OperatorProtocol = {
   preview: [PreviewRequest, Preview];
   /** Sent by a node that wants to join this node's cluster. */
   admit: [Candidate, AdmitOutcome];
-  /** Starts a backup to an empty or new directory on this node's machine. */
-  backup: [{ directory: string }, BackupBegun];
+  /** Starts a backup to an empty or new directory on this node's machine. With null, it is kept for `readBackup`. */
+  backup: [{ directory: string | null }, BackupBegun];
   backupProgress: [{ number: number }, BackupProgress];
+  /** Reads from `backup.json`, or from a file that it lists. `offset` is in bytes. */
+  readBackup: [{ number: number; path: string; offset: number }, BackupPiece];
+  /** Removes the backup that the node keeps for `readBackup`. A minute without a request for it does the same. */
+  endBackup: [{ number: number }, { readonly ok: true }];
   /** Returns the trace spans that this node has kept for the request with this trace id. */
   trace: [{ id: string }, readonly Span[]];
   /** Lists keys of the cluster. A user gets only the keys that the user may read. */
@@ -316,6 +320,9 @@ export type BackupOutcome = {
 
 /** Answer to `backup`. The number identifies the backup in `backupProgress`. */
 export type BackupBegun = { readonly ok: true; readonly number: number } | Refusal;
+
+/** Answer to `readBackup`: 1 MiB of the file, or less at its end. */
+export type BackupPiece = { readonly ok: true; readonly bytes: Uint8Array } | Refusal;
 
 /** Answer to `backupProgress`: the completed part, from 0 to 1, and the outcome once the backup has ended. */
 export type BackupProgress =

@@ -8,10 +8,13 @@
  * reads until it has fetched all data from the other members.
  *
  * Files that no longer change are copied as hard links, which costs neither time nor space. For a backup on another
- * file system, the node first makes such links beside its data, and then copies the linked files.
+ * file system, the node first makes such links beside its data, and then copies the linked files. A client
+ * downloads a backup from such a snapshot, too.
  */
 
 import { isAbsolute, relative, resolve } from "node:path";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { BackupFiles } from "../admin/backups.ts";
 import type { BackupOutcome } from "../messages/operator_protocol.ts";
 import { type Disk, DiskError, type Environment, type Lock } from "../../storage/env/environment.ts";
 import { listDirectory } from "../../storage/env/tree_disk.ts";
@@ -19,7 +22,7 @@ import { EngineError, type EngineStats, type OnProgress } from "../../storage/en
 import { storeDirectory } from "../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../storage/engine/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { type BackupManifest, type NewManifest, writeManifest } from "./backup_manifest.ts";
+import { type BackupManifest, MANIFEST, type NewManifest, writeManifest } from "./backup_manifest.ts";
 import { claimEmpty, copyFiles, filesBelow, isEmpty, removeTree } from "./directories.ts";
 import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
 import { nestingProblem } from "./occupied.ts";
@@ -36,6 +39,54 @@ export interface BackupSource {
 }
 
 const SNAPSHOT = "snapshot";
+
+const VOLATILE = {
+  ok: false,
+  code: "volatile",
+  message: "this node keeps nothing on disk: there is nothing to back up",
+} as const;
+
+export function backupFiles(source: BackupSource): BackupFiles {
+  const { settings, environment: { disk, log } } = source;
+  const snapshot = `${settings.path}/${SNAPSHOT}`;
+  /** The only paths that a client can read. */
+  let readable = new Set<string>();
+  return {
+    async make(directory, onProgress) {
+      if (directory !== null) return await backUp(source, directory, onProgress);
+      if (!settings.persist) return VOLATILE;
+      try {
+        removeTree(disk, snapshot);
+        const manifest = await fill(source, snapshot, onProgress);
+        await writeManifest(disk, snapshot, manifest);
+        readable = new Set([MANIFEST, ...manifest.files.map(({ path }) => path)]);
+        return summarize(snapshot, manifest);
+      } catch (error) {
+        log.error("a backup could not be made", { directory: snapshot, error: String(error) });
+        clearSnapshot(source);
+        return asRefusal(error);
+      }
+    },
+    readSnapshot(path, offset) {
+      if (!readable.has(path)) return null;
+      using file = disk.open(`${snapshot}/${path}`);
+      const piece = new Uint8Array(Math.max(0, Math.min(LIMITS.backupPieceBytes, file.size() - offset)));
+      return piece.subarray(0, file.read(piece, offset));
+    },
+    clearSnapshot: () => clearSnapshot(source),
+  };
+}
+
+function summarize(directory: string, { files, keys }: NewManifest) {
+  const sizeBytes = files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  return { ok: true, directory, files: files.length, sizeBytes, keys } as const;
+}
+
+/** Turns a failure of the disk into an outcome, and throws any other error. */
+function asRefusal(error: unknown): BackupOutcome {
+  if (!(error instanceof EngineError || error instanceof DiskError)) throw error;
+  return { ok: false, code: "disk", message: error.message };
+}
 
 /** Makes a backup in `directory`. If this is not possible, or the disk fails, the outcome says why. */
 export async function backUp(
@@ -55,16 +106,14 @@ export async function backUp(
       ? await fill(source, directory, onProgress)
       : await copyAway(source, directory, onProgress);
     await writeManifest(disk, directory, manifest);
-    const { files, keys } = manifest;
-    const sizeBytes = files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-    log.info("a backup was made", { directory, files: files.length, sizeBytes });
-    return { ok: true, directory, files: files.length, sizeBytes, keys };
+    const outcome = summarize(directory, manifest);
+    log.info("a backup was made", { directory, files: outcome.files, sizeBytes: outcome.sizeBytes });
+    return outcome;
   } catch (error) {
     log.error("a backup could not be made", { directory, error: String(error) });
     discard(source, directory, claim);
     claim = null;
-    if (!(error instanceof EngineError || error instanceof DiskError)) throw error;
-    return { ok: false, code: "disk", message: error.message };
+    return asRefusal(error);
   } finally {
     claim?.release();
     clearSnapshot(source);
@@ -107,7 +156,7 @@ export function clearSnapshot(
 function checkDestination({ path, persist }: Settings, disk: Disk, directory: string): BackupOutcome | null {
   const refusal = (code: string, message: string) => ({ ok: false, code, message }) as const;
   const badPath = (why: string) => refusal("bad-path", `${directory}${why}`);
-  if (!persist) return refusal("volatile", "this node keeps nothing on disk: there is nothing to back up");
+  if (!persist) return VOLATILE;
   if (!isAbsolute(directory)) return badPath(": expected a path that begins at the root");
   const inside = relative(resolve(path), resolve(directory));
   if (inside === "" || !inside.startsWith("..") && !isAbsolute(inside)) {

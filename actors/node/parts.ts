@@ -1,7 +1,8 @@
 /** Connects the actors of a node with each other and with its journal. */
 
 import { Access } from "../admin/access.ts";
-import { backUp, type BackupSource } from "./backup.ts";
+import { Backups } from "../admin/backups.ts";
+import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
 import type { ProcessStart } from "../dynamo/gossip/facts.ts";
 import type { NodeJournal } from "./node_journal.ts";
@@ -216,7 +217,6 @@ function operatorOptions(
   const { settings, env, isSimulated, access, journal, budget, gcRounds, state, system } = materials;
   const { conflicts, quorum, seeds, path: directory } = settings;
   const { addresses, member, facts: { nodeId: node } } = state;
-  const backupSource = createBackupSource(materials);
   const clockAheadMs = () => {
     const clusterMs = state.wallMs();
     return clusterMs === null ? null : env.clock.wall() - clusterMs;
@@ -237,7 +237,7 @@ function operatorOptions(
     budget,
     asked: joinRequestStore(journal),
     others,
-    backUp: (directory, onProgress) => backUp(backupSource, directory, onProgress),
+    backups: new Backups(backupFiles(createBackupSource(materials)), env),
     runtime: () => state.metrics(system, { clockAheadMs: clockAheadMs(), ...status() }),
     process: () => isSimulated ? null : processMetrics(),
     onCandidacy: (candidacy) => state.candidacy = candidacy,

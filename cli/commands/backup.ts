@@ -1,29 +1,39 @@
 /**
- * `denamo backup` backs up one running node, or all members at the same time. Each member writes its backup on its own
- * machine. An acknowledged write is on at least W of the N owners of its key. So the backups of any N - W + 1 owners of
- * a key together contain all acknowledged writes of that key.
+ * `denamo backup` backs up one running node, or all members at the same time. One node writes its backup on its own
+ * machine. The backups of all members are downloaded to the machine of the command. An acknowledged write is on at
+ * least W of the N owners of its key. So the backups of any N - W + 1 owners of a key together contain all acknowledged
+ * writes of that key.
  */
 
 import { shellWord } from "../../storage/util/shell_word.ts";
 import type { BackupOutcome, RingView } from "../../actors/messages/operator_protocol.ts";
-import { command, type Context, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
+import { command, CommandError, type Context, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { toggled } from "../common/flags.ts";
 import { sleep } from "../common/local_node.ts";
-import { accepted, connectTo, isRequestFailure, messageOf, type NodeClient } from "../common/node_client.ts";
+import {
+  accepted,
+  connectTo,
+  isRequestFailure,
+  messageOf,
+  type NodeClient,
+  refusal,
+} from "../common/node_client.ts";
 import { counted, type Paint, size, table } from "../common/paint.ts";
 import { Progress } from "../common/progress.ts";
+import { type Disk, DiskError } from "../../storage/env/environment.ts";
 import type { OnProgress } from "../../storage/engine/engine.ts";
 
 export const backup = command({
   name: "backup",
   summary: "Write a consistent copy of the data of a running node, or of every member, to a directory",
   details:
-    "DIRECTORY is on the node's machine. It must be empty, or must not exist. The node serves requests meanwhile.\n" +
-    "If DIRECTORY is on the same file system as the data, files that no longer change are hard links, and need no\n" +
-    "space. denamo restore turns the backup into a data directory.\n" +
-    "A node has only its own part of the data. With --all every member makes a backup at the same time. Each writes\n" +
-    "to its own machine, to its own directory within DIRECTORY. If anything is missing, the command says what, and\n" +
-    "exits 1.",
+    "DIRECTORY must be empty, or must not exist. The nodes serve requests meanwhile. denamo storage verify checks a\n" +
+    "backup, and denamo restore turns it into a data directory.\n" +
+    "A node has only its own part of the data. With --all every member makes a backup at the same time, and the\n" +
+    "command downloads them to DIRECTORY on THIS machine, each to its own directory. If anything is missing, the\n" +
+    "command says what, and exits 1.\n" +
+    "Without --all, DIRECTORY is on the NODE's machine. If it is on the same file system as the data, files that no\n" +
+    "longer change are hard links, and need no space.",
   examples: ["backup --all /backups/monday -p 3001", "backup /backups/n1 -p 3001"],
   words: ["DIRECTORY"],
   flags: { ...WHERE, all: toggled("Back up every member of the node's cluster"), ...JSON_FLAG },
@@ -31,15 +41,19 @@ export const backup = command({
     const { resolve } = await import("node:path");
     const directory = resolve(word!);
     const progress = new Progress(context.terminal);
-    const onProgress = (fraction: number) =>
-      progress.show(fraction, `backing up ${Math.floor(fraction * 100)}%`);
     await using client = await connectTo(flags, context);
     if (!flags.all) {
-      const outcome = await backUp(client, directory, onProgress).finally(() => progress.clear());
-      show(flags, context, accepted(outcome), showBackup);
+      const { number } = accepted(await client.admin("backup", { directory }));
+      const onProgress = (fraction: number) =>
+        progress.show(fraction, `backing up ${Math.floor(fraction * 100)}%`);
+      const outcome = await untilMade(client, number, onProgress).finally(() => progress.clear());
+      show(flags, context, outcome, showBackup);
       return EXIT.done;
     }
-    const outcome = await backUpAll(client, directory, context, onProgress).finally(() => progress.clear());
+    const { disk } = await context.environment();
+    const outcome = await backUpAll(client, disk, directory, context, progress).finally(() =>
+      progress.clear()
+    );
     show(flags, context, outcome, (outcome, paint) => showClusterBackup(outcome, directory, paint));
     return outcome.complete ? EXIT.done : EXIT.failed;
   },
@@ -67,19 +81,21 @@ function showClusterBackup(backup: ClusterBackup, directory: string, paint: Pain
     ...unsure > 0 ? [`${of(unsure)} may lack the latest writes`] : [],
   ];
   return [
-    ...saved.length > 0
-      ? [table(paint, ["member", "directory on its machine", ">keys", ">size"], rows).trimEnd()]
-      : [],
+    ...saved.length > 0 ? [table(paint, ["member", "directory", ">keys", ">size"], rows).trimEnd()] : [],
     ...failures,
     `${colour("●")} ${saved.length} of ${counted(members.length, "member")} backed up: ${holds.join(", ")}`,
     ...ringChanged
       ? ["the membership changed during the backup: make another one for restore --all when that is over"]
-      : [`if all members are lost, run this on each machine: denamo restore --all ${shellWord(directory)}`],
+      : complete
+      ? [`to read it all and check it: denamo storage verify ${shellWord(directory)}`]
+      : [],
     "",
   ].join("\n");
 }
 
 const POLL_MS = 100;
+/** Many members share the link to this machine. The timeout is shorter than the time for which a node waits. */
+const PIECE = { timeoutMs: 45_000 };
 
 export type ClusterBackup = ReturnType<typeof combine>;
 
@@ -94,38 +110,80 @@ export interface MemberBackup {
   readonly owes: readonly string[];
 }
 
-async function backUp(client: NodeClient, directory: string, onProgress: OnProgress): Promise<BackupOutcome> {
-  const begun = await client.admin("backup", { directory });
-  if (!begun.ok) return begun;
+/** Waits until a node has made the backup with this number. Throws if the backup fails. */
+async function untilMade(client: NodeClient, number: number, onProgress: OnProgress) {
   while (true) {
-    const state = await client.admin("backupProgress", { number: begun.number });
-    if (!state.ok) return state;
-    if (state.outcome !== null) return state.outcome;
-    onProgress(state.fraction);
+    const { outcome, fraction } = accepted(await client.admin("backupProgress", { number }));
+    if (outcome !== null) return accepted(outcome);
+    onProgress(fraction);
     await sleep(POLL_MS);
   }
 }
 
-async function backUpAll(client: NodeClient, directory: string, context: Context, onProgress: OnProgress) {
+/** What the downloads of all members share. */
+interface Download {
+  readonly disk: Disk;
+  connect(address: string): Promise<NodeClient>;
+  /** Adds to the bytes that have arrived, and to those that are expected. Throws after Ctrl-C. */
+  advance(doneBytes: number, expectedBytes: number): void;
+}
+
+async function backUpAll(
+  client: NodeClient,
+  disk: Disk,
+  directory: string,
+  context: Context,
+  progress: Progress,
+) {
   const [ring, { quorum }] = await Promise.all([client.admin("ring", {}), client.admin("clusterState", {})]);
-  const connect = (address: string) => context.connect(address, undefined, client.clusterId);
-  const fractions = ring.members.map(() => 0);
-  const parts = await Promise.all(ring.members.map((member, index) => {
-    const own = `${directory}/${member.address.replace(/[^\w.-]+/g, "_")}`;
-    return backUpMember(member, own, connect, (fraction) => {
-      fractions[index] = fraction;
-      onProgress(fractions.reduce((sum, one) => sum + one) / fractions.length);
-    });
-  }));
-  return combine(ring, quorum.w, parts);
+  const claim = await claimDirectory(disk, directory).catch((error) => {
+    throw error instanceof DiskError ? new CommandError(error) : error;
+  });
+  let [done, expected, isStopped] = [0, 0, false];
+  const unlisten = context.terminal.onStop(() =>
+    isStopped ? context.terminal.exit(EXIT.failed) : isStopped = true
+  );
+  const download: Download = {
+    disk,
+    connect: (address) => context.connect(address, undefined, client.clusterId),
+    advance(doneBytes, expectedBytes) {
+      if (isStopped) throw refusal("interrupted", "the command was interrupted");
+      [done, expected] = [done + doneBytes, expected + expectedBytes];
+      const share = Math.min(1, done / Math.max(1, expected));
+      progress.show(share, expected === 0 ? "backing up" : `downloading ${size(done)} of ${size(expected)}`);
+    },
+  };
+  try {
+    const parts = await Promise.all(ring.members.map((member) => {
+      return backUpMember(member, `${directory}/${member.address.replace(/[^\w.-]+/g, "_")}`, download);
+    }));
+    return combine(ring, quorum.w, parts);
+  } finally {
+    unlisten();
+    claim.release();
+  }
+}
+
+/** Creates and locks the directory for the backups of all members. Throws if it is no place for them. */
+async function claimDirectory(disk: Disk, directory: string) {
+  const { claimEmpty, isFree } = await import("../../actors/node/directories.ts");
+  const { nestingProblem } = await import("../../actors/node/occupied.ts");
+  const problem = nestingProblem(disk, directory) ??
+    (isFree(disk, directory) ? null : `${directory} is not empty`);
+  if (problem !== null) throw new CommandError(problem, EXIT.usage);
+  disk.makeDirectory(directory);
+  const claim = claimEmpty(disk, directory);
+  if (claim === null) throw new CommandError(`another backup uses ${directory}`, EXIT.usage);
+  return claim;
 }
 
 async function backUpMember(
   { id: node, address }: RingView["members"][number],
   directory: string,
-  connect: (address: string) => Promise<NodeClient>,
-  onProgress: OnProgress,
+  { disk, connect, advance }: Download,
 ): Promise<MemberBackup> {
+  const { downloadBackup } = await import("../../actors/node/offline/download.ts");
+  const { DirectoryError } = await import("../../actors/node/offline/directory.ts");
   const failed = (code: string, message: string): MemberBackup => {
     return { member: { node, address, ok: false, code, message }, epochs: [], isComplete: false, owes: [] };
   };
@@ -133,16 +191,28 @@ async function backUpMember(
     await using client = await connect(address);
     const before = await client.admin("status", {});
     if (before.node !== node) return failed("wrong-node", `another node answers there: ${before.node}`);
-    const outcome = await backUp(client, directory, onProgress);
-    onProgress(1);
-    const after = await client.admin("status", {});
-    return {
-      member: { node, address, ...outcome },
-      epochs: [before.epoch, after.epoch],
-      isComplete: before.store.incomplete + after.store.incomplete === 0,
-      owes: before.hints.targets.map(({ node }) => node),
-    };
+    const { number } = accepted(await client.admin("backup", { directory: null }));
+    try {
+      const outcome = await untilMade(client, number, () => advance(0, 0));
+      const after = await client.admin("status", {});
+      advance(0, outcome.sizeBytes);
+      await downloadBackup(disk, directory, async (path, offset) => {
+        const { bytes } = accepted(await client.admin("readBackup", { number, path, offset }, PIECE));
+        advance(bytes.length, 0);
+        return bytes;
+      });
+      return {
+        member: { node, address, ...outcome, directory },
+        epochs: [before.epoch, after.epoch],
+        isComplete: before.store.incomplete + after.store.incomplete === 0,
+        owes: before.hints.targets.map(({ node }) => node),
+      };
+    } finally {
+      await client.admin("endBackup", { number }).catch(() => {}); // the node also removes its snapshot by itself
+    }
   } catch (error) {
+    if (error instanceof DiskError) return failed("local-disk", `on this machine: ${error.message}`);
+    if (error instanceof DirectoryError) return failed("damaged", error.message);
     if (!isRequestFailure(error)) throw error;
     return failed(error.code, messageOf(error));
   }

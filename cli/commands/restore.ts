@@ -6,14 +6,12 @@ import { FIELDS } from "../common/config.ts";
 import { toggled } from "../common/flags.ts";
 import { typed } from "../common/local_node.ts";
 import { counted, type Paint } from "../common/paint.ts";
-import { onFiles, showDamage } from "./storage.ts";
+import { MISMATCH, onFiles, showDamage } from "./storage.ts";
 
 type Restored = Restoration & { readonly path: string };
 
 const CONNECT_ANEW =
   "this is a new cluster: applications fail with wrong-cluster until they connect anew, so restart them";
-
-const MISMATCH = "the membership changed while these backups were made: they do not fit together";
 
 export const restore = command({
   name: "restore",
@@ -22,9 +20,9 @@ export const restore = command({
     "Verifies the backup and copies it to PATH, which must be empty, or must not exist. Without a PATH it copies to\n" +
     "the node's old data directory. Start the node with this directory. It fetches newer writes from the other\n" +
     "members before its reads count. It does not vote on membership changes, because it may have forgotten a vote.\n" +
-    "Use --all if all members are lost. Then BACKUP is the directory that backup --all has made. Run the command on\n" +
-    "every machine that has a part of the backup, and start the nodes. They form a new cluster, which refuses nodes\n" +
-    "of the old one. With a PATH, each member gets its own directory within it.\n" +
+    "Use --all if all members are lost. Copy each member's directory from backup --all into BACKUP on the member's\n" +
+    "machine, run the command there, and start the nodes. They form a new cluster, which refuses nodes of the old\n" +
+    "one. With a PATH, each member in BACKUP gets its own directory within PATH.\n" +
     "Clients of the old cluster fail with wrong-cluster: applications must connect anew.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +
     "Exits 1 if a backup is damaged, and 2 if there is none.",

@@ -1,4 +1,5 @@
 import type { Compactions, DirectorySummary, Verification } from "../../actors/node/offline/inspect.ts";
+import type { ClusterVerification } from "../../actors/node/offline/cluster_backup.ts";
 import type { DumpedKey } from "../../actors/node/offline/dump.ts";
 import type { Sibling } from "../../actors/dynamo/object/object.ts";
 import { type ReadKey, readStoredKey } from "../../actors/dynamo/object/stored_key.ts";
@@ -51,17 +52,45 @@ export const storageVerify = command({
     "  corrupt    durable data is lost\n" +
     "  torn-tail  the end of a file is incomplete. A power cut causes this. Usually it affects only writes that\n" +
     "             were not acknowledged, but the last acknowledged ones may be damaged, too\n" +
-    "  rebuilt    nothing is lost: the node can make the file again",
-  examples: ["storage verify ./denamo-data/3001", "storage verify ./denamo-data/3001 --json"],
+    "  rebuilt    nothing is lost: the node can make the file again\n" +
+    "If backup --all has made PATH, verifies the backup of every member, and also exits 1 if a member is missing.",
+  examples: ["storage verify ./denamo-data/3001", "storage verify /backups/monday --json"],
   words: ["PATH"],
   flags: JSON_FLAG,
   async run(flags, context, [path]) {
     const { verifyDirectory } = await import("../../actors/node/offline/inspect.ts");
-    const verification = await onFiles("verifying", context, path!, verifyDirectory);
-    show(flags, context, verification, showVerification);
+    const { backupsWithin, verifyCluster } = await import("../../actors/node/offline/cluster_backup.ts");
+    const verification = await onFiles<Verification | ClusterVerification>(
+      "verifying",
+      context,
+      path!,
+      (tools, path, onProgress) => {
+        const backups = backupsWithin(tools.disk, path);
+        return backups.length > 0
+          ? verifyCluster(tools, backups, onProgress)
+          : verifyDirectory(tools, path, onProgress);
+      },
+    );
+    show(
+      flags,
+      context,
+      verification,
+      (one, paint) => "backups" in one ? showCluster(one, paint) : showVerification(one, paint),
+    );
     return verification.whole ? EXIT.done : EXIT.failed;
   },
 });
+
+export const MISMATCH = "the membership changed while these backups were made: they do not fit together";
+
+function showCluster({ whole, backups, missing, isOneCluster }: ClusterVerification, paint: Paint): string {
+  return [
+    ...backups.map((backup) => `${paint.bold(backup.path)}\n${showVerification(backup, paint)}`),
+    ...missing.map((address) => `${paint.red("✗")} member ${address} has no intact backup here\n`),
+    ...isOneCluster ? [] : [`${paint.red("✗")} ${MISMATCH}\n`],
+    ...whole ? [`${paint.green("●")} every member has an intact backup\n`] : [],
+  ].join("");
+}
 
 function showVerification({ whole, damage, stores }: Verification, paint: Paint): string {
   const lines = stores.map(({ engine, keys, diskBytes, files }) =>

@@ -63,6 +63,8 @@ export const LIMITS = {
   nameBytes: 256,
   /** Size in UTF-8 of a file path that an operator sends to a node. Linux has the same limit (PATH_MAX). */
   pathBytes: 4 * KIB,
+  /** One request downloads this much of a backup. */
+  backupPieceBytes: 1 * MIB,
   /** Maximum number of members of a ring. An encoded ring must fit in one network frame. */
   members: 1024,
   /** Maximum number of partitions of a ring (Q). An encoded ring must fit in one network frame. */

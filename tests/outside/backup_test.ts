@@ -84,9 +84,15 @@ Deno.test("a restored cluster has all writes acknowledged before the backup, and
   assertEquals([complete, missing, members.map(({ ok }) => ok)], [true, 0, [true, true, true]]);
 
   await destroy(trio);
-  const restored = await denamo(["restore", "--all", backup]);
-  assertMatch(restored.out, /until they connect anew/);
-  assertEquals([restored.code, restored.err], [0, ""]);
+  // As the guide says, each machine gets only the directory of its own member.
+  for (const { name } of [...Deno.readDirSync(backup)]) {
+    const own = `${scratch.path}/machine of ${name}`;
+    Deno.mkdirSync(own);
+    Deno.renameSync(`${backup}/${name}`, `${own}/${name}`);
+    const restored = await denamo(["restore", "--all", own]);
+    assertMatch(restored.out, /until they connect anew/);
+    assertEquals([restored.code, restored.err], [0, ""]);
+  }
   await Promise.all([0, 1, 2].map((index) => trio.restart(index)));
   await trio.whole();
   assertEquals(await lostOf(made.acknowledged, trio.addresses()), []);

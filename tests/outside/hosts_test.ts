@@ -124,7 +124,8 @@ Deno.test({
       operator.start(5, start);
       await operator.runUntil(5, replace);
       await until("the lost node is replaced", isWhole);
-      assertEquals(JSON.parse(await operator.run(5, backup)).complete, true);
+      const [made, verified] = (await operator.run(5, backup)).split("\n").map((line) => JSON.parse(line));
+      assertEquals([made.complete, verified.whole], [true, true]);
       isOver = true;
       await Promise.all(writers);
 

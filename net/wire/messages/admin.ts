@@ -94,6 +94,7 @@ const REQUESTS = {
   },
   users: { body: nothing },
   backupProgress: { body: exact({ number: integer(1) }) },
+  readBackup: { body: exact({ number: integer(1), path: text(LIMITS.pathBytes, 1), offset: integer(0) }) },
   preview: {
     body: exact({
       kind: oneOf("join", "leave", "replace", "force-remove", "rebalance"),
@@ -124,7 +125,8 @@ const REQUESTS = {
     }),
     isChange: true,
   },
-  backup: { body: exact({ directory: text(LIMITS.pathBytes, 1) }), isChange: true },
+  backup: { body: exact({ directory: nullable(text(LIMITS.pathBytes, 1)) }), isChange: true },
+  endBackup: { body: exact({ number: integer(1) }), isChange: true },
   changeUser: {
     body: exact({
       name: text(LIMITS.nameBytes, 1),

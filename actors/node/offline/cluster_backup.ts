@@ -1,0 +1,60 @@
+/**
+ * Verifies the backup of a whole cluster: a directory with one backup for each member. Each of them contains the ring,
+ * so the backups themselves say which members must be there.
+ */
+
+import type { OnProgress } from "../../../storage/engine/engine.ts";
+import type { Disk } from "../../../storage/env/environment.ts";
+import type { Ring } from "../../dynamo/ring/ring.ts";
+import { MANIFEST } from "../backup_manifest.ts";
+import { journalDirectory, loadVote } from "../data_directory.ts";
+import { contentsOf } from "../directories.ts";
+import { type Tools, withJournal } from "./directory.ts";
+import { type Verification, verifyDirectory } from "./inspect.ts";
+
+export interface ClusterVerification {
+  /** Whether no backup is damaged, no member is missing, and all backups have the same ring. */
+  readonly whole: boolean;
+  readonly backups: readonly (Verification & { readonly path: string })[];
+  /** The members without an intact backup, by the addresses with which they have joined. */
+  readonly missing: readonly string[];
+  /** Whether all backups have the same ring, as `restore --all` requires. */
+  readonly isOneCluster: boolean;
+}
+
+/** The paths of the backups in the subdirectories of `directory`. Empty if it is itself a node's data or backup. */
+export function backupsWithin(disk: Disk, directory: string): string[] {
+  if (disk.exists(journalDirectory(directory))) return [];
+  return contentsOf(disk, directory).map((name) => `${directory}/${name}`)
+    .filter((path) => disk.exists(`${path}/${MANIFEST}`));
+}
+
+/** Verifies the backups at `paths`, and changes nothing. @throws {DirectoryError} if one of them cannot be read */
+export async function verifyCluster(
+  tools: Tools,
+  paths: readonly string[],
+  onProgress: OnProgress,
+): Promise<ClusterVerification> {
+  const backups: ClusterVerification["backups"][number][] = [];
+  const rings: Ring[] = [];
+  const intact = new Set<string>();
+  for (const [index, path] of paths.entries()) {
+    const verification = await verifyDirectory(
+      tools,
+      path,
+      (part) => onProgress((index + part) / paths.length),
+    );
+    backups.push({ path, ...verification });
+    if (!verification.whole) continue;
+    await withJournal(tools, path, [], (journal) => {
+      rings.push(loadVote(journal!).ring);
+      intact.add(journal!.identity);
+      return Promise.resolve();
+    });
+  }
+  const absent = rings.flatMap(({ members }) => members).filter(({ id }) => !intact.has(id));
+  const missing = [...new Set(absent.map(({ address }) => address))];
+  const isOneCluster = new Set(rings.map(({ clusterId, epoch }) => `${clusterId} ${epoch}`)).size <= 1;
+  const whole = isOneCluster && missing.length === 0 && backups.every(({ whole }) => whole);
+  return { whole, backups, missing, isOneCluster };
+}

@@ -1,0 +1,69 @@
+/**
+ * Writes a backup that is read from another machine.
+ *
+ * The manifest is written first, and each file gets its name only when it is complete. So after a crash the directory
+ * is a backup that lacks files: `storage verify` and `restore` say so, and no node starts on it.
+ */
+
+import { makeDurableDirectory, writeAll } from "../../../storage/engine/files.ts";
+import { type Disk, DiskError } from "../../../storage/env/environment.ts";
+import { parentOf } from "../../../storage/env/tree_disk.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { MANIFEST, readManifest } from "../backup_manifest.ts";
+import { journalDirectory } from "../data_directory.ts";
+import { removeTree, writeFile } from "../directories.ts";
+import { errorMessage } from "../../runtime/supervisor.ts";
+import { DirectoryError } from "./directory.ts";
+
+/** Matches a relative path in which no name begins with a dot. It cannot lead out of a directory. */
+const BELOW = /^\w[\w.-]*(\/\w[\w.-]*)*$/;
+
+/**
+ * Fills the new directory `directory`, one piece at a time. If this fails, it removes the directory.
+ *
+ * @param read returns the `LIMITS.backupPieceBytes` bytes of a file from `offset` on, or fewer at the file's end
+ * @throws {DiskError} if this machine's disk fails or is full
+ * @throws {DirectoryError} if the manifest is not valid, or a file has another size than the manifest says
+ */
+export async function downloadBackup(
+  disk: Disk,
+  directory: string,
+  read: (path: string, offset: number) => Promise<Uint8Array>,
+): Promise<void> {
+  const download = async (path: string, sizeBytes?: number) => {
+    await makeDurableDirectory(disk, parentOf(`${directory}/${path}`));
+    await writeFile(disk, `${directory}/${path}`, async (file) => {
+      let at = 0;
+      for (let isFull = true; isFull;) {
+        const piece = await read(path, at);
+        at = writeAll(file, [piece], at);
+        isFull = piece.length === LIMITS.backupPieceBytes;
+      }
+      if (at !== (sizeBytes ?? at)) {
+        throw new DirectoryError(`${path} has ${at} bytes instead of ${sizeBytes}`);
+      }
+    });
+  };
+  try {
+    await makeDurableDirectory(disk, journalDirectory(directory));
+    await download(MANIFEST);
+    for (const { path, sizeBytes } of listedFiles(disk, directory)) await download(path, sizeBytes);
+  } catch (error) {
+    try {
+      removeTree(disk, directory);
+    } catch {
+      // The manifest shows that files are missing. The first error is the one to report.
+    }
+    throw error;
+  }
+}
+
+function listedFiles(disk: Disk, directory: string) {
+  try {
+    const { files } = readManifest(disk, directory);
+    if (files.every(({ path }) => BELOW.test(path))) return files;
+  } catch (error) {
+    throw error instanceof DiskError ? error : new DirectoryError(errorMessage(error));
+  }
+  throw new DirectoryError(`${MANIFEST} lists a file outside the backup`);
+}

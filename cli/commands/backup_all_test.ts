@@ -1,0 +1,207 @@
+/** Tests of `denamo backup --all` and of verifying its result, on simulated machines. */
+
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { SNAPSHOT_LEASE_MS } from "../../actors/admin/backups.ts";
+import { LOOK_MS } from "../../actors/admin/health.ts";
+import { filesBelow, removeTree } from "../../actors/node/directories.ts";
+import type { Client } from "../../net/client/client.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { indexOf, machine, onStage, type Stage } from "../../tests/sim/stage.ts";
+import { run } from "../run.ts";
+import { CliWorld } from "../testing/world.ts";
+import type { ClusterBackup } from "./backup.ts";
+
+const HERE = "operator";
+const NODES = [0, 1, 2];
+
+/** Runs before each request for a piece. If it returns bytes, they replace the node's answer. */
+type OnRead = (read: { node: number; path: string; world: CliWorld }) => Uint8Array | void;
+
+async function denamo(stage: Stage, line: string, onRead: OnRead = () => {}) {
+  const world = new CliWorld({ environment: stage.world.environment(HERE) });
+  world.connect = async (address) => {
+    const node = indexOf(address as string);
+    const client = await stage.cluster.connect({ to: [node] });
+    const admin = client.admin.bind(client);
+    client.admin = (async (kind, body, options) => {
+      // The command polls in real time, and the simulation does not wait for that.
+      if (kind === "backupProgress") await stage.sleep(500);
+      const bytes = kind === "readBackup" && onRead({ node, path: (body as { path: string }).path, world });
+      return bytes ? { ok: true, bytes } : await admin(kind, body, options);
+    }) as Client["admin"];
+    return client;
+  };
+  const code = await run(line.split(" "), world);
+  return { code, stderr: world.stderr, said: JSON.parse(world.stdout || "null") };
+}
+
+/** Makes a backup. Returns the exit code, and `ok` or the error code of each member. */
+async function backUp(stage: Stage, directory: string, onRead?: OnRead): Promise<(number | string)[]> {
+  const { code, said } = await denamo(stage, `backup --all ${directory}`, onRead);
+  const members = (said as ClusterBackup).members.toSorted((a, b) => indexOf(a.address) - indexOf(b.address));
+  return [code, ...members.map((member) => member.ok ? "ok" : member.code)];
+}
+
+function diskOf({ world }: Stage, name: string) {
+  return world.environment(name).disk;
+}
+
+/** The nodes that have a snapshot. */
+function snapshots(stage: Stage): number[] {
+  return NODES.filter((node) => diskOf(stage, machine(node)).exists("data/snapshot"));
+}
+
+function partOf({ cluster }: Stage, directory: string, node: number): string {
+  return `${directory}/${cluster.node(node).address.replace(":", "_")}`;
+}
+
+function test(name: string, play: (stage: Stage, client: Client) => Promise<void>): void {
+  Deno.test(`backup --all: ${name}`, () =>
+    onStage({ nodes: 3, node: { storage: { engine: "lsm", reserveBytes: 0 } } }, async (stage) => {
+      const client = await stage.cluster.connect({ to: [0] });
+      await client.set("key", new Uint8Array(50_000).fill(7), { w: 3 });
+      await play(stage, client);
+    }));
+}
+
+test("files of several pieces arrive whole, and nothing stays on the members", async (stage, client) => {
+  await client.set("large", stage.world.environment(HERE).random.bytes(1.2 * LIMITS.backupPieceBytes), {
+    w: 3,
+  });
+  assertEquals(await backUp(stage, "/b"), [0, "ok", "ok", "ok"]);
+  assertEquals(snapshots(stage), []);
+  assertEquals(NODES.filter((node) => diskOf(stage, machine(node)).exists("/b")), []);
+  assert(
+    filesBelow(diskOf(stage, HERE), "/b").some(({ sizeBytes }) => sizeBytes > LIMITS.backupPieceBytes),
+  );
+  const { code, said } = await denamo(stage, "storage verify /b");
+  assertEquals([code, said.backups.length, said.missing], [0, 3, []]);
+  const again = await denamo(stage, "backup --all /b");
+  assertEquals([again.code, again.stderr], [2, "denamo backup: /b is not empty\n"]);
+});
+
+test("verify finds a flipped bit, a missing member, and a backup of another ring", async (stage, client) => {
+  const disk = diskOf(stage, HERE);
+  const verify = async () => {
+    const { code, said } = await denamo(stage, "storage verify /b");
+    return [code, said.missing.map(indexOf), said.isOneCluster];
+  };
+  await backUp(stage, "/b");
+  const part = partOf(stage, "/b", 1);
+  {
+    const { path } = filesBelow(disk, part).sort((a, b) => b.sizeBytes - a.sizeBytes)[0]!;
+    using file = disk.open(`${part}/${path}`, { write: true });
+    file.write(Uint8Array.of(6), 25_000);
+  }
+  assertEquals(await verify(), [1, [1], true]);
+  removeTree(disk, part);
+  assertEquals(await verify(), [1, [1], true]);
+
+  await stage.cluster.start(3);
+  const candidate = await stage.cluster.connect({ to: [3] });
+  assert((await candidate.admin("join", { known: stage.cluster.node(0).address }, { timeoutMs: 30_000 })).ok);
+  await stage.until(async () => (await client.admin("status", {})).moves === null);
+  await backUp(stage, "/later");
+  for (const node of [1, 3]) {
+    const from = partOf(stage, "/later", node);
+    for (const { path } of filesBelow(disk, from)) {
+      const to = `${partOf(stage, "/b", node)}/${path}`;
+      disk.makeDirectory(to.slice(0, to.lastIndexOf("/")));
+      disk.link(`${from}/${path}`, to);
+    }
+  }
+  assertEquals(await verify(), [1, [], false]);
+});
+
+test("a member that dies during its download leaves no files, and the others arrive", async (stage) => {
+  const gone = partOf(stage, "/b", 2);
+  let isKilled = false;
+  const [code, ...members] = await backUp(stage, "/b", ({ node, path }) => {
+    if (node !== 2 || !path.startsWith("node/") || isKilled) return;
+    isKilled = true;
+    stage.cluster.kill(2);
+  });
+  assertEquals([code, members.map((one) => one === "ok")], [1, [true, true, false]]);
+  assertEquals(diskOf(stage, HERE).exists(gone), false);
+  assertEquals((await denamo(stage, "storage verify /b")).said.missing.map(indexOf), [2]);
+  await stage.cluster.start(2);
+  assertEquals(snapshots(stage), []);
+});
+
+test("the files of a command that was killed do not pass for a backup", async (stage) => {
+  const disk = stage.world.disk(HERE);
+  const moments: ReturnType<typeof disk.snapshot>[] = [];
+  await backUp(stage, "/b", ({ node }) => void (node === 0 && moments.push(disk.snapshot())));
+  assert(moments.length >= 3);
+  for (const moment of moments) {
+    stage.world.killNode(HERE);
+    disk.restore(moment);
+    const part = partOf(stage, "/b", 0);
+    for (const line of ["storage verify /b", `storage verify ${part}`, `restore --all ${part} /restored`]) {
+      assert((await denamo(stage, line)).code > 0, line);
+    }
+  }
+});
+
+test("Ctrl-C, and a full disk on either side, leave no unfinished files anywhere", async (stage) => {
+  const disk = diskOf(stage, HERE);
+  let presses = 0;
+  const codes = await backUp(stage, "/b", ({ world }) => void (presses++ === 0 && world.signal()));
+  assertEquals(codes, [1, "interrupted", "interrupted", "interrupted"]);
+  assertEquals([disk.list("/b"), snapshots(stage)], [[], []]);
+
+  stage.world.disk(HERE).faults.capacityBytes = 30_000;
+  assertEquals(await backUp(stage, "/b"), [1, "local-disk", "local-disk", "local-disk"]);
+  assertEquals([disk.list("/b"), snapshots(stage)], [[], []]);
+
+  stage.world.disk(HERE).faults.capacityBytes = Infinity;
+  stage.world.disk(machine(1)).faults.capacityBytes = 0;
+  assertEquals(await backUp(stage, "/b"), [1, "ok", "disk", "ok"]);
+  assertEquals([disk.list("/b").length, snapshots(stage)], [2, []]);
+});
+
+test("a member cannot make the command write outside its directory, or keep a short file", async (stage) => {
+  const manifest = {
+    format: 1,
+    denamo: "",
+    takenAt: "",
+    node: "0".repeat(32),
+    address: "",
+    cluster: "",
+    engine: "lsm",
+    keys: 0,
+    files: [{ path: "node/../../../evil", sizeBytes: 1 }],
+  };
+  const codes = await backUp(stage, "/b", ({ node, path }) => {
+    if (node === 0) return path === "backup.json" ? encodeUtf8(JSON.stringify(manifest)) : Uint8Array.of(1);
+    return node === 1 && path.startsWith("lsm/") ? Uint8Array.of(1) : undefined;
+  });
+  assertEquals(codes, [1, "damaged", "damaged", "ok"]);
+});
+
+test(
+  "a client reads only the files of its snapshot, which lasts while the client asks",
+  async (stage, client) => {
+    const begun = await client.admin("backup", { directory: null });
+    assert(begun.ok);
+    const read = async (path: string, number = begun.number) => {
+      const piece = await client.admin("readBackup", { number, path, offset: 0 });
+      return piece.ok ? "ok" : piece.code;
+    };
+    await stage.until(async () => await read("backup.json") === "ok");
+    const [own] = filesBelow(diskOf(stage, machine(0)), "data/node");
+    for (const path of [`../node/${own!.path}`, `/data/node/${own!.path}`, "node", "./backup.json"]) {
+      assertEquals(await read(path), "not-found", path);
+    }
+    assertEquals(await read("backup.json", begun.number + 1), "unknown");
+    assertEquals(await backUp(stage, "/b"), [1, "busy", "ok", "ok"]);
+    for (const _ of [1, 2]) {
+      await stage.sleep(0.6 * SNAPSHOT_LEASE_MS);
+      assertEquals(await read("backup.json"), "ok");
+    }
+    await stage.sleep(SNAPSHOT_LEASE_MS + 2 * LOOK_MS);
+    assertEquals(snapshots(stage), []);
+    assertEquals(await read("backup.json"), "unknown");
+  },
+);
