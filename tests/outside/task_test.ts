@@ -3,6 +3,8 @@
 import { dirname } from "node:path";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { LocalNode } from "../../cli/common/local_node.ts";
+import { RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { RealNetwork } from "../../net/sockets/network.ts";
 import { denamo, freePorts, ROOT, Running, Scratch, ServerProcess, until, VARIABLES } from "./harness.ts";
 
 /** Run `deno task` with these arguments and additional environment variables. */
@@ -184,30 +186,32 @@ Deno.test("deno task demo: it runs to its end, finds no missing writes, and exit
   }
 });
 
-Deno.test("deno install: it gives a working denamo to a user with an empty home directory", async () => {
+Deno.test("deno task install: its denamo serves all three ports for a user with an empty home and no network", async () => {
   using scratch = new Scratch();
-  const path = `${dirname(Deno.execPath())}:${Deno.env.get("PATH")}`; // the installed program starts `deno`
-  const env = { ...VARIABLES, HOME: scratch.path, DENO_DIR: await denoDir(), PATH: path };
-  const output = async (program: string, args: string[], cwd: URL | string) => {
-    const { code, stdout, stderr } = await new Deno.Command(program, { args, cwd, env, stdin: "null" })
-      .output();
-    assertEquals(code, 0, new TextDecoder().decode(stderr));
-    return new TextDecoder().decode(stdout);
+  const installed = await task(["install"], { DENO_INSTALL_ROOT: scratch.path });
+  assertEquals(installed.code, 0, installed.said);
+  const [port, respPort, httpPort] = freePorts(3) as [number, number, number];
+  const settings = { port, resp: { port: respPort }, http: { port: httpPort } };
+  Deno.writeTextFileSync(`${scratch.path}/node.json`, JSON.stringify(settings));
+  const variables = {
+    ...VARIABLES,
+    HOME: scratch.path,
+    PATH: dirname(Deno.execPath()), // the installed script starts `deno`
+    HTTPS_PROXY: "http://127.0.0.1:9",
+    DENAMO_CONFIG_PATH: "node.json",
   };
-  const rights = ["-NRWE", "--allow-run"];
-  const install = [
-    "install",
-    "--global",
-    ...rights,
-    "--config",
-    "deno.json",
-    "--name",
-    "denamo",
-    "cli/main.ts",
-  ];
-  await output(Deno.execPath(), install, ROOT);
-  const server = ["server", "--port", "0", "--storage-path", `${scratch.path}/data`, "--stop-with-input"];
-  assertMatch(await output(`${scratch.path}/.deno/bin/denamo`, server, scratch.path), /serving on/);
+  const env = ["-i", ...Object.entries(variables).map((pair) => pair.join("=")), "bin/denamo"];
+  const start = (...args: string[]) =>
+    new Running({ program: "env", args: [...env, ...args], cwd: scratch.path });
+  await using server = start("server", "--stop-with-input");
+  await server.said(/serving on/);
+  assertEquals(await start("put", "foo", "--", "-bar").ended, 0);
+  // The interpreter of Lua and the files of the dashboard come from npm packages.
+  const redis = await RedisClient.connect(new RealNetwork(), { host: "127.0.0.1", port: respPort });
+  const answers = await redis.pipeline([["EVAL", "return redis.call('GET', KEYS[1])", "1", "foo"]]);
+  redis.close();
+  assertEquals(answers, ["-bar"]);
+  assertMatch(await (await fetch(`http://127.0.0.1:${httpPort}/`)).text(), /<title>/);
 });
 
 Deno.test("deno task compile: if the runtime cannot be downloaded, it fails and says what to do", async () => {
