@@ -77,7 +77,7 @@ async function parseWithSettings(
   if (!parsed.ok || flags["port"] !== WHERE.port) return parsed;
   const { commandSettings, PATH_VARIABLE } = await import("./common/config.ts");
   const path = parsed.values["config-path"];
-  if (typeof path === "string") terminal.setVariable(PATH_VARIABLE, path); // every connection looks for the secret there
+  if (typeof path === "string") terminal.setVariable(PATH_VARIABLE, path); // connections look for the secret there
   const { config: { port, host }, problems: [problem] } = commandSettings(terminal);
   if (problem !== undefined) return { ok: false, problem };
   const loopback = host.includes(":") ? "::1" : "127.0.0.1";
