@@ -17,11 +17,11 @@ import {
 } from "./commands/member_commands.ts";
 import { del, get, keys, ping, put } from "./commands/key_commands.ts";
 import { restore } from "./commands/restore.ts";
-import { certificateNew, secretNew } from "./commands/secrets.ts";
+import { certificateNew, secretAdd, secretFinish, secretNew, secretUse } from "./commands/secrets.ts";
 import { server } from "./commands/server.ts";
 import { background, status } from "./commands/status.ts";
 import { storageCompact, storageDump, storageStats, storageVerify } from "./commands/storage.ts";
-import { userAdd, userList, userPassword, userRemove } from "./commands/user.ts";
+import { userAdd, userList, userPassword, userRemove, userRights } from "./commands/user.ts";
 import { exportKeys, importKeys } from "./commands/transfer.ts";
 import { version } from "./commands/version.ts";
 import { clusterState, explain, ring } from "./commands/view_commands.ts";
@@ -64,7 +64,18 @@ export const SECTIONS: readonly HelpSection[] = [
   },
   {
     title: "Secrets and users",
-    commands: [secretNew, certificateNew, userAdd, userPassword, userRemove, userList],
+    commands: [
+      secretNew,
+      secretAdd,
+      secretUse,
+      secretFinish,
+      certificateNew,
+      userAdd,
+      userPassword,
+      userRights,
+      userRemove,
+      userList,
+    ],
   },
   { title: "Back up and move data", commands: [backup, restore, exportKeys, importKeys] },
   {

@@ -93,6 +93,7 @@ export class Access {
 const ASK = { timeoutMs: 2_000 };
 const COMPARE_MS = 2_000;
 const FANOUT = 8;
+const REMOVED = { role: null, prefixes: [], verifier: "" };
 
 export function access(table: Access): NodeActor<AccessProtocol> {
   return {
@@ -122,23 +123,25 @@ class UserExchange {
     for (const answer of read.answers) users = mergeUsers(users, decodeUsers(answer.users!));
     const old = users.get(name);
     const isKnown = old !== undefined && old.role !== null;
-    if (rights === null && !isKnown) return refused("unknown", `there is no user ${name}`);
-    if (rights !== null && isKnown) {
-      return refused("exists", `user ${name} exists already; "denamo user password" makes a new password`);
+    const isNew = rights !== null && password !== null;
+    if (!isNew && !isKnown) return refused("unknown", `there is no user ${name}`);
+    if (isNew && isKnown) {
+      const advice = '"denamo user password" and "denamo user rights" change a user';
+      return refused("exists", `user ${name} exists already; ${advice}`);
     }
-    if (rights !== null && password === null) return refused("no-password", `${name} needs a password`);
     if (rights?.role === "admin" && rights.prefixes.length > 0) {
       return refused("bad-request", "an admin may use every key, and so cannot have prefixes");
     }
     if (old === undefined && users.size >= MOST_USERS) {
       return refused("too-many", `a cluster has at most ${MOST_USERS} users, including removed ones`);
     }
-    const { role, prefixes } = password === null ? { role: null, prefixes: [] } : rights ?? old!;
+    const isRemoved = rights === null && password === null;
+    const { role, prefixes, verifier } = isRemoved ? REMOVED : { ...old!, ...rights };
     const user: User = {
       name,
       role,
       prefixes,
-      verifier: password === null ? "" : this.table.options.passwords.createVerifier(password),
+      verifier: password === null ? verifier : this.table.options.passwords.createVerifier(password),
       version: (old?.version ?? 0) + 1,
       stamp: toHex(this.context.environment.random.bytes(8)),
     };

@@ -160,6 +160,34 @@ Deno.test("users: a login ends when its user is changed, but not when another us
   await stop();
 });
 
+Deno.test("users: new rights keep the password, end open logins, and reach a member that was away", async () => {
+  const { change, clock, cut, logIn, tables, stop } = await begin();
+  await change(A, {});
+  const before = IDS.map((node) => logIn(node)!);
+  cut.add(C);
+  assertEquals(await change(A, { rights: { role: "read", prefixes: ["a"] }, password: null }), { ok: true });
+  cut.clear();
+  await clock.advance(5_000);
+  for (const [index, node] of IDS.entries()) {
+    assertEquals([logIn(node)?.role, logIn(node)?.prefixes], ["read", ["a"]]);
+    assertEquals(tables.get(node)!.isCurrent(before[index]!), false);
+  }
+  await change(A, GONE);
+  assertEquals((await change(A, { password: null })).ok, false);
+  assertEquals(logIn(A), null);
+  await stop();
+});
+
+Deno.test("users: a removal wins against a change of rights at the same time", async () => {
+  const { change, logIn, stop } = await begin();
+  for (let round = 0; round < 8; round++) {
+    await change(A, {});
+    await Promise.all([change(A, GONE), change(B, { password: null })]);
+    assertEquals(IDS.map((node) => logIn(node)), [null, null, null]);
+  }
+  await stop();
+});
+
 Deno.test("users: invalid changes are refused, and the error code gives the reason", async () => {
   const { change, stop } = await begin();
   const codeOf = async (more: Partial<UserChange>) => {
@@ -168,7 +196,7 @@ Deno.test("users: invalid changes are refused, and the error code gives the reas
   };
   assertEquals(await codeOf(GONE), "unknown");
   assertEquals(await codeOf({ rights: null }), "unknown");
-  assertEquals(await codeOf({ password: null }), "no-password");
+  assertEquals(await codeOf({ password: null }), "unknown");
   assertEquals(await codeOf({ rights: { role: "admin", prefixes: ["a"] } }), "bad-request");
   assertEquals([await codeOf({}), await codeOf({})], ["", "exists"]);
   await stop();

@@ -25,6 +25,7 @@ import { Reports } from "../messages/overview.ts";
 import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
 import { probe } from "./reach.ts";
 import { restoreVotes } from "./restore_votes.ts";
+import { changeSecret, secretHolders } from "./secret_change.ts";
 import { Seeds } from "./seeds.ts";
 import type { NodeActor } from "../messages/directory.ts";
 import * as views from "./views.ts";
@@ -98,6 +99,9 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
             if (!(error instanceof AskError)) throw error;
             return { ok: false, code: error.code, message: "the change may have been made", definite: false };
           }),
+        changeSecret: (step) => changeSecret(options.secrets, () => secretHolders(self), clock, step),
+        secretNames: () => options.secrets.names(),
+        saveSecret: (step) => options.secrets.save(step),
         summary: cached(clock, views.FRESH_MS, () => views.summary(self, health)),
         probe: (node) => probe(options.others, node),
         inquire: () => inquire(self),

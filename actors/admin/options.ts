@@ -11,6 +11,7 @@ import type { Member } from "../dynamo/ring/ring.ts";
 import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import type { Backups } from "./backups.ts";
+import type { OwnSecrets } from "./secret_change.ts";
 import type { HandshakeRefusal, HealthFacts } from "./health_facts.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
@@ -37,6 +38,7 @@ export interface OperatorOptions {
   readonly others: OtherNodes;
   readonly backups: Backups;
   readonly access: Pick<Access, "describe">;
+  readonly secrets: OwnSecrets;
   readonly budget: Pick<Budget, "set" | "status">;
   runtime(): RuntimeMetrics;
   /** The processor time and the memory that this process uses; null for a simulated node. */

@@ -21,6 +21,7 @@ import { ASK, type Operator } from "./options.ts";
 import { groupMoves, type NodeSummary, type Overview, type Reports } from "../messages/overview.ts";
 import type { ClusterState, NodeStatus, PartitionState } from "../messages/operator_protocol.ts";
 import { changeWaitsFor, neededByChange } from "./cluster_problems.ts";
+import { secretHolders, secretsOf } from "./secret_change.ts";
 import { startFurtherNode } from "./server_command.ts";
 import type { Problem } from "../messages/verdict.ts";
 
@@ -45,7 +46,11 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
   const { condition, status: figures } = look.runtime;
   const access = options.access.describe(context.environment.clock.now());
   const away = news.filter(({ liveness }) => liveness !== "alive").map(({ node }) => node);
-  const [moves, obstacles] = await Promise.all([movesView(self, ring), obstaclesToChange(self, ring, away)]);
+  const [moves, obstacles, secrets] = await Promise.all([
+    movesView(self, ring),
+    obstaclesToChange(self, ring, away),
+    options.secrets.names().length === 0 ? [] : secretHolders(self).then((all) => secretsOf(all, away)),
+  ]);
   const problems = [...verdict.problems, ...obstacles];
   const reasons: readonly (readonly [isSo: boolean, state: string])[] = [
     [candidacy.misplaced !== null, "misplaced"],
@@ -78,6 +83,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
     hints,
     process,
     access: { users: access.users.length, ageMs: access.ageMs },
+    secrets,
     connections: { clients: listener.clients, peers: links.filter(({ connected }) => connected).length },
     ...figures,
   };

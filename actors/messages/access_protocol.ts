@@ -10,12 +10,12 @@ import {
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** Adds or removes a user, or sets a new password. */
+/** Adds or removes a user, or sets a new password or new rights. */
 export type UserChange = {
   readonly name: string;
-  /** The rights of a new user. Null if the change is for an existing user. */
+  /** With a password: the rights of a new user. Without one: the new rights of an existing user. */
   readonly rights: { readonly role: Role; readonly prefixes: readonly string[] } | null;
-  /** The new password: at least 24 random characters. Null removes the user. */
+  /** The new password: at least 24 random characters. If `rights` is null too, null removes the user. */
   readonly password: string | null;
 };
 

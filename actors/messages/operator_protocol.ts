@@ -21,12 +21,14 @@ import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { Member, MemberUpdate } from "../dynamo/ring/ring.ts";
 import type { Explanation } from "./explain_answer.ts";
 import { type Overview, summarySchema } from "./overview.ts";
+import { type MemberSecrets, type SecretStep, secretStepSchema } from "./secrets.ts";
 import type { Verdict } from "./verdict.ts";
 import { hostAndPort } from "../../storage/env/address.ts";
 import {
   hexId,
   type Infer,
   integer,
+  list,
   nullable,
   oneOf,
   type ProtocolOf,
@@ -126,6 +128,8 @@ export type NodeStatus = {
   readonly process: ProcessMetrics | null;
   readonly traces: TraceExportStatus | null;
   readonly access: { readonly users: number; readonly ageMs: AccessStatus["ageMs"] };
+  /** The secrets of every member. Empty if the cluster has no secret. */
+  readonly secrets: readonly MemberSecrets[];
   /** Messages that were lost: to actors that do not exist, and to members that could not be reached. */
   readonly messages: { readonly deadLetters: number; readonly lostToPeers: number };
   readonly connections: { readonly clients: number; readonly peers: number };
@@ -170,6 +174,11 @@ export type ChangeOutcome =
 
 /** Answer to `restoreVotes`: how many members have regained the right to vote on ring changes. */
 export type VotesOutcome = { readonly ok: true; readonly restored: number } | Refusal;
+
+/** Answer to `changeSecret`: the public name of the secret, and how many members have taken the step. */
+export type SecretOutcome =
+  | { readonly ok: true; readonly name: string; readonly members: number }
+  | Refusal & { readonly definite: boolean };
 
 /** A question about the effects of a membership change. */
 export type PreviewRequest = {
@@ -262,6 +271,8 @@ export type OperatorProtocol = {
   items: [ItemsRequest, ListedItems | Failure];
   users: [Record<never, never>, AccessStatus];
   changeUser: [UserChange, UserOutcome];
+  /** Takes one step of a change of the cluster's secret on all members: see `actors/admin/secret_change.ts`. */
+  changeSecret: [SecretStep, SecretOutcome];
   /** Returns the budget for background work. If `set` is not null, changes it until this node restarts. */
   background: [{ set: BudgetSettings | null }, BudgetStatus];
 };
@@ -284,6 +295,10 @@ export const OPERATOR_MESSAGES = {
   settings: { body: record({}), reply: settingsSchema },
   /** Connects to a node that wants to join. Returns null if it answers at its address, and otherwise the reason. */
   probe: { body: record({ id: hexId(16), address: hostAndPort }), reply: nullable(text(4_096)) },
+  /** Returns the public names of the secrets that this node accepts. It uses the first one. */
+  secretNames: { body: record({}), reply: list(text(LIMITS.nameBytes), 1_024) },
+  /** Writes a step to this node's secret file. Returns null once it is durable, and otherwise the reason. */
+  saveSecret: { body: secretStepSchema, reply: nullable(text(65_536)) },
 };
 
 /** Clients send listings like administrative requests, but `Kv` answers them, not the operator. */

@@ -55,7 +55,9 @@ export function mergeUsers(known: Users, more: Users): Users {
 
 function isNewer(user: User, than: User | undefined): boolean {
   if (than === undefined) return true;
-  return user.version === than.version ? user.stamp > than.stamp : user.version > than.version;
+  if (user.version !== than.version) return user.version > than.version;
+  // A removal wins a tie. Otherwise a change of rights at the same time would keep the user's password valid.
+  return (user.role === null) === (than.role === null) ? user.stamp > than.stamp : user.role === null;
 }
 
 /** Whether a user has at least the role `needed` and access to `key`, or to all keys if `key` is absent. */

@@ -17,6 +17,11 @@ export interface NodeOptions {
    * old one for a while: the node accepts both, and uses the first one to connect to other nodes. Default none.
    */
   readonly secrets?: readonly string[];
+  /**
+   * The file from which `secrets` were read. `denamo secret add`, `use` and `finish` replace it, and wait until the
+   * program passes its new contents to `Node.renew`, as `denamo server` does. Default none: the node refuses them.
+   */
+  readonly secretPath?: string;
   /** The port of the native protocol; 0 takes a free port. Default 3001. */
   readonly port?: number;
   /** The address at which clients and other nodes reach this node, `host:port`. Default: `host` and `port`. */
@@ -156,6 +161,7 @@ export function resolveSettings(options: NodeOptions, machineBytes: number | nul
   return {
     host,
     keys: { secrets },
+    secretPath: options.secretPath,
     port,
     advertise,
     cluster,

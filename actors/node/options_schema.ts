@@ -41,6 +41,7 @@ const port = integer(0, 65_535);
 const OPTIONS = group<NodeOptions>({
   host: string,
   secrets: list(string, Infinity),
+  secretPath: string,
   port,
   advertise: string,
   cluster: string,

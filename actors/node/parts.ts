@@ -10,6 +10,7 @@ import { expiryBudget, type Reclaimer } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 import type { Settings } from "./options.ts";
 import { type EngineOpener, openHintStore, openStore } from "./stores.ts";
+import { SecretFile } from "./secret_file.ts";
 import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import { Budget } from "../runtime/budget.ts";
@@ -58,6 +59,7 @@ export interface NodeServices {
 /** The parts of a node that use the network. `net/server/socket_actors.ts` provides them. */
 export interface NetworkActors
   extends Pick<NodeParts, "peers" | "listeners">, Pick<OperatorOptions, "dashboard" | "others"> {
+  readonly secrets: Omit<OperatorOptions["secrets"], "save">;
   /** Called with the duration of each client request, for the metrics. */
   onRequest(elapsedMs: number): void;
   /** Called for each expired key that this node has deleted, for the metrics. */
@@ -212,11 +214,12 @@ function gossiperOptions(materials: NodeServices): NodeParts["gossiper"] {
 
 function operatorOptions(
   materials: NodeServices,
-  { dashboard, others, status }: NetworkActors,
+  { dashboard, others, secrets, status }: NetworkActors,
 ): NodeParts["operator"] {
   const { settings, env, isSimulated, access, journal, budget, gcRounds, state, system } = materials;
   const { conflicts, quorum, seeds, path: directory } = settings;
   const { addresses, member, facts: { nodeId: node } } = state;
+  const secretFile = new SecretFile(env.disk, settings.secretPath);
   const clockAheadMs = () => {
     const clusterMs = state.wallMs();
     return clusterMs === null ? null : env.clock.wall() - clusterMs;
@@ -238,6 +241,7 @@ function operatorOptions(
     asked: joinRequestStore(journal),
     others,
     backups: new Backups(backupFiles(createBackupSource(materials)), env),
+    secrets: { ...secrets, save: (step) => secretFile.save(step) },
     runtime: () => state.metrics(system, { clockAheadMs: clockAheadMs(), ...status() }),
     process: () => isSimulated ? null : processMetrics(),
     onCandidacy: (candidacy) => state.candidacy = candidacy,

@@ -1,5 +1,12 @@
+import type { SecretStep } from "../../actors/messages/secrets.ts";
+import { formatAddress } from "../../storage/env/address.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Signed } from "../common/certificates.ts";
-import { command, CommandError, EXIT } from "../common/command.ts";
+import { answer, command, CommandError, EXIT, WHERE } from "../common/command.ts";
+import { SECRET_VARIABLE } from "../common/config.ts";
+import { connectOptionsFrom, newSecretFrom } from "../common/keys.ts";
+import { accepted, connectTo } from "../common/node_client.ts";
+import { counted } from "../common/paint.ts";
 import { defaulted } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 
@@ -22,6 +29,56 @@ export const secretNew = command({
     context.terminal.out(`wrote ${path}; start every node with --secret-path and a copy of it\n`);
   },
 });
+
+/** Returns the command for one step of a change of the secret. `done` says what the members do afterwards. */
+function secretStep(step: SecretStep["step"], summary: string, details: string, done: string) {
+  return command({
+    name: `secret ${step}`,
+    summary,
+    details: `${details}\n` +
+      "Every member must run, and must have taken the step before. Each member rewrites its own secret file.\n" +
+      "You may repeat a step. denamo status shows the secrets of all members.",
+    examples: [`secret ${step} new.secret`],
+    words: ["FILE"],
+    flags: WHERE,
+    async run(flags, context, [path]) {
+      const { terminal } = context;
+      const secret = newSecretFrom(terminal, path!);
+      const { secrets = [] } = connectOptionsFrom(terminal, formatAddress(flags));
+      if (secrets.length === 0) {
+        const advice = "give it with --config-path or DENAMO_SECRET_PATH, and do not log in as a user";
+        throw new CommandError(`this command needs the cluster's present secret: ${advice}`, EXIT.usage);
+      }
+      // The last step closes all connections that were made with another secret, so it prefers the new one.
+      if (step === "finish") terminal.setVariable(SECRET_VARIABLE, [secret, ...secrets].join(" "));
+      await using client = await connectTo(flags, context);
+      const outcome = await client.admin("changeSecret", { step, secret }, { timeoutMs: LIMITS.deadlineMs });
+      const { name, members } = accepted(outcome);
+      answer(context, { message: `the secret ${name} is ${done} by ${counted(members, "member")}` });
+    },
+  });
+}
+
+export const secretAdd = secretStep(
+  "add",
+  "Change the secret, step 1 of 3: all members also accept the new one",
+  "Make FILE with denamo secret new. The next step is denamo secret use.",
+  "accepted",
+);
+
+export const secretUse = secretStep(
+  "use",
+  "Change the secret, step 2 of 3: all members use the new one",
+  "Afterwards give every user a new file, with denamo user password. The next step is denamo secret finish.",
+  "used",
+);
+
+export const secretFinish = secretStep(
+  "finish",
+  "Change the secret, step 3 of 3: all members refuse the old one",
+  "User files from before denamo secret use stop working.",
+  "the only one accepted",
+);
 
 const HOSTS = kind.list(kind.host);
 

@@ -163,6 +163,7 @@ function nodeOptions(config: settings.Config): NodeOptions {
   const endpoint = config["tracing.endpoint"];
   return given({
     ...{ host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts },
+    secretPath: config["secret.path"],
     quorum: { n, r, w, sloppy },
     heartbeat: { fanout: config["heartbeat.fanout"], interval: config["heartbeat.interval"] },
     storage: given({

@@ -54,7 +54,21 @@ function summary(status: NodeStatus, paint: Paint): [name: string, text: string]
     ["node", `${node}, up ${duration(status.uptimeMs)}, denamo ${status.version}`],
     ["space", `${free}; ${size(status.store.engine.diskBytes)} of data in ${status.directory}`],
     ["moves", moves === null ? "none" : paint.yellow(movesInWords(moves))],
+    ...secretRows(status.secrets, paint),
   ];
+}
+
+/** Returns one row for each group of members that have the same secrets. */
+function secretRows(members: NodeStatus["secrets"], paint: Paint): [name: string, text: string][] {
+  const groups = Map.groupBy(members, ({ names }) => {
+    if (names === null) return "unknown";
+    return names.length === 1 ? `only ${names[0]}` : `uses ${names[0]}, accepts ${names.slice(1).join(", ")}`;
+  });
+  return [...groups].map(([state, group], index) => {
+    const who = groups.size === 1 ? "all members" : group.map(({ address }) => address).join(", ");
+    const isSettled = groups.size === 1 && group[0]!.names?.length === 1;
+    return [index === 0 ? "secret" : "", isSettled ? `${state}: ${who}` : paint.yellow(`${state}: ${who}`)];
+  });
 }
 
 function showActors({ actors }: NodeStatus, paint: Paint): string {

@@ -10,7 +10,7 @@ import {
   show,
   WHERE,
 } from "../common/command.ts";
-import { defaulted, optional, type Values } from "../common/flags.ts";
+import { defaulted, optional, required, toggled, type Values } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { accepted, connectTo, isRequestFailure } from "../common/node_client.ts";
 import { type Paint, table } from "../common/paint.ts";
@@ -19,6 +19,8 @@ import { describeAge } from "./status.ts";
 /** Options of requests that change a user. The timeout is long, because several members have to answer. */
 const CHANGE = { timeoutMs: 15_000 };
 const PASSWORD_BYTES = 24;
+const ROLE_HELP = "Rights: read, also write, or everything (admin)";
+const PREFIXES = optional(kind.list(kind.name("PREFIX")), "Only keys that begin with one of these");
 
 export const userAdd = command({
   name: "user add",
@@ -29,8 +31,8 @@ export const userAdd = command({
   examples: ["user add shop shop.user --role write --prefixes cart:,session:"],
   words: ["NAME", "FILE"],
   flags: {
-    role: defaulted(kind.choice(...ROLES), "write", "Rights: read, also write, or everything (admin)"),
-    prefixes: optional(kind.list(kind.name("PREFIX")), "Only keys that begin with one of these"),
+    role: defaulted(kind.choice(...ROLES), "write", ROLE_HELP),
+    prefixes: PREFIXES,
     ...WHERE,
   },
   async run({ role, prefixes, ...where }, context, words) {
@@ -81,6 +83,32 @@ async function setPassword(
   }
   answer(context, { message: "Ok" });
 }
+
+export const userRights = command({
+  name: "user rights",
+  summary: "Give a user other rights; the password stays the same",
+  details:
+    "Replaces all rights of the user, so give the role, and either --prefixes or --all-keys. The connections of\n" +
+    "this user are closed. Clients that connect again have the new rights.",
+  examples: ["user rights shop --role read --prefixes cart:", "user rights shop --role admin --all-keys"],
+  words: ["NAME"],
+  flags: {
+    role: required(kind.choice(...ROLES), ROLE_HELP),
+    prefixes: PREFIXES,
+    "all-keys": toggled("Every key"),
+    ...WHERE,
+  },
+  rivals: [["prefixes", "all-keys"]],
+  async run({ role, prefixes = [], "all-keys": hasAllKeys, ...where }, context, [name]) {
+    if (prefixes.length === 0 && !hasAllKeys) {
+      throw new CommandError("say which keys the user may use, with --prefixes or --all-keys", EXIT.usage);
+    }
+    await using client = await connectTo(where, context);
+    const change = { name: name!, rights: { role, prefixes }, password: null };
+    accepted(await client.admin("changeUser", change, CHANGE));
+    answer(context, { message: "Ok" });
+  },
+});
 
 export const userRemove = command({
   name: "user remove",

@@ -3,6 +3,7 @@
  * all local users can see it.
  */
 
+import { isGuessable } from "../../storage/util/guessable.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Log } from "../../storage/env/environment.ts";
 import { record, schema, text } from "../../storage/util/schema.ts";
@@ -10,7 +11,7 @@ import type { ConnectOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
-import { given, reasonOf, type RunningNode } from "./command.ts";
+import { CommandError, EXIT, given, reasonOf, type RunningNode } from "./command.ts";
 import { bareText, commandSettings, type Config, SECRET_VARIABLE, USER_VARIABLE } from "./config.ts";
 import { NOT_ASKED } from "./node_client.ts";
 import type { Terminal } from "./terminal.ts";
@@ -41,6 +42,20 @@ export function secretsFrom(terminal: Terminal, path: string | undefined): strin
     throw new Error(`${source}: expected a secret of at least ${LIMITS.secretChars} characters`);
   }
   return secrets;
+}
+
+/** Reads a file that `denamo secret new` has written. Throws a {@link CommandError}, which never shows a secret. */
+export function newSecretFrom(terminal: Terminal, path: string): string {
+  try {
+    if (SECRET.test(path) && !terminal.hasFile(path)) {
+      throw new Error("expected the name of a file; this looks like the secret itself, so make another one");
+    }
+    const secret = terminal.readSecret(path).trim();
+    if (!/\s/.test(secret) && !isGuessable(secret, LIMITS.secretChars)) return secret;
+    throw new Error(`${path}: expected one random secret; make the file with "denamo secret new"`);
+  } catch (error) {
+    throw new CommandError(error, EXIT.usage);
+  }
 }
 
 /** Returns the user's credentials from the variables, or else the secrets that the variables or the file name. */

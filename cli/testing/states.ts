@@ -46,6 +46,7 @@ export const STATUS: NodeStatus = {
   process: null,
   traces: null,
   access: { users: 2, ageMs: 1_000 },
+  secrets: [],
   state: "serving",
   cluster: "shop",
   epoch: 3,

@@ -41,8 +41,8 @@ export async function askOperator(
   if (!isAdminKind(kind)) return refuse("bad-request", `unknown request ${kind}`);
   try {
     const checked = schema<RequestBody>(ADMIN_REQUESTS[kind].body, body);
-    const { isForAll = false, role = "admin" } = ADMIN_REQUESTS[kind];
-    const isAllowed = user === null || isForAll || mayDo(user, role) && isCurrent(user);
+    const { isForAll = false, role = "admin", needsSecret = false } = ADMIN_REQUESTS[kind];
+    const isAllowed = user === null || isForAll || !needsSecret && mayDo(user, role) && isCurrent(user);
     const reply = isAllowed
       ? await send(kind, checked)
       : refuse("forbidden", `user ${user.name} may not do this`);

@@ -93,7 +93,11 @@ export class Node implements AsyncDisposable {
     const { version = PROTOCOL_VERSION, tuning = {}, openEngine } = internals as NodeInternals;
     const given = resolveSettings(options, environment ? null : machineMemoryBytes());
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
-    const settings = environment ? given : { ...given, path: absolutePath(given.path) };
+    const settings = environment ? given : {
+      ...given,
+      path: absolutePath(given.path),
+      secretPath: given.secretPath && absolutePath(given.secretPath),
+    };
     const node = options.advertise ?? `${settings.host}:${settings.port}`;
     const world = environment ?? realEnvironment({ ...options, node });
     const problem = backupProblem(world.disk, settings.path);

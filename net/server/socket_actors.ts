@@ -77,6 +77,10 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
     others: otherNodes,
     onRequest: (elapsedMs) => metrics.durations.observe(elapsedMs),
+    secrets: {
+      names: () => secureNetworkOf(env)?.secretNames ?? [],
+      nameOf: async (secret) => (await import("../sockets/credentials.ts")).nameOfSecret(secret),
+    },
     onExpired: () => void metrics.expiredKeys++,
     status: () => ({
       openHttp,

@@ -121,12 +121,21 @@ function withLength(text: string): Uint8Array {
   return concatBytes(Uint8Array.of(bytes.length >> 8, bytes.length), bytes);
 }
 
+/** Returns the public name of a secret. It does not reveal the secret: every node's certificate shows it. */
+export async function nameOfSecret(secret: string): Promise<string> {
+  return nameOfRoot(await stretch(secret));
+}
+
+function nameOfRoot(root: Uint8Array): string {
+  return toHex(derive(root, "name", NAME_BYTES));
+}
+
 type Authority = Awaited<ReturnType<typeof createAuthority>>;
 
 /** Create the certificate authority of a secret. All processes that know the secret get the same keys and name. */
 async function createAuthority(secret: Uint8Array) {
   const keys = await deriveKeyPair(secret);
-  const name = `${toHex(derive(secret, "name", NAME_BYTES))}.${EVERY_NODE}`;
+  const name = `${nameOfRoot(secret)}.${EVERY_NODE}`;
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     ...VALID,
     name: `CN=${name}`,

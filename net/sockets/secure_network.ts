@@ -39,6 +39,11 @@ export class SecureNetwork implements Network {
     return this.#credentials.sealKeys;
   }
 
+  /** The public names of the secrets (`nameOfSecret`), in their order. */
+  get secretNames(): string[] {
+    return this.#credentials.certificates.map(({ name }) => name.split(".")[0]!);
+  }
+
   /** The certificate of the first authority that this process trusts, in PEM form. */
   get authority(): string {
     return this.#credentials.authorities[0]!;

@@ -20,7 +20,7 @@ Deno.test({
     const [newSecret] = blocksOf("The secret") as [string];
     const [settings, start] = blocksOf("The first node") as [string, string];
     const [, members] = blocksOf("The other nodes") as [string, string];
-    const [addUser, putAndGet] = blocksOf("Clients") as [string, string];
+    const [addUser, putAndGet, newRights] = blocksOf("Clients") as [string, string, string];
     const checks = blocksOf("Monitoring");
     const [nextSecret, acceptBoth, useNew, newPassword, forgetOld] = blocksOf("Changing the secret") as [
       string,
@@ -62,6 +62,7 @@ Deno.test({
       const { members: placed } = await client.admin("ring", {});
       assertEquals(placed.map(({ zone }) => zone).sort(), MEMBERS.map((host) => `rack${host}`));
       await operator.run(1, addUser);
+      await operator.run(1, newRights);
       operator.copy(OUTSIDE, USER);
       assertMatch(await operator.runUntil(OUTSIDE, putAndGet), /hello$/);
       for (const check of checks) await operator.runUntil(1, check);
@@ -98,13 +99,8 @@ Deno.test({
       });
 
       await operator.run(1, nextSecret);
-      for (const host of MEMBERS.slice(1)) operator.copy(host, "/etc/denamo/new.secret");
-      for (const [index, step] of [acceptBoth, useNew, forgetOld].entries()) {
-        for (const host of MEMBERS) await operator.run(host, step);
-        const isRead = (line: string) => line.includes("uses the new secrets");
-        for (const [host, { err }] of nodes) {
-          await until(`host ${host} has read the secrets`, () => err.filter(isRead).length > index);
-        }
+      for (const step of [acceptBoth, useNew, forgetOld]) {
+        await operator.runUntil(1, step); // a step is refused until all members have found the node that moved
         if (step === useNew) await operator.run(1, newPassword);
         const before = client;
         client = await connect();

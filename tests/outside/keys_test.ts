@@ -2,13 +2,21 @@
 
 import { X509Certificate } from "node:crypto";
 import { connect } from "node:tls";
-import { assert, assertEquals, assertMatch, assertThrows } from "../../storage/util/testing/assert.ts";
+import {
+  assert,
+  assertEquals,
+  assertMatch,
+  assertRejects,
+  assertThrows,
+} from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { createCredentials } from "../../net/sockets/credentials.ts";
 import { followKeys, type NodeKeys, secretsFrom } from "../../cli/common/keys.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../net/client/client.ts";
-import { denamo, freePorts, Scratch, ServerProcess, until } from "./harness.ts";
+import { showStatus } from "../../cli/commands/status.ts";
+import { paint } from "../../cli/common/paint.ts";
+import { denamo, freePorts, newSecret, Scratch, ServerProcess, until } from "./harness.ts";
 
 const [OLD, NEW] = [
   "Zq4vT8mKx1RbN7cWy3HdF6sLp0GaJ9eUo2XiC5nB",
@@ -19,17 +27,55 @@ Deno.test("a cluster's secret can be changed while clients write, and the old se
   using scratch = new Scratch();
   const ports = freePorts(2) as [number, number];
   const addresses = ports.map((port) => `127.0.0.1:${port}`);
-  const servers = ports.map((port, index) => {
-    const secretPath = `${scratch.path}/secret${index}`;
-    Deno.writeTextFileSync(secretPath, OLD, { mode: 0o600 });
-    const flags = ["--port", `${port}`, "--storage-path", `${scratch.path}/${index}`, "--partitions", "4"];
-    const seeds = index === 0 ? [] : ["--seeds", addresses[0]!];
-    return new ServerProcess([...flags, "--secret-path", secretPath, ...seeds]);
-  });
+  const at = (name: string) => `${scratch.path}/${name}`;
+  for (
+    const [name, text] of Object.entries({
+      secret0: OLD,
+      secret1: OLD,
+      old: OLD,
+      new: NEW,
+      both: `${OLD} ${NEW}`,
+    })
+  ) {
+    Deno.writeTextFileSync(at(name), text, { mode: 0o600 });
+  }
+  const start = (index: number) => {
+    const flags = ["--port", `${ports[index]}`, "--storage-path", at(`${index}`), "--partitions", "4"];
+    return new ServerProcess([
+      ...flags,
+      "--secret-path",
+      at(`secret${index}`),
+      "--seeds",
+      addresses[0]!,
+      "--log-level",
+      "debug",
+    ]);
+  };
+  const servers = [start(0), start(1)];
+  // The operator's own copy of the secret stays the old one, as on a machine without a node.
+  Deno.writeTextFileSync(at("config"), JSON.stringify({ port: ports[0], secret: { path: at("old") } }));
+  const command = (step: string, file = "new") =>
+    denamo(["secret", step, at(file), "--config-path", at("config")]);
+  const take = async (step: string) => {
+    const { code, out, err } = await command(step);
+    assertEquals(code, 0, err);
+    assertMatch(out, /by 2 members/);
+  };
   try {
     for (const server of servers) await server.serving();
     await using client = await Client.connect(addresses, { secrets: [NEW, OLD] });
     await until("two members", async () => (await client.admin("status", {})).alive === 2);
+    const shown = async (wanted: RegExp) =>
+      assertMatch(showStatus(await client.admin("status", {}), paint(false)), wanted);
+
+    const password = newSecret();
+    await client.admin("changeUser", { name: "boss", rights: { role: "admin", prefixes: [] }, password });
+    const login = { user: "boss", password, authority: (await client.admin("users", {})).authority! };
+    await using boss = await Client.connect(addresses, login);
+    await assertRejects(() => boss.admin("changeSecret", { step: "add", secret: NEW }), Error, "forbidden");
+    assertMatch((await command("add", "both")).err, /expected one random secret/);
+    assertMatch((await command("finish")).err, /the step before is missing/);
+
     let isOver = false;
     const failures: unknown[] = [];
     const writing = (async () => {
@@ -37,13 +83,11 @@ Deno.test("a cluster's secret can be changed while clients write, and the old se
         await client.set(`${n % 10}`, `${n}`).catch((error) => failures.push(error));
       }
     })();
-    for (const [step, secrets] of [`${OLD}\n${NEW}`, `${NEW}\n${OLD}`].entries()) {
-      for (const [index, server] of servers.entries()) {
-        Deno.writeTextFileSync(`${scratch.path}/secret${index}`, secrets);
-        const line = /uses the new secrets/;
-        await until("it has read its file", () => server.err.filter((said) => line.test(said)).length > step);
-      }
-    }
+    await take("add");
+    await shown(/^secret +uses \w{16}, accepts \w{16}: all members$/m);
+    const { context } = await client.get("0");
+    await take("use");
+    await client.put("0", "v", { context });
     const { authority } = await client.admin("users", {});
     const { authorities: [ofNew] } = await createCredentials({ secrets: [NEW] });
     assertEquals(
@@ -54,14 +98,23 @@ Deno.test("a cluster's secret can be changed while clients write, and the old se
     isOver = true;
     await writing;
     assertEquals(failures, []);
-    for (const index of servers.keys()) Deno.writeTextFileSync(`${scratch.path}/secret${index}`, NEW);
-    await until(
-      "the old secret opens nothing",
-      () => Client.connect(addresses[0]!, { secrets: [OLD] }).then((client) => client.close(), () => true),
-    );
+    await take("finish");
+    await assertRejects(() => Client.connect(addresses, { secrets: [OLD] }));
+    await assertRejects(() => Client.connect(addresses, login));
+    await servers[1]!.kill();
+    servers.push(start(1));
+    await servers[2]!.serving();
     await using later = await Client.connect(addresses, { secrets: [NEW] });
     await until("the members reach each other", async () => (await later.admin("status", {})).alive === 2);
+    await until("both have one secret", async () => {
+      const text = showStatus(await later.admin("status", {}), paint(false));
+      return /^secret +only \w{16}: all members$/m.test(text);
+    });
     await later.set("k", "v", { sloppy: false });
+    await assertRejects(() => later.put("0", "v", { context }), Error, "bad-context");
+    const logged = servers.flatMap(({ out, err }) => [...out, ...err]).join("\n");
+    assertMatch(logged, /changeSecret.*finish/);
+    assert(!logged.includes(NEW) && !logged.includes(OLD));
 
     Deno.writeTextFileSync(`${scratch.path}/secret0`, "short");
     await until(

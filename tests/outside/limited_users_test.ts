@@ -7,7 +7,7 @@ import { Client } from "../../net/client/client.ts";
 import { formatCursor } from "../../net/http/list_route.ts";
 import { Node } from "../../net/server/node.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { freePorts, newSecret, Scratch } from "./harness.ts";
+import { freePorts, newSecret, Scratch, until } from "./harness.ts";
 
 /** Start a node with all ports and one partition, and add the user `shop` with the prefixes `cart:` and `session:`. */
 async function shopNode() {
@@ -105,6 +105,23 @@ Deno.test("limited users: they cannot see the traces of requests, which concern 
   await using node = await shopNode();
   assertEquals((await node.get("/v1/slow-requests")).status, 403);
   await assertRejects(() => node.shop.admin("trace", { id: "0".repeat(32) }), Error, "forbidden");
+});
+
+Deno.test("limited users: new rights apply to open connections, at every port", async () => {
+  await using node = await shopNode();
+  const { root, shop, redis, get, logIn } = node;
+  await shop.set("cart:1", "5");
+  assertEquals([await redis.ask("GET cart:1"), (await get("/v1/keys/cart:1")).status], ["5", 200]);
+  const rights = { role: "read", prefixes: ["session:"] } as const;
+  assertEquals(await root.admin("changeUser", { name: "shop", rights, password: null }), { ok: true });
+  assertEquals((await get("/v1/keys/cart:1")).status, 403);
+  assertMatch(String(await redis.ask("GET cart:1")), /^-NOAUTH/);
+  assertMatch(String(await (await logIn("shop")).ask("GET cart:1")), /^-NOPERM/);
+  await until(
+    "it is refused",
+    () => shop.get("cart:1").then(() => false, ({ code }) => code === "forbidden"),
+  );
+  await shop.get("session:1");
 });
 
 Deno.test("limited users: a script has the rights of its user", async () => {

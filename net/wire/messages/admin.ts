@@ -7,6 +7,7 @@ import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/messages/users.
 import { CONFLICT_POLICIES } from "../../../actors/dynamo/object/conflicts.ts";
 import { OTHER_DATABASES } from "../../../actors/messages/listing_protocol.ts";
 import type { OperatorProtocol } from "../../../actors/messages/operator_protocol.ts";
+import { secretStepSchema } from "../../../actors/messages/secrets.ts";
 import { isGuessable } from "../../../storage/util/guessable.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { AskKind, Body, Kind } from "../../../actors/runtime/messages.ts";
@@ -56,6 +57,8 @@ interface AdminRequest<K extends Kind<OperatorProtocol>> {
   readonly isForAll?: true;
   /** The role that the sender needs for all keys, unless `isForAll` is set. Default `admin`. */
   readonly role?: Role;
+  /** Whether the sender must know the cluster's secret. No user may send the request, not even an admin. */
+  readonly needsSecret?: true;
 }
 
 const REQUESTS = {
@@ -137,6 +140,7 @@ const REQUESTS = {
     }),
     isChange: true,
   },
+  changeSecret: { body: secretStepSchema, isChange: true, needsSecret: true },
   background: {
     body: exact({ set: nullable(exact({ mostBytesPerS: nullable(integer(1)), isPaused: flag })) }),
     isChange: true,

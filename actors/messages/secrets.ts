@@ -1,0 +1,43 @@
+/** The steps that change a cluster's secret. Pure functions. `actors/admin/secret_change.ts` explains their order. */
+
+import { isGuessable } from "../../storage/util/guessable.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { exact, type Infer, oneOf, type Schema, SchemaError, text } from "../../storage/util/schema.ts";
+
+/** A step does not give a member more secrets than this. */
+export const MOST_SECRETS = 8;
+
+const secret: Schema<string> = (value, path) => {
+  const given = text(LIMITS.nameBytes, LIMITS.secretChars)(value, path);
+  if (!/\s/.test(given) && !isGuessable(given, LIMITS.secretChars)) return given;
+  throw new SchemaError(path, `one word of at least ${LIMITS.secretChars} random characters`, value);
+};
+
+export const secretStepSchema = exact({ step: oneOf("add", "use", "finish"), secret });
+
+/** One step for the new `secret`. `add`: accept it, too. `use`: prefer it. `finish`: accept no other secret. */
+export type SecretStep = Infer<typeof secretStepSchema>;
+
+/** The secrets that a member accepts. */
+export type MemberSecrets = {
+  readonly address: string;
+  /** The public names of the secrets. The member uses the first one. Null if the member has not answered. */
+  readonly names: readonly string[] | null;
+};
+
+/** Whether a member with these secrets has taken a step. The function also works on the names of secrets. */
+export function hasTaken(secrets: readonly string[], { step, secret }: SecretStep): boolean {
+  if (step === "add") return secrets.includes(secret);
+  return secrets[0] === secret && (step === "use" || secrets.length === 1);
+}
+
+/** Returns the step that must come before this one; null for the first step. */
+export function stepBefore({ step, secret }: SecretStep): SecretStep | null {
+  return step === "add" ? null : { step: step === "use" ? "add" : "use", secret };
+}
+
+/** Returns the secrets of a member after a step that it has not taken yet. */
+export function afterStep(secrets: readonly string[], { step, secret }: SecretStep): string[] {
+  if (step === "add") return [...secrets, secret];
+  return step === "use" ? [secret, ...secrets.filter((other) => other !== secret)] : [secret];
+}

@@ -1,0 +1,62 @@
+/** Writes the steps of a change of the secret (`actors/admin/secret_change.ts`) to a node's secret file. */
+
+import { type Disk, DiskError } from "../../storage/env/environment.ts";
+import { parentOf } from "../../storage/env/tree_disk.ts";
+import { writeAll } from "../../storage/engine/files.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { afterStep, hasTaken, MOST_SECRETS, type SecretStep, stepBefore } from "../messages/secrets.ts";
+import { writeFile } from "./directories.ts";
+import { secretProblem } from "./options.ts";
+
+const NO_FILE = "this node has no secret file, so change its secret in the place from which it is started";
+
+export class SecretFile {
+  #last: Promise<unknown> = Promise.resolve();
+
+  /** @param path the file, which has one secret on each line; undefined if the node has none */
+  constructor(readonly disk: Disk, readonly path: string | undefined) {}
+
+  /**
+   * Writes a step. Resolves to null once it is durable, or to the reason why it is not. The reason shows no secret.
+   * After a failure or a crash, the file has either its old or its new contents.
+   */
+  save(step: SecretStep): Promise<string | null> {
+    const { path } = this;
+    if (path === undefined) return Promise.resolve(NO_FILE);
+    const saved = this.#last.then(() => this.#save(path, step)).catch((error) => {
+      if (!(error instanceof DiskError)) throw error;
+      return `${path} cannot be replaced (${error.message})`;
+    });
+    this.#last = saved.catch(() => {});
+    return saved;
+  }
+
+  async #save(path: string, step: SecretStep): Promise<string | null> {
+    const { disk } = this;
+    const secrets = readWords(disk, path);
+    if (secrets.length === 0 || secretProblem(secrets) !== null || /[\0\ufffd]/.test(secrets.join())) {
+      return `${path} is not a list of secrets in UTF-8`;
+    }
+    if (hasTaken(secrets, step)) {
+      await disk.syncDirectory(parentOf(path)); // an earlier attempt may have failed just before this
+      return null;
+    }
+    const before = stepBefore(step);
+    if (before !== null && !hasTaken(secrets, before)) return `another change has altered ${path}`;
+    const next = afterStep(secrets, step);
+    if (step.step === "add" && next.length > MOST_SECRETS) {
+      return `${path} has ${secrets.length} secrets already, so finish the change to one of them first`;
+    }
+    // A file that somebody has left there may be readable by others, and a node refuses to start with such a secret.
+    if (disk.exists(`${path}.tmp`)) disk.remove(`${path}.tmp`);
+    await writeFile(disk, path, (file) => writeAll(file, [encodeUtf8(`${next.join("\n")}\n`)], 0));
+    return null;
+  }
+}
+
+function readWords(disk: Disk, path: string): string[] {
+  using file = disk.open(path);
+  const bytes = new Uint8Array(file.size());
+  const text = new TextDecoder().decode(bytes.subarray(0, file.read(bytes, 0)));
+  return text.split(/\s+/).filter((word) => word !== "");
+}
