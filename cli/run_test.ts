@@ -90,7 +90,10 @@ Deno.test("get KEY: it lists siblings that differ, prints no value, and exits wi
   const world = new CliWorld();
   world.store.set("k", [encode("a"), encode("a"), encode("b\nc")]);
   assertEquals([(await denamo("get k", world)).code, world.stdout, world.bytes.length], [4, "", 0]);
-  assertMatch(world.stderr, /3 values \(siblings\).*\n.*  a\n.*  a\n.*  "b\\nc"\n.*put KEY VALUE replaces/);
+  assertMatch(
+    world.stderr,
+    /3 values \(siblings\).*\n.* {2}a\n.* {2}a\n.* {2}"b\\nc"\n.*put KEY VALUE replaces/,
+  );
   world.store.set("k", [encode("a"), encode("a")]);
   assertEquals([(await denamo("get k", world)).code, world.bytes], [0, encode("a")]);
 });

@@ -24,7 +24,7 @@ Deno.test("put foo bar overwrites, get foo shows it or all siblings, and keys fo
     assertEquals([await said("get foo"), await said("keys f")], ["0 bar\n", "0 foo\n"]);
     assertMatch(await said("put foo new --if-absent"), /^7 denamo put: the key has a value/);
     await said("put -k foo -v sibling");
-    assertMatch(await said("get foo"), /^4 (?=.*  bar\n)(?=.*  sibling\n)/s);
+    assertMatch(await said("get foo"), /^4 (?=.* {2}bar\n)(?=.* {2}sibling\n)/s);
     await said("put foo one");
     assertEquals(await said("get foo"), "0 one\n");
     assertEquals([await said("del foo"), await said("keys")], ["0 OK\n", "0 other\n"]);
