@@ -3,7 +3,7 @@ import { isGuessable } from "../../storage/util/guessable.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { SyncPolicy } from "../../storage/engine/engine.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../storage/engine/engines.ts";
-import { isLoopback, isWildcard, parseAddress } from "../../storage/env/address.ts";
+import { DEFAULT_PORT, isLoopback, isWildcard, parseAddress } from "../../storage/env/address.ts";
 import { defaultMemoryBytes } from "./memory.ts";
 import { validateOptions } from "./options_schema.ts";
 
@@ -137,7 +137,7 @@ export type Settings = Readonly<ReturnType<typeof resolveSettings>>;
  */
 export function resolveSettings(options: NodeOptions, machineBytes: number | null = null) {
   validateOptions(options);
-  const { host = "127.0.0.1", port = 3001, secrets = [], advertise, seeds = [], cluster = "denamo" } =
+  const { host = "127.0.0.1", port = DEFAULT_PORT, secrets = [], advertise, seeds = [], cluster = "denamo" } =
     options;
   const { zone = "default", weight = 1, partitions = 256, conflicts = "siblings" } = options;
   const { quorum = {}, heartbeat = {}, storage = {} } = options;

@@ -106,7 +106,8 @@ export const put = command({
     const value = text === "-" ? await context.terminal.readInput() : text;
     const expected = flags["if-absent"] ? null : flags["if-context"];
     const replacesAll = flags.key === undefined && flags.context === undefined;
-    const isWritten = await request("put", flags, context, async (client, how) => {
+    const isWritten = await request("put", flags, context, async (client, options) => {
+      const how = { ...options, contentType: null }; // a shell has no types, so programs read 12 as a number
       if (expected === undefined) {
         printWritten(flags, context, await client[replacesAll ? "set" : "put"](key, value, how));
         return true;

@@ -123,7 +123,7 @@ async function copyKey(
       const restMs = Math.ceil(endMs - clock.now());
       if (restMs <= 0) return { reason: null };
       // A sloppy write could leave an older value of the key in place.
-      const options = { ...REQUEST, ...typed, database, sloppy: false };
+      const options = { ...REQUEST, contentType: null, ...typed, database, sloppy: false };
       await client.set(key, value, ttlMs === null ? options : { ...options, ttlMs: restMs });
       return { sizeBytes: value.length };
     });

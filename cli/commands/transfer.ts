@@ -4,6 +4,7 @@ import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { Clock } from "../../storage/env/environment.ts";
+import { toBytes } from "../../net/client/client_options.ts";
 import type { GetResult } from "../../net/client/found.ts";
 import {
   command,
@@ -112,7 +113,9 @@ async function* listEntries(client: NodeClient, prefix: string): AsyncGenerator<
     for await (const { key, database = 0, hasValue, hasItems } of listing) {
       if (hasValue) yield { key, database };
       if (!hasItems) continue;
-      for await (const found of client.items(key).range(options)) yield { key, item: found.item, found };
+      for await (const found of client.items(key).range(options)) {
+        yield { key, item: toBytes(found.item), found };
+      }
     }
   }
 }
@@ -238,7 +241,7 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
     ...REQUEST,
     database,
     ...(expiresMs !== null && { expiresAtMs: expiresMs }),
-    ...(contentType !== null && { contentType }),
+    contentType,
   });
   const [target, name] = item === undefined ? [client, key] : [client.items(key), item];
   // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.

@@ -64,7 +64,7 @@ async function thereAndBack(scratch: string): Promise<void> {
   await client.set("page", "<p>", { contentType: "text/html" });
   await client.increment("counter", 5);
   await client.increment("counter", -2);
-  await client.items("cart").set("book", "2");
+  await client.items("cart").set("book", 2);
   await client.items("cart").set(Uint8Array.of(255), "");
   await client.items("page").set("note", "own type", { contentType: "text/plain" });
 
@@ -81,7 +81,9 @@ async function thereAndBack(scratch: string): Promise<void> {
 
   assert(text.includes('{"key":"counter","values":[{"value":"3"}]}\n'));
   assert(text.includes('{"key":"page","values":[{"value":"<p>","contentType":"text/html"}]}\n'));
-  assert(text.includes('{"key":"cart","item":"book","values":[{"value":"2"}]}\n'));
+  assert(
+    text.includes('{"key":"cart","item":"book","values":[{"value":"2","contentType":"application/json"}]}\n'),
+  );
   assert(text.includes('{"database":15,"key":"key 29","values":[{"value":"in 15"}]}\n'));
 
   const again = await denamo(["export", first, "-p", port]);
@@ -96,6 +98,9 @@ async function thereAndBack(scratch: string): Promise<void> {
   assertEquals((await denamo(["import", first, "-p", otherPort])).code, 0);
   assertEquals((await denamo(["export", second, "-p", otherPort])).code, 0);
   assertEquals(Deno.readTextFileSync(second), text);
+
+  await denamo(["put", "-k", "from a shell", "-v", "12", "-p", port]);
+  assertEquals((await client.get("from a shell")).json(), 12);
 }
 
 Deno.test("export puts the winner last, also if a sibling was written later", () => {

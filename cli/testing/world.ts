@@ -4,6 +4,7 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { Bytes } from "../../net/client/client_options.ts";
+import { encodeValue } from "../../net/client/values.ts";
 import { GetResult } from "../../net/client/found.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
 import type { Context, RunningNode } from "../common/command.ts";
@@ -185,7 +186,7 @@ export class CliWorld implements Context, Terminal {
   #client(): NodeClient {
     const text = (key: Bytes) => typeof key === "string" ? key : new TextDecoder().decode(key);
     const { store } = this;
-    const bytes = (value: Bytes) => typeof value === "string" ? new TextEncoder().encode(value) : value;
+    const bytes = (value: unknown) => encodeValue(value).bytes;
     return {
       get: (key, options = {}) => {
         this.asked.push(["get", text(key), options]);
@@ -193,13 +194,13 @@ export class CliWorld implements Context, Terminal {
         const values = found.map((value) => ({ value, crc32c: crc32c(value), writtenMs: 0 }));
         return Promise.resolve(new GetResult({ values, context: Uint8Array.of(7, 9) }));
       },
-      put: (key, value, options = {}) => {
+      put: (key, value, { contentType: _, ...options } = {}) => {
         this.asked.push(["put", text(key), options]);
         const seen = options.context ? [] : this.store.get(text(key)) ?? [];
         this.store.set(text(key), [...seen, bytes(value)]);
         return Promise.resolve(WRITTEN);
       },
-      set: (key, value, options = {}) => {
+      set: (key, value, { contentType: _, ...options } = {}) => {
         this.asked.push(["set", text(key), options]);
         this.store.set(text(key), [bytes(value)]);
         return Promise.resolve(WRITTEN);

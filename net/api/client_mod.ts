@@ -1,23 +1,21 @@
 /**
  * Exports only the client. A program that imports this module loads no node, no storage engine and no simulator.
  *
- * @example A shopping cart. If clients have written at the same time, `update` merges their values
+ * @example A shopping cart. If clients have written at the same time, `merge` makes one value of theirs
  * ```ts
  * import { Client } from "./client_mod.ts"; // @denamo/denamo/client
  * import { Cluster } from "./testing_mod.ts"; // @denamo/denamo/testing
  * import { assertEquals } from "@std/assert";
  *
  * await using cluster = await Cluster.inProcess({ nodes: 3 });
+ * const merge = (carts: string[][]) => [...new Set(carts.flat())];
  * const addToCart = (client: Client, item: string) =>
- *   client.update("cart:7", (_, found) => {
- *     const items = found.texts().flatMap((text): string[] => JSON.parse(text));
- *     return JSON.stringify([...new Set([...items, item])].sort());
- *   });
+ *   client.update<string[]>("cart:7", (cart = []) => [...cart, item], { merge });
  * await using ann = await Client.connect(cluster.addresses);
  * await using bob = await Client.connect(cluster.addresses);
  * await Promise.all([addToCart(ann, "book"), addToCart(bob, "pen")]);
- * await addToCart(ann, "ink");
- * assertEquals((await ann.get("cart:7")).text(), '["book","ink","pen"]');
+ * const cart = (await ann.get<string[]>("cart:7")).json(merge);
+ * assertEquals(cart?.sort(), ["book", "pen"]);
  * ```
  *
  * @example Delete all sessions
@@ -31,8 +29,7 @@
  *
  * for await (const key of client.keys({ prefix: "session:" })) await client.delete(key);
  *
- * const left = await Array.fromAsync(client.keys(), (key) => new TextDecoder().decode(key));
- * assertEquals(left, ["user:1"]);
+ * assertEquals(await Array.fromAsync(client.keys()), ["user:1"]);
  * ```
  *
  * @module
@@ -41,6 +38,7 @@
 export type {
   Bytes,
   CallOptions,
+  Change,
   CompareAndSetOptions,
   ConnectOptions,
   DeleteOptions,
@@ -48,6 +46,7 @@ export type {
   IncrementOptions,
   KeysOptions,
   LockOptions,
+  Merge,
   PutOptions,
   RangeOptions,
   SetOptions,
@@ -60,7 +59,7 @@ export { type ClientErrorCode, type ClientFailure, DenamoError } from "../client
 export { type CompareAndSetResult, GetResult, type Written } from "../client/found.ts";
 export { Item, Items } from "../client/items.ts";
 export type { HeldLock } from "../client/lock.ts";
-export type { Merge } from "../client/retrier.ts";
+export type { Value } from "../client/values.ts";
 export type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 export type { FailureCode } from "../../actors/dynamo/quorum/failure.ts";
 export type { Shown } from "../../actors/dynamo/object/conflicts.ts";

@@ -1,12 +1,12 @@
-import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import type { Listed, ListedKey, ListPosition } from "../../actors/messages/listing_protocol.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
-import { parseAddress } from "../../storage/env/address.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import { RealRandom } from "../../storage/env/real/random.ts";
+import { readAddresses } from "./addresses.ts";
 import { Router } from "./router.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import { DenamoError, type OnOutcome, unwrap } from "./errors.ts";
@@ -14,6 +14,7 @@ import { type CompareAndSetResult, compared, GetResult, type Written, written } 
 import {
   type Bytes,
   type CallOptions,
+  type Change,
   type CompareAndSetOptions,
   type ConnectOptions,
   type DeleteOptions,
@@ -24,6 +25,7 @@ import {
   type PutOptions,
   type SetOptions,
   toBytes,
+  toKeyText,
   type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
@@ -33,7 +35,8 @@ import { readAdminBody, readOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";
 import { type HeldLock, Locks } from "./lock.ts";
 import { RequestBuilder, type WriteOptions } from "./request_builder.ts";
-import { compareAndSetOf, type Merge, Retrier } from "./retrier.ts";
+import { compareAndSetOf, Retrier } from "./retrier.ts";
+import { encodeValue, type Value } from "./values.ts";
 import { secured } from "../wire/secured.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 
@@ -67,25 +70,13 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Connect to a cluster. `addresses` has `host:port` of some members, as a list or with commas. The connections keep
-   * the process alive until `close`. Rejects with the code `connect`, `wrong-cluster` or `unauthenticated`.
+   * Connect to a cluster. `addresses` has `host` or `host:port` of some members, as a list or with commas; the default
+   * port is 3001. Or it is one URL: `denamo://user:password@host,host?authority=…`, or `denamo://:secret@host`. The
+   * connections keep the process alive until `close`. Rejects with `connect`, `wrong-cluster` or `unauthenticated`.
    */
   static async connect(addresses: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
-    // A string read from an environment variable or a file may contain several addresses and end with a newline.
-    const all = typeof addresses === "string"
-      ? addresses.split(/[,\s]+/).filter((address) => address !== "")
-      : Array.isArray(addresses)
-      ? [...addresses]
-      : addresses;
-    if (!Array.isArray(all) || all.length === 0 || !all.every((address) => typeof address === "string")) {
-      const needed = '"host:port", or a list of them, not';
-      throw new TypeError(`a client needs the address of a node, ${needed} ${JSON.stringify(addresses)}`);
-    }
-    const malformed = all.find((address) => parseAddress(address) === null);
-    if (malformed !== undefined) {
-      throw new DenamoError(definitely("connect", `${malformed} is not host:port`));
-    }
-    options = readOptions("connect", options);
+    const { addresses: all, options: checked } = readAddresses(addresses, options);
+    options = checked;
     const { secrets = [], authority, user, password = "" } = options;
     const keys = { secrets, ...(user !== undefined && { user: { name: user, password } }) };
     const own = options.environment ??
@@ -116,7 +107,7 @@ export class Client implements AsyncDisposable {
   }
 
   /** Read a key. With `linearizable: true`, the read is ordered with the atomic changes of the key. */
-  async get(key: Bytes, options: GetOptions = {}): Promise<GetResult> {
+  async get<T = unknown>(key: Bytes, options: GetOptions = {}): Promise<GetResult<T>> {
     options = readOptions("get", options);
     return new GetResult(
       unwrap(await this.#verbs.get(keyOf(key, options.database), options)),
@@ -128,10 +119,11 @@ export class Client implements AsyncDisposable {
    * Write a key, and replace every write that was acknowledged before. Concurrent writes stay as siblings. If most
    * owners are down, the result is `sloppy`. A re-sent write may take effect twice before the call returns.
    */
-  async set(key: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
+  async set(key: Bytes, value: Value, options: SetOptions = {}): Promise<Written> {
     options = readOptions("set", options);
-    const requestOptions = { ...options, replace: true };
-    return written(await this.#verbs.write(keyOf(key, options.database), toBytes(value), requestOptions));
+    const { bytes, contentType } = encodeValue(value, options.contentType);
+    const requestOptions = { ...options, contentType, replace: true };
+    return written(await this.#verbs.write(keyOf(key, options.database), bytes, requestOptions));
   }
 
   /** Delete a key. With the `context` of a read, deletes only the values that were read: a concurrent write stays. */
@@ -142,49 +134,51 @@ export class Client implements AsyncDisposable {
   }
 
   /** Write a key, and replace only the values that were read with the `context`. Others stay as siblings. */
-  async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<Written> {
+  async put(key: Bytes, value: Value, options: PutOptions = {}): Promise<Written> {
     options = readOptions("put", options);
-    return written(await this.#verbs.write(keyOf(key, options.database), toBytes(value), options));
+    const { bytes, contentType } = encodeValue(value, options.contentType);
+    return written(await this.#verbs.write(keyOf(key, options.database), bytes, { ...options, contentType }));
   }
 
   /**
-   * Read a key, and replace all its values by the result of `merge`: null deletes, undefined changes nothing. `merge`
-   * may run again, and must not be async. Expiry and content type stay. Concurrent updates leave siblings, so `merge`
-   * has to combine all values, not only `text()`. The module `./client` has an example.
+   * Read a key, and write what `change` makes of its value; the expiry stays. Clients that update at the same time all
+   * succeed, and leave siblings. The next update needs the option `merge` for them: without it, it writes nothing and
+   * rejects with `siblings`. To count, use {@link Client.increment}. The module `./client` has an example.
    */
-  async update(key: Bytes, merge: Merge, options: UpdateOptions = {}): Promise<Written> {
+  async update<T>(key: Bytes, change: Change<T>, options: UpdateOptions<T> = {}): Promise<Written> {
     options = readOptions("update", options);
-    if (typeof merge !== "function") {
-      refuse(`update needs a function that merges the values, not ${typeof merge}`);
+    if (typeof change !== "function") {
+      refuse(`update needs a function that changes the value, not ${typeof change}`);
     }
-    return written(await this.#verbs.update(keyOf(key), merge, options));
+    return written(await this.#verbs.update(keyOf(key), change, options));
   }
 
   /**
    * Atomically write a key, or delete it with null, if it is unchanged since the call that gave the `context`. Without
    * a context, the key must be absent. Of clients that race, at most one writes; the others get the `current` values.
    */
-  async compareAndSet(
+  async compareAndSet<T = unknown>(
     key: Bytes,
-    value: Bytes | null,
+    value: Value | null,
     options: CompareAndSetOptions = {},
-  ): Promise<CompareAndSetResult> {
+  ): Promise<CompareAndSetResult<T>> {
     options = readOptions("compareAndSet", options);
     if (value === null && (options.ttlMs ?? options.expiresAtMs ?? options.contentType) !== undefined) {
       refuse("compareAndSet: a delete has no expiry and no content type");
     }
-    return compared(await this.#verbs.change(keyOf(key), compareAndSetOf(value, options), options));
+    const encoded = value === null ? null : encodeValue(value, options.contentType);
+    return compared(await this.#verbs.change(keyOf(key), compareAndSetOf(encoded, options), options));
   }
 
   /**
    * Like {@link Client.update}, but atomic: repeats a read, `change` and a compare-and-set until no other write comes
    * in between. At most one result is written. Rejects with `overloaded` if other clients win until the timeout.
    */
-  async updateAtomically(
+  async updateAtomically<T>(
     key: Bytes,
-    change: Merge,
-    options: UpdateAtomicallyOptions = {},
-  ): Promise<CompareAndSetResult> {
+    change: Change<T>,
+    options: UpdateAtomicallyOptions<T> = {},
+  ): Promise<CompareAndSetResult<T>> {
     options = readOptions("updateAtomically", options);
     if (typeof change !== "function") {
       refuse(`updateAtomically needs a function that changes the value, not ${typeof change}`);
@@ -232,14 +226,15 @@ export class Client implements AsyncDisposable {
   /**
    * List the keys that the user may read, in no particular order. A key that exists all the time comes at least once,
    * and maybe twice while the cluster changes. This reads all keys with the `prefix`, so use it only for maintenance.
+   * A byte that is not UTF-8 comes as a lone surrogate, U+DC80 to U+DCFF; all calls take such text for the same key.
    */
-  keys(options: KeysOptions = {}): AsyncIterableIterator<Uint8Array> {
+  keys(options: KeysOptions = {}): AsyncIterableIterator<string> {
     options = readOptions("keys", options);
     return this.#keys(options);
   }
 
-  async *#keys(options: KeysOptions): AsyncIterableIterator<Uint8Array> {
-    for await (const { key } of this.listed(options)) yield key;
+  async *#keys(options: KeysOptions): AsyncIterableIterator<string> {
+    for await (const { key } of this.listed(options)) yield toKeyText(key);
   }
 
   /**
@@ -249,16 +244,18 @@ export class Client implements AsyncDisposable {
    * @ignore
    */
   async *listed(
-    { prefix = "", database = 0, ...options }: KeysOptions & { readonly database?: number },
+    { prefix = "", database = 0, limit = Infinity, ...options }: KeysOptions & { readonly database?: number },
   ): AsyncIterableIterator<ListedKey> {
     let place: ListPosition | null = null;
-    do {
+    for (let left = limit; left > 0;) {
       const { keys, next }: Listed = unwrap(
-        await this.#verbs.list({ place, prefix: toBytes(prefix), database }, options),
+        await this.#verbs.list({ place, prefix: toBytes(prefix), database, most: left }, options),
       );
-      yield* keys;
+      yield* keys.slice(0, left);
+      if (next === null) return;
+      left -= keys.length;
       place = next;
-    } while (place !== null);
+    }
   }
 
   /** Resolve when the node at {@link Client.address} answers. */

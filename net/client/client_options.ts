@@ -1,19 +1,53 @@
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { isUtf8 } from "node:buffer";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 
-/** Bytes, or text that is sent as UTF-8. */
+/** A key or the name of an item: bytes, or text that is sent as UTF-8. */
 export type Bytes = Uint8Array | string;
 
-/** Encodes text as UTF-8. Copies an array, because the application may change it before the request is sent. */
-export function toBytes(bytes: Bytes): Uint8Array {
-  if (bytes instanceof Uint8Array) return new Uint8Array(bytes); // the `slice` of a Node Buffer does not copy
-  if (typeof bytes !== "string") throw new TypeError(`expected bytes or text, not ${typeof bytes}`);
-  if (!bytes.isWellFormed()) {
-    throw new TypeError("the text contains a lone surrogate, so it cannot be encoded as UTF-8");
-  }
-  return encodeUtf8(bytes);
+/** In the text of a key, a byte that is not UTF-8 is this number plus the byte: a lone surrogate (Python's PEP 383). */
+const ESCAPE = 0xdc00;
+
+/** Returns the bytes of a key. Copies an array, because the application may change it before the request is sent. */
+export function toBytes(key: Bytes): Uint8Array {
+  if (key instanceof Uint8Array) return new Uint8Array(key); // the `slice` of a Node Buffer does not copy
+  if (typeof key !== "string") throw new TypeError(`expected bytes or text, not ${typeof key}`);
+  const bytes = key.isWellFormed() ? encodeUtf8(key) : unescapeKey(key);
+  if (bytes !== null) return bytes;
+  throw new TypeError("the text contains a lone surrogate, so it cannot be encoded as UTF-8");
 }
+
+/** Returns the text of a key, which {@link toBytes} turns into the same bytes even if they are not UTF-8. */
+export function toKeyText(key: Uint8Array): string {
+  if (isUtf8(key)) return decodeUtf8(key);
+  let text = "";
+  for (let at = 0; at < key.length;) {
+    const length = [1, 2, 3, 4].find((length) => isUtf8(key.subarray(at, at + length)));
+    text += length ? decodeUtf8(key.subarray(at, at + length)) : String.fromCharCode(ESCAPE + key[at]!);
+    at += length ?? 1;
+  }
+  return text;
+}
+
+/** Returns the key for which {@link toKeyText} gives `text`; null if there is none. So no two texts name one key. */
+export function unescapeKey(text: string): Uint8Array | null {
+  const bytes = (one: string) => one.isWellFormed() ? [...encodeUtf8(one)] : [one.charCodeAt(0) - ESCAPE];
+  const key = Uint8Array.from([...text].flatMap(bytes));
+  return toKeyText(key) === text ? key : null;
+}
+
+/**
+ * Makes the new value of a key from its `current` one, which is undefined if the key is missing. Returns null to delete
+ * the key, and undefined to write nothing. It may run several times, and must not be async.
+ */
+export type Change<T> = (current: T | undefined) => T | null | undefined;
+
+/**
+ * Makes one value of the values that clients have written at the same time. The winner, usually the youngest value,
+ * comes first. It is called only if there are siblings, and must not be async.
+ */
+export type Merge<T> = (siblings: [T, ...T[]]) => T;
 
 /** Options of `Client.connect`. */
 export interface ConnectOptions {
@@ -74,8 +108,11 @@ export interface SetOptions extends CallOptions {
   readonly ttlMs?: number;
   /** When the value expires, in milliseconds since 1970. Cannot be combined with `ttlMs`. Default: never. */
   readonly expiresAtMs?: number;
-  /** The media type of the value, such as `text/html`. `get` returns it. Default: none. */
-  readonly contentType?: string;
+  /**
+   * The media type of the value, such as `text/html`; null: none. It decides how `json()` reads the value. Default: a
+   * type with which `json()` returns what was stored.
+   */
+  readonly contentType?: string | null;
   /** How many replicas must have the write on stable storage. Default: the cluster's W. */
   readonly w?: number;
   /** Whether stand-ins for unreachable replicas count towards `w`. Default: the cluster's setting. */
@@ -105,8 +142,10 @@ export interface PutOptions extends SetOptions {
 }
 
 /** Options of `update`. */
-export interface UpdateOptions
+export interface UpdateOptions<T = unknown>
   extends Omit<SetOptions, "ttlMs" | "expiresAtMs" | "contentType" | "database"> {
+  /** Makes one value of siblings, for `change`. Default: if the key has siblings, the call fails with `siblings`. */
+  readonly merge?: Merge<T>;
   /** How many replicas must answer the read. Default: the cluster's R. */
   readonly r?: number;
   /** The new value expires after this many milliseconds; null: never. Default: when the old value would expire. */
@@ -120,7 +159,9 @@ export interface CompareAndSetOptions extends Omit<SetOptions, "w" | "sloppy" | 
 }
 
 /** Options of `updateAtomically`. `timeoutMs` applies to all attempts together. */
-export interface UpdateAtomicallyOptions extends CallOptions {
+export interface UpdateAtomicallyOptions<T = unknown> extends CallOptions {
+  /** See {@link UpdateOptions.merge}. Only writes that are not atomic leave siblings. */
+  readonly merge?: Merge<T>;
   /** The new value expires after this many milliseconds; null: never. Default: when the old value would expire. */
   readonly ttlMs?: number | null;
 }
@@ -151,6 +192,8 @@ export interface LockOptions extends CallOptions {
 export interface KeysOptions extends CallOptions {
   /** Only keys that begin with these bytes are listed. Default: all keys. */
   readonly prefix?: Bytes;
+  /** The maximum number of keys to return. Default: no limit. */
+  readonly limit?: number;
   /** How long to wait for the next keys before the listing fails. Default 5,000, at most 60,000. */
   readonly timeoutMs?: number;
 }

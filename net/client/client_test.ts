@@ -1,5 +1,5 @@
 import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/messages/coordinator_protocol.ts";
-import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
@@ -344,22 +344,23 @@ Deno.test("a read fails if a value does not match its CRC-32C", async () => {
 Deno.test("update merges the siblings, writes with their context, and retries temporary failures", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => found("a", "b");
+  const merge = (siblings: string[]) => siblings.join("");
   let tries = 0;
   node!.answers.put = () =>
     ++tries < 3
       ? { ok: false, code: "ring-changing", message: "", definite: true }
       : { ok: true, context: new Uint8Array(0) };
   const client = await clientOf(simulation, 1);
-  await simulation.complete(client.update("k", (values) => concatBytes(...values)));
+  await simulation.complete(client.update<string>("k", (both) => both, { merge }));
   const puts = node!.heard("coordinator.put") as PutRequest[];
   assertEquals(puts.length, 3);
   for (const put of puts) {
     assertEquals([put.value, put.context], [encodeUtf8("ab"), encodeUtf8("context of a,b")]);
   }
   assertEquals(new Set(puts.map(({ requestId }) => requestId)).size, 3);
-  await simulation.complete(client.update("k", () => null));
+  await simulation.complete(client.update<string>("k", () => null, { merge }));
   assertEquals((node!.heard("coordinator.put").at(-1) as PutRequest).value, null);
-  await simulation.complete(client.update("k", () => undefined));
+  await simulation.complete(client.update<string>("k", () => undefined, { merge }));
   assertEquals(node!.heard("coordinator.put").length, 4);
 });
 

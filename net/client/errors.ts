@@ -18,6 +18,10 @@ export type ClientErrorCode =
   | "aborted"
   /** A value does not match its checksum (CRC-32C). */
   | "corrupt"
+  /** Clients have written the key at the same time, and the call has no `merge` to make one value of theirs. */
+  | "siblings"
+  /** A stored value is not what its content type says, or is a number that JavaScript cannot hold exactly. */
+  | "bad-value"
   /** The key of a lock holds a value that is no lock. */
   | "not-a-lock"
   /** The reason of a lock's signal: the lock is released, lost, or may be lost. */

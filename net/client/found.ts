@@ -1,10 +1,17 @@
 import { showCollection } from "../../actors/datatypes/readable.ts";
-import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
+import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
-import { type Outcome, unwrap } from "./errors.ts";
+import type { Merge } from "./client_options.ts";
+import { DenamoError, type Outcome, unwrap } from "./errors.ts";
+import { decodeValue, refusePromise } from "./values.ts";
 
-/** The values of a key: none, one, or several if clients wrote at the same time. */
-export class GetResult {
+const NEEDS_MERGE =
+  "clients have written this key at the same time, and choosing one value would lose the others. " +
+  "Pass a function that makes one value of all: json(merge), or update(key, change, { merge }). " +
+  "Or change the key only with increment or updateAtomically, which leave no siblings";
+
+/** The values of a key: none, one, or several if clients wrote at the same time. `T` is not checked. */
+export class GetResult<T = unknown> {
   /** All values of the key. */
   readonly values: readonly Uint8Array[];
   /** The CRC-32C of each value. */
@@ -39,7 +46,24 @@ export class GetResult {
     return { winner: this.#winner, isDeleted: this.#isDeleted };
   }
 
-  /** The key's value, or the winner of several: usually the youngest one. Undefined if the key is missing. */
+  /**
+   * The value as it was stored: JSON, text or bytes. Undefined if the key is missing. If clients have written at the
+   * same time, `merge` makes one value of theirs.
+   *
+   * @throws {DenamoError} `siblings` if the key has siblings and `merge` is missing; `bad-value`
+   */
+  json(merge?: Merge<T>): T | undefined {
+    const { values, contentTypes } = this;
+    // Equal siblings are a conflict, too: two clients that add 1 to 5 both write 6.
+    const hasConflict = values.length > 1 || values.length === 1 && this.value === undefined;
+    if (hasConflict && merge === undefined) throw new DenamoError(definitely("siblings", NEEDS_MERGE));
+    const decoded = values.map((value, at) => decodeValue(value, contentTypes[at]!) as T | undefined);
+    decoded.unshift(...decoded.splice(this.#winner, 1));
+    const [first, ...others] = decoded.filter((value) => value !== undefined);
+    return hasConflict && first !== undefined ? refusePromise("merge", merge!([first, ...others])) : first;
+  }
+
+  /** The bytes of the value, or of the winner of several: usually the youngest. Undefined if the key is missing. */
   get value(): Uint8Array | undefined {
     // For atomic calls, a sibling that has lost never becomes the value again, not even when the winner expires.
     return this.#isAtomic && this.#isDeleted ? undefined : this.values[this.#winner];
@@ -62,6 +86,37 @@ export class GetResult {
   }
 }
 
+/** Node, Bun and Deno print what the method of this name returns, instead of its object. */
+const INSPECT = Symbol.for("nodejs.util.inspect.custom");
+
+Object.defineProperty(GetResult.prototype, INSPECT, { value: showFound });
+
+function showFound(this: GetResult): object {
+  const shown = this.values.map((bytes, at) => {
+    const expiresMs = this.expiresMs[at] ?? null;
+    const expiry = expiresMs === null ? {} : { expires: new Date(expiresMs) };
+    try {
+      return { json: decodeValue(bytes, this.contentTypes[at]!), ...expiry };
+    } catch {
+      return { value: bytes, contentType: this.contentTypes[at], ...expiry };
+    }
+  });
+  const name = "item" in this ? { item: this.item } : {};
+  return { ...name, ...(shown.length > 1 ? { siblings: shown } : shown[0] ?? { json: undefined }) };
+}
+
+const WITHOUT_CONTEXT = {
+  value(this: { readonly context: Uint8Array }): object {
+    const { context: _, ...shown } = this;
+    return shown;
+  },
+};
+
+/** Returns a result that `console.log` prints without its context, whose bytes would fill the screen. */
+function hidingContext<T extends { readonly context: Uint8Array }>(result: T): T {
+  return Object.defineProperty(result, INSPECT, WITHOUT_CONTEXT);
+}
+
 /** The result of a write. */
 export interface Written {
   /** Pass this context to the next `put` or `delete` of the key, which then replaces this write. */
@@ -75,7 +130,7 @@ export interface Written {
 }
 
 /** The result of a conditional write. */
-export type CompareAndSetResult =
+export type CompareAndSetResult<T = unknown> =
   | {
     /** The value was written. */
     readonly isWritten: true;
@@ -86,17 +141,19 @@ export type CompareAndSetResult =
     /** Nothing was written. */
     readonly isWritten: false;
     /** The values of the key, as a linearizable read shows them. */
-    readonly current: GetResult;
+    readonly current: GetResult<T>;
   };
 
-export function compared(
+export function compared<T>(
   outcome: Outcome<{ readonly ok: true; readonly isWritten: boolean; readonly got: GetSuccess }>,
-): CompareAndSetResult {
+): CompareAndSetResult<T> {
   const { isWritten, got } = unwrap(outcome);
-  return isWritten ? { isWritten, context: got.context } : { isWritten, current: new GetResult(got, true) };
+  return isWritten
+    ? hidingContext({ isWritten, context: got.context })
+    : { isWritten, current: new GetResult(got, true) };
 }
 
 export function written(outcome: Outcome<PutSuccess>): Written {
   const { context, sloppy = false } = unwrap(outcome);
-  return { context, sloppy };
+  return hidingContext({ context, sloppy });
 }

@@ -147,7 +147,7 @@ Deno.test("atomic calls and locks respect the rights of users, and accept only s
     "bad-context",
   );
   assertEquals((await writer.compareAndSet("own:k", "2", { context, ...patient })).isWritten, true);
-  await writer.updateAtomically("own:k", (_, found) => `${found.text()}3`, patient);
+  await writer.updateAtomically("own:k", (text) => `${text}3`, patient);
   await (await writer.lock("own:lock")).release();
   assertEquals((await reader.get("own:k", final)).text(), "23");
 

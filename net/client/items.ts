@@ -10,12 +10,14 @@ import {
   type RangeOptions,
   type SetOptions,
   toBytes,
+  toKeyText,
 } from "./client_options.ts";
 import { type Outcome, unwrap } from "./errors.ts";
 import { readOptions, refuse } from "./read_options.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import type { WriteOptions } from "./request_builder.ts";
+import { encodeValue, type Value } from "./values.ts";
 
 /**
  * The methods that `Items` calls on the class in `retrier.ts`. This interface keeps that class out of the public API.
@@ -30,14 +32,14 @@ interface ItemRequests {
 }
 
 /** An item that {@link Items.range} has found: its name, and what a `get` would return. */
-export class Item extends GetResult {
-  /** The name of the item. */
-  readonly item: Uint8Array;
+export class Item<T = unknown> extends GetResult<T> {
+  /** The name of the item, as text in the way of `Client.keys`. */
+  readonly item: string;
 
   /** @ignore */
   constructor({ item, ...found }: ListedItem) {
     super(found);
-    this.item = item;
+    this.item = toKeyText(item);
   }
 }
 
@@ -56,7 +58,7 @@ export class Item extends GetResult {
  * for (const day of ["2026-01-30", "2026-02-01", "2026-02-14"]) await visits.set(day, "1");
  *
  * const february: string[] = [];
- * for await (const { item } of visits.range({ prefix: "2026-02" })) february.push(new TextDecoder().decode(item));
+ * for await (const { item } of visits.range({ prefix: "2026-02" })) february.push(item);
  * assertEquals(february, ["2026-02-01", "2026-02-14"]);
  * ```
  */
@@ -71,22 +73,25 @@ export class Items {
   }
 
   /** Read an item; see `Client.get`. */
-  async get(item: Bytes, options: GetOptions = {}): Promise<GetResult> {
+  async get<T = unknown>(item: Bytes, options: GetOptions = {}): Promise<GetResult<T>> {
     options = readOptions("get", options);
     return new GetResult(unwrap(await this.#verbs.get(this.#storedOf(item, options), options)));
   }
 
   /** Write the value with the name `item` under this key. It replaces earlier writes, as `Client.set` does. */
-  async set(item: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
+  async set(item: Bytes, value: Value, options: SetOptions = {}): Promise<Written> {
     options = readOptions("set", options);
-    const requestOptions = { ...options, replace: true };
-    return written(await this.#verbs.write(this.#storedOf(item, options), toBytes(value), requestOptions));
+    const { bytes, contentType } = encodeValue(value, options.contentType);
+    const requestOptions = { ...options, contentType, replace: true };
+    return written(await this.#verbs.write(this.#storedOf(item, options), bytes, requestOptions));
   }
 
   /** Write an item and resolve siblings yourself; see `Client.put`. */
-  async put(item: Bytes, value: Bytes, options: PutOptions = {}): Promise<Written> {
+  async put(item: Bytes, value: Value, options: PutOptions = {}): Promise<Written> {
     options = readOptions("put", options);
-    return written(await this.#verbs.write(this.#storedOf(item, options), toBytes(value), options));
+    const { bytes, contentType } = encodeValue(value, options.contentType);
+    const requestOptions = { ...options, contentType };
+    return written(await this.#verbs.write(this.#storedOf(item, options), bytes, requestOptions));
   }
 
   /** Delete an item; see `Client.delete`. */
@@ -97,11 +102,11 @@ export class Items {
   }
 
   /** List items by name. An item that exists during the whole loop is returned exactly once. */
-  range(options: RangeOptions = {}): AsyncIterableIterator<Item> {
+  range<T = unknown>(options: RangeOptions = {}): AsyncIterableIterator<Item<T>> {
     return this.#range(readOptions("range", options));
   }
 
-  async *#range(options: RangeOptions): AsyncIterableIterator<Item> {
+  async *#range<T>(options: RangeOptions): AsyncIterableIterator<Item<T>> {
     const { prefix = "", limit = Infinity, ...rest } = options;
     const begin = toBytes(prefix);
     const [from, to] = [toBytes(options.from ?? ""), options.to === undefined ? null : toBytes(options.to)];
@@ -114,7 +119,7 @@ export class Items {
     while (next !== null && left > 0 && (last === null || compareBytes(next, last) < 0)) {
       const request = { key: this.#key, from: next, to: last, most };
       const listed: ListedItems = unwrap(await this.#verbs.items(request, rest));
-      for (const item of listed.items.slice(0, left)) yield new Item(item);
+      for (const item of listed.items.slice(0, left)) yield new Item<T>(item);
       left -= listed.items.length;
       next = listed.next;
       most *= 4;

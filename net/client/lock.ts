@@ -27,6 +27,7 @@ import { type ClientErrorCode, type ClientFailure, DenamoError, type Outcome } f
 import { decodeLock, encodeLock, type LockValue } from "./lock_value.ts";
 import type { RequestBuilder } from "./request_builder.ts";
 import { compareAndSetOf } from "./retrier.ts";
+import { encodeValue } from "./values.ts";
 import { waitFor } from "./wait_for.ts";
 
 /** A lock that this client has taken; see `Client.lock`. Write `await using`, or call `release`. */
@@ -266,7 +267,8 @@ class LockClaim {
   }
 
   async #write({ context }: SeenLock, value: LockValue, call: CallOptions): Promise<Outcome<SeenLock>> {
-    const after = await this.#ask(compareAndSetOf(encodeLock(value), { context }), call, value);
+    const change = compareAndSetOf(encodeValue(encodeLock(value), null), { context });
+    const after = await this.#ask(change, call, value);
     this.#mayHaveWritten ||= after.ok ? after.isWritten : !after.definite;
     return after;
   }

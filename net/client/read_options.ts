@@ -19,10 +19,12 @@ import {
   type IncrementOptions,
   type KeysOptions,
   type LockOptions,
+  type Merge,
   type PutOptions,
   type RangeOptions,
   type SetOptions,
   toBytes,
+  unescapeKey,
   type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
@@ -52,11 +54,13 @@ const number = satisfying<number>("a number", (value) => typeof value === "numbe
 const text = satisfying<string>("text without lone surrogates", isText);
 const someBytes = satisfying<Bytes>(
   "bytes, or text without lone surrogates",
-  (value) => value instanceof Uint8Array || isText(value),
+  (value) => value instanceof Uint8Array || typeof value === "string" && unescapeKey(value) !== null,
 );
 const someContext = satisfying<Uint8Array>("the bytes of a context", (value) => value instanceof Uint8Array);
 const bytes: Schema<Uint8Array> = (value, path) => toBytes(someBytes(value, path));
 const context = nullable((value, path) => toBytes(someContext(value, path)));
+const merge = satisfying<Merge<unknown>>("a function", (value) => typeof value === "function");
+const limit: Schema<number> = (value, path) => value === Infinity ? value : integer(0)(value, path);
 const database = integer(0, LIMITS.databases - 1);
 
 /** One schema for each option, so that the compiler reports an option that has none. */
@@ -74,7 +78,7 @@ const SET: Schemas<SetOptions> = {
   ...CALL,
   ttlMs: number,
   expiresAtMs: number,
-  contentType: text,
+  contentType: nullable(text),
   w: number,
   sloppy: flag,
   database,
@@ -102,25 +106,25 @@ const KNOWN = {
     DeleteOptions
   >,
   put: { ...SET, context, isImport: flag } satisfies Schemas<PutOptions>,
-  update: { ...CALL, ttlMs: nullable(number), w: number, sloppy: flag, r: number } satisfies Schemas<
+  update: { ...CALL, merge, ttlMs: nullable(number), w: number, sloppy: flag, r: number } satisfies Schemas<
     UpdateOptions
   >,
-  keys: { ...CALL, prefix: bytes } satisfies Schemas<KeysOptions>,
+  keys: { ...CALL, prefix: bytes, limit } satisfies Schemas<KeysOptions>,
   range: {
     ...CALL,
     from: bytes,
     to: bytes,
     prefix: bytes,
-    limit: (value, path) => value === Infinity ? value : integer(0)(value, path),
+    limit,
   } satisfies Schemas<RangeOptions>,
   compareAndSet: {
     ...CALL,
     ttlMs: number,
     expiresAtMs: number,
-    contentType: text,
+    contentType: nullable(text),
     context,
   } satisfies Schemas<CompareAndSetOptions>,
-  updateAtomically: { ...CALL, ttlMs: nullable(number) } satisfies Schemas<UpdateAtomicallyOptions>,
+  updateAtomically: { ...CALL, merge, ttlMs: nullable(number) } satisfies Schemas<UpdateAtomicallyOptions>,
   increment: { ...CALL, ttlMs: number } satisfies Schemas<IncrementOptions>,
   lock: {
     ...CALL,

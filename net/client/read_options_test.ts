@@ -1,7 +1,6 @@
 /** Tests that the client copies its arguments, and refuses those that it cannot honour. */
 
 import { Buffer } from "node:buffer";
-import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import { clientOf, cluster } from "../testing/harness.ts";
@@ -14,8 +13,8 @@ async function withClient(task: (client: Client) => Promise<void>): Promise<void
   await cluster.run(async () => await task(await cluster.connect()));
 }
 
-async function keysOf(keys: AsyncIterable<Uint8Array>): Promise<string[]> {
-  return (await Array.fromAsync(keys, decodeUtf8)).sort();
+async function keysOf(keys: AsyncIterable<string>): Promise<string[]> {
+  return (await Array.fromAsync(keys)).sort();
 }
 
 Deno.test("a range with a Node Buffer as its prefix finds the items, and does not change the Buffer", () =>
@@ -23,7 +22,7 @@ Deno.test("a range with a Node Buffer as its prefix finds the items, and does no
     const items = client.items("k");
     for (const name of ["a1", "a2", "b1"]) await items.set(name, "v");
     const prefix = Buffer.from("a");
-    const names = await Array.fromAsync(items.range({ prefix }), ({ item }) => decodeUtf8(item));
+    const names = await Array.fromAsync(items.range({ prefix }), ({ item }) => item);
     assertEquals([names, prefix.toString()], [["a1", "a2"], "a"]);
   }));
 
@@ -87,7 +86,12 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
   ],
   "NaN as an amount": [(c) => c.increment("k", NaN), /finite number, not NaN/],
   "options in place of an amount": [(c) => c.increment("k", wrong({ timeoutMs: 1 })), /not object/],
-  "a value in place of merge": [(c) => c.update("k", wrong("v")), /needs a function/],
+  "a value in place of the change of update": [(c) => c.update("k", wrong("v")), /needs a function/],
+  "a value in place of merge": [
+    (c) => c.update("k", () => "v", wrong({ merge: true })),
+    /merge: expected a function/,
+  ],
+  "a fraction as the limit of keys": [(c) => c.keys({ limit: 0.5 }).next(), /limit: expected a whole number/],
   "a value in place of change": [(c) => c.updateAtomically("k", wrong("v")), /needs a function/],
   "r with a linearizable read": [(c) => c.get("k", { linearizable: true, r: 1 }), /neither r nor sloppy/],
   "sloppy with a linearizable read": [(c) => c.get("k", { linearizable: true, sloppy: true }), /neither r/],
@@ -131,8 +135,8 @@ for (const [name, [call, message]] of Object.entries(REFUSED)) {
   });
 }
 
-Deno.test("connect refuses an address without a port, even if another address works", async () => {
+Deno.test("connect refuses a malformed address, even if another address works", async () => {
   const { simulation } = await cluster(1);
-  const connecting = Client.connect("n1:3001,n2", { environment: simulation.environment("c") });
-  await assertRejects(() => simulation.complete(connecting), DenamoError, "n2 is not host:port");
+  const connecting = Client.connect("n1:3001,n2:x", { environment: simulation.environment("c") });
+  await assertRejects(() => simulation.complete(connecting), DenamoError, "n2:x is not host:port");
 });

@@ -47,7 +47,8 @@ import {
   PUT,
 } from "../wire/messages/key_messages.ts";
 
-export interface WriteOptions extends PutOptions {
+export interface WriteOptions extends Omit<PutOptions, "contentType"> {
+  readonly contentType?: string | undefined;
   /** Overwrite all acknowledged values of the key, without reading them first. Cannot be combined with `context`. */
   readonly replace?: boolean;
 }

@@ -17,25 +17,22 @@ import { ABORTED, type ClientErrorCode, type ClientFailure, type Outcome } from 
 import type { ClientEnvironment } from "./client_settings.ts";
 import { GetResult } from "./found.ts";
 import {
-  type Bytes,
   type CallOptions,
+  type Change,
   type CompareAndSetOptions,
   type GetOptions,
-  toBytes,
+  type Merge,
   type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
 import { type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
-import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { KeyQueue, type Turn, type TurnKind } from "../../storage/util/key_queue.ts";
 import type { ChangeAnswer, ClientChange } from "../wire/messages/key_messages.ts";
+import { type Encoded, encodeUpdated, refusePromise } from "./values.ts";
 import { waitFor } from "./wait_for.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
-
-/** A function that merges the current values of a key into one new value; see `Client.update`. */
-export type Merge = (values: readonly Uint8Array[], found: GetResult) => Bytes | null | undefined;
 
 /** A request for one page of a listing, without the fields that `#list` adds. */
 type PageRequest<T> = Omit<T, "most" | "timeoutMs"> & { readonly most?: number };
@@ -69,27 +66,26 @@ export class Retrier {
     return this.#inTurn(key, "write", options, PASSING, writer);
   }
 
-  /** Read a key, merge its values, and write the result. If `merge` returns undefined, nothing is written. */
-  update(key: Uint8Array, merge: Merge, options: UpdateOptions): Promise<Outcome<PutSuccess>> {
-    const { ttlMs, r, ...shared } = options;
+  /** Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. */
+  update<T>(key: Uint8Array, change: Change<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>> {
+    const { ttlMs, r, merge, ...shared } = options;
     return this.#inTurn<PutSuccess>(key, "write", options, PASSING_FOR_UPDATE, (deadline) => {
-      /** The function that writes the merged value. Null until the key is read and its values are merged. */
+      /** The function that writes the new value. Null until the key is read and `change` has run. */
       let write: (() => Promise<Outcome<PutSuccess>>) | null = null;
       return async () => {
         if (write === null) {
           const read = await this.#read(key, r === undefined ? shared : { ...shared, r }, deadline);
           if (!read.ok) return read;
-          const found = new GetResult(read);
-          const merged = merge(found.values, found);
-          refusePromise(merged);
-          if (merged === undefined) return read;
+          const found = new GetResult<T>(read);
+          const value = applyChange(found, change, merge);
+          if (value === undefined) return read;
           const requestOptions = {
             ...shared,
             ...chooseExpiry(found, ttlMs),
-            ...chooseContentType(found),
+            contentType: value?.contentType,
             context: read.context,
           };
-          write = this.#writer(key, merged === null ? null : toBytes(merged), requestOptions, deadline);
+          write = this.#writer(key, value && value.bytes, requestOptions, deadline);
         }
         const outcome = await write();
         if (!outcome.ok && outcome.definite) write = null;
@@ -113,27 +109,28 @@ export class Retrier {
   }
 
   /**
-   * Repeat a linearizable read, `merge` and a compare-and-set, until no other write comes in between.
+   * Repeat a linearizable read, `change` and a compare-and-set, until no other write comes in between.
    *
    * A compare-and-set that is in doubt ends the call. A read cannot settle it: the expected value may be the work of
-   * another client, and another value may be built on ours. Beginning again could then apply `merge` twice.
+   * another client, and another value may be built on ours. Beginning again could then apply `change` twice.
    */
-  updateAtomically(
+  updateAtomically<T>(
     key: Uint8Array,
-    merge: Merge,
-    { ttlMs, ...options }: UpdateAtomicallyOptions,
+    change: Change<T>,
+    { ttlMs, merge, ...options }: UpdateAtomicallyOptions<T>,
   ): Promise<Outcome<Pick<ChangeAnswer, "ok" | "isWritten" | "got">>> {
     const passing = new Set(PASSING);
     return this.#inTurn(key, "write", options, passing, (deadline) => async () => {
       const read = await this.#read(key, { ...options, linearizable: true }, deadline);
       if (!read.ok) return read;
-      const found = new GetResult(read, true);
-      const merged = merge(found.values, found);
-      refusePromise(merged);
-      if (merged === undefined) return { ok: true, isWritten: false, got: read };
-      const kept = merged === null ? {} : { ...chooseExpiry(found, ttlMs), ...chooseContentType(found) };
-      const change = compareAndSetOf(merged, { ...kept, context: read.context });
-      const outcome = await this.requests.change(key, change, this.#until(deadline, options));
+      const found = new GetResult<T>(read, true);
+      const value = applyChange(found, change, merge);
+      if (value === undefined) return { ok: true, isWritten: false, got: read };
+      const write = compareAndSetOf(value, {
+        ...(value && chooseExpiry(found, ttlMs)),
+        context: read.context,
+      });
+      const outcome = await this.requests.change(key, write, this.#until(deadline, options));
       if (!outcome.ok && !outcome.definite) passing.clear();
       return outcome.ok && !outcome.isWritten ? CONTENDED : outcome;
     });
@@ -248,43 +245,36 @@ export class Retrier {
 }
 
 /** Returns the change that writes `value` if the key holds what `context` has seen. A null `value` deletes the key. */
-export function compareAndSetOf(value: Bytes | null, options: CompareAndSetOptions): ClientChange {
-  const { context, ttlMs, expiresAtMs, contentType } = options;
+export function compareAndSetOf(value: Encoded | null, options: CompareAndSetOptions): ClientChange {
+  const { context, ttlMs, expiresAtMs } = options;
   return {
     kind: "compareAndSet",
-    value: value === null ? null : toBytes(value),
+    value: value && value.bytes,
     context: context ?? new Uint8Array(0),
     ttlMs,
     expiresMs: expiresAtMs,
-    contentType,
+    contentType: value?.contentType,
   };
 }
 
-/** Throw if `merge` has returned a promise. Also catch its rejection, which would otherwise end the process. */
-function refusePromise(merged: unknown): void {
-  if (typeof merged !== "object" || merged === null || !("then" in merged)) return;
-  Promise.resolve(merged).catch(() => {});
-  throw new TypeError("merge must not be async: it has to return the new value, not a promise of it");
+/** Returns the value to write in place of `found`; null to delete the key, and undefined to write nothing. */
+function applyChange<T>(
+  found: GetResult<T>,
+  change: Change<T>,
+  merge?: Merge<T>,
+): Encoded | null | undefined {
+  const value = refusePromise("change", change(found.json(merge)));
+  if (value === undefined) return undefined;
+  return value === null ? null : encodeUpdated(value, found.contentTypes);
 }
 
 /** Returns the expiry of an updated value: `ttlMs` if given, otherwise the latest expiry of the replaced values. */
 function chooseExpiry(
-  { expiresMs }: GetResult,
+  { expiresMs }: Pick<GetResult, "expiresMs">,
   ttlMs: number | null | undefined,
 ): Pick<WriteOptions, "ttlMs" | "expiresAtMs"> {
   if (ttlMs === null) return {};
   if (ttlMs !== undefined) return { ttlMs };
   const latest = Math.max(0, ...expiresMs.map((one) => one ?? Infinity));
   return latest > 0 && latest < Infinity ? { expiresAtMs: latest } : {};
-}
-
-/**
- * Returns the content type for an updated value. The old type is kept if all replaced values have the same type. The
- * type of a Redis collection is always kept, so the node refuses an update that would turn a collection into text.
- */
-function chooseContentType({ contentTypes }: GetResult): Pick<WriteOptions, "contentType"> {
-  const collection = contentTypes.find((type) => type && redisTypeOf({ contentType: type }) !== "string");
-  if (collection) return { contentType: collection };
-  const [first = null, ...others] = contentTypes;
-  return first === null || others.some((type) => type !== first) ? {} : { contentType: first };
 }

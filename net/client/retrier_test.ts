@@ -119,20 +119,20 @@ Deno.test("a write that fails for a temporary reason is retried with the same re
   assertEquals(new Set(sent.map(({ requestId }) => requestId)).size, 1);
 });
 
-Deno.test("update(): if the write definitely failed, the client reads the key again and calls the merge function again", async () => {
+Deno.test("update(): if the write definitely failed, the client reads the key again and calls `change` again", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   let reads = 0;
   node!.answers.get = () => found({ text: `${++reads}` });
   const outcomes = [failed("too-many-siblings"), failed("overloaded"), DONE];
   node!.answers.put = () => outcomes.shift()!;
   const client = await clientOf(simulation, 1);
-  await simulation.complete(client.update("k", (_, found) => found.text()! + "!"));
+  await simulation.complete(client.update("k", (count) => `${count}!`));
   const sent = writes(node!);
   assertEquals(sent.map(({ value }) => new TextDecoder().decode(value!)), ["1!", "2!", "3!"]);
   assertEquals(new Set(sent.map(({ requestId }) => requestId)).size, 3);
 });
 
-Deno.test("update: if the outcome of its write is unknown, it retries the same write, and does not call the merge function again", async () => {
+Deno.test("update: if the outcome of its write is unknown, it retries the same write, and does not call `change` again", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => found({ text: "100" });
   const outcomes = [failed("overloaded", false), failed("quorum-unmet")];
@@ -161,7 +161,7 @@ Deno.test("update: the new value expires when the last of the replaced values wo
   ] as const;
   for (const [read, options, expected] of cases) {
     node!.answers.get = () => read;
-    await simulation.complete(client.update("k", () => "v", options));
+    await simulation.complete(client.update("k", () => "v", { ...options, merge: () => "" }));
     const { ttlMs, expiresMs } = writes(node!).at(-1)!;
     assertEquals({ ...(ttlMs && { ttlMs }), ...(expiresMs && { expiresMs }) }, { ...expected });
   }
@@ -182,7 +182,7 @@ Deno.test("update: the new value keeps the content type of the replaced values i
   ] as const;
   for (const [read, expected] of cases) {
     node!.answers.get = () => read;
-    await simulation.complete(client.update("k", () => "v"));
+    await simulation.complete(client.update("k", () => "v", { merge: () => "" }));
     assertEquals(writes(node!).at(-1)!.contentType, expected);
   }
 });
@@ -273,7 +273,7 @@ Deno.test("`put` and `delete` accept a read result as their options and use its 
   await assertRejects(() => simulation.complete(client.set("k", "v", read as object)), DenamoError);
 });
 
-Deno.test("update: an async merge function is refused, and the process does not crash if the function's promise rejects", async () => {
+Deno.test("update: an async change function is refused, and the process does not crash if the function's promise rejects", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const client = await clientOf(simulation, 1);
   for (const merge of [async () => await "v", () => Promise.reject(new Error("in merge"))]) {
@@ -281,7 +281,7 @@ Deno.test("update: an async merge function is refused, and the process does not 
       () => simulation.complete(client.update("k", merge as unknown as () => string)),
       TypeError,
     );
-    assertMatch(error.message, /merge must not be async/);
+    assertMatch(error.message, /change must not be async/);
   }
   await simulation.complete(client.set("k", "v")); // the key is not blocked
   assertEquals(writes(node!).length, 1);

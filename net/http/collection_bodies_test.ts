@@ -74,13 +74,13 @@ Deno.test("the native client shows a collection as JSON, and cannot turn it into
     const { value, contentType } = readCollection("set", ["a", "b"]);
     await client.set("k", value, { contentType });
     await assertRejects(() => client.increment("k"), DenamoError, "the key holds a Redis set");
-    await client.updateAtomically("k", ([same]) => same);
+    await client.updateAtomically("k", () => value);
     assertEquals((await client.get("k")).text(), AB);
     for (const texts of [[AB], ["plain", AB]]) {
       if (texts.length > 1) await client.put("k", "plain");
       for (const call of ["update", "updateAtomically"] as const) {
         await assertRejects(
-          () => client[call]("k", (_, found) => found.text()),
+          () => client[call]<unknown>("k", (current) => current, { merge: ([winner]) => winner }),
           DenamoError,
           "no valid Redis set",
         );

@@ -1,6 +1,6 @@
 import * as pagesModule from "../../actors/coordinator/key_pages.ts";
 import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
-import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { substitute, substituteIn, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import { Cluster } from "../cluster/cluster.ts";
@@ -85,7 +85,7 @@ Deno.test("listings and FLUSHDB keep to their database, other ports see only dat
         assert(any === null ? keys.length === 0 : keys.includes(any as string));
         assertEquals(await scanAll(client, "MATCH a1*"), keys.filter((key) => key.startsWith("a1")));
       }
-      assertEquals(sorted(await Array.fromAsync(native.keys(), decodeUtf8)), [...held.get(0) ?? [], "room"]);
+      assertEquals(sorted(await Array.fromAsync(native.keys())), [...held.get(0) ?? [], "room"]);
     };
     await check();
     assertEquals(await send(client, "SELECT 1|FLUSHDB NOW|FLUSHDB SYNC"), ["OK", "-ERR syntax error", "OK"]);

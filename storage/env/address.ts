@@ -4,6 +4,9 @@ import type { Endpoint } from "./environment.ts";
 import { LIMITS } from "../util/limits.ts";
 import { type Schema, SchemaError, text } from "../util/schema.ts";
 
+/** The port of the native protocol, unless a node is given another one. */
+export const DEFAULT_PORT = 3001;
+
 /**
  * Parse an address. An IPv6 address stands in brackets. Returns null if `address` is not valid.
  *

@@ -403,7 +403,7 @@ export class Person {
   ): Promise<boolean> {
     let isWritten = false;
     await this.#try(key, what, async () => {
-      ({ isWritten } = await this.#client.updateAtomically(key, (_, found) => next(found.texts()[0])));
+      ({ isWritten } = await this.#client.updateAtomically(key, next));
       return isWritten ? "stored" : "refused";
     });
     return isWritten;

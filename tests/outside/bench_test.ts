@@ -9,7 +9,7 @@ const SMALL = ["--keys", "1000", "--concurrency", "8", "--seconds", "1"];
 
 async function keysOf(trio: Trio): Promise<string[]> {
   await using client = await Client.connect(trio.addresses());
-  return await Array.fromAsync(client.keys(), (key) => new TextDecoder().decode(key));
+  return await Array.fromAsync(client.keys());
 }
 
 Deno.test("bench: it measures real nodes, also while one is down, and leaves only the keys that were there before", async (t) => {

@@ -59,11 +59,10 @@ Deno.test("kill -9 of one node under load: failures end within 1 s, and no ackno
     await workload.progress(50);
     await workload.stop();
     await using client = await Client.connect(trio.addresses());
-    await client.update(workload.keys.own[3]!, () => null);
-    await client.update(
-      workload.keys.carts[0]!,
-      ([cart]) => new TextDecoder().decode(cart).replace(/ .*/, ""),
-    );
+    await client.update(workload.keys.own[3]!, () => null, { merge: String });
+    await client.update<string>(workload.keys.carts[0]!, (cart) => cart!.replace(/ .*/, ""), {
+      merge: ([one]) => one,
+    });
     const [value, items, ...others] = await workload.wrong(trio.address(0), 2);
     assertMatch(value!, /^own-\d+-0-3, read .* acknowledged "value 3 of client 0", found \[\]$/);
     assertMatch(items!, /^cart-\d+-0, read .* acknowledged and missing: item-0-2 item-0-4/);

@@ -1,6 +1,6 @@
 /** A user with prefixes learns nothing about other keys, at any port. */
 
-import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
@@ -98,7 +98,7 @@ Deno.test("limited users: pages and cursors are the same with and without forbid
   await untilShown(admin, /db6:keys=1/);
   const info = await untilShown(redis, /# Keyspace/);
   assertEquals(info.match(/^db\d+:keys=\d+|expired_keys/gm), ["db0:keys=3", "db5:keys=1"]);
-  assertEquals(await Array.fromAsync(shop.keys(), decodeUtf8), own);
+  assertEquals(await Array.fromAsync(shop.keys()), own);
 });
 
 Deno.test("limited users: they cannot see the traces of requests, which concern the keys of others", async () => {

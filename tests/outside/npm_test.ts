@@ -29,9 +29,12 @@ const client = await patiently(() => Client.connect(addresses, options));
 const megabyte = new Uint8Array(2 ** 20).map((_, at) => at % 251);
 await patiently(() => client.set("big", megabyte));
 assert.deepEqual((await patiently(() => client.get("big"))).value, megabyte);
+await patiently(() => client.set("big", { name: "Ann" }));
+const named = await patiently(() => client.get<{ name: string }>("big"));
+assert.equal(named.json(([latest]) => latest)?.name, "Ann");
 await patiently(() => client.delete("big"));
 await patiently(() => client.set("cart", "book"));
-await patiently(() => client.update("cart", (_, found) => found.text()!.slice(0, 4) + ", pen"));
+await patiently(() => client.update<string>("cart", (cart) => cart!.slice(0, 4) + ", pen", { merge: ([latest]) => latest }));
 const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 const found = await patiently(() => client.get("cart", { trace }));
 assert.equal(found.text(), "book, pen");
@@ -39,7 +42,7 @@ assert.equal(found.text(), "book, pen");
 const wrong: number | undefined = found.text();
 const keys = new Set<string>();
 await patiently(async () => {
-  for await (const key of client.keys()) keys.add(new TextDecoder().decode(key));
+  for await (const key of client.keys()) keys.add(key);
 });
 assert.deepEqual([...keys], ["cart"]);
 
@@ -57,7 +60,8 @@ if (options.secrets) {
   const added = await client.admin("changeUser", { ...ann, rights }, { timeoutMs: 30_000 });
   assert.deepEqual(added, { ok: true });
   const user = { user: ann.name, password: ann.password, authority: authority! };
-  const reader = await patiently(() => Client.connect(addresses, user));
+  const url = "denamo://ann:" + ann.password + "@" + addresses + "?authority=" + encodeURIComponent(authority!);
+  const reader = await patiently(() => Client.connect(url));
   assert.equal((await patiently(() => reader.get("cart"))).text(), "book, pen");
   await assert.rejects(reader.set("cart", ""), { name: "DenamoError", code: "forbidden" });
   await reader.close();

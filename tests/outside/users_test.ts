@@ -65,8 +65,7 @@ Deno.test("users: a user can do what the role allows, at every node, until the u
     assertMatch(await refusal(shop.admin("leave", {})), /forbidden: user shop may not do this/);
     assertEquals((await shop.admin("status", {})).members, 2);
     await root.set("session:7", "ann");
-    const keysOf = (client: Client, prefix = "") =>
-      Array.fromAsync(client.keys({ prefix }), (key) => new TextDecoder().decode(key));
+    const keysOf = (client: Client, prefix = "") => Array.fromAsync(client.keys({ prefix }));
     assertEquals((await keysOf(root)).sort(), ["cart:7", "session:7"]);
     assertEquals(await keysOf(shop), ["cart:7"]);
     assertMatch(

@@ -92,7 +92,8 @@ export class AtomicCaller {
     }
     if (verb === "compareAndSet") {
       const context = this.#seen.get(key)?.context;
-      const result = await this.client.compareAndSet(key, value, { ...options, ...(context && { context }) });
+      const asked = { ...options, contentType: null, ...(context && { context }) };
+      const result = await this.client.compareAndSet(key, value, asked);
       if (!result.isWritten) return winnerOf(result.current);
       if (!isShared) this.#seen.set(key, { id, context: result.context, expected: [value] });
       return [WRITTEN];

@@ -36,6 +36,9 @@ interface Asked extends Pick<PlannedCall, "sloppy" | "ttlMs" | "isCrossed" | "ba
   readonly isFinal?: boolean;
 }
 
+/** A number is written as text, but must be stored as a counter is: without a content type. */
+const UNTYPED = { contentType: null };
+
 /** The context of a client that has read nothing. */
 const NOTHING = new Uint8Array(0);
 
@@ -113,7 +116,7 @@ export class Caller {
     const options = { timeoutMs, context: sent, ...(quorum > 0 && { w }), ...sloppyOf(asked) };
     return this.#settle(operation, async () => {
       if (value === null) await this.#storeOf(key).delete(key, { ...options, context: sent ?? NOTHING });
-      else await this.#storeOf(key).put(key, value, { ...options, ...ttlOf(value, asked) });
+      else await this.#storeOf(key).put(key, value, { ...options, ...UNTYPED, ...ttlOf(value, asked) });
       return [];
     });
   }
@@ -146,7 +149,7 @@ export class Caller {
     const options = { timeoutMs, ...(quorum > 0 && { w: quorum }), ...sloppyOf(asked) };
     return this.#settle(operation, async () => {
       if (value === null) await this.#storeOf(key).delete(key, options);
-      else await this.#storeOf(key).set(key, value, { ...options, ...ttlOf(value, asked) });
+      else await this.#storeOf(key).set(key, value, { ...options, ...UNTYPED, ...ttlOf(value, asked) });
       return [];
     });
   }
@@ -160,15 +163,19 @@ export class Caller {
     const { r, w } = this.#defaults;
     const reading = { kind: "get", key, timeoutMs, quorum: r, ...sloppyOf(asked) } as const;
     let merges = 0;
+    let siblings: readonly string[] | null = null;
+    const merge = (values: readonly string[]) => (siblings = values)[0]!;
     let operation = this.#begin(reading);
     const { startMs } = operation;
     await this.#settle(operation, async () => {
-      await this.#client.update(key, (_, found) => {
+      await this.#client.update<string>(key, (current) => {
+        const texts = siblings ?? (current === undefined ? [] : [current]);
+        siblings = null;
         if (operation.kind === "put") {
           this.#history.fail(operation, { definite: true, message: "merged again" });
           operation = this.#begin({ ...reading, startMs });
         }
-        this.#history.succeed(operation, found.texts());
+        this.#history.succeed(operation, texts);
         const context = operation.id;
         const merged = merges++ === 0 ? value : `${value}.${merges}`;
         operation = this.#begin({
@@ -176,7 +183,7 @@ export class Caller {
           ...{ startMs: operation.endMs, ttlMs: "kept", ...sloppyOf(asked), ...ttlOf(value, asked) },
         });
         return merged;
-      }, { timeoutMs, ...(quorum > 0 && { w: quorum }), ...sloppyOf(asked), ...ttlOf(value, asked) });
+      }, { merge, timeoutMs, ...(quorum > 0 && { w: quorum }), ...sloppyOf(asked), ...ttlOf(value, asked) });
       return [];
     }, () => operation);
   }
@@ -203,9 +210,7 @@ export class Caller {
     const operation = this.#begin({ kind: "range", key: PARENT, timeoutMs, quorum, isFinal, sloppy: false });
     return this.#settle(operation, async () => {
       const listed = await Array.fromAsync(this.#client.items(PARENT).range({ timeoutMs }));
-      return listed.flatMap(({ item, values }) =>
-        values.map((value) => `${decodeUtf8(item)}=${decodeUtf8(value)}`)
-      );
+      return listed.flatMap(({ item, values }) => values.map((value) => `${item}=${decodeUtf8(value)}`));
     });
   }
 

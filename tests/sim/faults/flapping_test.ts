@@ -91,7 +91,7 @@ async function minute(flapping: Flapping): Promise<Minute> {
     const working = clients.map(async (client, index) => {
       for (let n = 0; !isOver(); n++) {
         const startMs = world.now();
-        const failed = await client.update(`k${index}`, () => `${n}`, { timeoutMs: 3_000 })
+        const failed = await client.update(`k${index}`, () => `${n}`, { merge: String, timeoutMs: 3_000 })
           .then(() => undefined, String);
         if (!flapping.cutOff.includes(index)) {
           if (failed !== undefined) failures.push(failed);

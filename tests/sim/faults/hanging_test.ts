@@ -28,7 +28,10 @@ async function application({ cluster, world, sleep }: Stage, forMs: number): Pro
       const verbs: ((n: number) => Promise<unknown>)[] = [
         (n) => client.set(`session ${index}`, `${n}`),
         () => client.get(`session ${index}`),
-        (n) => client.update(`cart ${index % 2}`, (_, found) => `${found.texts().join().slice(0, 50)} ${n}`),
+        (n) =>
+          client.update<string>(`cart ${index % 2}`, (cart = "") => `${cart.slice(0, 50)} ${n}`, {
+            merge: String,
+          }),
         () => client.get(`cart ${index % 2}`),
         () => client.delete(`session ${index}`),
       ];

@@ -47,9 +47,9 @@ function pauses(lengths: readonly number[]): Promise<Watched> {
     let isOver = false;
     const working = clients.map(async (client, index) => {
       for (let n = 0; !isOver; n++) {
-        await client.update("hot", () => `${index}.${n}`, { timeoutMs: 10_000 }).catch((error) =>
-          failures.push(String(error))
-        );
+        await client.update("hot", () => `${index}.${n}`, { merge: String, timeoutMs: 10_000 }).catch((
+          error,
+        ) => failures.push(String(error)));
         await sleep(100);
       }
     });
@@ -106,7 +106,9 @@ function largeAndHot(): Promise<Watched> {
     const until = world.now() + 6_000;
     await Promise.all(clients.map(async (client) => {
       while (world.now() < until) {
-        await client.update("hot", () => value).catch((error) => failures.push(String(error)));
+        await client.update("hot", () => value, { merge: () => value }).catch((error) =>
+          failures.push(String(error))
+        );
       }
     }));
   });

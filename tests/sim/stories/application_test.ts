@@ -20,8 +20,7 @@ interface Cart {
   readonly removed: readonly string[];
 }
 
-const encode = (cart: Cart): string => JSON.stringify(cart);
-const decode = (bytes: Uint8Array): Cart => JSON.parse(new TextDecoder().decode(bytes));
+const EMPTY: Cart = { added: [], removed: [] };
 const union = (sets: readonly (readonly string[])[]): string[] => [...new Set(sets.flat())].sort();
 
 /** Shopping carts, one key each. */
@@ -37,8 +36,8 @@ class Carts {
   }
 
   async list(name: string, r?: number): Promise<string[]> {
-    const { values } = await this.client.get(name, r === undefined ? {} : { r });
-    const { added, removed } = this.merge(values.map(decode));
+    const found = await this.client.get<Cart>(name, r === undefined ? {} : { r });
+    const { added, removed } = found.json(this.merge) ?? EMPTY;
     return added.filter((line) => !removed.includes(line));
   }
 
@@ -51,7 +50,7 @@ class Carts {
   }
 
   protected async change(name: string, how: (cart: Cart) => Cart): Promise<void> {
-    await this.client.update(name, (values) => encode(how(this.merge(values.map(decode)))));
+    await this.client.update<Cart>(name, (cart = EMPTY) => how(cart), { merge: this.merge });
   }
 }
 
@@ -113,15 +112,15 @@ for (const seed of [1, 2, 3, 4, 5, 6]) {
 /** Keeps only the last of several siblings, so the changes in the others are lost. */
 class LastWriterWins extends Carts {
   protected override merge(siblings: readonly Cart[]): Cart {
-    return siblings.at(-1) ?? { added: [], removed: [] };
+    return siblings.at(-1)!;
   }
 }
 
 /** Writes without the context of its read, so a write never replaces an older value. */
 class WithoutContext extends LastWriterWins {
   protected override async change(name: string, how: (cart: Cart) => Cart): Promise<void> {
-    const { values } = await this.client.get(name);
-    await this.client.put(name, encode(how(this.merge(values.map(decode)))));
+    const found = await this.client.get<Cart>(name);
+    await this.client.put(name, how(found.json(this.merge) ?? EMPTY));
   }
 }
 

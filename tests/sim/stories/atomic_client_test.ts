@@ -10,7 +10,7 @@ import { removeSubstitutes, substituteMethod } from "../../../storage/util/testi
 import { failureOf, indexOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 const FINAL = { linearizable: true };
-const oneMore = (_: readonly Uint8Array[], found: GetResult) => `${Number(found.text() ?? 0) + 1}`;
+const oneMore = (count = 0) => count + 1;
 const upTo = (count: number) => Array.from({ length: count }, (_, at) => at + 1);
 
 function contextOf(result: CompareAndSetResult): Uint8Array {
@@ -51,13 +51,14 @@ Deno.test("compareAndSet takes the context of any read or write, and fails once 
     assertEquals([error.code, error.definite], ["bad-context", true]);
   }));
 
-Deno.test("compareAndSet fails on a sibling that its caller has not seen; updateAtomically gets all siblings", () =>
+Deno.test("compareAndSet fails on a sibling that its caller has not seen; updateAtomically needs a merge for it", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
     const context = contextOf(await client.compareAndSet("k", "a"));
     await client.put("k", "b");
     assertEquals(currentOf(await client.compareAndSet("k", "x", { context })).texts().sort(), ["a", "b"]);
-    await client.updateAtomically("k", (_, found) => found.texts().sort().join());
+    assertEquals((await failureOf(client.updateAtomically("k", () => "x"))).code, "siblings");
+    await client.updateAtomically<string>("k", (both) => both, { merge: (texts) => texts.sort().join() });
     assertEquals((await client.get("k", { r: 3 })).texts(), ["a,b"]);
   }));
 
@@ -66,7 +67,7 @@ Deno.test("a time to live: an increment sets it only on a new key, and updateAto
     const client = await cluster.connect();
     await client.increment("rate", 1, { ttlMs: 1_000 });
     for (const key of ["kept", "endless", "stale"]) {
-      await client.compareAndSet(key, "1", { ttlMs: 1_000, contentType: "a/b" });
+      await client.compareAndSet(key, 1, { ttlMs: 1_000, contentType: "a/b+json" });
     }
     const stale = await client.get("stale", FINAL);
     await sleep(600);
@@ -77,7 +78,7 @@ Deno.test("a time to live: an increment sets it only on a new key, and updateAto
     assertEquals(await client.increment("rate"), 1);
     assertEquals((await client.get("kept", FINAL)).values, []);
     const endless = await client.get("endless", FINAL);
-    assertEquals([endless.text(), endless.contentTypes], ["2", ["a/b"]]);
+    assertEquals([endless.text(), endless.contentTypes], ["2", ["a/b+json"]]);
     assertEquals(currentOf(await client.compareAndSet("stale", "x", stale)).values, []);
     contextOf(await client.compareAndSet("stale", "new"));
   }));

@@ -1,6 +1,5 @@
 /** Counters and items, with a whole cluster. */
 
-import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
@@ -37,8 +36,7 @@ Deno.test("a key can have many named items, and a listing returns each of them o
     await client.items("cart\0").set("other", "");
     await client.set("cart", "the key's own value", { contentType: "text/plain" });
     await items.delete("15");
-    const names = async (options = {}) =>
-      await Array.fromAsync(items.range(options), ({ item }) => decodeUtf8(item));
+    const names = async (options = {}) => await Array.fromAsync(items.range(options), ({ item }) => item);
     const all = Array.from({ length: 30 }, (_, n) => `${n + 10}`).filter((name) => name !== "15");
     assertEquals(await names(), all);
     assertEquals(await names({ prefix: "1", from: "13", to: "18" }), ["13", "14", "16", "17"]);
@@ -46,7 +44,7 @@ Deno.test("a key can have many named items, and a listing returns each of them o
     assertEquals((await items.get("12")).text(), "value 2");
     const found = await client.get("cart");
     assertEquals([found.texts(), found.contentTypes], [["the key's own value"], ["text/plain"]]);
-    const keys = await Array.fromAsync(client.keys({ prefix: "cart" }), decodeUtf8);
+    const keys = await Array.fromAsync(client.keys({ prefix: "cart" }));
     assertEquals(keys.sort(), ["cart", "cart\0"]);
   }));
 

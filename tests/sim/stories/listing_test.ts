@@ -1,6 +1,5 @@
 /** The keys of a whole cluster are listed, whatever happens to its nodes. */
 
-import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
@@ -14,7 +13,7 @@ import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {
-  const keys = await Array.fromAsync(client.keys({ prefix }), decodeUtf8);
+  const keys = await Array.fromAsync(client.keys({ prefix }));
   return keys.sort();
 }
 
@@ -194,7 +193,7 @@ async function listDuring({ cluster, world, sleep }: Stage, fault: () => void): 
   await cart.set("book", "1");
   await sleep(1_000);
   for (const index of [1, 2]) world.pauseNode(machine(index));
-  const listed = Array.fromAsync(cart.range(), ({ item }) => decodeUtf8(item));
+  const listed = Array.fromAsync(cart.range(), ({ item }) => item);
   await sleep(10);
   fault();
   await sleep(500);
@@ -269,7 +268,7 @@ Deno.test("listing: a key appears once, even if it holds both a value and a coll
     await client.items("d").set("only item", "value");
     assertEquals(await keysOf(client), ["a", "b", "c", "d"]);
     assertEquals(await keysOf(client, "b"), ["b"]);
-    assertEquals(await Array.fromAsync(client.items("b").range(), ({ item }) => decodeUtf8(item)), names);
+    assertEquals(await Array.fromAsync(client.items("b").range(), ({ item }) => item), names);
   }));
 
 Deno.test("listing: a delete that uses the context from a listing keeps a value written after the listing", () =>

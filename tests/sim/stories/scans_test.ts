@@ -2,7 +2,6 @@
 
 import type { ScanPage } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -37,7 +36,7 @@ const names = (count: number) => Array.from({ length: count }, (_, n) => `${n}`.
 const LARGE = new Uint8Array(20_000);
 
 async function firstItem(client: Client): Promise<string[]> {
-  return await Array.fromAsync(client.items("queue").range({ limit: 1 }), ({ item }) => decodeUtf8(item));
+  return await Array.fromAsync(client.items("queue").range({ limit: 1 }), ({ item }) => item);
 }
 
 Deno.test("scans: a listing of keys reads no values", () => {
@@ -46,7 +45,7 @@ Deno.test("scans: a listing of keys reads no values", () => {
     const client = await cluster.connect();
     for (const key of names(20)) await client.set(key, LARGE, { w: 3 });
     take();
-    assertEquals((await Array.fromAsync(client.keys(), decodeUtf8)).sort(), names(20));
+    assertEquals((await Array.fromAsync(client.keys())).sort(), names(20));
     assertEquals(take(), { records: 2 * 20, sizeBytes: 2 * 20 * 512 });
   });
 });

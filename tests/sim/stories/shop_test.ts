@@ -5,7 +5,6 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { GetResult } from "../../../net/client/found.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 
 const NODES = 3;
@@ -63,32 +62,27 @@ class Shop {
   }
 
   async addToCart(id: string, item: string): Promise<void> {
-    await this.client.update(
-      `cart:${id}`,
-      (_, found) => JSON.stringify([...new Set([...itemsIn(found), item])]),
-    );
+    await this.client.update<string[]>(`cart:${id}`, (cart = []) => union([cart, [item]]), { merge: union });
   }
 
   async countVisits(count: number): Promise<void> {
     const own = this.#visits += count;
-    await this.client.update("visits", (_, found) => {
-      const totals = totalsIn(found);
-      return JSON.stringify({ ...totals, [this.process]: Math.max(own, totals[this.process] ?? 0) });
-    });
+    const change = (totals: Totals = {}) => mergeTotals([totals, { [this.process]: own }]);
+    await this.client.update("visits", change, { merge: mergeTotals });
   }
 }
 
-function itemsIn(found: GetResult): string[] {
-  return found.texts().flatMap((text): string[] => JSON.parse(text));
+function union(carts: readonly string[][]): string[] {
+  return [...new Set(carts.flat())];
 }
 
-/** Returns the highest total of each process, over all siblings. */
-function totalsIn(found: GetResult): Record<string, number> {
-  const totals: Record<string, number> = {};
-  for (const text of found.texts()) {
-    for (const [process, total] of Object.entries<number>(JSON.parse(text))) {
-      totals[process] = Math.max(totals[process] ?? 0, total);
-    }
+type Totals = Record<string, number>;
+
+/** Returns the highest total of each process. */
+function mergeTotals(siblings: readonly Totals[]): Totals {
+  const totals: Totals = {};
+  for (const [process, total] of siblings.flatMap((one) => Object.entries(one))) {
+    totals[process] = Math.max(totals[process] ?? 0, total);
   }
   return totals;
 }
@@ -154,14 +148,14 @@ for (const trouble of Object.keys(TROUBLES)) {
       await sleep(5_000);
       const client = await cluster.connect();
       for (const [id, items] of carts) {
-        assertEquals(new Set(itemsIn(await client.get(`cart:${id}`))), new Set(items));
+        assertEquals(new Set((await client.get<string[]>(`cart:${id}`)).json(union)), new Set(items));
         assertEquals(
           (await client.get(`session:${id}`, { r: 3 })).value,
           undefined,
           `${id} is logged in again`,
         );
       }
-      const counted = Object.values(totalsIn(await client.get("visits"))).reduce(
+      const counted = Object.values((await client.get<Totals>("visits")).json(mergeTotals)!).reduce(
         (sum, total) => sum + total,
         0,
       );

@@ -2,12 +2,9 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { GetResult } from "../../../net/client/found.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
 
-/** An update that adds one to the highest value. The documentation used to show it. */
-const oneMore = (_: readonly Uint8Array[], found: GetResult) =>
-  `${Math.max(0, ...found.texts().map(Number)) + 1}`;
+const oneMore = (count = 0) => count + 1;
 
 Deno.test("delete without a context deletes all values that the key has", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
@@ -41,12 +38,12 @@ Deno.test("an update whose answer is lost is applied once", () =>
       to: [first!, second!],
       environment: world.environment("alice"),
     });
-    await client.set("balance", "100");
+    await client.set("balance", 100);
     let merges = 0;
-    const deposited = client.update("balance", (_, found) => {
+    const deposited = client.update<number>("balance", (balance) => {
       merges++;
       world.network.cut(machine(first!), "alice"); // the write arrives, its answer does not
-      return `${Number(found.text()) + 10}`;
+      return balance! + 10;
     }, { timeoutMs: 10_000 });
     await sleep(100);
     cluster.kill(first!);
@@ -58,7 +55,7 @@ Deno.test("an update keeps the expiry time of the value", () =>
   onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
     const client = await cluster.connect();
     await sleep(2_000); // by then the members have agreed on the time
-    await client.set("session", "1", { ttlMs: 5_000 });
+    await client.set("session", 1, { ttlMs: 5_000 });
     const { expiresMs } = await client.get("session");
     await sleep(2_000);
     await client.update("session", oneMore);
@@ -72,7 +69,7 @@ Deno.test("every write returns a context, and a later write with that context re
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
     let { context } = await client.put("k", "0");
-    for (let n = 1; n < 5; n++) ({ context } = await client.put("k", `${n}`, { context }));
+    for (let n = 1; n < 5; n++) ({ context } = await client.put("k", n, { context }));
     ({ context } = await client.update("k", oneMore));
     await client.put("k", "6", { context });
     assertEquals((await client.get("k")).texts(), ["6"]);
@@ -81,7 +78,7 @@ Deno.test("every write returns a context, and a later write with that context re
     assertEquals((await client.get("k")).texts(), []);
   }));
 
-/** An application's counter as `net/client/README.md` shows it: every process writes its own total. */
+/** An application's counter that is always writeable: every process writes its own total. */
 class Counter {
   #own = 0;
 
@@ -89,23 +86,24 @@ class Counter {
 
   async add(count: number): Promise<void> {
     this.#own += count;
-    await this.client.update(
-      "visits",
-      (_, found) => JSON.stringify({ ...totalsOf(found), [this.process]: this.#own }),
-    );
+    await this.client.update<Totals>("visits", (totals) => ({ ...totals, [this.process]: this.#own }), {
+      merge: mergeTotals,
+    });
   }
 }
 
-/** The highest total of each process. */
-function totalsOf(found: GetResult): Record<string, number> {
-  const totals: Record<string, number> = {};
-  for (const text of found.texts()) {
-    for (const [process, total] of Object.entries<number>(JSON.parse(text))) {
-      totals[process] = Math.max(totals[process] ?? 0, total);
-    }
+type Totals = Record<string, number>;
+
+/** Returns the highest total of each process. */
+function mergeTotals(siblings: readonly Totals[]): Totals {
+  const totals: Totals = {};
+  for (const [process, total] of siblings.flatMap((one) => Object.entries(one))) {
+    totals[process] = Math.max(totals[process] ?? 0, total);
   }
   return totals;
 }
+
+const union = (carts: readonly string[][]) => [...new Set(carts.flat())];
 
 for (const faults of [[], ["pause", "two-way", "kill"]] as const) {
   Deno.test(`no concurrent update of a cart or counter is lost${faults.length > 0 ? ", under faults" : ""}`, () =>
@@ -118,10 +116,7 @@ for (const faults of [[], ["pause", "two-way", "kill"]] as const) {
           const counter = new Counter(client, `p${index}`);
           for (let n = 0; n < 25; n++) {
             const item = `${index}.${n}`;
-            const put = client.update("cart", (_, found) => {
-              const items = found.texts().flatMap((text): string[] => JSON.parse(text));
-              return JSON.stringify([...new Set([...items, item])].sort());
-            });
+            const put = client.update<string[]>("cart", (cart = []) => [...cart, item], { merge: union });
             await put.then(() => expected.add(item), () => {});
             await counter.add(1).catch(() => {}); // the next call writes the total, too
             visits++;
@@ -132,9 +127,9 @@ for (const faults of [[], ["pause", "two-way", "kill"]] as const) {
       );
       if (faults.length > 0) await cluster.heal();
       const client = await cluster.connect();
-      const cart = (await client.get("cart", { r: 3 })).texts().flatMap((text): string[] => JSON.parse(text));
+      const cart = (await client.get<string[]>("cart", { r: 3 })).json(union)!;
       for (const item of expected) assert(cart.includes(item), `${item} is lost`);
-      const totals = Object.values(totalsOf(await client.get("visits", { r: 3 })));
+      const totals = Object.values((await client.get<Totals>("visits", { r: 3 })).json(mergeTotals)!);
       assertEquals(totals.reduce((sum, total) => sum + total, 0), visits);
     }));
 }
@@ -148,7 +143,7 @@ class Sessions {
   }
 
   async renew(id: string): Promise<void> {
-    await this.client.update(id, (_, found) => userOf(found), { ttlMs: LIFE_MS });
+    await this.client.update<string>(id, (user) => user || undefined, { merge: mergeUsers, ttlMs: LIFE_MS });
   }
 
   async end(id: string): Promise<void> {
@@ -156,16 +151,16 @@ class Sessions {
   }
 
   async user(id: string): Promise<string | undefined> {
-    return userOf(await this.client.get(id));
+    return (await this.client.get<string>(id)).json(mergeUsers) || undefined;
   }
 }
 
 const LIFE_MS = 10_000;
 const ENDED = "";
 
-/** Returns the user of a session, or undefined if any sibling says that the session has ended. */
-function userOf(found: GetResult): string | undefined {
-  return found.texts().includes(ENDED) ? undefined : found.text();
+/** A session has ended if any sibling says so. */
+function mergeUsers(users: readonly string[]): string {
+  return users.includes(ENDED) ? ENDED : users[0]!;
 }
 
 Deno.test("login sessions stored as keys: a concurrent renewal can undo a logout that deletes the key, but not a logout that writes an end marker", () =>
@@ -197,8 +192,8 @@ Deno.test("login sessions stored as keys: a concurrent renewal can undo a logout
 Deno.test("put without a context adds a sibling, and is refused if the key already has 100 siblings", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
-    for (let n = 0; n < 100; n++) await client.put("k", `${n}`);
+    for (let n = 0; n < 100; n++) await client.put("k", n);
     assertEquals((await failureOf(client.put("k", "100"))).code, "too-many-siblings");
-    await client.update("k", oneMore);
+    await client.update("k", oneMore, { merge: (counts) => Math.max(...counts) });
     assertEquals((await client.get("k")).texts(), ["100"]);
   }));

@@ -1,0 +1,66 @@
+/** Reads the first argument of `Client.connect`. No error quotes text that may contain a password. */
+
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import { DEFAULT_PORT, parseAddress } from "../../storage/env/address.ts";
+import type { ConnectOptions } from "./client_options.ts";
+import { DenamoError } from "./errors.ts";
+import { readOptions, refuse } from "./read_options.ts";
+
+/** The class `URL` accepts only one host. */
+const URL_FORM = /^denamo:\/\/(?:([^:/?#]*):([^/?#]*)@)?([^@/?#]+)\/?(?:\?authority=([^&#]+))?$/i;
+const BAD_URL = "the URL does not have the form denamo://user:password@host:port,host:port?authority=…; " +
+  "give only one URL, and encode its user, password and authority with encodeURIComponent";
+
+/** Returns each address as `host:port`, and a checked copy of the options that includes the credentials of a URL. */
+export function readAddresses(
+  given: string | readonly string[],
+  options: ConnectOptions,
+): { readonly addresses: string[]; readonly options: ConnectOptions } {
+  const texts: readonly unknown[] = Array.isArray(given) ? given : [given];
+  // A string read from an environment variable or a file may contain several addresses and end with a newline.
+  const text = texts.every((one) => typeof one === "string") ? texts.join().trim() : "";
+  if (split(text).length === 0) {
+    throw new TypeError(
+      'a client needs the address of a node, "host:port", or a list of them, or a URL as text',
+    );
+  }
+  if (!/[@/]/.test(text)) {
+    const addresses = split(text).map((one) => withPort(one) ?? refuseAddress(`${one} is not host:port`));
+    return { addresses, options: readOptions("connect", options) };
+  }
+  const [, user, password, hosts = "", authority] = URL_FORM.exec(text) ?? refuseAddress(BAD_URL);
+  const credentials = {
+    ...(user
+      ? { user: decode(user), password: decode(password!) }
+      : password && { secrets: [decode(password)] }),
+    ...(authority && { authority: decode(authority) }),
+  };
+  const twice = Object.keys(credentials).find((name) => options[name as keyof ConnectOptions] !== undefined);
+  if (twice !== undefined) refuse(`connect: give ${twice} in the URL or as an option, not both`);
+  return {
+    addresses: hosts.split(",").map((one) => withPort(one.trim()) ?? refuseAddress(BAD_URL)),
+    options: readOptions("connect", { ...options, ...credentials }),
+  };
+}
+
+function split(text: string): string[] {
+  return text.split(/[,\s]+/).filter((address) => address !== "");
+}
+
+/** Returns null if `address` is neither `host` nor `host:port`. Digits alone are a port without its host. */
+function withPort(address: string): string | null {
+  if (/^\d+$/.test(address)) return null;
+  return [address, `${address}:${DEFAULT_PORT}`].find((one) => parseAddress(one) !== null) ?? null;
+}
+
+function decode(part: string): string {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    refuseAddress(BAD_URL);
+  }
+}
+
+function refuseAddress(message: string): never {
+  throw new DenamoError(definitely("connect", message));
+}

@@ -1,0 +1,145 @@
+/**
+ * Converts between the values of a program (JSON, text, bytes) and the bytes and content type that a node stores.
+ *
+ * The content type says how to read a value. But `increment`, Redis clients and the command line store none, and a
+ * counter must arrive as a number. So a value without a type is read by its looks: as JSON, else as text, else as
+ * bytes. Text and bytes get a type only if their looks would mislead, as those of the text `12` do. Most of them thus
+ * cost no space for a type.
+ */
+
+import { isUtf8 } from "node:buffer";
+import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { showCollection } from "../../actors/datatypes/readable.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { DenamoError } from "./errors.ts";
+
+/**
+ * A value that a key can hold: a `Uint8Array`, text, a finite number, a boolean, or a plain object or array of JSON
+ * values. Null is allowed only inside an object or array. Properties that are undefined are left out.
+ */
+export type Value = string | number | boolean | object;
+
+/** A value as it is sent to a node. */
+export interface Encoded {
+  readonly bytes: Uint8Array;
+  readonly contentType: string | undefined;
+}
+
+type Kind = "json" | "text" | "bytes";
+
+const CONTENT_TYPES: Readonly<Record<Kind, string>> = {
+  json: "application/json",
+  text: "text/plain; charset=utf-8",
+  bytes: "application/octet-stream",
+};
+
+/** Text that is read as JSON if it has no content type: an object, an array, a number or a boolean. */
+const LIKE_JSON = /^\s*(?:[[{]|(?:-?\d[\d.eE+-]*|true|false)\s*$)/;
+
+/**
+ * Returns a copy of `value` as bytes, and the content type with which {@link decodeValue} gives the value back.
+ *
+ * @param contentType the caller's own type, which is stored instead; null stores none
+ * @throws {TypeError} if `value` is no {@link Value}
+ */
+export function encodeValue(value: unknown, contentType?: string | null): Encoded {
+  const kind = kindOfValue(value);
+  const bytes = kind === "bytes" ? new Uint8Array(value as Uint8Array) : encodeUtf8(toText(value));
+  if (contentType !== undefined) return { bytes, contentType: contentType ?? undefined };
+  const needsType = kind === "json" || (kind === "text" ? LIKE_JSON.test(value as string) : isUtf8(bytes));
+  return { bytes, contentType: needsType ? CONTENT_TYPES[kind] : undefined };
+}
+
+/**
+ * Like {@link encodeValue}, for a value that replaces values with the types `oldTypes`. If they all have one type, and
+ * it suits the value, it stays. The type of a Redis collection always stays, so the node refuses to turn it into JSON.
+ */
+export function encodeUpdated(value: unknown, oldTypes: readonly (string | null)[]): Encoded {
+  const collection = oldTypes.find((type) => type && redisTypeOf({ contentType: type }) !== "string");
+  const [first = null] = oldTypes;
+  const stays = oldTypes.every((type) => type === first) && kindOfType(first) === kindOfValue(value);
+  return encodeValue(value, collection ?? (stays ? first : undefined));
+}
+
+/**
+ * Returns the value that stored bytes stand for. A Redis collection has its readable form. JSON's null is undefined.
+ *
+ * @throws {DenamoError} `bad-value` if the bytes do not fit their type, or hold a number that JavaScript would round
+ */
+export function decodeValue(bytes: Uint8Array, contentType: string | null): unknown {
+  const kind = kindOfType(contentType);
+  if (kind === "bytes") return showCollection(bytes, contentType) ?? bytes;
+  if (!isUtf8(bytes)) {
+    return kind === null ? bytes : refuseStored(`has the type ${contentType}, but is not UTF-8`);
+  }
+  const text = decodeUtf8(bytes);
+  if (kind === "text" || kind === null && !LIKE_JSON.test(text)) return text;
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch {
+    return kind === null ? text : refuseStored(`has the type ${contentType}, but is not JSON`);
+  }
+  if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER && `${value}` !== text.trim()) {
+    refuseStored("is a number that JavaScript cannot hold exactly");
+  }
+  return value ?? undefined;
+}
+
+/** Returns what a function of the application has returned. Throws a `TypeError` if that is a promise. */
+export function refusePromise<T>(name: "change" | "merge", result: T): T {
+  if (typeof (result as PromiseLike<unknown> | null | undefined)?.then !== "function") return result;
+  Promise.resolve(result).catch(() => {}); // its rejection would end the process
+  throw new TypeError(`${name} must not be async: it has to return the new value, not a promise of it`);
+}
+
+function refuseStored(reason: string): never {
+  throw new DenamoError(definitely("bad-value", `the stored value ${reason}; read it with text() or value`));
+}
+
+function kindOfValue(value: unknown): Kind {
+  return value instanceof Uint8Array ? "bytes" : typeof value === "string" ? "text" : "json";
+}
+
+/** Returns null if the type says nothing. `curl -d` calls everything a form. */
+function kindOfType(contentType: string | null): Kind | null {
+  const type = contentType?.split(";")[0]!.trim().toLowerCase();
+  if (type === undefined || type === "application/x-www-form-urlencoded") return null;
+  return /[/+]json$/.test(type) ? "json" : type.startsWith("text/") ? "text" : "bytes";
+}
+
+function toText(value: unknown): string {
+  if (typeof value === "string") {
+    if (value.isWellFormed()) return value;
+    throw new TypeError("the text contains a lone surrogate, so it cannot be encoded as UTF-8");
+  }
+  if (value === null) throw new TypeError("null is no value; to remove a key, call delete");
+  const flaw = findFlaw(value, []);
+  if (flaw === null) return JSON.stringify(value);
+  throw new TypeError(
+    `value${flaw}, which JSON cannot hold; convert it to text, a number, an array or an object`,
+  );
+}
+
+/** Returns where `JSON.stringify` would change or drop a part of `value`, such as `.age is NaN`; else null. */
+function findFlaw(value: unknown, parents: object[]): string | null {
+  if (value === null || typeof value === "string" || typeof value === "boolean") return null;
+  if (typeof value === "number") return Number.isFinite(value) ? null : ` is ${value}`;
+  if (typeof value !== "object") return value === undefined ? " is undefined" : ` is a ${typeof value}`;
+  if (parents.includes(value)) return " is a circular reference";
+  const isArray = Array.isArray(value);
+  // Jest runs tests with an `Object` of their own, so do not compare with `Object.prototype`.
+  const prototype = Object.getPrototypeOf(value);
+  if (!isArray && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
+    return ` is an instance of ${value.constructor?.name || "a class"}`;
+  }
+  parents.push(value);
+  for (const name of isArray ? value.keys() : Object.keys(value)) {
+    const part = (value as Record<string, unknown>)[name];
+    const flaw = part === undefined && !isArray ? null : findFlaw(part, parents);
+    if (flaw !== null) return (isArray ? `[${name}]` : `.${name}`) + flaw;
+  }
+  parents.pop();
+  return null;
+}
