@@ -37,7 +37,7 @@ import {
   type PutRequest,
 } from "../messages/coordinator_protocol.ts";
 import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
-import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { LeadRead, LeadWrite, Probe } from "./lead_operations.ts";
 import { majorityOf } from "../dynamo/atomic/reading.ts";
 import { isTermKey } from "../dynamo/object/stored_key.ts";
@@ -205,7 +205,16 @@ class Coordinator implements OperationHost {
       request.isLinearizable ? MAJORITY : request.r || this.#quorum.r,
     );
     if (requestOptions !== null) {
+      if (request.isWatched) this.#askForNotices(request);
       this.#begin(new GetOperation(request, requestOptions, this.#nextTicket++, this, this.options));
+    }
+  }
+
+  /** Comes before the read, so that each owner either shows a write in its answer, or sends a notice of it. */
+  #askForNotices({ key, origin: { actor: port } }: GetRequest): void {
+    if (port !== "listener" && port !== "http") return;
+    for (const node of this.nodes.placeOf(key).recipients) {
+      if (!this.nodes.isDown(node)) storeOf(this.context, node).tell("watch", { key, port });
     }
   }
 

@@ -3,6 +3,7 @@
 import {
   type CoordinatorProtocol,
   type GetOutcome,
+  type GetRequest,
   type GetRequestOptions,
   MAJORITY,
   type OriginProtocol,
@@ -18,6 +19,9 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { Ref } from "../runtime/messages.ts";
 import { PendingRequests, type Ticket } from "./pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
+
+/** The options of a read. Only `Kv.watch` sets `isWatched`. */
+export type SubmitGetOptions = GetRequestOptions & Pick<GetRequest, "isWatched">;
 
 /** The options of a write. Only the native client chooses the fields of `PutBody`, because it retries its writes. */
 export interface SubmitPutOptions
@@ -71,7 +75,7 @@ export class CoordinatorClient {
   }
 
   /** Like `get`, but needs no promise. The ticket has the deadline, and gets the outcome. */
-  submitGet(key: Uint8Array, options: GetRequestOptions, ticket: Ticket<GetOutcome>): void {
+  submitGet(key: Uint8Array, options: SubmitGetOptions, ticket: Ticket<GetOutcome>): void {
     const { isPatient = false, isStrict } = this.manner;
     const trace = ticket.trace ?? options.trace ?? this.context.tracer.begin();
     const number = this.#tickets.open(ticket);
@@ -79,6 +83,7 @@ export class CoordinatorClient {
       key,
       r: options.r ?? 0,
       isLinearizable: options.isLinearizable,
+      isWatched: options.isWatched,
       sloppy: isStrict ? false : options.sloppy,
       patient: options.patient ?? isPatient,
       origin: this.context.self.address,

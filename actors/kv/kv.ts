@@ -24,6 +24,7 @@ import {
   type ClientContext,
   CoordinatorClient,
   type PortOptions,
+  type SubmitGetOptions,
   type SubmitPutOptions,
 } from "./coordinator_client.ts";
 import type { AtomicChange } from "../dynamo/atomic/change.ts";
@@ -45,6 +46,7 @@ import type { Traced } from "../runtime/tracing.ts";
 import type { RequestMetrics } from "./request_metrics.ts";
 import { validateChecksum, validateCollection, validateKey, validateValue } from "./validate.ts";
 import { ContextSeal } from "./context_seal.ts";
+import { WatchTable } from "./watch_table.ts";
 import type { Ticket } from "./pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
 
@@ -77,11 +79,18 @@ export interface Requester<T> extends Partial<Pick<Ticket, "deadline" | "trace" 
   answer(outcome: T): void;
 }
 
+/** Gets the notices that {@link Kv.watch} asks for. */
+export interface NoticeReceiver {
+  /** The key may have been written. */
+  onNotice(key: Uint8Array): void;
+}
+
 /** The options of an atomic change. */
 export type ChangeOptions = Omit<Requester<never>, "answer"> & Pick<GetRequestOptions, "timeoutMs">;
 
 const NO_OPTIONS = {};
 const LINEARIZABLE = { isLinearizable: true };
+const WATCHED = { isLinearizable: true, isWatched: true };
 /** How long after the deadline of a change its answer may still arrive. */
 const LEAD_GRACE_MS = 750;
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
@@ -135,6 +144,8 @@ export class Kv {
   readonly #lead: Ref<LeadProtocol>;
   readonly #seal: ContextSeal;
   readonly #reads = new Coalescer<GetOutcome>();
+  readonly #watchedReads = new Coalescer<GetOutcome>();
+  readonly #watchers = new WatchTable<NoticeReceiver>();
   readonly #writes = new Coalescer<PutOutcome>();
 
   constructor(readonly context: KvContext, readonly options: KvOptions) {
@@ -161,6 +172,29 @@ export class Kv {
     else if (!options.isLinearizable) this.#coordinator.submitGet(key, options, request);
     else if (options.r || options.sloppy) request.answer(NO_QUORUM_OPTIONS);
     else this.#readFinal(key, options, request);
+  }
+
+  /**
+   * Make a linearizable read for a watch (`net/client/watch.ts`). If the key is written within `LIMITS.watchLeaseMs`,
+   * `watcher` usually gets one notice. All watchers of a key share their reads. The port's actor must call `onNotice`.
+   */
+  watch(user: User | null, key: Uint8Array, watcher: NoticeReceiver, reply: Requester<GetOutcome>): void {
+    const request = this.#begin(false, NO_OPTIONS, reply);
+    const refusal = this.#refusalOf(user, "read", key);
+    if (refusal !== null) return request.answer(refusal);
+    this.#watchers.add(key, watcher, this.context.environment.clock.now());
+    const send = (answer: Done<GetOutcome>) =>
+      this.#readFinal(key, WATCHED, {
+        deadline: this.#coordinator.deadlineOf(NO_OPTIONS),
+        isWrite: false,
+        answer,
+      });
+    this.#watchedReads.run(key, send, true, (outcome) => request.answer(outcome));
+  }
+
+  /** Handles a replica's message `notice`. */
+  onNotice(key: Uint8Array): void {
+    for (const watcher of this.#watchers.take(key)) watcher.onNotice(key);
   }
 
   /** Write a key, or delete it if `value` is null. */
@@ -260,8 +294,9 @@ export class Kv {
     this.#coordinator.abandon();
   }
 
-  /** Fail the reads and writes whose deadline has passed. */
+  /** Fail the reads and writes whose deadline has passed, and forget the watchers whose lease has ended. */
   sweep(): void {
+    this.#watchers.sweep(this.context.environment.clock.now());
     this.#coordinator.sweep();
   }
 
@@ -282,7 +317,7 @@ export class Kv {
   }
 
   /** A linearizable read. Usually the owners agree, and the coordinator answers. Otherwise the lead does. */
-  #readFinal(key: Uint8Array, options: GetRequestOptions, ticket: Ticket<GetOutcome>): void {
+  #readFinal(key: Uint8Array, options: SubmitGetOptions, ticket: Ticket<GetOutcome>): void {
     const { deadline, trace, client } = ticket;
     const answer = (outcome: GetOutcome) => {
       if (outcome !== NOT_FINAL) return ticket.answer(outcome);

@@ -116,6 +116,8 @@ export const getBody = struct({
    * (`actors/dynamo/atomic/reading.ts`). Otherwise the coordinator's outcome is {@link NOT_FINAL}.
    */
   isLinearizable: option(1),
+  /** Whether the sender wants a notice of the next write of the key (`net/client/watch.ts`). */
+  isWatched: option(2),
   /** How many replicas must answer; 0 means the configured R. */
   r: u8,
   key: rest,

@@ -3,6 +3,7 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { PortProtocol } from "./coordinator_protocol.ts";
+import type { NoticeProtocol } from "./watch_protocol.ts";
 
 export interface PeerStatus {
   readonly node: NodeId;
@@ -28,7 +29,7 @@ export interface ListenerStatus {
   readonly inFlight: number;
 }
 
-export type ListenerProtocol = PortProtocol & {
+export type ListenerProtocol = PortProtocol & NoticeProtocol & {
   describe: [Record<never, never>, ListenerStatus];
   /** Fail overdue requests, and close connections that are idle or no longer allowed. Sent by a timer. */
   tick: [Record<never, never>, void];
@@ -36,7 +37,7 @@ export type ListenerProtocol = PortProtocol & {
   tell: [Record<never, never>, void];
 };
 
-export type HttpProtocol = PortProtocol & {
+export type HttpProtocol = PortProtocol & NoticeProtocol & {
   /** End requests whose deadline has passed, and adjust how many requests are traced. Sent by a timer. */
   tick: [Record<never, never>, void];
   /** Send an overview of the cluster to the dashboards. Sent by a timer, and when a dashboard is opened. */

@@ -6,6 +6,7 @@ import type { EngineStats } from "../../storage/engine/engine.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { EncodedObject, RequestId, WriterId } from "../dynamo/object/ids.ts";
 import type { Traced } from "../runtime/tracing.ts";
+import type { WatchProtocol } from "./watch_protocol.ts";
 import type { RemovalProtocol } from "./removal_protocol.ts";
 import type { MergeAnswer, TreeProtocol, TreeStatus } from "./tree_protocol.ts";
 import {
@@ -195,7 +196,7 @@ export type StoreWeights = Infer<typeof REPLICA_STORE_MESSAGES.weigh.reply>;
 
 type ControlProtocol = TreeProtocol & RemovalProtocol & ProtocolOf<typeof REPLICA_STORE_MESSAGES>;
 
-export type ReplicaStoreProtocol = ControlProtocol & {
+export type ReplicaStoreProtocol = ControlProtocol & WatchProtocol & {
   /** Read one key. Answered with `coordinator.replicaRead`. */
   read: [ReplicaRead, void];
   /** Merge an object into the stored object. Answered with `coordinator.stored` when the result is durable. */
@@ -220,6 +221,8 @@ export type ReplicaStoreProtocol = ControlProtocol & {
   listIncomplete: [Record<never, never>, Losses];
   /** Drop the partitions that no longer belong to this node. Sent by the store's own timer. */
   tidy: [Record<never, never>, void];
+  /** Forget the watches whose lease has ended. Sent by the store's own timer. */
+  sweepWatches: [Record<never, never>, void];
   /** Like `treeMerge`, for the objects of several partitions. Never sent to a peer. */
   mergeSmall: [{ epoch: number; entries: readonly PartitionEntry[]; gcRound: number }, MergeAnswer];
   /** Mark a fetched partition as complete, unless it lost more data during the fetch. Never sent to a peer. */

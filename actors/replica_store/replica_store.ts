@@ -25,6 +25,7 @@ import type { ReplicaRead, ReplicaRequest, ReplicaWrite } from "../messages/key_
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { RemovalProtocol } from "../messages/removal_protocol.ts";
 import { type Incoming, Merger } from "./merger.ts";
+import { Notifier } from "./notifier.ts";
 import { Remover } from "./remover.ts";
 import { Sender } from "./sender.ts";
 import { partitionOf } from "../dynamo/ring/ring.ts";
@@ -75,6 +76,7 @@ class ReplicaStore {
   readonly #remover: Remover;
   readonly #creator: VersionCreator;
   readonly #terms: Terms;
+  readonly #notifier: Notifier;
 
   constructor(
     readonly options: ReplicaStoreOptions,
@@ -85,6 +87,7 @@ class ReplicaStore {
     const objects = this.#objects = new ObjectStore(node, engine, context, options.space);
     const index = this.#index = new UpkeepKeys(options, objects, context);
     const partitions = this.#partitions = new Partitions(options, context, objects, index);
+    this.#notifier = new Notifier(context);
     this.#merger = new Merger(objects, (...merged) => this.#merge(...merged));
     this.#remover = new Remover({ objects, dots: objects.dots, index, partitions });
     this.#creator = new VersionCreator({
@@ -149,6 +152,8 @@ class ReplicaStore {
       },
       expired: ({ nowMs }) => this.#expired(nowMs),
       describe: () => this.#describe(),
+      watch: ({ key, port }, from) => from && this.#notifier.watch(key, port, from.node),
+      sweepWatches: () => this.#notifier.sweep(),
       ...this.#treeHandlers(),
       ...this.#collectionHandlers(),
     };
@@ -320,6 +325,7 @@ class ReplicaStore {
         () => this.#needsNoSpace(body.key, record, before),
       );
       if (refusal === null) this.#index.onWrite(body, object, record, before);
+      if (refusal === null) this.#notifier.onWrite(body.key, object);
       return refusal;
     },
   };
@@ -391,6 +397,7 @@ class ReplicaStore {
     );
     if (code === null) this.#index.onWrite(body, object, record, before);
     else this.#objects.answerWrite(body, { ok: false, code, definite: !isHeld });
+    if (code === null && !isHeld) this.#notifier.onWrite(body.key, object);
     return code === null;
   }
 

@@ -52,6 +52,7 @@ export type {
   SetOptions,
   UpdateAtomicallyOptions,
   UpdateOptions,
+  WatchOptions,
 } from "../client/client_options.ts";
 export { Client } from "../client/client.ts";
 export type { ClientEnvironment } from "../client/client_settings.ts";

@@ -28,6 +28,7 @@ import {
   toKeyText,
   type UpdateAtomicallyOptions,
   type UpdateOptions,
+  type WatchOptions,
 } from "./client_options.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Home } from "./home.ts";
@@ -37,6 +38,7 @@ import { type HeldLock, Locks } from "./lock.ts";
 import { RequestBuilder, type WriteOptions } from "./request_builder.ts";
 import { compareAndSetOf, Retrier } from "./retrier.ts";
 import { encodeValue, type Value } from "./values.ts";
+import { Watches } from "./watch.ts";
 import { secured } from "../wire/secured.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 
@@ -55,6 +57,7 @@ export class Client implements AsyncDisposable {
   readonly #requests: RequestBuilder;
   readonly #verbs: Retrier;
   readonly #locks: Locks;
+  readonly #watches: Watches;
 
   /** @ignore */
   private constructor(addresses: readonly string[], calls: Router, settings: ClientSettings) {
@@ -67,6 +70,8 @@ export class Client implements AsyncDisposable {
     this.#requests = new RequestBuilder(calls, this.#operator, environment);
     this.#verbs = new Retrier(this.#requests, environment);
     this.#locks = new Locks(this.#requests);
+    this.#watches = new Watches(this.#requests);
+    calls.onNotice = (key) => this.#watches.onNotice(key);
   }
 
   /**
@@ -218,6 +223,12 @@ export class Client implements AsyncDisposable {
     return await this.#locks.acquire(toBytes(name), options);
   }
 
+  /** Give what `get` gives, at first and after each change or expiry. It may skip states, and waits out faults. */
+  watch<T = unknown>(key: Bytes, options: WatchOptions = {}): AsyncIterableIterator<GetResult<T>> {
+    options = readOptions("watch", options);
+    return this.#watches.watch(keyOf(key), options.signal);
+  }
+
   /** The items of a key: named values, sorted by name. Redis clients do not see them. */
   items(key: Bytes): Items {
     return new Items(this.#verbs, toBytes(key));
@@ -281,6 +292,7 @@ export class Client implements AsyncDisposable {
    */
   close(): Promise<void> {
     this.#locks.close();
+    this.#watches.close();
     this.#calls.close();
     this.#operator.close();
     return Promise.resolve();

@@ -188,6 +188,12 @@ export interface LockOptions extends CallOptions {
   readonly signal?: AbortSignal;
 }
 
+/** Options of `watch`. */
+export interface WatchOptions {
+  /** Ends the watch at once. Its loop then throws an error with code `aborted`. */
+  readonly signal?: AbortSignal;
+}
+
 /** Options of `keys`. */
 export interface KeysOptions extends CallOptions {
   /** Only keys that begin with these bytes are listed. Default: all keys. */

@@ -27,6 +27,7 @@ import {
   unescapeKey,
   type UpdateAtomicallyOptions,
   type UpdateOptions,
+  type WatchOptions,
 } from "./client_options.ts";
 import { DenamoError } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
@@ -131,6 +132,7 @@ const KNOWN = {
     ttlMs: integer(100, 24 * 3_600_000),
     timeoutMs: satisfying("a number of at least 0", (value) => typeof value === "number" && value >= 0),
   } satisfies Schemas<LockOptions>,
+  watch: { signal: CALL.signal } satisfies Schemas<WatchOptions>,
   ping: CALL,
   admin: CALL,
 };

@@ -61,11 +61,12 @@ export class RequestBuilder {
     this.#idPrefix = toHex(newRequestPrefix(environment.random));
   }
 
-  get(key: Uint8Array, options: GetOptions, done: OnOutcome<GetSuccess>): void {
+  /** With `isWatched`, the read is linearizable, and asks for a notice of the next write (`watch.ts`). */
+  get(key: Uint8Array, options: GetOptions, done: OnOutcome<GetSuccess>, isWatched = false): void {
     const failure = validateKey(key) ?? validateCount("r", options.r, LIMITS.replicas);
     if (failure) return done(failure);
     const { r = 0, sloppy, linearizable } = options;
-    const body = { key, r, sloppy, isLinearizable: linearizable };
+    const body = { key, r, sloppy, isLinearizable: linearizable, isWatched };
     return this.#submit(this.calls, options, done, {
       kind: "read",
       key,

@@ -32,7 +32,8 @@ import { adminCall, type ClientCall, Pending, type Retries } from "./pending.ts"
 import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { driftMs } from "../wire/frames/sent_at.ts";
-import { CHANGED, DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
+import { CHANGED, DONE, FAILED, GOT, NOTICE } from "../wire/messages/key_messages.ts";
+import { readMessage } from "../wire/messages/message.ts";
 import { isAnswer, isDefinite, isOverdue } from "./giving_up.ts";
 
 /** The types of the messages that answer reads and writes. Only these answers count for a connection's flow control. */
@@ -45,6 +46,8 @@ const HELD_UP_MS = 200;
 
 /** The calls of one client that are under way. */
 export class Router {
+  /** Gets the key of each notice (`watch.ts`). Gets null when a connection ends, because its notices are lost. */
+  onNotice: (key: Uint8Array | null) => void = () => {};
   readonly #clock: Clock;
   readonly #links: Links;
   readonly #chooser: NodeChooser;
@@ -225,6 +228,7 @@ export class Router {
   // --- answers and lost connections --------------------------------------------------------------------------
 
   onAnswer(link: Link, frame: Frame): void {
+    if (frame.message === NOTICE.number) return this.onNotice(readMessage(NOTICE, frame).key);
     const pending = this.#pending.get(frame.number);
     if (COUNTED.has(frame.message)) link.window.onAnswer();
     if (pending?.release(link)) {
@@ -282,6 +286,7 @@ export class Router {
       if (pending.isAtMostOnce) this.#fail(pending, failure);
       else if (!this.#isHopeful(pending)) this.#stranded.add(pending);
     }
+    this.onNotice(null);
     this.onChange();
   }
 

@@ -4,7 +4,7 @@ import { RecentHistory } from "../../actors/admin/recent_news.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type Ref } from "../../actors/runtime/messages.ts";
-import type { HttpAnswer, SendText } from "./http_message.ts";
+import type { BeginStream, HttpAnswer, SendText } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
@@ -16,12 +16,12 @@ const STATE_MS = 1_000;
 export const SAMPLES = 3_600;
 const ASK = { timeoutMs: 2_000 };
 
-const STREAM = {
+export const STREAM = {
   200: { description: "Server-sent events.", content: { "text/event-stream": { type: "string" } } },
 };
 
 /** Make a response of server-sent events. `begin` starts sending, and returns a function that stops sending. */
-export function eventStream(begin: (send: SendText) => () => void): HttpAnswer {
+export function eventStream(begin: BeginStream): HttpAnswer {
   // A proxy that buffers or compresses the stream holds events back. These headers forbid both.
   const headers = {
     "content-type": "text/event-stream",
@@ -31,7 +31,7 @@ export function eventStream(begin: (send: SendText) => () => void): HttpAnswer {
   return { status: 200, headers, begin };
 }
 
-function event(name: string, data: unknown): string {
+export function event(name: string, data: unknown): string {
   return `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
 }
 

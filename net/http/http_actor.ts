@@ -23,6 +23,7 @@ import { readQuery, splitTarget } from "./parameters.ts";
 import { type Route, route, Routes } from "./route.ts";
 import { SlowRequests, slowRequestsRoute } from "./slow_requests.ts";
 import { refuseUnread } from "./unread_input.ts";
+import { watchRoute } from "./watch_route.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { NodeActor } from "../../actors/messages/directory.ts";
 
@@ -74,6 +75,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         ...memberRoutes(operators, address),
         listRoute(kv),
         batchRoute(kv),
+        watchRoute(kv, context),
         stateRoute(context),
         slowRequestsRoute(slow),
         overviewRoute(watcher, () => context.self.tell("look", {})),
@@ -103,6 +105,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
       });
       return {
         answer: (answer) => kv.onAnswer(answer),
+        notice: ({ key }) => kv.onNotice(key),
         abandoned: () => kv.abandon(),
         drain() {
           kv.isDraining = true;
@@ -131,13 +134,10 @@ export async function answerTo(
     const answer = await route.answer({ request, user, item, query: readQuery(query, route.query ?? {}) });
     const { begin } = answer;
     if (user === null || begin === undefined) return answer;
-    // Send no more events once the user's account is changed or removed. The idle connection then times out.
+    // End the stream once the user's account is changed or removed.
     return {
       ...answer,
-      begin: (send) =>
-        begin((text) => {
-          if (admission.access.isCurrent(user)) send(text);
-        }),
+      begin: (send, end) => begin((text) => admission.access.isCurrent(user) ? send(text) : end?.(), end),
     };
   } catch (error) {
     if (error instanceof HttpError) return error.answer;

@@ -25,15 +25,19 @@ export interface HttpRequest {
   onLogin?(): void;
 }
 
-export type SendText = (text: string) => void;
+/** Sends a part of a stream. A promise resolves when the socket has taken the text, or is closed. */
+export type SendText = (text: string) => void | Promise<void>;
+
+/** Starts a stream, which `end` can end. Returns a function that must be called once when the stream has ended. */
+export type BeginStream = (send: SendText, end?: () => void) => () => void;
 
 export interface HttpAnswer {
   readonly status: number;
   /** The response headers, with names in lower case. The server adds `content-length`. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
-  /** Only for streams: starts to send text with `send`. Returns a function that must be called when the stream ends. */
-  readonly begin?: (send: SendText) => () => void;
+  /** Only for streams. */
+  readonly begin?: BeginStream;
 }
 
 /** Maps error codes to HTTP statuses. Codes that are not listed come from administrative requests, and get 409. */

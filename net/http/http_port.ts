@@ -286,14 +286,28 @@ export class HttpPort {
     ended: Promise<void>,
   ): Promise<void> {
     response.flushHeaders();
-    const end = begin((text) => {
+    /** One function for each text that the socket has not taken yet. It gives the text's memory back. */
+    const unsent = new Set<() => void>();
+    const send = (text: string) => {
       if (response.writableEnded || response.destroyed) return;
-      if (response.writableLength > UNREAD_BYTES) response.destroy();
-      else response.write(text);
-    });
+      const { length } = text;
+      const isTooLarge = length > SMALL_BYTES && this.#heldBytes + length > MOST_BYTES;
+      if (isTooLarge || response.writableLength > UNREAD_BYTES) return void response.destroy();
+      this.#heldBytes += length;
+      return new Promise<void>((resolve) => {
+        const release = () => {
+          if (unsent.delete(release)) this.#heldBytes -= length;
+          resolve();
+        };
+        unsent.add(release);
+        response.write(text, release);
+      });
+    };
+    const end = begin(send, () => void response.end());
     this.#streams.add(response);
     await ended;
     this.#streams.delete(response);
+    for (const release of unsent) release();
     end();
   }
 

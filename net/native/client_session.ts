@@ -17,7 +17,7 @@ import type { Requester } from "../../actors/kv/kv.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../../actors/dynamo/atomic/lead.ts";
 import { readMessage, writeMessage } from "../wire/messages/message.ts";
-import { CHANGE, CHANGED, GET, PUT } from "../wire/messages/key_messages.ts";
+import { CHANGE, CHANGED, GET, NOTICE, PUT } from "../wire/messages/key_messages.ts";
 import { InFlight, Window } from "../wire/window.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
@@ -104,6 +104,13 @@ export class ClientSession {
     this.#wake?.();
   }
 
+  /** A client that does not read its answers gets no notices. Its watches read their keys again anyway. */
+  onNotice(key: Uint8Array): void {
+    if (this.channel.queuedBytes < LIMITS.clientOutputBytes) {
+      this.channel.send(NOTICE, { number: 0 }, { key });
+    }
+  }
+
   #full(): boolean {
     return this.#inFlight.isFull(this.#window.size, this.channel.queuedBytes);
   }
@@ -131,7 +138,9 @@ export class ClientSession {
 
   #onGet(frame: Frame): void {
     const body = readMessage(GET, frame);
-    this.owner.kv.get(this.user, body.key, body, this.#begin(frame, body.key.length));
+    const request = this.#begin(frame, body.key.length);
+    if (body.isWatched) this.owner.kv.watch(this.user, body.key, this, request);
+    else this.owner.kv.get(this.user, body.key, body, request);
   }
 
   #onPut(frame: Frame): void {

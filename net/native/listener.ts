@@ -30,6 +30,7 @@ export function listener(options: ListenerOptions): NodeActor<ListenerProtocol> 
       options.onListening?.(endpoint);
       return {
         answer: (answer) => connections.kv.onAnswer(answer),
+        notice: ({ key }) => connections.kv.onNotice(key),
         abandoned() {
           connections.kv.abandon();
           options.onAbandoned?.();

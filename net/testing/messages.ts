@@ -10,12 +10,12 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../wire/messages/replicas.ts";
-import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
+import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "../wire/messages/key_messages.ts";
 
 /** All messages. Their numbers are never reused: the number of a removed message moves to {@link RESERVED}. */
 export const MESSAGES: readonly Message<never>[] = [
   ...[HELLO, WELCOME, REFUSED, PING, PONG, ABOUT],
-  ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED],
+  ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED, NOTICE],
   ...[READ, READ_ANSWER, WRITE, WRITE_ANSWER, KEEP, READ_HINT, STORED],
   ...[CONTROL, CONTROL_REPLY, ADMIN, ADMIN_REPLY],
 ] as unknown as readonly Message<never>[];

@@ -11,6 +11,7 @@ import { REMOVAL_MESSAGES } from "../../actors/messages/removal_protocol.ts";
 import { TREE_MESSAGES } from "../../actors/messages/tree_protocol.ts";
 import { RING_MANAGER_MESSAGES } from "../../actors/messages/ring_protocol.ts";
 import { REDIS_PORT_MESSAGES } from "../../actors/messages/redis_port_protocol.ts";
+import { NOTICE_MESSAGES, WATCH_MESSAGES } from "../../actors/messages/watch_protocol.ts";
 import type { ActorName } from "../../actors/messages/directory.ts";
 
 export const CONTROL = {
@@ -18,9 +19,11 @@ export const CONTROL = {
   gossiper: GOSSIPER_MESSAGES,
   ring_manager: RING_MANAGER_MESSAGES,
   hint_store: HINT_STORE_MESSAGES,
-  replica_store: { ...REPLICA_STORE_MESSAGES, ...TREE_MESSAGES, ...REMOVAL_MESSAGES },
+  replica_store: { ...REPLICA_STORE_MESSAGES, ...TREE_MESSAGES, ...REMOVAL_MESSAGES, ...WATCH_MESSAGES },
   collector: COLLECTOR_MESSAGES,
   operator: OPERATOR_MESSAGES,
   lead: LEAD_MESSAGES,
+  listener: NOTICE_MESSAGES,
+  http: NOTICE_MESSAGES,
   redis_port: REDIS_PORT_MESSAGES,
 } satisfies { readonly [N in ActorName]?: unknown };

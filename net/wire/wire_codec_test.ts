@@ -13,7 +13,7 @@ import { ABOUT, HELLO, PING, PONG, REFUSAL_CODES, REFUSED, WELCOME } from "./mes
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
-import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, PUT } from "./messages/key_messages.ts";
+import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "./messages/key_messages.ts";
 import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
 
 /** Encode a message as one frame. */
@@ -162,7 +162,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
     GET,
     extended(
       extended(fc.record({ key: blob(), r: u8 }), standIns),
-      fc.constantFrom({}, { isLinearizable: true }),
+      fc.constantFrom({}, { isLinearizable: true }, { isWatched: true }),
     ),
   ],
   [
@@ -211,6 +211,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       got,
     }),
   ],
+  [NOTICE, fc.record({ key: blob() })],
   [
     READ,
     extended(
@@ -258,7 +259,7 @@ Deno.test("every message type keeps its number in the wire protocol, and no numb
   const table = MESSAGES.map(({ number, name }) => `${number} ${name}`);
   assertEquals(table, [
     ...["1 hello", "2 welcome", "3 refused", "4 ping", "5 pong", "6 about"],
-    ...["16 get", "17 put", "18 got", "19 done", "20 failed", "21 change", "22 changed"],
+    ...["16 get", "17 put", "18 got", "19 done", "20 failed", "21 change", "22 changed", "23 notice"],
     ...["32 read", "33 read-answer", "34 write", "35 write-answer", "36 keep", "37 read-hint", "38 stored"],
     ...["48 control", "49 control-reply", "50 admin", "51 admin-reply"],
   ]);

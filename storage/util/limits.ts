@@ -103,6 +103,16 @@ export const LIMITS = {
   subscriptions: 100_000,
   /** The cost of all patterns to which the clients of a node subscribe: 1 each, plus the bytes after the first `*`. */
   patternCost: 16_384,
+  /** Watches of one client. Lower than `requestsInFlight`, so that their reads leave room for other calls. */
+  watches: 10_000,
+  /** Watches at the HTTP port of one node. Each takes a connection, and other requests need connections, too. */
+  httpWatches: 512,
+  /** Requests for a notice that a port or a replica store keeps. Further watches get no notices, and are slower. */
+  watchEntries: 65_536,
+  /** The longest pause between two reads of a watch. */
+  watchReadMs: 5_000,
+  /** A port or a replica store keeps the request for a notice at least this long. */
+  watchLeaseMs: 7_000,
   /** Bytes of published messages that wait for one member. */
   relayBytes: 64 * MIB,
   /** Bytes that wait to be sent to one peer. At the limit further messages to the peer are dropped and counted. */
@@ -202,6 +212,7 @@ const RELATIONS = {
   "offsets in a segment are 24 bits, times 8": LIMITS.segmentBytes <= 2 ** 27,
   "one member's hints must fit": LIMITS.hintTargetBytes <= LIMITS.hintBytes,
   "an object must fit a hint": 2 * LIMITS.objectBytes <= LIMITS.hintTargetBytes,
+  "a watch must renew its lease in time": LIMITS.watchReadMs < LIMITS.watchLeaseMs,
   "the default deadline must be allowed": LIMITS.defaultDeadlineMs <= LIMITS.deadlineMs,
 };
 for (const [relation, holds] of Object.entries(RELATIONS)) {

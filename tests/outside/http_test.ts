@@ -363,6 +363,40 @@ Deno.test("HTTP: HEAD has the headers of GET and no body, also on a connection t
   assertMatch(get, /^content-length: 4\r$.*\r\n\r\nfour$/ms);
 });
 
+Deno.test("HTTP: a watch sends each state as an event, also one that is larger than the socket's buffer", async () => {
+  await using http = await HttpNode.start();
+  const { body, headers } = await fetch(`${http.url}/v1/watch/a`, { signal: AbortSignal.timeout(60_000) });
+  assertEquals(headers.get("content-type"), "text/event-stream");
+  const events = body!.pipeThrough(new TextDecoderStream()).getReader();
+  const read = async (end: string) => {
+    for (let tail = ""; !tail.includes(end);) {
+      tail = tail.slice(-100) + (await events.read()).value!.toString();
+    }
+  };
+  await read('event: state\ndata: {"context":"00","values":[]}\n\n');
+  // Nobody reads meanwhile. If the node sent every state, it would close the connection for its unread bytes.
+  for (const letter of "wxyz") {
+    await http.ask("/v1/keys/a", { method: "PUT", body: letter.repeat(6_000_000) });
+  }
+  await http.ask("/v1/keys/a", { method: "PUT", body: "last" });
+  await read('"value":"last"');
+  await events.cancel();
+});
+
+Deno.test("HTTP: a node refuses watches beyond its limit, until a watcher closes its connection", async () => {
+  await using http = await HttpNode.start();
+  const open: Response[] = [];
+  const watch = async () => {
+    open.push(await fetch(`${http.url}/v1/watch/a`));
+    return open.at(-1)!.status;
+  };
+  while (open.length < LIMITS.httpWatches) assertEquals(await watch(), 200);
+  assertEquals([await watch(), (await http.ask("/v1/keys/a")).status], [503, 404]);
+  await open.shift()!.body!.cancel();
+  await until("the node takes a watch again", async () => await watch() === 200);
+  for (const { body } of open) await body!.cancel();
+});
+
 Deno.test("HTTP: after the HTTP server's actor crashes, it is restarted and answers requests again", async () => {
   await using http = await HttpNode.start();
   for (let crashes = 1; crashes <= 2; crashes++) {

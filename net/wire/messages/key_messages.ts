@@ -40,6 +40,9 @@ export const DONE = message(19, "done", putSuccess);
 /** The answer to a request that failed. */
 export const FAILED = message(20, "failed", failure);
 
+/** Tells a client that a key may have been written since its `get` with `isWatched`. */
+export const NOTICE = message(23, "notice", struct({ key: rest }));
+
 /** The atomic changes that a client may send (`actors/dynamo/atomic/change.ts`). */
 const clientChange = variants(
   struct({ kind: constant("read") }),

@@ -33,7 +33,16 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../../../net/wire/messages/replicas.ts";
-import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
+import {
+  CHANGE,
+  CHANGED,
+  DONE,
+  FAILED,
+  GET,
+  GOT,
+  NOTICE,
+  PUT,
+} from "../../../net/wire/messages/key_messages.ts";
 
 /** The fate of a message on its way. */
 export type MessageFate =
@@ -142,6 +151,7 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
   })),
   reading(CHANGE, ({ key, change }) => ({ key: decodeUtf8(key), text: change.kind, asks: "request" })),
   reading(CHANGED, ({ isWritten }) => ({ text: isWritten ? "written" : "not written", answers: "request" })),
+  reading(NOTICE, ({ key }) => ({ key: decodeUtf8(key) })),
   reading(READ, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
   reading(READ_ANSWER, (answer) => ({
     text: answer.ok ? (answer.object ? "found" : "missing") : answer.code,

@@ -18,7 +18,16 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../../../net/wire/messages/replicas.ts";
-import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
+import {
+  CHANGE,
+  CHANGED,
+  DONE,
+  FAILED,
+  GET,
+  GOT,
+  NOTICE,
+  PUT,
+} from "../../../net/wire/messages/key_messages.ts";
 import { READINGS, type Spoken, spokenIn } from "./tap.ts";
 
 function frameOf<T>(message: Message<T>, body: T, number = 0): Uint8Array<ArrayBuffer> {
@@ -108,6 +117,7 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
     }, 4),
     "changed key1 not written",
   ],
+  ["n1>c", frameOf(NOTICE, { key }), "notice key1"],
   ["n2>n1", frameOf(WRITE, { ...place, gcRound: 0, key, object: value }), "write key1 (repair)"],
   [
     "n1>n2",

@@ -1,0 +1,64 @@
+/** The route that follows a key with server-sent events. `net/client/watch.ts` explains how a watch works. */
+
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { checkAccess, type Kv } from "../../actors/kv/kv.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { KeyWatch } from "../client/watch.ts";
+import { event, eventStream, STREAM } from "./event_routes.ts";
+import { failed, type SendText, shownFailure } from "./http_message.ts";
+import { parseKey, shownValues } from "./key_routes.ts";
+import { type Route, route } from "./route.ts";
+
+/** The stream ends after so many failed reads in a row, so that its client can turn to another node. */
+const MOST_FAILURES = 3;
+/** A comment, which clients ignore. It keeps the connection from counting as idle. */
+const UNCHANGED = ":\n\n";
+const TOO_MANY = definitely(
+  "overloaded",
+  `this node has ${LIMITS.httpWatches} watches over HTTP, which is the limit; try another node`,
+);
+
+export function watchRoute(
+  kv: Pick<Kv, "watch">,
+  { environment, crash }: Pick<NodeContext, "environment" | "crash">,
+): Route {
+  let open = 0;
+  return route("GET /v1/watch/{key}", {
+    summary: "Follow a key",
+    description:
+      "Sends the event `state` at once, and after each change of the key. Its data is that of a read with " +
+      "`Accept: application/json`; `values` is empty for a missing key. States may be skipped, but never go back. " +
+      "If the node cannot read a majority of the key's owners, it sends the event `failure` and ends the stream.",
+    item: "The bytes of the key, percent-encoded: `/` is `%2F`.",
+    answers: STREAM,
+    answer({ user, item }) {
+      const key = storedKeyOf(parseKey(item));
+      const refusal = checkAccess(user, "read", key) ?? (open < LIMITS.httpWatches ? null : TOO_MANY);
+      if (refusal !== null) return failed(refusal);
+      return eventStream((send, end) => {
+        const watch: KeyWatch = new KeyWatch(
+          () => new Promise((answer) => kv.watch(user, key, watch, { answer })),
+          environment,
+        );
+        open++;
+        follow(watch, send).then(end, crash);
+        return () => {
+          open--;
+          watch.stop();
+        };
+      });
+    },
+  });
+}
+
+/** Reads the key again only when the socket has taken the last event. So a slow client skips states. */
+async function follow(watch: KeyWatch, send: SendText): Promise<void> {
+  while (!watch.isStopped) {
+    const outcome = await watch.poll();
+    if (outcome?.ok) await send(event("state", shownValues(outcome)));
+    else if (outcome === null || watch.failures < MOST_FAILURES) await send(UNCHANGED);
+    else return await send(event("failure", shownFailure(outcome)));
+  }
+}

@@ -1,0 +1,156 @@
+/**
+ * Watches under random faults. No watcher may go back to an older state, and 10 seconds after the faults have ended,
+ * every watcher must show what a quorum read shows. `WATCH_SEEDS=11-20` plays the seeds 11 to 20.
+ */
+
+import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
+import {
+  substitute,
+  substituteMethod,
+  testWithSubstitutes,
+} from "../../../storage/util/testing/substitute.ts";
+import { CoordinatorClient } from "../../../actors/kv/coordinator_client.ts";
+import type { Fault, FaultKind } from "../../../actors/simulated/faults.ts";
+import { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { drawFaults } from "../../../actors/simulated/timetable.ts";
+import type { Client } from "../../../net/client/client.ts";
+import { DenamoError } from "../../../net/client/errors.ts";
+import type { GetResult } from "../../../net/client/found.ts";
+import * as watchModule from "../../../net/client/watch.ts";
+import { Cluster } from "../../../net/cluster/cluster.ts";
+
+const [FIRST_SEED, LAST_SEED = FIRST_SEED] = (Deno.env.get("WATCH_SEEDS") ?? "1-2").split("-").map(Number);
+const NODES = 4;
+const FAULTS_MS = 12_000;
+/** The faults begin when the clients have connected. */
+const CONNECT_MS = 200;
+const LIMIT_MS = 10_000;
+const KINDS: readonly FaultKind[] = [
+  ...["kill", "power", "pause", "crash", "no-space"] as const,
+  ...["loss", "reset", "delay", "duplicate", "reorder"] as const,
+  ...["one-way", "two-way", "majority", "bridge"] as const,
+];
+
+/** For each key: how its write number `n` is made. The numbers in the first two keys only grow. */
+const WRITES: Record<string, (client: Client, n: number, random: SimulatedRandom) => Promise<unknown>> = {
+  "grows by set": (client, n) => client.set("grows by set", `${n}`),
+  "grows by increment": (client) => client.increment("grows by increment"),
+  "expires": (client, n, random) => client.set("expires", `${n}`, { ttlMs: 1 + random.integer(3_000) }),
+  "has siblings": (client, n, random) =>
+    random.next() < 0.3
+      ? client.delete("has siblings")
+      : client.put("has siblings", `${n}`, random.next() < 0.5 ? { ttlMs: 2_000 } : {}),
+};
+
+interface Watched {
+  readonly name: string;
+  readonly key: string;
+  readonly states: GetResult[];
+}
+
+function drawTimetable(random: SimulatedRandom): Fault[] {
+  const atMs = random.integer(FAULTS_MS);
+  const join: Fault = { kind: "join", atMs, lastsMs: 1, nodes: [NODES], amount: 0, draw: 0 };
+  const faults = [...drawFaults(random, { nodes: NODES, forMs: FAULTS_MS, kinds: KINDS }), join];
+  return faults.map((fault) => ({ ...fault, atMs: fault.atMs + CONNECT_MS }));
+}
+
+function versionsIn(state: GetResult): string[] {
+  return state.texts().map((text, at) => `${text} at ${state.writtenMs[at]}`).sort();
+}
+
+function assertNeverBack({ name, key, states }: Watched): void {
+  const gone = new Set<string>();
+  const highest = (state: GetResult) => Math.max(0, ...state.texts().map(Number));
+  for (const [at, state] of states.slice(1).entries()) {
+    const [before, now] = [versionsIn(states[at]!), versionsIn(state)];
+    const isLower = key.startsWith("grows") && highest(state) < highest(states[at]!);
+    assert(!isLower && !now.some((one) => gone.has(one)), `${name} goes back from [${before}] to [${now}]`);
+    for (const one of before) if (!now.includes(one)) gone.add(one);
+  }
+}
+
+async function play(seed: number): Promise<void> {
+  const random = new SimulatedRandom(`watch ${seed}`);
+  const options = { nodes: NODES, machines: NODES + 1, node: { partitions: 8 } };
+  await using cluster = await Cluster.inProcess({ ...options, seed, faults: drawTimetable(random) });
+  await cluster.run(async () => {
+    // One client knows all nodes. Each of the others depends on one node.
+    const clients = [await cluster.connect()];
+    for (let index = 0; index < NODES; index++) clients.push(await cluster.connect({ to: [index] }));
+    const [writer, reader] = [await cluster.connect(), await cluster.connect()];
+    const watched = clients.flatMap((client, index) =>
+      Object.keys(WRITES).map((key) => {
+        const one: Watched = { name: `the watch of client ${index} on "${key}"`, key, states: [] };
+        const loop = (async () => {
+          for await (const state of client.watch(key)) one.states.push(state);
+        })();
+        return { ...one, loop };
+      })
+    );
+    let isWriting = true;
+    const writers = Object.entries(WRITES).map(async ([key, write]) => {
+      const own = random.fork(key);
+      for (let n = 1; isWriting; n++) {
+        await write(writer, n, own).catch((error) => assert(error instanceof DenamoError, error));
+        await cluster.sleep(own.integer(600));
+      }
+    });
+    await cluster.sleep(FAULTS_MS);
+    isWriting = false;
+    const [healed, limit] = [cluster.heal(), cluster.sleep(LIMIT_MS)];
+    await limit;
+    const shown = watched.map(({ states }) => states.at(-1));
+    await Promise.all([healed, ...writers]);
+    watched.forEach(assertNeverBack);
+    for (const [at, { name, key }] of watched.entries()) {
+      const expected = versionsIn(await reader.get(key));
+      assertEquals(shown[at] && versionsIn(shown[at]), expected, `${name} ends on an old state`);
+    }
+    await Promise.all([...clients, writer, reader].map((client) => client.close()));
+    await Promise.all(watched.map(({ loop }) => loop));
+  });
+}
+
+for (let seed = FIRST_SEED!; seed <= LAST_SEED!; seed++) {
+  Deno.test(`watch: under random faults, watchers never go back, and end on the last state (seed ${seed})`, () =>
+    play(seed));
+}
+
+/** Plays up to three seeds, of which one must fail with this message. */
+async function assertCaught(message: string): Promise<void> {
+  const playAll = async () => {
+    for (const seed of [1, 2, 3]) await play(seed);
+  };
+  await assertRejects(playAll, Error, message);
+}
+
+testWithSubstitutes("planted bug: a watch reads only after a notice", async () => {
+  substitute(watchModule, () => ({ choosePauseMs: () => 3_600_000 }));
+  await assertCaught("ends on an old state");
+});
+
+testWithSubstitutes("planted bug: a watch takes a key without values for unchanged", async () => {
+  substituteMethod(
+    watchModule.KeyWatch.prototype,
+    "poll",
+    (honest) =>
+      async function (this: watchModule.KeyWatch) {
+        const outcome = await honest.call(this);
+        return outcome?.ok && outcome.values.length === 0 ? null : outcome;
+      },
+  );
+  await assertCaught("ends on an old state");
+});
+
+testWithSubstitutes("planted bug: the reads of a watch are not linearizable", async () => {
+  substituteMethod(
+    CoordinatorClient.prototype,
+    "submitGet",
+    (honest) =>
+      function (this: CoordinatorClient, key, options, ticket) {
+        honest.call(this, key, options.isWatched ? { isWatched: true } : options, ticket);
+      },
+  );
+  await assertCaught("goes back");
+});
