@@ -28,6 +28,7 @@ import { decodeLock, encodeLock, type LockValue } from "./lock_value.ts";
 import type { RequestBuilder } from "./request_builder.ts";
 import { compareAndSetOf } from "./retrier.ts";
 import { encodeValue } from "./values.ts";
+import { onAbort } from "./on_abort.ts";
 import { waitFor } from "./wait_for.ts";
 
 /** A lock that this client has taken; see `Client.lock`. Write `await using`, or call `release`. */
@@ -135,11 +136,11 @@ class LockClaim {
   /** Waits for the lock, takes it, and begins to renew it. Returns the failure if it gives up. */
   async acquire(): Promise<ClientFailure | null> {
     const { signal } = this.options;
-    const onAbort = () => this.end(definitely("aborted", "the caller gave up"));
-    if (signal?.aborted) onAbort();
-    signal?.addEventListener("abort", onAbort);
+    const giveUp = () => this.end(definitely("aborted", "the caller gave up"));
+    if (signal?.aborted) giveUp();
+    const stopListening = onAbort(signal, giveUp);
     const failure = await this.#wait();
-    signal?.removeEventListener("abort", onAbort);
+    stopListening();
     if (failure === null) {
       void this.#renew();
       return null;

@@ -21,6 +21,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import type { Router } from "./router.ts";
+import { onAbort } from "./on_abort.ts";
 import { adminCall, type ClientCall, Retries } from "./pending.ts";
 import { ABORTED, type ClientFailure, type OnOutcome, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
@@ -185,10 +186,9 @@ export class RequestBuilder {
     const { signal } = options;
     if (signal === undefined) return void calls.submit(call, deadline, done);
     if (signal.aborted) return done(ABORTED);
-    const onAbort = () => pending && calls.abort(pending);
-    signal.addEventListener("abort", onAbort);
+    const stopListening = onAbort(signal, () => pending && calls.abort(pending));
     const pending = calls.submit(call, deadline, (outcome) => {
-      signal.removeEventListener("abort", onAbort);
+      stopListening();
       done(outcome);
     });
   }

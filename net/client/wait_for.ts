@@ -1,4 +1,5 @@
 import type { Clock } from "../../storage/env/environment.ts";
+import { onAbort } from "./on_abort.ts";
 
 /**
  * Wait for an event. Resolves to `done` when the event happens, to `late` at the time `until`, and to `aborted` if
@@ -15,14 +16,13 @@ export function waitFor(
     if (signal?.aborted) return resolve("aborted");
     const end = (how: "done" | "late" | "aborted") => {
       timer.cancel();
-      signal?.removeEventListener("abort", onAbort);
+      stopListening();
       if (how !== "done") withdraw?.();
       resolve(how);
     };
-    const onAbort = () => end("aborted");
     const withdraw = start(() => end("done"));
     if (withdraw === null) return resolve("done");
     const timer = clock.after(until - clock.now(), () => end("late"));
-    signal?.addEventListener("abort", onAbort);
+    const stopListening = onAbort(signal, () => end("aborted"));
   });
 }
