@@ -24,8 +24,7 @@ import { type NodeActor, type NodeContext, storeOf } from "../messages/directory
 import { Questions } from "../kv/pending_requests.ts";
 import { type StoreListRequest, TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
-import { keyBefore } from "../../storage/keys/neighbours.ts";
-import { concatBytes } from "../../storage/util/bytes.ts";
+import { justAfter } from "../../storage/keys/neighbours.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type AskOptions } from "../runtime/messages.ts";
 import {
@@ -55,7 +54,7 @@ import {
   MOST_LISTED,
   type NarrowedRequest,
 } from "../messages/listing_protocol.ts";
-import { isOfItems, itemRange, type KeyRange, rangesAfter } from "./range.ts";
+import { isOfItems, itemRange, type KeyRange, rangesAfter, reversed, startingAt } from "./range.ts";
 
 export interface KeyListerOptions {
   readonly node: NodeId;
@@ -138,9 +137,10 @@ class KeyLister {
     }
   }
 
-  async items({ key, from, to, most, timeoutMs }: ItemsRequest): Promise<ListedItems | Failure> {
+  async items({ key, from, to, reverse, most, timeoutMs }: ItemsRequest): Promise<ListedItems | Failure> {
     const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
-    const range = itemRange(key, from, to);
+    const ascending = itemRange(key, from, to);
+    const range = reverse ? reversed(ascending) : ascending;
     const deadline = this.#now() + timeoutMs;
     const task = { partition, range, most: Math.min(most, MOST_LISTED), deadline, withValues: true };
     const part = await this.#readExisting(task);
@@ -151,8 +151,9 @@ class KeyLister {
       const context = encodeContext({ vector }, key, clusterId);
       return { item: nameOf(key), values, ...(winner && { winner }), context };
     });
-    // The next request begins with the first possible name after `part.next`: the same name, followed by a byte 0.
-    return { ok: true, items, next: part.next && concatBytes(nameOf(part.next), Uint8Array.of(0)) };
+    const last = part.next && nameOf(part.next);
+    // The next request must leave out the name `last`. Its `to` is exclusive, but its `from` is not.
+    return { ok: true, items, next: last && (reverse ? last : justAfter(last)) };
   }
 
   async list(
@@ -275,15 +276,14 @@ class KeyLister {
     if (partition >= ring.partitions) return NOTHING;
     const pages = await this.#askOwners(ring, task, false);
     if ("ok" in pages) return pages;
-    const part = first(mergePages(pages), most);
+    const part = first(mergePages(pages, range.reverse), most);
     // A strict listing also needs the owners to agree that a key is deleted.
     if (part.keys.every(({ isAgreed }) => isAgreed) && (!isStrict || agreeOnSkipped(pages))) return part;
     // Otherwise, no owner has a value before the first key that was named, so the tombstones there do not matter.
-    const after = isStrict ? range.after : keyBefore(part.keys[0]!.key);
-    const rest = { ...task, range: { ...range, after } };
+    const rest = { ...task, range: isStrict ? range : startingAt(range, part.keys[0]!.key) };
     const hasSkipped = pages.some((page) => page.hasSkipped);
     const all = await this.#askOwners(ring, { ...rest, most: hasSkipped ? MOST_LISTED : most }, true);
-    return "ok" in all ? all : mergePages(all);
+    return "ok" in all ? all : mergePages(all, range.reverse);
   }
 
   /** Returns the pages of a quorum. The first page has objects. The others have them only if `withDeleted` is set. */

@@ -51,10 +51,11 @@ export function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
 }
 
 /** Merges the owners' pages of keys, up to the page that ends first. Later keys are not yet known from all owners. */
-export function mergePages(pages: readonly OwnerPage[]): KeyBatch<MergedKey> {
-  const next = earliest(pages.map((page) => page.next));
-  const all = pages.flatMap(({ keys }) => keys).filter(({ key }) => isWithin(key, next))
-    .sort((a, b) => compareBytes(a.key, b.key));
+export function mergePages(pages: readonly OwnerPage[], reverse = false): KeyBatch<MergedKey> {
+  const compare = (a: Uint8Array, b: Uint8Array) => reverse ? compareBytes(b, a) : compareBytes(a, b);
+  const [next = null] = pages.map((page) => page.next).filter((end) => end !== null).sort(compare);
+  const all = pages.flatMap(({ keys }) => keys).filter(({ key }) => next === null || compare(key, next) <= 0)
+    .sort((a, b) => compare(a.key, b.key));
   const keys: MergedKey[] = [];
   for (let from = 0, to = 0; from < all.length; from = to) {
     const { key, hash } = all[from]!;
@@ -180,9 +181,4 @@ export function lookahead(looked: number, found: number, missing: number): numbe
 /** Whether all owners say that the partition has no keys. A digest is null if its owner has not answered. */
 export function isEmpty(digests: readonly (Uint8Array | null)[]): boolean {
   return digests.every((digest) => digest !== null && decodeDigest(digest).keys === 0);
-}
-
-function earliest(ends: readonly (Uint8Array | null)[]): Uint8Array | null {
-  const [end = null] = ends.filter((end) => end !== null).sort(compareBytes);
-  return end;
 }

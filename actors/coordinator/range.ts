@@ -10,7 +10,7 @@ import {
 } from "../dynamo/object/stored_key.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import { OTHER_DATABASES } from "../messages/listing_protocol.ts";
-import { filledUp, keyBefore } from "../../storage/keys/neighbours.ts";
+import { filledUp, keyAfter, keyBefore } from "../../storage/keys/neighbours.ts";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
@@ -18,6 +18,8 @@ import { LIMITS } from "../../storage/util/limits.ts";
 export interface KeyRange {
   readonly after: Cut;
   readonly upTo: Cut;
+  /** Whether the range is read in descending order. Its keys are then less than `after`, and not less than `upTo`. */
+  readonly reverse?: boolean;
 }
 
 const ALL: KeyRange = { after: null, upTo: null };
@@ -80,6 +82,16 @@ export function itemRange(parent: Uint8Array, from: Cut, to: Cut): KeyRange {
     after: keyBefore(from === null ? all : itemKeyOf(parent, from)),
     upTo: to === null ? filledUp(all) : keyBefore(itemKeyOf(parent, to)),
   };
+}
+
+/** Returns the same keys as a range of {@link itemRange}, in descending order. */
+export function reversed({ after, upTo }: KeyRange): KeyRange {
+  return { after: upTo && keyAfter(upTo), upTo: after && keyAfter(after), reverse: true };
+}
+
+/** Returns the rest of a range, beginning with its key `key`. */
+export function startingAt(range: KeyRange, key: Uint8Array): KeyRange {
+  return { ...range, after: range.reverse ? keyAfter(key) : keyBefore(key) };
 }
 
 /** The later of two positions at which a range can begin. Null is the beginning of the partition. */

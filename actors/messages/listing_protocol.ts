@@ -74,6 +74,8 @@ export type ItemsRequest = {
   readonly from: Uint8Array | null;
   /** The item name before which the listing stops. Null: list up to the last item. */
   readonly to: Uint8Array | null;
+  /** Whether to list the same items in descending order. The next request then has `next` as its `to`. */
+  readonly reverse?: boolean;
   readonly most: number;
   readonly timeoutMs: number;
 };

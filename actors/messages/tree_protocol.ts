@@ -86,6 +86,8 @@ export const TREE_MESSAGES = {
       shows: oneOf("hashes", "outlines", "objects"),
       /** Whether to return the keys that have only tombstones, too. */
       withDeleted: flag,
+      /** Whether the keys descend. They are then less than `after`, and not less than `upTo`. */
+      reverse: optional(flag),
     }),
     reply: record({
       ok: flag,

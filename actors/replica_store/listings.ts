@@ -39,7 +39,9 @@ export class Listings {
     }
   }
 
-  async #list({ partition, after, upTo, most, shows, withDeleted }: StoreListRequest): Promise<StoreListing> {
+  async #list(
+    { partition, after, upTo, reverse = false, most, shows, withDeleted }: StoreListRequest,
+  ): Promise<StoreListing> {
     const { records, deleted } = this;
     const keys: StoreListing["keys"][number][] = [];
     const headsOnly = shows !== "objects";
@@ -61,7 +63,7 @@ export class Listings {
     // The first page is short, because it may only show that a known run of tombstones begins.
     for (let longest = LONG_RUN;; longest = Math.min(4 * longest, PAGE_ENTRIES)) {
       const limit = Math.min(longest, most - keys.length + skipped);
-      const scanned = scanHeads(records, partition, after, upTo, { headsOnly, limit, onDamaged });
+      const scanned = scanHeads(records, partition, after, upTo, { reverse, headsOnly, limit, onDamaged });
       // An `await` would let a write run between reading a run of tombstones and remembering it.
       if (scanned instanceof Promise) run = null;
       const { entries, done } = scanned instanceof Promise ? await scanned : scanned;
@@ -92,7 +94,7 @@ export class Listings {
       const isFull = keys.length === most || readBytes >= PAGE_BYTES ||
         keys.length > 0 && entries.length < limit;
       if (isFull || skipped >= PAGE_TOMBSTONES) return answer(after);
-      const end: Cut = run && deleted.findEnd(partition, after!);
+      const end: Cut = run && deleted.findEnd(partition, after!, reverse);
       if (end) [after, run!.length] = [end, Infinity];
     }
   }

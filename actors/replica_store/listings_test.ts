@@ -68,6 +68,19 @@ Deno.test("store listing: a run of tombstones ends at a live key", async () => {
   for (const most of [1, 3, 1_000, 1]) assertEquals(await stage.list({ most }), live);
 });
 
+Deno.test("store listing: a reverse listing remembers runs of tombstones for both directions", async () => {
+  const stage = new Stage();
+  const live = [0, 1, 9_500, 9_501];
+  for (let n = 0; n < 20_000; n++) stage.store(n, objectOf(live.includes(n) ? {} : null));
+  assertEquals(await stage.list({ reverse: true }), live.toReversed());
+  for (const reverse of [true, false]) {
+    stage.reads = 0;
+    assertEquals(await stage.list({ reverse, most: 1 }), reverse ? live.toReversed() : live);
+    assert(stage.reads < 20, `${stage.reads} records were read`);
+  }
+  assertEquals(await stage.list({ reverse: true, after: keyOf(9_501), upTo: keyOf(1) }), [9_500, 1]);
+});
+
 Deno.test("store listing: the cursor does not show whether keys follow behind the range", async () => {
   const stage = new Stage();
   for (const n of [1, 2, 9]) stage.store(n, objectOf({}));

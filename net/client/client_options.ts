@@ -206,12 +206,14 @@ export interface KeysOptions extends CallOptions {
 
 /** Options of `Items.range`. `timeoutMs` applies to each page of items, and not to the whole loop. */
 export interface RangeOptions extends CallOptions {
-  /** Begin with the first item whose name is equal to or greater than this name. Default: begin with the first item. */
+  /** Only items whose names are equal to or greater than this name, also in reverse. Default: no lower bound. */
   readonly from?: Bytes;
-  /** Stop before the item of this name. Default: continue to the last item. */
+  /** Only items whose names are less than this name, also in reverse. Default: no upper bound. */
   readonly to?: Bytes;
   /** Only items whose names begin with these bytes. Default: all items. */
   readonly prefix?: Bytes;
+  /** Whether to return the same items in descending order. With a `limit`, these are the last ones. Default false. */
+  readonly reverse?: boolean;
   /** The maximum number of items to return. Default: no limit. */
   readonly limit?: number;
 }

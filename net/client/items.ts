@@ -1,5 +1,6 @@
 import type { ItemsRequest, ListedItem, ListedItems } from "../../actors/messages/listing_protocol.ts";
 import { itemKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { afterPrefix } from "../../storage/keys/neighbours.ts";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import {
   type Bytes,
@@ -107,22 +108,28 @@ export class Items {
   }
 
   async *#range<T>(options: RangeOptions): AsyncIterableIterator<Item<T>> {
-    const { prefix = "", limit = Infinity, ...rest } = options;
-    const begin = toBytes(prefix);
-    const [from, to] = [toBytes(options.from ?? ""), options.to === undefined ? null : toBytes(options.to)];
-    const end = after(begin);
-    const last = to !== null && (end === null || compareBytes(to, end) < 0) ? to : end;
-    let next: Uint8Array | null = compareBytes(from, begin) > 0 ? from : begin;
-    let left = limit;
+    for await (const page of this.#pages(options)) {
+      for (const item of unwrap(page).items) yield new Item<T>(item);
+    }
+  }
+
+  /** Yields the pages of a range. A failure is the last page. */
+  async *#pages(options: RangeOptions): AsyncIterableIterator<Outcome<ListedItems>> {
+    const { reverse, limit = Infinity } = options;
+    const prefix = toBytes(options.prefix ?? "");
+    let [from, to] = [toBytes(options.from ?? ""), options.to === undefined ? null : toBytes(options.to)];
+    const end = afterPrefix(prefix);
+    if (compareBytes(from, prefix) < 0) from = prefix;
+    if (to === null || end !== null && compareBytes(end, to) < 0) to = end;
     // Expired items can fill a page. So each further request asks for more items.
-    let most = Math.ceil(limit);
-    while (next !== null && left > 0 && (last === null || compareBytes(next, last) < 0)) {
-      const request = { key: this.#key, from: next, to: last, most };
-      const listed: ListedItems = unwrap(await this.#verbs.items(request, rest));
-      for (const item of listed.items.slice(0, left)) yield new Item<T>(item);
-      left -= listed.items.length;
-      next = listed.next;
-      most *= 4;
+    for (let left = limit, most = limit; left > 0 && (to === null || compareBytes(from, to) < 0); most *= 4) {
+      const request = { key: this.#key, from, to, most, ...reverse && { reverse } };
+      const page: Outcome<ListedItems> = await this.#verbs.items(request, options);
+      yield page.ok ? { ...page, items: page.items.slice(0, left) } : page;
+      if (!page.ok || page.next === null) return;
+      left -= page.items.length;
+      if (reverse) to = page.next;
+      else from = page.next;
     }
   }
 
@@ -130,13 +137,4 @@ export class Items {
     if (database !== 0) refuse("only the keys of database 0 have items");
     return itemKeyOf(this.#key, toBytes(item));
   }
-}
-
-/** Returns the exclusive upper bound of all byte strings that start with `prefix`. Null if there is no such bound. */
-function after(prefix: Uint8Array): Uint8Array | null {
-  const length = prefix.findLastIndex((byte) => byte < 0xff) + 1;
-  if (length === 0) return null;
-  const end = prefix.slice(0, length);
-  end[length - 1]!++;
-  return end;
 }

@@ -116,6 +116,7 @@ const KNOWN = {
     from: bytes,
     to: bytes,
     prefix: bytes,
+    reverse: flag,
     limit,
   } satisfies Schemas<RangeOptions>,
   compareAndSet: {

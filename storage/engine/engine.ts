@@ -52,6 +52,11 @@ export interface ScanOptions {
   /** Return only keys that are not greater than this one. Default: end with the last key. */
   readonly upTo?: Uint8Array;
   /**
+   * Return the keys in descending order. The scan still begins behind `after` and ends with `upTo`: it returns keys that
+   * are less than `after`, and not less than `upTo`.
+   */
+  readonly reverse?: boolean;
+  /**
    * Return only the head of each record ({@link HEAD_BYTES}). `lsm` then does not read large records. `bitcask` still
    * reads them, because a checksum covers only the whole record.
    */

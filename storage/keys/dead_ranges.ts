@@ -31,15 +31,17 @@ export class DeadRanges {
   readonly #ranges = new Map<number, DeadRange[]>();
   #calls = 0;
 
-  /** Returns the last key of the range that contains `key`; null if no range contains it. */
-  findEnd(partition: number, key: Uint8Array): Uint8Array | null {
+  /** Returns the last key of the range that contains `key`, or with `reverse` its first key. Null if there is none. */
+  findEnd(partition: number, key: Uint8Array, reverse = false): Uint8Array | null {
     const ranges = this.#ranges.get(partition) ?? [];
     const range = ranges[firstReaching(ranges, key)];
-    return range !== undefined && compareBytes(range.first, key) <= 0 ? range.last : null;
+    if (range === undefined || compareBytes(range.first, key) > 0) return null;
+    return reverse ? range.first : range.last;
   }
 
-  /** Remembers that no key from `first` to `last` has a live record now. Copies both keys. */
+  /** Remembers that no key from `first` to `last` has a live record now. Copies both keys, which may be in any order. */
   add(partition: number, first: Uint8Array, last: Uint8Array): void {
+    if (compareBytes(first, last) > 0) [first, last] = [last, first];
     const ranges = this.#ranges.get(partition) ?? [];
     const from = firstReaching(ranges, first);
     let to = from;

@@ -17,12 +17,14 @@ Deno.test("dead ranges: they cover exactly the keys that were added and not revi
       for (const [a, b] of calls) {
         const [from, to] = [Math.min(a, b ?? a), Math.max(a, b ?? a)];
         if (b === null) ranges.revive(3, KEYS[a]!);
-        else ranges.add(3, KEYS[from]!, KEYS[to]!);
+        else ranges.add(3, KEYS[a]!, KEYS[b]!);
         isDead.fill(b !== null, from, to + 1);
       }
       for (const [i, key] of KEYS.entries()) {
         const end = ranges.findEnd(3, key);
         assertEquals([end !== null, ranges.findEnd(4, key)], [isDead[i], null]);
+        const begin = ranges.findEnd(3, key, true);
+        assert(KEYS.every((one, j) => j > i || begin === null || compareBytes(one, begin) < 0 || isDead[j]));
         assert(KEYS.every((later, j) => j < i || end === null || compareBytes(later, end) > 0 || isDead[j]));
       }
     }),

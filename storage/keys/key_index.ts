@@ -101,28 +101,29 @@ export class KeyIndex {
 
   /** See `Engine.scan`. The callback `record` returns the record of an entry, or null to leave out the entry. */
   scan(
-    { partition, after, upTo, headsOnly, limit, limitBytes }: ScanOptions,
+    { partition, after, upTo, reverse, headsOnly, limit, limitBytes }: ScanOptions,
     recordBytes: (entry: number) => number = (entry) => this.arena.recordBytes(entry),
     record: (entry: number, key: Uint8Array) => Uint8Array | null = (entry) => this.arena.record(entry),
   ): ScanPage {
-    const { sorted, from, to: end } = this.ordered(partition, after);
-    const to = upTo ? this.ordered(partition, upTo).from : end;
+    const { sorted, from, to } = this.ordered(partition, after, reverse);
+    const behind = upTo ? this.ordered(partition, upTo, reverse) : NOTHING;
+    const count = to - from - (behind.to - behind.from);
     const entries: Entry[] = [];
     let sizeBytes = 0;
-    let at = from;
-    for (; at < to && entries.length < limit; at++) {
-      const entry = sorted[at]!;
+    let passed = 0;
+    for (; passed < count && entries.length < limit; passed++) {
+      const entry = sorted[reverse ? to - 1 - passed : from + passed]!;
       const key = this.arena.key(entry);
       sizeBytes += key.length + recordBytes(entry);
       if (entries.length > 0 && sizeBytes > limitBytes) break;
       const found = record(entry, key);
       if (found !== null) entries.push({ key, record: headsOnly ? found.subarray(0, HEAD_BYTES) : found });
     }
-    return { entries, done: at >= to };
+    return { entries, done: passed >= count };
   }
 
-  /** A partition's keys in order, after the key `after` if it is given. Valid until a key is added or removed. */
-  ordered(partition: number, after: Uint8Array | undefined): SortedRun {
-    return this.#partitions[partition]?.order.stretch(after) ?? NOTHING;
+  /** A partition's keys in ascending order; see {@link KeyOrder.stretch}. Valid until a key is added or removed. */
+  ordered(partition: number, after: Uint8Array | undefined, reverse = false): SortedRun {
+    return this.#partitions[partition]?.order.stretch(after, reverse) ?? NOTHING;
   }
 }

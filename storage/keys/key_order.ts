@@ -53,12 +53,16 @@ export class KeyOrder {
     } else this.#added.splice(this.#added.indexOf(entry), 1);
   }
 
-  /** The keys that are greater than `after`, or all keys. The result is valid until a key is added or removed. */
-  stretch(after: Uint8Array | undefined): SortedRun {
+  /**
+   * The keys that are greater than `after`, or all keys. With `reverse`, the keys that are less than `after`. The result
+   * is valid until a key is added or removed.
+   */
+  stretch(after: Uint8Array | undefined, reverse = false): SortedRun {
     if (!this.#sorted) { for (const _ of this.sorting()); }
     else if (this.#added.length > 0) this.#merge(this.#sorted);
     const sorted = this.#sorted!;
     let from = after ? this.#firstAtOrAfter(after) : 0;
+    if (after && reverse) return { sorted, from: 0, to: from };
     if (after && from < this.#count && this.#arena.hasKey(sorted[from]!, after)) from++;
     return { sorted, from, to: this.#count };
   }

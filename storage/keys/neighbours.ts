@@ -21,6 +21,20 @@ export function keyBefore(key: Uint8Array): Uint8Array | null {
   return filledUp(before);
 }
 
+/** The smallest possible key that is greater than `key`; null if there is none. It is never longer than a key may be. */
+export function keyAfter(key: Uint8Array): Uint8Array | null {
+  return key.length < LIMITS.storedKeyBytes ? justAfter(key) : afterPrefix(key);
+}
+
+/** The smallest key that is greater than all keys that begin with `prefix`; null if there is none. */
+export function afterPrefix(prefix: Uint8Array): Uint8Array | null {
+  const length = prefix.findLastIndex((byte) => byte < 0xff) + 1;
+  if (length === 0) return null;
+  const end = prefix.slice(0, length);
+  end[length - 1]!++;
+  return end;
+}
+
 /** The greatest possible key that begins with these bytes. */
 export function filledUp(bytes: Uint8Array): Uint8Array {
   const key = new Uint8Array(LIMITS.storedKeyBytes).fill(0xff);

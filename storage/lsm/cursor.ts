@@ -38,11 +38,17 @@ interface MergeSource {
 /** Merges several sorted sources. For each key it returns the entry of the youngest source that has the key. */
 export class MergingCursor {
   readonly #sources: MergeSource[];
+  /** 1 if the keys ascend, and -1 if they descend. */
+  readonly #direction: number;
 
-  /** @param cursors the sources, newest first; the caller must not advance them afterwards */
-  constructor(cursors: readonly Cursor[]) {
+  /**
+   * @param cursors the sources, newest first; the caller must not advance them afterwards
+   * @param reverse whether the keys of the sources descend
+   */
+  constructor(cursors: readonly Cursor[], reverse = false) {
+    this.#direction = reverse ? -1 : 1;
     this.#sources = cursors.map((cursor, rank) => ({ cursor, rank })).filter(({ cursor }) => cursor.valid)
-      .sort(compareSources);
+      .sort((a, b) => this.#compare(a, b));
   }
 
   get current(): Cursor | null {
@@ -67,13 +73,14 @@ export class MergingCursor {
     const source = sources[at]!;
     source.cursor.next();
     if (!source.cursor.valid) return void sources.splice(at, 1);
-    for (; at + 1 < sources.length && compareSources(sources[at + 1]!, source) < 0; at++) {
+    for (; at + 1 < sources.length && this.#compare(sources[at + 1]!, source) < 0; at++) {
       sources[at] = sources[at + 1]!;
     }
     sources[at] = source;
   }
-}
 
-function compareSources(a: MergeSource, b: MergeSource): number {
-  return compareKeys(a.cursor.key, a.cursor.keyBytes, b.cursor.key, b.cursor.keyBytes) || a.rank - b.rank;
+  #compare(a: MergeSource, b: MergeSource): number {
+    const order = compareKeys(a.cursor.key, a.cursor.keyBytes, b.cursor.key, b.cursor.keyBytes);
+    return order === 0 ? a.rank - b.rank : this.#direction * order;
+  }
 }

@@ -90,9 +90,12 @@ export class Memtable {
     return this.#removed.get(partition) ?? 0;
   }
 
-  /** Returns a cursor over `partitions` (ascending), starting after the key `after`. Do not write while it is used. */
-  cursor(partitions: readonly number[] = this.partitions(), after?: Uint8Array): Cursor {
-    return new MemtableCursor(this.age, this.#index, partitions, after);
+  /**
+   * Returns a cursor over `partitions`, starting after the key `after`. Do not write while it is used. The partitions
+   * must ascend, or descend with `reverse`.
+   */
+  cursor(partitions: readonly number[] = this.partitions(), after?: Uint8Array, reverse = false): Cursor {
+    return new MemtableCursor(this.age, this.#index, partitions, after, reverse);
   }
 
   /** Sort all keys in steps, before the whole memtable is read. Do not write to the memtable meanwhile. */
@@ -125,28 +128,35 @@ class MemtableCursor implements Cursor {
   /** The index in `#partitions` of the partition that is read next. */
   #next = 0;
   #stretch: SortedRun;
-  #at: number;
+  /** How many keys of `#stretch` come before the current one. */
+  #passed = -1;
 
-  constructor(readonly age: number, index: KeyIndex, partitions: readonly number[], after?: Uint8Array) {
+  constructor(
+    readonly age: number,
+    index: KeyIndex,
+    partitions: readonly number[],
+    after: Uint8Array | undefined,
+    readonly reverse: boolean,
+  ) {
     this.#index = index;
     this.#partitions = partitions;
-    this.#stretch = index.ordered(partitions[this.#next++] ?? 0, after);
-    this.#at = this.#stretch.from - 1;
+    this.#stretch = index.ordered(partitions[this.#next++] ?? 0, after, reverse);
     this.next();
   }
 
   next(): void {
-    this.#at++;
-    while (this.#at >= this.#stretch.to) {
+    this.#passed++;
+    while (this.#stretch.from + this.#passed >= this.#stretch.to) {
       const partition = this.#partitions[this.#next++];
       this.valid = partition !== undefined;
       if (partition === undefined) return;
       this.#stretch = this.#index.ordered(partition, undefined);
-      this.#at = this.#stretch.from;
+      this.#passed = 0;
     }
     this.valid = true;
     const { arena } = this.#index;
-    const entry = this.#stretch.sorted[this.#at]!;
+    const { sorted, from, to } = this.#stretch;
+    const entry = sorted[this.reverse ? to - 1 - this.#passed : from + this.#passed]!;
     const bytes = arena.bytes(entry);
     const keyAt = arena.keyAt(entry);
     const { key } = this;

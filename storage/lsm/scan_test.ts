@@ -1,7 +1,7 @@
 /** A scan reads neither the large records of which it needs only the heads, nor the same removals again and again. */
 
-import { assert, assertEquals } from "../util/testing/assert.ts";
-import { HEAD_BYTES, type ScanOptions } from "../engine/engine.ts";
+import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
+import { EngineError, HEAD_BYTES, type ScanOptions } from "../engine/engine.ts";
 import { simulatedWorld } from "../testing/worlds.ts";
 import { Memtable } from "./memtable.ts";
 import { tablePath } from "./table.ts";
@@ -51,6 +51,32 @@ Deno.test("lsm: a scan of heads does not read large records, even between small 
   assertEquals(records, headsOf(entries));
   assert(readBytes < 20_000, `${readBytes} bytes were read, of 1,000,000`);
   assertEquals(scan({}).records, entries.map(({ record }) => record));
+  const descending = scan({ headsOnly: true, reverse: true });
+  assertEquals(descending.records, records.toReversed());
+  assert(descending.readBytes < 20_000, `${descending.readBytes} bytes were read in reverse`);
+});
+
+Deno.test("lsm: a reverse scan reads only the blocks of its answer, and only once a long run of removals", () => {
+  const { view, scan } = stage(60_000, (n) => n < 30_000 ? 1 : null);
+  const [first, second] = [scan({ reverse: true, limit: 2 }), scan({ reverse: true, limit: 2 })];
+  assertEquals([first.keys, second.keys], [[29_999, 29_998], [29_999, 29_998]]);
+  assert(second.readBytes < first.readBytes / 10, `${second.readBytes} bytes, after ${first.readBytes}`);
+  const middle = scan({ reverse: true, after: keyOf(20_000), limit: 2 });
+  assertEquals([middle.keys, middle.readBytes <= 8_192], [[19_999, 19_998], true]);
+  const revived = [59_999, 59_936, 59_935, 45_000, 30_000];
+  for (const n of revived) view.apply({ partition: 0, key: keyOf(n), record: keyOf(n) });
+  assertEquals(scan({ reverse: true, upTo: keyOf(29_999) }).keys, [...revived, 29_999]);
+  assertEquals(scan({ reverse: true }).keys, scan({}).keys.toReversed());
+});
+
+Deno.test("lsm: a reverse scan skips the same damaged keys as a forward scan", () => {
+  const { scan, damage, frames } = stage(500, () => 20);
+  damage(frames[5]!.offset + 20);
+  const onDamaged = () => {};
+  const { keys } = scan({ onDamaged });
+  assert(keys.length < 500);
+  assertEquals(scan({ reverse: true, onDamaged }).keys, keys.toReversed());
+  assertThrows(() => scan({ reverse: true }), EngineError, "damaged");
 });
 
 Deno.test("lsm: a damaged head is reported, and the scan reads the whole record instead", () => {

@@ -10,6 +10,7 @@ import { BlockWalker } from "./block.ts";
 import type { Cursor } from "./cursor.ts";
 import type { BlockIndex } from "./index.ts";
 import type { Table } from "./table.ts";
+import { compareKeys } from "./table_key.ts";
 import { firstReaching, type TableMeta } from "./version.ts";
 
 /** A cursor reads several consecutive blocks at once, up to this many bytes. */
@@ -46,7 +47,7 @@ export class TableCursor extends BlockWalker implements Cursor {
   /** The cursor begins at the first key that is not less than `from`. @throws {EngineError} `corrupt`, `io` */
   constructor(tables: readonly TableMeta[], reading: Reading, from = NO_KEY, fromBytes = from.length) {
     super();
-    this.#blocks = this.#read(tables, reading, from, fromBytes);
+    this.#blocks = readBlocks(this, tables, reading, from, fromBytes, false);
     const first = this.#blocks.next().value;
     if (first) this.enterAt(first, 0, first.length, from, fromBytes);
   }
@@ -61,66 +62,125 @@ export class TableCursor extends BlockWalker implements Cursor {
     }
     return this.valid;
   }
+}
 
-  /** Yields the data blocks, starting at the key `from`. The buffer `from` is needed only until the first yield. */
-  *#read(
+/** Like {@link TableCursor}, but its keys descend. A block can only be read forwards, so it decodes whole blocks. */
+export class ReverseTableCursor implements Cursor {
+  valid = false;
+  age = 0;
+  key = NO_KEY;
+  keyBytes = 0;
+  bytes = NO_KEY;
+  recordAt = 0;
+  recordBytes = 0;
+  readonly #blocks: Generator<Uint8Array, void, void>;
+  readonly #walker = new BlockWalker();
+  /** The entries of the current block that are still to come, the next one last. */
+  readonly #entries: Pick<Cursor, "key" | "recordAt" | "recordBytes">[] = [];
+  readonly #before: Uint8Array;
+
+  /** The cursor begins at the last key that is less than `before`. @throws {EngineError} `corrupt`, `io` */
+  constructor(
     tables: readonly TableMeta[],
-    { open, aheadBytes, headsOnly, onHole }: Reading,
-    from: Uint8Array,
-    fromBytes: number,
-  ): Generator<Uint8Array, void, void> {
-    const skip = (error: unknown, offset: number, from: Uint8Array, to: Uint8Array) => {
-      if (!onHole || !isDamage(error)) throw error;
-      onHole({ from, to, offset, error });
-    };
-    const start = firstReaching(tables, from, fromBytes);
-    for (let i = start; i < tables.length; i++) {
-      const meta = tables[i]!;
-      const table = open(meta);
-      let index: BlockIndex;
+    reading: Reading,
+    before: Uint8Array,
+    beforeBytes = before.length,
+  ) {
+    this.#before = before.slice(0, beforeBytes);
+    this.#blocks = readBlocks(this, tables, reading, this.#before, beforeBytes, true);
+    this.next();
+  }
+
+  next(): void {
+    const walker = this.#walker;
+    while (this.#entries.length === 0) {
+      const block = this.#blocks.next().value;
+      if (!block) return void (this.valid = false);
+      walker.enter(this.bytes = block, 0, block.length);
+      while (
+        walker.next() && compareKeys(walker.key, walker.keyBytes, this.#before, this.#before.length) < 0
+      ) {
+        const { key, keyBytes, recordAt, recordBytes } = walker;
+        this.#entries.push({ key: key.slice(0, keyBytes), recordAt, recordBytes });
+      }
+    }
+    ({ key: this.key, recordAt: this.recordAt, recordBytes: this.recordBytes } = this.#entries.pop()!);
+    this.keyBytes = this.key.length;
+    this.valid = true;
+  }
+}
+
+/**
+ * Yields the data blocks, starting at the key `from`, and sets the `age` of the cursor to that of their table. The
+ * buffer `from` is needed only until the first yield.
+ */
+function* readBlocks(
+  cursor: { age: number },
+  tables: readonly TableMeta[],
+  { open, aheadBytes, headsOnly, onHole }: Reading,
+  from: Uint8Array,
+  fromBytes: number,
+  reverse: boolean,
+): Generator<Uint8Array, void, void> {
+  const skip = (error: unknown, offset: number, from: Uint8Array, to: Uint8Array) => {
+    if (!onHole || !isDamage(error)) throw error;
+    onHole({ from, to, offset, error });
+  };
+  const step = reverse ? -1 : 1;
+  const start = reverse
+    ? tables.findLastIndex(({ first }) => compareKeys(first, first.length, from, fromBytes) < 0)
+    : firstReaching(tables, from, fromBytes);
+  for (let i = start; i >= 0 && i < tables.length; i += step) {
+    const meta = tables[i]!;
+    const table = open(meta);
+    let index: BlockIndex;
+    try {
+      index = table.index;
+    } catch (error) {
+      skip(error, 0, meta.first, justAfter(meta.last));
+      continue;
+    }
+    cursor.age = meta.age;
+    const readBlock = createBlockReader(table, aheadBytes, reverse);
+    const findStop = reverse ? findEarlierLarge : findNextHead;
+    const first = i === start ? index.find(from, fromBytes) : reverse ? index.count - 1 : 0;
+    for (let block = first; block >= 0 && block < index.count; block += step) {
+      const offset = index.offset(block);
+      let content: Uint8Array;
       try {
-        index = table.index;
+        content = headsOnly
+          ? table.readHead(block) ?? readBlock(offset, index.sizeBytes(block), findStop(index, block))
+          : readBlock(offset, index.sizeBytes(block));
       } catch (error) {
-        skip(error, 0, meta.first, justAfter(meta.last));
+        const isLast = block + 1 === index.count;
+        const to = isLast ? justAfter(meta.last) : index.bound(block + 1);
+        skip(error, offset, block === 0 ? meta.first : index.bound(block), to);
         continue;
       }
-      this.age = meta.age;
-      const readBlock = createBlockReader(table, aheadBytes);
-      for (let block = i === start ? index.find(from, fromBytes) : 0; block < index.count; block++) {
-        const offset = index.offset(block);
-        let content: Uint8Array;
-        try {
-          content = headsOnly
-            ? table.readHead(block) ?? readBlock(offset, index.sizeBytes(block), findNextHead(index, block))
-            : readBlock(offset, index.sizeBytes(block));
-        } catch (error) {
-          const isLast = block + 1 === index.count;
-          const to = isLast ? justAfter(meta.last) : index.bound(block + 1);
-          skip(error, offset, block === 0 ? meta.first : index.bound(block), to);
-          continue;
-        }
-        yield content;
-      }
+      yield content;
     }
   }
 }
 
-/** Returns a function that reads a block. It also reads ahead, at most to the offset `end`, for the next calls. */
+/** Returns a function that reads a block. It also reads ahead, at most to the offset `stop`, for the next calls. */
 function createBlockReader(
   table: Table,
   aheadBytes: number,
-): (offset: number, sizeBytes: number, end?: number) => Uint8Array {
+  reverse: boolean,
+): (offset: number, sizeBytes: number, stop?: number) => Uint8Array {
   let chunk = new Uint8Array(0);
   let from = 0;
   let to = 0;
-  return (offset, sizeBytes, end = Infinity) => {
+  return (offset, sizeBytes, stop = reverse ? 0 : Infinity) => {
     if (offset < from || offset + sizeBytes > to) {
-      const wanted = Math.max(sizeBytes, Math.min(aheadBytes, table.dataEnd - offset, end - offset));
+      const roomBytes = reverse ? offset + sizeBytes - stop : Math.min(table.dataEnd, stop) - offset;
+      const wanted = Math.max(sizeBytes, Math.min(aheadBytes, roomBytes));
+      const begin = reverse ? offset + sizeBytes - wanted : offset;
       aheadBytes = Math.min(READ_AHEAD_BYTES, aheadBytes * AHEAD_GROWTH);
       if (chunk.length < wanted) chunk = new Uint8Array(wanted);
-      table.read(chunk.subarray(0, wanted), offset);
-      from = offset;
-      to = offset + wanted;
+      table.read(chunk.subarray(0, wanted), begin);
+      from = begin;
+      to = begin + wanted;
     }
     return table.contentOf(chunk, offset - from, sizeBytes, offset);
   };
@@ -133,4 +193,13 @@ function findNextHead(index: BlockIndex, block: number): number {
     if (index.headBytes(next) > 0) return index.offset(next) - index.headBytes(next);
   }
   return Infinity;
+}
+
+/** The end of the last block before `block` that has a head, if read-ahead in reverse could reach it. */
+function findEarlierLarge(index: BlockIndex, block: number): number {
+  const reach = index.offset(block) - READ_AHEAD_BYTES;
+  for (let earlier = block - 1; earlier >= 0 && index.offset(earlier + 1) > reach; earlier--) {
+    if (index.headBytes(earlier) > 0) return index.offset(earlier) + index.sizeBytes(earlier);
+  }
+  return 0;
 }

@@ -18,11 +18,12 @@ import {
 } from "../engine/engine.ts";
 import { DeadRanges, LONG_RUN } from "../keys/dead_ranges.ts";
 import { hashKey } from "../keys/key_table.ts";
+import { filledUp, justAfter } from "../keys/neighbours.ts";
 import { filterHash } from "./bloom.ts";
 import { type Cursor, MergingCursor, REMOVED } from "./cursor.ts";
 import type { Memtable } from "./memtable.ts";
 import { compareKeys, PARTITION_BYTES, partitionOf, TABLE_KEY_BYTES, writeTableKey } from "./table_key.ts";
-import { type Hole, TableCursor } from "./table_cursor.ts";
+import { type Hole, ReverseTableCursor, TableCursor } from "./table_cursor.ts";
 import type { Tables } from "./tables.ts";
 import {
   contentsOf,
@@ -39,13 +40,16 @@ const FIRST_READ_BYTES = 4096;
 /** The buffer for the key that a read looks up in the tables. All reads share it. */
 const wanted = new Uint8Array(TABLE_KEY_BYTES + 1);
 
+/** A reverse scan of a whole partition begins here. */
+const AFTER_ALL_KEYS = justAfter(filledUp(new Uint8Array(0)));
+
 /** Memory for copies of the small entries that a scan returns. */
 const slab = new Slab(64 * 1024, 4096);
 
 /** Memtables, the youngest first. In the current view, the first memtable takes the writes. */
 export type Memtables = readonly [Memtable, ...Memtable[]];
 
-type Walk = Pick<ScanOptions, "partition" | "after" | "upTo" | "headsOnly">;
+type Walk = Pick<ScanOptions, "partition" | "after" | "upTo" | "reverse" | "headsOnly">;
 
 export class View {
   readonly #tables: Tables;
@@ -113,13 +117,14 @@ export class View {
    * remembers long runs of removals and jumps over known ones, unless there are `holes`, which may hide records.
    */
   #walk(range: Walk, onHole?: (hole: Hole) => void, holes: readonly Hole[] = []): () => Cursor | null {
-    const { partition, upTo } = range;
+    const { partition, upTo, reverse } = range;
     let merge: MergingCursor | null = null;
     const current = () => {
       const at = merge!.current;
       if (at === null || partitionOf(at.key) !== partition) return null;
       const keyBytes = at.keyBytes - PARTITION_BYTES;
-      return upTo && compareKeys(at.key, keyBytes, upTo, upTo.length, PARTITION_BYTES) > 0 ? null : at;
+      const order = upTo ? compareKeys(at.key, keyBytes, upTo, upTo.length, PARTITION_BYTES) : 0;
+      return (reverse ? order < 0 : order > 0) ? null : at;
     };
     return () => {
       if (merge === null) merge = this.#seek(range, onHole);
@@ -130,7 +135,7 @@ export class View {
       for (let passed = 1; at?.recordBytes === REMOVED; passed++, at = current()) {
         // Most runs are short. So look only at every so many removals.
         const key = passed % LONG_RUN === 0 ? at.key.slice(PARTITION_BYTES, at.keyBytes) : null;
-        const end = key && this.#removed.findEnd(partition, key);
+        const end = key && this.#removed.findEnd(partition, key, reverse);
         first ??= key;
         last = end ?? key ?? last;
         if (end) merge = this.#seek({ ...range, after: end }, onHole);
@@ -244,16 +249,20 @@ export class View {
     }
   }
 
-  /** Returns the entries of a partition after the key `after`, in order. Entries of later partitions may follow. */
-  #seek({ partition, after, headsOnly }: Walk, onHole?: (hole: Hole) => void): MergingCursor {
+  /** Returns the entries of a partition after the key `after`, in order. Entries of other partitions may follow. */
+  #seek({ partition, after, reverse, headsOnly }: Walk, onHole?: (hole: Hole) => void): MergingCursor {
     const cursors: Cursor[] = [];
     for (const memtable of this.memtables) {
-      cursors.push(memtable.cursor([partition], after));
-      if (memtable.drops.has(partition)) return new MergingCursor(cursors);
+      cursors.push(memtable.cursor([partition], after, reverse));
+      if (memtable.drops.has(partition)) return new MergingCursor(cursors, reverse);
     }
+    let keyBytes = writeTableKey(
+      wanted,
+      partition,
+      after ?? (reverse ? AFTER_ALL_KEYS : wanted.subarray(0, 0)),
+    );
     // The smallest key that is greater than `after` consists of `after` and a zero byte.
-    let keyBytes = writeTableKey(wanted, partition, after ?? wanted.subarray(0, 0));
-    if (after) wanted[keyBytes++] = 0;
+    if (after && !reverse) wanted[keyBytes++] = 0;
     const line = this.version.dropCutoff(partition);
     const open = (table: TableMeta) => this.#tables.get(table);
     const reading = { open, aheadBytes: FIRST_READ_BYTES, headsOnly, onHole };
@@ -263,10 +272,10 @@ export class View {
         table.age > line && contentsOf(table, partition) !== undefined
       );
       for (const source of splitIntoRuns(level, visible)) {
-        cursors.push(new TableCursor(source, reading, wanted, keyBytes));
+        cursors.push(new (reverse ? ReverseTableCursor : TableCursor)(source, reading, wanted, keyBytes));
       }
     });
-    return new MergingCursor(cursors);
+    return new MergingCursor(cursors, reverse);
   }
 }
 

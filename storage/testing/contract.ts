@@ -73,20 +73,25 @@ async function pagesOfAScan(subject: EngineSubject, newWorld: (seed: number) => 
     done: true,
   });
   assertEquals(await engine.scan({ partition: 8, ...SCAN_ALL }), { entries: [], done: true });
-  const between = async (after: number, upTo: number, limit: number) => {
-    const range = { after: Uint8Array.of(after), upTo: Uint8Array.of(upTo) };
+  const between = async (after: number, upTo: number, limit: number, reverse = false) => {
+    const range = { after: Uint8Array.of(after), upTo: Uint8Array.of(upTo), reverse };
     const { entries, done } = await engine.scan({ partition: 9, ...range, ...SCAN_ALL, limit });
     return [entries.map(({ key }) => key[0]), done];
   };
   assertEquals(await between(4, 6, 2), [[5, 6], true]);
   assertEquals(await between(4, 7, 2), [[5, 6], false]);
   assertEquals(await between(6, 4, 2), [[], true]);
+  assertEquals(await between(6, 4, 2, true), [[5, 4], true]);
+  assertEquals(await between(7, 4, 2, true), [[6, 5], false]);
+  assertEquals(await between(4, 6, 2, true), [[], true]);
   const records = [HEAD_BYTES - 1, HEAD_BYTES + 1, 20_000, 0, 20_001]
     .map((length) => Uint8Array.from({ length }, (_, i) => i + length));
   await world.settle(engine.write(records.map((record, i) => ({ partition: 7, key: keys[i]!, record }))));
   for (let round = 0; round < 2; round++) {
     const heads = await engine.scan({ partition: 7, headsOnly: true, ...SCAN_ALL });
     assertEquals(heads.entries.map(({ record }) => record), records.map((one) => one.slice(0, HEAD_BYTES)));
+    const descending = await engine.scan({ partition: 7, reverse: true, headsOnly: true, ...SCAN_ALL });
+    assertEquals(descending.entries, heads.entries.toReversed());
     assertEquals((await scanAll(engine, 7)).map(({ record }) => record), records);
     await world.settle(engine.compact());
   }

@@ -12,6 +12,7 @@ import type { Twin } from "./twin.ts";
 
 /** Pages are small, so that scans are resumed often. */
 const PAGE = { limit: 3, limitBytes: 500 };
+const REVERSE_PAGE = { limit: 16, limitBytes: 5_000 };
 
 /** Differences that are allowed. */
 export interface Tolerance {
@@ -30,10 +31,15 @@ export async function assertLike(engine: Engine, twin: Twin, tolerance: Toleranc
   let liveBytes = 0;
   for (const partition of expected) {
     const entries = twin.entries(partition);
-    const cursor = new ScanCursor(entries);
-    for (let isLast = false; !isLast;) {
-      const options: ScanOptions = { partition, ...PAGE, ...(cursor.after && { after: cursor.after }) };
-      isLast = cursor.take(await engine.scan(options), [entries], options);
+    for (const cursor of [new ScanCursor(entries), new ScanCursor(entries, true)]) {
+      for (let isLast = false; !isLast;) {
+        const options: ScanOptions = {
+          partition,
+          ...cursor.reverse ? REVERSE_PAGE : PAGE,
+          ...cursor.position,
+        };
+        isLast = cursor.take(await engine.scan(options), [entries], options);
+      }
     }
     for (const { key, record } of entries) {
       assertEquals(await engine.get(partition, key), record, `${partition}/${toHex(key)}`);

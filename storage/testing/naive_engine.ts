@@ -194,13 +194,17 @@ class NaiveEngine implements Engine {
     });
   }
 
-  #page(held: readonly Entry[], { after, upTo, headsOnly, limit, limitBytes }: ScanOptions): ScanPage {
-    const all = held.filter(({ key }) => !upTo || compareBytes(key, upTo) <= 0)
+  #page(
+    held: readonly Entry[],
+    { after, upTo, reverse, headsOnly, limit, limitBytes }: ScanOptions,
+  ): ScanPage {
+    const compare = (a: Uint8Array, b: Uint8Array) => reverse ? compareBytes(b, a) : compareBytes(a, b);
+    const all = (reverse ? held.toReversed() : held).filter(({ key }) => !upTo || compare(key, upTo) <= 0)
       .map(({ key, record }) => ({ key, record: headsOnly ? record.subarray(0, HEAD_BYTES) : record }));
     const isThere = this.bug === "restarts a scan whose last key was removed";
     const at = isThere && after
       ? 1 + all.findIndex(({ key }) => equalBytes(key, after))
-      : all.filter(({ key }) => after && compareBytes(key, after) <= 0).length;
+      : all.filter(({ key }) => after && compare(key, after) <= 0).length;
     const entries: Entry[] = [];
     let sizeBytes = 0;
     for (const entry of all.slice(at, at + limit)) {

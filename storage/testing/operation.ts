@@ -28,7 +28,10 @@ export type Affliction =
 export type StoreOperation =
   | { readonly kind: "write"; readonly changes: readonly SmallChange[] }
   | { readonly kind: "drop"; readonly p: number }
-  /** Ask for the next page of a scan. Make the changes of `during` while waiting for it. */
+  /**
+   * Ask for the next page of a scan. Make the changes of `during` while waiting for it. A scan whose first page has an
+   * even `limit` runs in reverse.
+   */
   | {
     readonly kind: "scan";
     readonly p: number;

@@ -6,7 +6,7 @@
 
 import { compareBytes, toHex } from "../util/bytes.ts";
 import { assert } from "../util/testing/assert.ts";
-import type { Entry, ScanPage } from "../engine/engine.ts";
+import type { Entry, ScanOptions, ScanPage } from "../engine/engine.ts";
 import { faultOfPage, type PageLimits } from "./twin.ts";
 
 /** Checks one scan, and knows which keys the scan still has to return. */
@@ -17,8 +17,13 @@ export class ScanCursor {
   readonly #ahead: Set<string>;
 
   /** @param entries of the partition when the scan begins */
-  constructor(entries: readonly Entry[]) {
+  constructor(entries: readonly Entry[], readonly reverse = false) {
     this.#ahead = new Set(entries.map(({ key }) => toHex(key)));
+  }
+
+  /** The options with which the scan continues. */
+  get position(): Pick<ScanOptions, "after" | "reverse"> {
+    return { reverse: this.reverse, ...this.after && { after: this.after } };
   }
 
   /** Call this when a key was removed: the scan need not return it. */
@@ -38,13 +43,17 @@ export class ScanCursor {
     );
     for (const { key } of page.entries) this.#ahead.delete(toHex(key));
     this.after = page.entries.at(-1)?.key ?? this.after;
-    const missed = [...this.#ahead].filter((hex) => page.done || this.after && hex <= toHex(this.after));
+    const last = this.after && toHex(this.after);
+    const missed = [...this.#ahead].filter((hex) =>
+      page.done || last && (this.reverse ? hex >= last : hex <= last)
+    );
     assert(missed.length === 0, `the scan left out keys that were always there: ${missed}`);
     return page.done;
   }
 
   #rest(entries: readonly Entry[]): readonly Entry[] {
     const { after } = this;
+    if (this.reverse) return entries.filter(({ key }) => !after || compareBytes(key, after) < 0).reverse();
     return after ? entries.filter(({ key }) => compareBytes(key, after) > 0) : entries;
   }
 }

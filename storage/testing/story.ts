@@ -314,14 +314,9 @@ export class StoryRunner {
     engine: Engine,
     { p, limit, during }: { p: number; limit: number; during: readonly SmallChange[] },
   ): Promise<void> {
-    const cursor = this.#cursors.get(p) ?? new ScanCursor(this.#twin.entries(p));
+    const cursor = this.#cursors.get(p) ?? new ScanCursor(this.#twin.entries(p), limit % 2 === 0);
     this.#cursors.set(p, cursor);
-    const options = {
-      partition: p,
-      limit,
-      limitBytes: PAGE_BYTES,
-      ...(cursor.after && { after: cursor.after }),
-    };
+    const options = { partition: p, limit, limitBytes: PAGE_BYTES, ...cursor.position };
     await this.#read(async () => {
       const moments = [this.#twin.entries(p)];
       const pending = engine.scan(options);

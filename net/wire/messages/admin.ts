@@ -90,6 +90,7 @@ const REQUESTS = {
       key: bytes(LIMITS.keyBytes, 1),
       from: nullable(bytes(LIMITS.keyBytes + 1)),
       to: nullable(bytes(LIMITS.keyBytes)),
+      reverse: optional(flag),
       most: integer(1),
       timeoutMs: integer(1, LIMITS.deadlineMs),
     }),

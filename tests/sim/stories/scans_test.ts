@@ -91,3 +91,25 @@ testWithSubstitutes("scans: the first item of a queue costs little, whatever was
     assertEquals(await firstItem(await cluster.connect({ to: [0] })), ["00300"]);
   });
 });
+
+testWithSubstitutes("scans: the last items cost little, and are right on a node that was away", () => {
+  const { options, take } = counting();
+  stopAntiEntropy();
+  return onStage({ ...options, node: { storage: { engine: "lsm" } } }, async ({ cluster, sleep }) => {
+    const last = (client: Client, limit: number) =>
+      Array.fromAsync(client.items("log").range({ reverse: true, limit }), ({ item }) => item);
+    const client = await cluster.connect({ to: [1] });
+    const log = client.items("log");
+    await Promise.all(names(300).map((name) => log.set(name, "v", { w: 3 })));
+    take();
+    assertEquals([await last(client, 10), take().records], [names(300).slice(-10).reverse(), 2 * 10]);
+    cluster.kill(0);
+    await Promise.all(names(300).slice(100).map((name) => log.delete(name)));
+    await log.set("00200 new", "v");
+    await cluster.start(0);
+    await sleep(5_000);
+    const returned = await cluster.connect({ to: [0] });
+    assertEquals(await last(returned, 3), ["00200 new", "00099", "00098"]);
+    assertEquals(await last(returned, Infinity), [...names(100), "00200 new"].reverse());
+  });
+});
