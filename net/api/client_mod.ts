@@ -41,6 +41,7 @@ export type {
   Change,
   CompareAndSetOptions,
   ConnectOptions,
+  DeleteManyOptions,
   DeleteOptions,
   GetOptions,
   IncrementOptions,
@@ -56,7 +57,7 @@ export type {
 } from "../client/client_options.ts";
 export { Client } from "../client/client.ts";
 export type { ClientEnvironment } from "../client/client_settings.ts";
-export { type ClientErrorCode, type ClientFailure, DenamoError } from "../client/errors.ts";
+export { BatchError, type ClientErrorCode, type ClientFailure, DenamoError } from "../client/errors.ts";
 export { type CompareAndSetResult, GetResult, type Written } from "../client/found.ts";
 export { Item, Items } from "../client/items.ts";
 export type { HeldLock } from "../client/lock.ts";

@@ -17,6 +17,7 @@ import {
   type Change,
   type CompareAndSetOptions,
   type ConnectOptions,
+  type DeleteManyOptions,
   type DeleteOptions,
   type GetOptions,
   type IncrementOptions,
@@ -35,6 +36,7 @@ import { Home } from "./home.ts";
 import { readAdminBody, readOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";
 import { type HeldLock, Locks } from "./lock.ts";
+import { readEntries, readKeys, unwrapAll } from "./many.ts";
 import { RequestBuilder, type WriteOptions } from "./request_builder.ts";
 import { compareAndSetOf, Retrier } from "./retrier.ts";
 import { encodeValue, type Value } from "./values.ts";
@@ -136,6 +138,32 @@ export class Client implements AsyncDisposable {
     options = readOptions("delete", options);
     const requestOptions = options.context ? options : { ...options, replace: true };
     return written(await this.#verbs.write(keyOf(key, options.database), null, requestOptions));
+  }
+
+  /**
+   * {@link Client.get} for each key, with the results in order. `timeoutMs` applies to each key. If a key fails, the
+   * others are still read, and the call rejects with a `BatchError` that has all results.
+   */
+  async getMany<T = unknown>(keys: Iterable<Bytes>, options: GetOptions = {}): Promise<GetResult<T>[]> {
+    options = readOptions("getMany", options);
+    const outcomes = await this.#verbs.getMany(readKeys("getMany", keys, options.database), options);
+    return unwrapAll("read", outcomes, (got) => new GetResult<T>(got, options.linearizable));
+  }
+
+  /**
+   * {@link Client.set} for each pair of key and value; it fails as {@link Client.getMany} does. It is not atomic. But
+   * if one pair is not valid, nothing is written. Of several values for one key, the last one stays.
+   */
+  async setMany(entries: Iterable<readonly [Bytes, Value]>, options: SetOptions = {}): Promise<Written[]> {
+    options = readOptions("setMany", options);
+    return unwrapAll("write", await this.#verbs.writeMany(readEntries(entries, options), options), written);
+  }
+
+  /** {@link Client.delete} for each key, in the way of {@link Client.setMany}. */
+  async deleteMany(keys: Iterable<Bytes>, options: DeleteManyOptions = {}): Promise<Written[]> {
+    const replacing = { ...readOptions("deleteMany", options), replace: true };
+    const writes = readKeys("deleteMany", keys).map((key) => ({ key, value: null, options: replacing }));
+    return unwrapAll("write", await this.#verbs.writeMany(writes, replacing), written);
   }
 
   /** Write a key, and replace only the values that were read with the `context`. Others stay as siblings. */

@@ -129,6 +129,9 @@ export interface DeleteOptions extends Omit<SetOptions, "ttlMs" | "expiresAtMs" 
   readonly isImport?: boolean;
 }
 
+/** Options of `deleteMany` and `Items.clear`. `timeoutMs` applies to each request, and not to the whole call. */
+export type DeleteManyOptions = Pick<SetOptions, keyof CallOptions | "w" | "sloppy">;
+
 /** Options of `put`. */
 export interface PutOptions extends SetOptions {
   /**

@@ -60,6 +60,22 @@ export class DenamoError extends Error {
   }
 }
 
+/**
+ * The error of `getMany`, `setMany` and `deleteMany` if at least one key has failed. Its `code` is that of the first such
+ * key. It is `definite` only if no key at all was changed.
+ */
+export class BatchError<T = unknown> extends DenamoError {
+  /** One entry for each key, in order: what the call for this key alone would have returned, or its error. */
+  declare readonly results: readonly (T | DenamoError)[];
+
+  /** @ignore */
+  constructor(failure: ClientFailure, results: readonly (T | DenamoError)[]) {
+    super(failure);
+    // The field is not enumerable, so that a log of the error does not print all values.
+    Object.defineProperty(this, "results", { value: results });
+  }
+}
+
 export const ABORTED: ClientFailure = definitely("aborted", "the caller gave up before the request was sent");
 
 /** Returns the result of a call. If the call failed, throws its error. */

@@ -5,6 +5,8 @@ import { compareBytes } from "../../storage/util/bytes.ts";
 import {
   type Bytes,
   type CallOptions,
+  type Change,
+  type DeleteManyOptions,
   type DeleteOptions,
   type GetOptions,
   type PutOptions,
@@ -12,12 +14,13 @@ import {
   type SetOptions,
   toBytes,
   toKeyText,
+  type UpdateOptions,
 } from "./client_options.ts";
-import { type Outcome, unwrap } from "./errors.ts";
+import { type ClientFailure, DenamoError, type Outcome, unwrap } from "./errors.ts";
 import { readOptions, refuse } from "./read_options.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
-import type { WriteOptions } from "./request_builder.ts";
+import type { Write, WriteOptions } from "./request_builder.ts";
 import { encodeValue, type Value } from "./values.ts";
 
 /**
@@ -26,6 +29,8 @@ import { encodeValue, type Value } from "./values.ts";
 interface ItemRequests {
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>>;
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>>;
+  writeMany(writes: readonly Write[], options: CallOptions): Promise<Outcome<PutSuccess>[]>;
+  update<T>(key: Uint8Array, change: Change<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>>;
   items(
     request: Omit<ItemsRequest, "timeoutMs">,
     options: CallOptions,
@@ -100,6 +105,43 @@ export class Items {
     options = readOptions("delete", options);
     const requestOptions = options.context ? options : { ...options, replace: true };
     return written(await this.#verbs.write(this.#storedOf(item, options), null, requestOptions));
+  }
+
+  /** Read an item, and write what `change` makes of its value; see `Client.update`. */
+  async update<T>(item: Bytes, change: Change<T>, options: UpdateOptions<T> = {}): Promise<Written> {
+    options = readOptions("update", options);
+    if (typeof change !== "function") {
+      refuse(`update needs a function that changes the value, not ${typeof change}`);
+    }
+    return written(await this.#verbs.update(this.#storedOf(item, {}), change, options));
+  }
+
+  /**
+   * Delete all items, and return their number. It lists them, and deletes the values that it has seen. So it is not
+   * atomic, and a write that is made during the call may survive. If it fails, some items may be deleted: repeat it.
+   */
+  async clear(options: DeleteManyOptions = {}): Promise<number> {
+    options = readOptions("clear", options);
+    let deleted = 0;
+    const fail = (failure: ClientFailure, definite = true) =>
+      new DenamoError({ ...failure, definite: definite && deleted === 0 });
+    // The call goes from the last item down to the present first one. So it ends even if writers keep adding at an end.
+    let from: Uint8Array | undefined;
+    for await (const page of this.#pages({ ...options, limit: 1 })) {
+      if (!page.ok) throw fail(page);
+      from = page.items[0]?.item;
+    }
+    if (from === undefined) return 0;
+    for await (const page of this.#pages({ ...options, from, reverse: true })) {
+      if (!page.ok) throw fail(page);
+      const writes = page.items.map(({ item, context }) => (
+        { key: itemKeyOf(this.#key, item), value: null, options: { ...options, context } }
+      ));
+      const failures = (await this.#verbs.writeMany(writes, options)).filter((outcome) => !outcome.ok);
+      deleted += writes.length - failures.length;
+      if (failures.length > 0) throw fail(failures[0]!, failures.every(({ definite }) => definite));
+    }
+    return deleted;
   }
 
   /** List items by name. An item that exists during the whole loop is returned exactly once. */

@@ -14,6 +14,7 @@ import {
   type CallOptions,
   type CompareAndSetOptions,
   type ConnectOptions,
+  type DeleteManyOptions,
   type DeleteOptions,
   type GetOptions,
   type IncrementOptions,
@@ -75,6 +76,8 @@ const CALL: Schemas<CallOptions> = {
   signal: satisfying("an AbortSignal", hasMembers("aborted", "addEventListener", "removeEventListener")),
   trace: text,
 };
+const GET: Schemas<GetOptions> = { ...CALL, r: number, sloppy: flag, linearizable: flag, database };
+const DELETE_MANY: Schemas<DeleteManyOptions> = { ...CALL, w: number, sloppy: flag };
 const SET: Schemas<SetOptions> = {
   ...CALL,
   ttlMs: number,
@@ -101,8 +104,12 @@ const KNOWN = {
     ),
     protocolVersion: satisfying("a protocol version", hasMembers("major", "minor")),
   } satisfies Schemas<ConnectOptions>,
-  get: { ...CALL, r: number, sloppy: flag, linearizable: flag, database } satisfies Schemas<GetOptions>,
+  get: GET,
+  getMany: GET,
   set: SET,
+  setMany: SET,
+  deleteMany: DELETE_MANY,
+  clear: DELETE_MANY,
   delete: { ...CALL, w: number, sloppy: flag, context, isImport: flag, database } satisfies Schemas<
     DeleteOptions
   >,

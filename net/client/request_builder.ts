@@ -54,6 +54,13 @@ export interface WriteOptions extends Omit<PutOptions, "contentType"> {
   readonly replace?: boolean;
 }
 
+/** A write of a stored key. A null `value` deletes the key. */
+export interface Write {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | null;
+  readonly options: WriteOptions;
+}
+
 export class RequestBuilder {
   readonly #idPrefix: string;
   #ids = 0;

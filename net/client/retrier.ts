@@ -13,6 +13,7 @@ import {
 } from "../../actors/messages/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { runBatch } from "./batch.ts";
 import { ABORTED, type ClientErrorCode, type ClientFailure, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
 import { GetResult } from "./found.ts";
@@ -25,7 +26,7 @@ import {
   type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
-import { type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
+import { type RequestBuilder, timeoutOf, type Write, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { KeyQueue, type Turn, type TurnKind } from "../../storage/util/key_queue.ts";
@@ -64,6 +65,20 @@ export class Retrier {
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>> {
     const writer = (deadline: number) => this.#writer(key, value, options, deadline);
     return this.#inTurn(key, "write", options, PASSING, writer);
+  }
+
+  /** Read many keys. Resolves to one outcome for each. */
+  getMany(keys: readonly Uint8Array[], options: GetOptions): Promise<Outcome<GetSuccess>[]> {
+    const read = ({ key }: { key: Uint8Array }, deadline: number) =>
+      this.#persist(options, deadline, PASSING, () => this.#read(key, options, deadline));
+    return runBatch(this.#turns, this.environment.clock, "read", keys.map((key) => ({ key })), options, read);
+  }
+
+  /** Make many writes. Resolves to one outcome for each. Their own options must include `options`. */
+  writeMany(writes: readonly Write[], options: CallOptions): Promise<Outcome<PutSuccess>[]> {
+    const write = ({ key, value, options }: Write, deadline: number) =>
+      this.#persist(options, deadline, PASSING, this.#writer(key, value, options, deadline));
+    return runBatch(this.#turns, this.environment.clock, "write", writes, options, write);
   }
 
   /** Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. */

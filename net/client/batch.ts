@@ -1,0 +1,94 @@
+/**
+ * Runs the calls of `getMany`, `setMany` and `deleteMany`: one ordinary call for each key, a limited number at a time.
+ *
+ * All calls join the queues of their keys at once. So they keep their order among each other, and among the client's
+ * other calls. A call begins when it has its turn and there is room, and its timeout counts only from then.
+ */
+
+import { validateTimeout } from "../../actors/kv/validate.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import { Mailbox } from "../../actors/runtime/mailbox.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import type { KeyQueue, TurnKind } from "../../storage/util/key_queue.ts";
+import type { CallOptions } from "./client_options.ts";
+import { ABORTED, type ClientFailure, type Outcome } from "./errors.ts";
+import { onAbort } from "./on_abort.ts";
+import { timeoutOf } from "./request_builder.ts";
+
+/** A batch has at most this many calls under way. */
+const MOST_CALLS = 128;
+/** No further call begins while the values under way have this size. */
+const MOST_BYTES = 8 * 1024 * 1024;
+
+/** One call of a batch. `key` is a stored key, and `value` is the value that the call writes, if any. */
+export interface BatchCall {
+  readonly key: Uint8Array;
+  readonly value?: Uint8Array | null;
+}
+
+/**
+ * Runs all calls, and returns their outcomes in order. If no call has succeeded for twice the timeout, the calls that
+ * have not begun fail at once. Otherwise 100,000 calls would take an hour to find out that the cluster is down.
+ */
+export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
+  turns: KeyQueue<() => void>,
+  clock: Clock,
+  kind: TurnKind,
+  calls: readonly C[],
+  options: CallOptions,
+  run: (call: C, deadline: number) => Promise<Outcome<T>>,
+): Promise<Outcome<T>[]> {
+  const refusal = validateTimeout(options.timeoutMs) ?? (options.signal?.aborted ? ABORTED : null);
+  if (refusal) return Promise.resolve(calls.map(() => refusal));
+  return new Promise((resolve, reject) => {
+    const timeoutMs = timeoutOf(options);
+    const outcomes = new Array<Outcome<T>>(calls.length);
+    /** The positions of the calls that have not begun, and of those among them that have their turn. */
+    const unsent = new Set(calls.keys());
+    const ready = new Mailbox<number>(Infinity);
+    let [running, runningBytes] = [0, 0];
+    let servedAt: number | null = null;
+
+    const advance = () => {
+      while (ready.length > 0 && running < MOST_CALLS && runningBytes < MOST_BYTES) {
+        const at = ready.take()!;
+        if (unsent.delete(at)) send(at).catch(reject);
+      }
+      if (running > 0 || unsent.size > 0) return;
+      stopListening();
+      resolve(outcomes);
+    };
+    const send = async (at: number) => {
+      const sizeBytes = calls[at]!.value?.length ?? 0;
+      running++;
+      runningBytes += sizeBytes;
+      servedAt ??= clock.now();
+      const outcome = outcomes[at] = await run(calls[at]!, clock.now() + timeoutMs);
+      running--;
+      runningBytes -= sizeBytes;
+      if (outcome.ok) servedAt = clock.now();
+      else if (clock.now() - servedAt >= 2 * timeoutMs) {
+        giveUp(definitely(outcome.code, `not sent, because the keys before it failed: ${outcome.message}`));
+      }
+      turns.leave(joined[at]!);
+      advance();
+    };
+    const giveUp = (failure: ClientFailure) => {
+      const dropped = [...unsent];
+      unsent.clear();
+      for (const at of dropped) {
+        outcomes[at] = failure;
+        turns.leave(joined[at]!);
+      }
+      advance();
+    };
+
+    const stopListening = onAbort(options.signal, () => giveUp(ABORTED));
+    const joined = calls.map(({ key }, at) => {
+      const turn = turns.join(key, kind, () => (ready.force(at), advance()));
+      if (turn.state === "running") ready.force(at);
+      return turn;
+    });
+    advance();
+  });
+}
