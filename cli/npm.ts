@@ -1,7 +1,13 @@
-/** `deno task npm` makes `dist/npm`, the client for Node and Bun, with `node_network.ts` in place of Deno's sockets. */
+/**
+ * `deno task npm` makes `dist/npm`, the client for Node and Bun, with `node_network.ts` in place of Deno's sockets.
+ *
+ * The package is CommonJS, which both `require` and `import` can load, also in Jest. A second copy as an ES module would
+ * give a program two classes `DenamoError`.
+ */
 
-import { copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { appendFileSync, copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";
 import denoJson from "../deno.json" with { type: "json" };
+import * as client from "../net/api/client_mod.ts";
 
 const ROOT = new URL("../", import.meta.url).pathname;
 const ENTRY = "net/api/client_mod.ts";
@@ -31,15 +37,19 @@ export function buildPackage(output: string): void {
     for (const name of ["network", "secure_network"]) {
       copyFileSync(`${real}/node_network.ts`, `${real}/${name}.ts`);
     }
-    run(copy, Deno.execPath(), "bundle", "--external", X509, "--code-splitting", "--outdir", output, ENTRY);
+    const main = `${output}/client.js`;
+    run(copy, Deno.execPath(), "bundle", "--external", X509, "--format", "cjs", "--output", main, ENTRY);
+    // Node finds the names for `import { … }` in the text of the file. This line never runs.
+    appendFileSync(main, `0 && (module.exports = { ${Object.keys(client).join(", ")} });\n`);
 
     copyFileSync(`${ROOT}LICENSE`, `${output}/LICENSE`);
     copyFileSync(`${ROOT}net/api/NPM.md`, `${output}/README.md`);
     write(`${output}/package.json`, {
       ...about,
       description: "The client of denamo, a key-value store that goes on taking writes when machines fail",
-      type: "module",
-      exports: { types: `./types/${ENTRY.replace(/ts$/, "d.ts")}`, default: "./client_mod.js" },
+      type: "commonjs",
+      main: "./client.js",
+      types: `./types/${ENTRY.replace(/ts$/, "d.ts")}`,
       engines: { node: ">=20" },
       dependencies: { [X509]: imports[X509].replace(/.*@/, "^") },
     });

@@ -79,6 +79,44 @@ await client.close();
 console.log("closed");
 `;
 
+/** For `tsc --module commonjs`, without other options. Node would print a warning for the signal. */
+const COMMON_JS = `
+import { BatchError, Client, DenamoError } from "@denamo/client";
+
+async function main() {
+  const client = await Client.connect(process.argv[2]);
+  const options = { signal: new AbortController().signal, timeoutMs: 30_000 };
+  await Promise.all(Array.from({ length: 30 }, (_, n) => client.set("number " + n, { n }, options)));
+  const [found] = await client.getMany<{ n: number }>(["number 7"], options);
+  // @ts-expect-error: a number is not a text
+  const wrong: string = found.json()!.n;
+  console.log(wrong, BatchError.prototype instanceof DenamoError);
+  await client.close();
+}
+main();
+`;
+
+/** Jest runs this with classes of its own, so the errors and buffers of Node are no instances of them. */
+const JEST = `
+const { Client, DenamoError } = require("@denamo/client");
+const [addresses, options] = require("./input.json");
+
+test("values come back", async () => {
+  const client = await Client.connect(addresses, options);
+  const patient = { timeoutMs: 30_000 };
+  await client.setMany([["json", { a: [1] }], [Buffer.from("bytes"), Buffer.of(255)]], patient);
+  const [json, bytes] = await client.getMany(["json", "bytes"], patient);
+  expect([json.json(), [...bytes.value]]).toStrictEqual([{ a: [1] }, [255]]);
+  await client.close();
+}, 90_000);
+
+test("a refused connection is an error of denamo", async () => {
+  const error = await Client.connect(addresses[0], options).catch((error) => error);
+  expect(error).toBeInstanceOf(DenamoError);
+  expect(error.message).toMatch(/ECONNREFUSED/);
+}, 90_000);
+`;
+
 /** Run a program to its end, and return its output. */
 async function run(cwd: string, program: string, ...args: string[]): Promise<string> {
   const { success, stdout, stderr } = await new Deno.Command(program, { args, cwd }).output();
@@ -96,11 +134,16 @@ Deno.test({
     buildPackage(`${folder}/package`);
     const packed = (await run(folder, "npm", "pack", "--silent", "./package")).trim();
     Deno.writeTextFileSync(`${folder}/package.json`, '{ "type": "module" }');
-    const tools = ["typescript@5.9.3", "@types/node@20.19.0"];
+    const tools = ["typescript@5.9.3", "@types/node@20.19.0", "jest@30.5.2"];
     await run(folder, "npm", "install", "--no-audit", "--no-fund", `./${packed}`, ...tools);
     Deno.writeTextFileSync(`${folder}/program.ts`, PROGRAM);
     const options = ["--strict", "--target", "es2022", "--module", "nodenext"];
     await run(folder, "node", "node_modules/typescript/bin/tsc", ...options, "program.ts");
+    const common = `${folder}/common`;
+    Deno.mkdirSync(common);
+    const files = { "package.json": "{}", "main.ts": COMMON_JS, "client.test.js": JEST };
+    for (const [name, text] of Object.entries(files)) Deno.writeTextFileSync(`${common}/${name}`, text);
+    await run(common, "node", "../node_modules/typescript/bin/tsc", "--module", "commonjs", "main.ts");
 
     const secretPath = `${folder}/secret`;
     Deno.writeTextFileSync(secretPath, SECRET, { mode: 0o600 });
@@ -118,7 +161,16 @@ Deno.test({
         await program.type("a node was killed");
         assertEquals([await program.ended, program.out, program.err], [0, ["ready", "closed"], []]);
 
-        if (connect.secrets) return;
+        if (connect.secrets) {
+          Deno.writeTextFileSync(`${common}/input.json`, input);
+          return void await run(common, "node", "../node_modules/jest/bin/jest.js");
+        }
+        await using compiled = new Running({
+          program: "node",
+          args: ["main.js", trio.address(1)],
+          cwd: common,
+        });
+        assertEquals([await compiled.ended, compiled.out, compiled.err], [0, ["7 true"], []]);
         const readme = Deno.readTextFileSync(new URL("net/api/NPM.md", ROOT));
         const [, example] = /```js ignore\n([^]*?)```/.exec(readme)!;
         assertMatch(example!, /127\.0\.0\.1:3001/);
