@@ -9,7 +9,7 @@ import { encodeValue } from "./values.ts";
 
 /** Returns copies of the keys, in their stored form. Throws if one of them is not valid. */
 export function readKeys(verb: string, keys: Iterable<Bytes>, database = 0): Uint8Array[] {
-  return readEach(verb, "keys", keys, (key) => {
+  return readEach<Bytes, Uint8Array>(verb, "keys", keys, (key) => {
     const stored = storedKeyOf(toBytes(key), database);
     return validateKey(stored) ?? stored;
   });

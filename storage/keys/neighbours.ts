@@ -30,7 +30,7 @@ export function keyAfter(key: Uint8Array): Uint8Array | null {
 export function afterPrefix(prefix: Uint8Array): Uint8Array | null {
   const length = prefix.findLastIndex((byte) => byte < 0xff) + 1;
   if (length === 0) return null;
-  const end = prefix.slice(0, length);
+  const end = new Uint8Array(prefix.subarray(0, length));
   end[length - 1]!++;
   return end;
 }
