@@ -173,9 +173,9 @@ Deno.test({
         assertEquals([await compiled.ended, compiled.out, compiled.err], [0, ["7 true"], []]);
         const readme = Deno.readTextFileSync(new URL("net/api/NPM.md", ROOT));
         const [, example] = /```js ignore\n([^]*?)```/.exec(readme)!;
-        assertMatch(example!, /127\.0\.0\.1:3001/);
-        Deno.writeTextFileSync(`${folder}/example.js`, example!.replace("127.0.0.1:3001", trio.address(1)));
-        assertEquals(await run(folder, "node", "example.js"), "ann\n");
+        assertMatch(example!, /localhost/);
+        Deno.writeTextFileSync(`${folder}/example.js`, example!.replace("localhost", trio.address(1)));
+        assertEquals(await run(folder, "node", "example.js"), "{ user: 'ann' }\n");
       });
     }
   },
