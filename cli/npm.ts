@@ -1,8 +1,8 @@
 /**
  * `deno task npm` makes `dist/npm`, the client for Node and Bun, with `node_network.ts` in place of Deno's sockets.
  *
- * The package is CommonJS, which both `require` and `import` can load, also in Jest. A second copy as an ES module would
- * give a program two classes `DenamoError`.
+ * The package is CommonJS, which both `require` and `import` can load, also in Jest. A second copy as an ES module
+ * would give a program two classes `DenamoError`.
  */
 
 import { appendFileSync, copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";

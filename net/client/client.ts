@@ -140,20 +140,14 @@ export class Client implements AsyncDisposable {
     return written(await this.#verbs.write(keyOf(key, options.database), null, requestOptions));
   }
 
-  /**
-   * {@link Client.get} for each key, with the results in order. `timeoutMs` applies to each key. If a key fails, the
-   * others are still read, and the call rejects with a `BatchError` that has all results.
-   */
+  /** Read each key, and return the results in order. If some keys fail, a `BatchError` has the result of each. */
   async getMany<T = unknown>(keys: Iterable<Bytes>, options: GetOptions = {}): Promise<GetResult<T>[]> {
     options = readOptions("getMany", options);
     const outcomes = await this.#verbs.getMany(readKeys("getMany", keys, options.database), options);
     return unwrapAll("read", outcomes, (got) => new GetResult<T>(got, options.linearizable));
   }
 
-  /**
-   * {@link Client.set} for each pair of key and value; it fails as {@link Client.getMany} does. It is not atomic. But
-   * if one pair is not valid, nothing is written. Of several values for one key, the last one stays.
-   */
+  /** {@link Client.set} for each pair of key and value. It is not atomic, and fails as {@link Client.getMany} does. */
   async setMany(entries: Iterable<readonly [Bytes, Value]>, options: SetOptions = {}): Promise<Written[]> {
     options = readOptions("setMany", options);
     return unwrapAll("write", await this.#verbs.writeMany(readEntries(entries, options), options), written);

@@ -61,8 +61,8 @@ export class DenamoError extends Error {
 }
 
 /**
- * The error of `getMany`, `setMany` and `deleteMany` if at least one key has failed. Its `code` is that of the first such
- * key. It is `definite` only if no key at all was changed.
+ * The error of `getMany`, `setMany` and `deleteMany` if at least one key has failed. Its `code` is that of the first
+ * such key. It is `definite` only if no key at all was changed.
  */
 export class BatchError<T = unknown> extends DenamoError {
   /** One entry for each key, in order: what the call for this key alone would have returned, or its error. */

@@ -1,7 +1,6 @@
 import type { ItemsRequest, ListedItem, ListedItems } from "../../actors/messages/listing_protocol.ts";
 import { itemKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { afterPrefix } from "../../storage/keys/neighbours.ts";
-import { compareBytes } from "../../storage/util/bytes.ts";
+import { afterPrefix, compareBytes } from "../../storage/util/bytes.ts";
 import {
   type Bytes,
   type CallOptions,
@@ -20,7 +19,7 @@ import { type ClientFailure, DenamoError, type Outcome, unwrap } from "./errors.
 import { readOptions, refuse } from "./read_options.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
-import type { Write, WriteOptions } from "./request_builder.ts";
+import type { KeyWrite, WriteOptions } from "./request_builder.ts";
 import { encodeValue, type Value } from "./values.ts";
 
 /**
@@ -29,7 +28,7 @@ import { encodeValue, type Value } from "./values.ts";
 interface ItemRequests {
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>>;
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>>;
-  writeMany(writes: readonly Write[], options: CallOptions): Promise<Outcome<PutSuccess>[]>;
+  writeMany(writes: readonly KeyWrite[], options: CallOptions): Promise<Outcome<PutSuccess>[]>;
   update<T>(key: Uint8Array, change: Change<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>>;
   items(
     request: Omit<ItemsRequest, "timeoutMs">,

@@ -4,7 +4,7 @@ import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { validateCollection, validateKey, validateValue } from "../../actors/kv/validate.ts";
 import { type Bytes, type SetOptions, toBytes } from "./client_options.ts";
 import { BatchError, type ClientFailure, DenamoError, type Outcome } from "./errors.ts";
-import type { Write } from "./request_builder.ts";
+import type { KeyWrite } from "./request_builder.ts";
 import { encodeValue } from "./values.ts";
 
 /** Returns copies of the keys, in their stored form. Throws if one of them is not valid. */
@@ -16,8 +16,8 @@ export function readKeys(verb: string, keys: Iterable<Bytes>, database = 0): Uin
 }
 
 /** Returns the writes of `setMany`, with copies of the keys and values. Throws if one entry is not valid. */
-export function readEntries(entries: Iterable<readonly [Bytes, unknown]>, options: SetOptions): Write[] {
-  return readEach<readonly [Bytes, unknown], Write>("setMany", "entries", entries, (entry) => {
+export function readEntries(entries: Iterable<readonly [Bytes, unknown]>, options: SetOptions): KeyWrite[] {
+  return readEach<readonly [Bytes, unknown], KeyWrite>("setMany", "entries", entries, (entry) => {
     if (!Array.isArray(entry) || entry.length !== 2) throw new TypeError("expected a pair [key, value]");
     const key = storedKeyOf(toBytes(entry[0]), options.database);
     const { bytes: value, contentType } = encodeValue(entry[1], options.contentType);

@@ -55,7 +55,7 @@ export interface WriteOptions extends Omit<PutOptions, "contentType"> {
 }
 
 /** A write of a stored key. A null `value` deletes the key. */
-export interface Write {
+export interface KeyWrite {
   readonly key: Uint8Array;
   readonly value: Uint8Array | null;
   readonly options: WriteOptions;

@@ -26,7 +26,7 @@ import {
   type UpdateAtomicallyOptions,
   type UpdateOptions,
 } from "./client_options.ts";
-import { type RequestBuilder, timeoutOf, type Write, type WriteOptions } from "./request_builder.ts";
+import { type KeyWrite, type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { KeyQueue, type Turn, type TurnKind } from "../../storage/util/key_queue.ts";
@@ -75,8 +75,8 @@ export class Retrier {
   }
 
   /** Make many writes. Resolves to one outcome for each. Their own options must include `options`. */
-  writeMany(writes: readonly Write[], options: CallOptions): Promise<Outcome<PutSuccess>[]> {
-    const write = ({ key, value, options }: Write, deadline: number) =>
+  writeMany(writes: readonly KeyWrite[], options: CallOptions): Promise<Outcome<PutSuccess>[]> {
+    const write = ({ key, value, options }: KeyWrite, deadline: number) =>
       this.#persist(options, deadline, PASSING, this.#writer(key, value, options, deadline));
     return runBatch(this.#turns, this.environment.clock, "write", writes, options, write);
   }

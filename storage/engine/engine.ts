@@ -52,8 +52,8 @@ export interface ScanOptions {
   /** Return only keys that are not greater than this one. Default: end with the last key. */
   readonly upTo?: Uint8Array;
   /**
-   * Return the keys in descending order. The scan still begins behind `after` and ends with `upTo`: it returns keys that
-   * are less than `after`, and not less than `upTo`.
+   * Return the keys in descending order. The scan still begins behind `after` and ends with `upTo`: it returns keys
+   * that are less than `after`, and not less than `upTo`.
    */
   readonly reverse?: boolean;
   /**

@@ -39,7 +39,7 @@ export class DeadRanges {
     return reverse ? range.first : range.last;
   }
 
-  /** Remembers that no key from `first` to `last` has a live record now. Copies both keys, which may be in any order. */
+  /** Remembers that no key from `first` to `last` has a live record now. Copies both keys, in either order. */
   add(partition: number, first: Uint8Array, last: Uint8Array): void {
     if (compareBytes(first, last) > 0) [first, last] = [last, first];
     const ranges = this.#ranges.get(partition) ?? [];

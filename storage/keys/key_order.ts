@@ -54,8 +54,8 @@ export class KeyOrder {
   }
 
   /**
-   * The keys that are greater than `after`, or all keys. With `reverse`, the keys that are less than `after`. The result
-   * is valid until a key is added or removed.
+   * The keys that are greater than `after`, or all keys. With `reverse`, the keys that are less than `after`. The
+   * result is valid until a key is added or removed.
    */
   stretch(after: Uint8Array | undefined, reverse = false): SortedRun {
     if (!this.#sorted) { for (const _ of this.sorting()); }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { concatBytes } from "../util/bytes.ts";
+import { afterPrefix, concatBytes } from "../util/bytes.ts";
 import { LIMITS } from "../util/limits.ts";
 
 /** The smallest key that is greater than `key`. */
@@ -21,18 +21,9 @@ export function keyBefore(key: Uint8Array): Uint8Array | null {
   return filledUp(before);
 }
 
-/** The smallest possible key that is greater than `key`; null if there is none. It is never longer than a key may be. */
+/** The smallest possible key that is greater than `key`; null if there is none. It is never too long for a key. */
 export function keyAfter(key: Uint8Array): Uint8Array | null {
   return key.length < LIMITS.storedKeyBytes ? justAfter(key) : afterPrefix(key);
-}
-
-/** The smallest key that is greater than all keys that begin with `prefix`; null if there is none. */
-export function afterPrefix(prefix: Uint8Array): Uint8Array | null {
-  const length = prefix.findLastIndex((byte) => byte < 0xff) + 1;
-  if (length === 0) return null;
-  const end = new Uint8Array(prefix.subarray(0, length));
-  end[length - 1]!++;
-  return end;
 }
 
 /** The greatest possible key that begins with these bytes. */

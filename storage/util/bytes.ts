@@ -161,3 +161,12 @@ export function varintAt(bytes: Uint8Array, at: number): number {
 export function varintBytes(value: number): number {
   return value < 1 << 7 ? 1 : value < 1 << 14 ? 2 : value < 1 << 21 ? 3 : value < 1 << 28 ? 4 : 5;
 }
+
+/** The smallest key that is greater than all keys that begin with `prefix`; null if there is none. */
+export function afterPrefix(prefix: Uint8Array): Uint8Array | null {
+  const length = prefix.findLastIndex((byte) => byte < 0xff) + 1;
+  if (length === 0) return null;
+  const end = new Uint8Array(prefix.subarray(0, length));
+  end[length - 1]!++;
+  return end;
+}
