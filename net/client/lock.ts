@@ -27,8 +27,8 @@ import { type ClientErrorCode, type ClientFailure, DenamoError, type Outcome } f
 import { decodeLock, encodeLock, type LockValue } from "./lock_value.ts";
 import type { RequestBuilder } from "./request_builder.ts";
 import { compareAndSetOf } from "./retrier.ts";
-import { encodeValue } from "./values.ts";
 import { onAbort } from "./on_abort.ts";
+import { encodeValue } from "./values.ts";
 import { waitFor } from "./wait_for.ts";
 
 /** A lock that this client has taken; see `Client.lock`. Write `await using`, or call `release`. */

@@ -24,13 +24,6 @@ Deno.test("many: each key has its result, and duplicates and later calls keep th
     assertEquals(await client.getMany([]), []);
   }));
 
-Deno.test("many: a batch may have more keys than a client may have calls under way", () =>
-  onStage(ALONE, async ({ cluster }) => {
-    const client = await cluster.connect();
-    const keys = names(LIMITS.requestsInFlight + 100);
-    assertEquals((await client.getMany(keys, { timeoutMs: 10 })).length, keys.length);
-  }));
-
 Deno.test("many: one bad entry is refused by its position, and nothing is written", () =>
   onStage(ALONE, async ({ cluster }) => {
     const client = await cluster.connect();

@@ -105,11 +105,11 @@ testWithSubstitutes("scans: the last items cost little, and are right on a node 
     assertEquals([await last(client, 10), take().records], [names(300).slice(-10).reverse(), 2 * 10]);
     cluster.kill(0);
     await Promise.all(names(300).slice(100).map((name) => log.delete(name)));
-    await log.set("00200 new", "v");
+    for (const name of ["00200 new", "00300"]) await log.set(name, "v");
     await cluster.start(0);
     await sleep(5_000);
     const returned = await cluster.connect({ to: [0] });
-    assertEquals(await last(returned, 3), ["00200 new", "00099", "00098"]);
-    assertEquals(await last(returned, Infinity), [...names(100), "00200 new"].reverse());
+    assertEquals(await last(returned, 4), ["00300", "00200 new", "00099", "00098"]);
+    assertEquals(await last(returned, Infinity), [...names(100), "00200 new", "00300"].reverse());
   });
 });
