@@ -17,14 +17,14 @@ import { runBatch } from "./batch.ts";
 import { ABORTED, type ClientErrorCode, type ClientFailure, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
 import { GetResult } from "./found.ts";
-import {
-  type CallOptions,
-  type Change,
-  type CompareAndSetOptions,
-  type GetOptions,
-  type Merge,
-  type UpdateAtomicallyOptions,
-  type UpdateOptions,
+import type {
+  CallOptions,
+  Change,
+  CompareAndSetOptions,
+  GetOptions,
+  Merge,
+  UpdateAtomicallyOptions,
+  UpdateOptions,
 } from "./client_options.ts";
 import { type KeyWrite, type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
