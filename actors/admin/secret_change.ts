@@ -47,8 +47,6 @@ const TAKE_MS = 20_000;
 const POLL_MS = 500;
 /** How often a member is asked to save a step. `finish` closes connections, so a request or its answer may be lost. */
 const SAVE_ATTEMPTS = 3;
-/** The timeout for the names of a member's secrets. It is short, because `status` waits for them. */
-const NAMES = { timeoutMs: 1_000 };
 
 /** Takes one step on all members. Resolves when all of them have taken it, or with the reason why some have not. */
 export async function changeSecret(
@@ -114,8 +112,8 @@ export function secretsOf(
   );
 }
 
-/** Returns the members of this node's cluster, this node included. */
-export async function secretHolders(self: Operator): Promise<SecretHolder[]> {
+/** Returns the members of this node's cluster, this node included. `ask` has the timeout of each request. */
+export async function secretHolders(self: Operator, ask = ASK): Promise<SecretHolder[]> {
   const { members } = await currentRing(self);
   const silent = (error: unknown) => {
     if (!(error instanceof AskError)) throw error;
@@ -126,8 +124,8 @@ export async function secretHolders(self: Operator): Promise<SecretHolder[]> {
     return {
       id,
       address,
-      names: async () => await operator.ask("secretNames", {}, NAMES).catch(silent) ?? null,
-      save: (step) => operator.ask("saveSecret", step, ASK).catch(silent),
+      names: async () => await operator.ask("secretNames", {}, ask).catch(silent) ?? null,
+      save: (step) => operator.ask("saveSecret", step, ask).catch(silent),
     };
   });
 }

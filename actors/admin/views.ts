@@ -28,7 +28,7 @@ import type { Problem } from "../messages/verdict.ts";
 /** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
 const WAIT_MS = 300;
 const REPORT = { timeoutMs: 2_000 };
-/** How long a status request waits for the report of a member that may be holding up a membership change. */
+/** How long a status request waits for a member's secrets, or for its report if it may hold up a change. */
 const OBSTACLE = { timeoutMs: 1_000 };
 /** A summary or overview is cached for this long, because many members or users may ask for it at once. */
 export const FRESH_MS = 900;
@@ -49,7 +49,9 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
   const [moves, obstacles, secrets] = await Promise.all([
     movesView(self, ring),
     obstaclesToChange(self, ring, away),
-    options.secrets.names().length === 0 ? [] : secretHolders(self).then((all) => secretsOf(all, away)),
+    options.secrets.names().length === 0
+      ? []
+      : secretHolders(self, OBSTACLE).then((all) => secretsOf(all, away)),
   ]);
   const problems = [...verdict.problems, ...obstacles];
   const reasons: readonly (readonly [isSo: boolean, state: string])[] = [

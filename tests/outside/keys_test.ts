@@ -65,8 +65,8 @@ Deno.test("a cluster's secret can be changed while clients write, and the old se
     for (const server of servers) await server.serving();
     await using client = await Client.connect(addresses, { secrets: [NEW, OLD] });
     await until("two members", async () => (await client.admin("status", {})).alive === 2);
-    const shown = async (wanted: RegExp) =>
-      assertMatch(showStatus(await client.admin("status", {}), paint(false)), wanted);
+    const shown = (wanted: RegExp, by = client) =>
+      until(`${wanted}`, async () => wanted.test(showStatus(await by.admin("status", {}), paint(false))));
 
     const password = newSecret();
     await client.admin("changeUser", { name: "boss", rights: { role: "admin", prefixes: [] }, password });
@@ -106,10 +106,7 @@ Deno.test("a cluster's secret can be changed while clients write, and the old se
     await servers[2]!.serving();
     await using later = await Client.connect(addresses, { secrets: [NEW] });
     await until("the members reach each other", async () => (await later.admin("status", {})).alive === 2);
-    await until("both have one secret", async () => {
-      const text = showStatus(await later.admin("status", {}), paint(false));
-      return /^secret +only \w{16}: all members$/m.test(text);
-    });
+    await shown(/^secret +only \w{16}: all members$/m, later);
     await later.set("k", "v", { sloppy: false });
     await assertRejects(() => later.put("0", "v", { context }), Error, "bad-context");
     const logged = servers.flatMap(({ out, err }) => [...out, ...err]).join("\n");
