@@ -116,6 +116,7 @@ export async function summary({ options, context }: Operator, health: Health): P
   ]);
   return {
     uptimeMs: runtime.status.uptimeMs,
+    version: options.version,
     problems: verdict.problems,
     reads: coordinator.gets,
     writes: coordinator.puts,
@@ -127,6 +128,7 @@ export async function summary({ options, context }: Operator, health: Health): P
     keys: store.engine.keys,
     diskBytes: store.engine.diskBytes,
     freeBytes: runtime.status.space?.freeBytes ?? null,
+    totalBytes: runtime.status.space?.totalBytes ?? null,
     hints: hints.targets,
     cpuMs: process?.cpuMs ?? null,
     residentBytes: process?.residentBytes ?? null,

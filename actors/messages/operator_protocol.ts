@@ -18,7 +18,7 @@ import type { ItemsRequest, Listed, ListedItems, ListRequest } from "./listing_p
 import type { HintStoreStatus } from "./handoff_protocol.ts";
 import type { Move } from "../dynamo/ring/plan.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
-import type { Member, MemberUpdate } from "../dynamo/ring/ring.ts";
+import type { Member, MemberUpdate, NewMember } from "../dynamo/ring/ring.ts";
 import type { Explanation } from "./explain_answer.ts";
 import { type Overview, summarySchema } from "./overview.ts";
 import { type MemberSecrets, type SecretStep, secretStepSchema } from "./secrets.ts";
@@ -155,7 +155,7 @@ export type JoinOutcome =
 
 /** A node that asks to join. The node is refused if its settings differ from the cluster's settings. */
 export type Candidate = Planned & {
-  readonly member: Member;
+  readonly member: NewMember;
   readonly cluster: string;
   readonly partitions: number;
   readonly conflicts: ConflictPolicy;
@@ -186,7 +186,7 @@ export type PreviewRequest = {
   /** The member that leaves. Null means the receiver of this request. Not used for `join` and `rebalance`. */
   readonly id: NodeId | null;
   /** The node that joins. Null means the node that receives this request. */
-  readonly member: Member | null;
+  readonly member: NewMember | null;
   /** The address of a member that computes the preview. Null means that the receiver computes it. */
   readonly known: string | null;
 };

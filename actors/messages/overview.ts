@@ -23,11 +23,15 @@ import { LIMITS } from "../../storage/util/limits.ts";
 const MOST_ASKED = 10;
 /** How long a member's report stays valid. This time is multiplied by ceil(number of members / `MOST_ASKED`). */
 const STALE_MS = 20_000;
+/** Samples have the figures of each member only up to this many members. A chart cannot show more lines clearly. */
+const MOST_SAMPLED = 8;
 
 /** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
 export type NodeSummary = {
   /** The node's uptime when it made this report. Rates use this time, not the arrival time, which may be delayed. */
   readonly uptimeMs: number;
+  /** The release of denamo that the node runs. */
+  readonly version: string;
   readonly problems: readonly Problem[];
   /** The numbers of reads, writes and failed requests that the node has coordinated. */
   readonly reads: number;
@@ -42,8 +46,9 @@ export type NodeSummary = {
   readonly dashboard: string | null;
   readonly keys: number;
   readonly diskBytes: number;
-  /** The free space on the disk of the data directory; null if it is unknown. */
+  /** The free space on the disk of the data directory and, below, the capacity of that disk; null if unknown. */
   readonly freeBytes: number | null;
+  readonly totalBytes: number | null;
   readonly hints: readonly HintTarget[];
   /** The process's total processor time and, below, its memory use; null for a simulated node. */
   readonly cpuMs: number | null;
@@ -66,6 +71,7 @@ const problem = record({
 
 const report = record({
   uptimeMs: figure,
+  version: text(LIMITS.nameBytes),
   problems: list(problem, 4 * LIMITS.members),
   reads: figure,
   writes: figure,
@@ -77,6 +83,7 @@ const report = record({
   keys: figure,
   diskBytes: figure,
   freeBytes: nullable(figure),
+  totalBytes: nullable(figure),
   hints: list(record({ node: hexId(16), count: figure, bytes: figure }), LIMITS.members),
   cpuMs: nullable(figure),
   residentBytes: nullable(figure),
@@ -119,6 +126,10 @@ export type Sample = {
   /** The number of hints: writes that are kept for members that are down. */
   readonly hints: number;
   readonly repairs: number;
+  /** The figures of each member that has reported, by its ordinal. Absent if there are more than 8 members. */
+  readonly members?: Readonly<
+    Record<number, readonly [requests: number, p99Ms: number | null, hints: number, repairs: number]>
+  >;
 };
 
 /** The state of the cluster at one moment. */
@@ -209,8 +220,23 @@ function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {
 }
 
 function takeSample(members: readonly MemberOverview[], atMs: number): Sample {
-  // Round the numbers to keep the samples small: every dashboard downloads all samples when it opens.
-  const rounded = (value: number) => Math.round(100 * value) / 100;
+  // A member and its replacement have the same ordinal, so that one line of a chart shows both.
+  const byOrdinal = Map.groupBy(members, ({ ordinal = 0 }) => ordinal);
+  if (byOrdinal.size > MOST_SAMPLED) return addUp(members, atMs);
+  const reporting = [...byOrdinal].filter(([, some]) => some.some(({ summary }) => summary !== null));
+  const each = reporting.map(([ordinal, some]) => {
+    const { reads, writes, failures, p99Ms, hints, repairs } = addUp(some, atMs);
+    return [ordinal, [rounded(reads + writes + failures), p99Ms, hints, repairs]] as const;
+  });
+  return { ...addUp(members, atMs), members: Object.fromEntries(each) };
+}
+
+/** Rounds a number to keep the samples small: every dashboard downloads all samples when it opens. */
+function rounded(value: number): number {
+  return Math.round(100 * value) / 100;
+}
+
+function addUp(members: readonly MemberOverview[], atMs: number): Sample {
   const sum = (of: (member: MemberOverview) => number | undefined) =>
     rounded(members.reduce((sum, member) => sum + (of(member) ?? 0), 0));
   const latencies = members.flatMap(({ summary }) => summary?.p99Ms ?? []);

@@ -33,6 +33,8 @@ const known = (...members: MemberState[]): KnownCluster => ({
 const summary = (more: Partial<NodeSummary> = {}): NodeSummary => ({
   ...{
     uptimeMs: 1_000,
+    version: "1.0.0",
+    totalBytes: 2,
     problems: [],
     reads: 0,
     writes: 0,
@@ -83,6 +85,17 @@ Deno.test("overview: a member that is down or silent shows no statistics, and th
   const { members, sample } = overviews.next(known(member("a"), member("b", "down")), 1_000, 0);
   assertEquals([members[1]!.summary, sample.hints], [null, 7]);
   assertEquals(overviews.next(known(member("a"), member("b")), 60_000, 0).sample.hints, 0);
+});
+
+Deno.test("overview: a sample has the figures of each member that reports, unless the cluster is large", () => {
+  const overviews = new Overviews();
+  const members = [..."abcdefghi"].map((id, ordinal) => ({ ...member(id), ordinal }));
+  overviews.add("a", summary({ p99Ms: 4 }), 0);
+  overviews.add("c", summary(), 0);
+  overviews.add("c", summary({ uptimeMs: 2_000, reads: 5, failures: 1, repairs: 2 }), 0);
+  const { sample } = overviews.next(known(...members.slice(0, 8)), 0, 0);
+  assertEquals(sample.members, { 0: [0, 4, 0, 0], 2: [6, null, 0, 2] });
+  assertEquals(overviews.next(known(...members), 0, 0).sample.members, undefined);
 });
 
 Deno.test("overview: each change in the cluster is reported once", () => {

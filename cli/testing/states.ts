@@ -157,6 +157,8 @@ export const OVERVIEW: Overview = {
         keys: 5,
         diskBytes: 100,
         freeBytes: 900,
+        totalBytes: 1_000,
+        version: STATUS.version,
         hints: STATUS.hints.targets,
         cpuMs: 1,
         residentBytes: null,

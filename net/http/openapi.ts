@@ -40,6 +40,7 @@ const bytes = (name: string, what: string) => ({
 });
 
 const member = { id: string, address: string, zone: string, weight: number };
+const ordinal = { ordinal: described(integer, "A replacement inherits this number. Absent if it is 0.") };
 const liveness: JsonSchema = { enum: ["alive", "suspect", "down"] };
 const context = described(string, "The context in hexadecimal. Send it with the next write of the key.");
 
@@ -161,12 +162,14 @@ export const SCHEMAS = {
     ring: record({ epoch: integer, checksum: integer }),
     quorum: record({ n: integer, r: integer, w: integer, sloppy: boolean }),
     underReplicated: boolean,
-    members: list(record({ ...member, liveness, owns: integer, incarnation: integer, silentMs: integer })),
+    members: list(
+      record({ ...member, liveness, owns: integer, incarnation: integer, silentMs: integer }, ordinal),
+    ),
   }),
   Ring: record({
     epoch: integer,
     checksum: integer,
-    members: list(record(member)),
+    members: list(record(member, ordinal)),
     owners: described(list(list(integer)), "For each partition, its owners as indexes into `members`."),
   }),
   Partitions: record({
@@ -206,7 +209,7 @@ export const SCHEMAS = {
     estimateMs: number,
     violations: described(list(string), "Problems after the change, and reasons why it is impossible now."),
   }, { updates: list(record({ id: string, zone: string, weight: number })) }),
-  Changed: record({ epoch: integer }, { partitions: integer, members: list(record(member)) }),
+  Changed: record({ epoch: integer }, { partitions: integer, members: list(record(member, ordinal)) }),
   Restored: record({ restored: integer }),
   Traces: described(list(list(span)), "The steps of each request. The one without a parent is the request."),
 } satisfies Readonly<Record<string, JsonSchema>>;

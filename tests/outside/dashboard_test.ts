@@ -24,6 +24,7 @@ const CHROMIUM = (Deno.env.get("PATH") ?? "").split(":")
   });
 
 const LAPTOP = { width: 1280, height: 800 };
+const WIDE_LAPTOP = { width: 1366, height: 850 };
 const TABLET = { width: 1024, height: 768 };
 const PHONE = { width: 390, height: 844 };
 
@@ -93,7 +94,16 @@ async function find(page: Page, key: string): Promise<void> {
   await page.locator(".replicas li").first().waitFor();
 }
 
-for (const [name, scene] of Object.entries(SCENES)) {
+/** How many of these elements are wholly within the window. */
+async function inSight(page: Page, selector: string): Promise<number> {
+  const boxes = await Promise.all((await page.locator(selector).all()).map((one) => one.boundingBox()));
+  return boxes.filter((box) => box && box.y >= 0 && box.y + box.height <= page.viewportSize()!.height).length;
+}
+
+// The crisis has a test of its own.
+const { crisis: CRISIS, ...OTHER_SCENES } = SCENES;
+
+for (const [name, scene] of Object.entries(OTHER_SCENES)) {
   test(`dashboard: ${name}: all parts are there, on screens of any size, dark and light`, async () => {
     await using server = new MadeUpServer(scene);
     for (const [viewport, colorScheme] of [[LAPTOP, "light"], [TABLET, "light"], [PHONE, "dark"]] as const) {
@@ -102,7 +112,7 @@ for (const [name, scene] of Object.entries(SCENES)) {
       const headings = await page.getByRole("heading", { level: 2 }).allTextContents();
       for (
         const heading of [
-          "All members together",
+          "Charts",
           "Members",
           "Find a key",
           "What has happened",
@@ -131,6 +141,7 @@ test("dashboard: the verdict says what is wrong, and since when; its button plan
     await verdict.innerText(),
     /^Degraded\n[^]*127\.0\.0\.1:3003 is down\.\s+For 2 min, since \d\d:\d\d:\d\d/,
   );
+  await verdict.getByText("What to do").click();
   await verdict.getByRole("button", { name: "Plan its removal" }).click();
   const plan = page.locator(".plan");
   await plan.getByText("Nothing has to be copied").waitFor();
@@ -141,13 +152,56 @@ test("dashboard: the verdict says what is wrong, and since when; its button plan
   assertEquals(errors, []);
 });
 
-test("dashboard: concurrent values of a key stand side by side, and a button keeps one of them", async () => {
-  await using server = new MadeUpServer(SCENES.healthy);
+test("dashboard: with two of five members down, the first screen has all members, and each piece of advice is folded and given once", async () => {
+  await using server = new MadeUpServer(CRISIS);
   await using shown = await open(server.url);
   const { page, errors } = shown;
-  await page.getByRole("search").getByRole("combobox").focus();
+  for (const viewport of [PHONE, WIDE_LAPTOP]) {
+    await page.setViewportSize(viewport);
+    assertEquals(await inSight(page, ".members tbody tr"), 5);
+  }
+  const row = await page.locator(".members tr", { hasText: "127.0.0.1:3003" }).innerText();
+  assertMatch(row, /zone zone-1, v0\.2\.0[^]*61 %\s+of 100 GiB/);
+  const verdict = page.locator(".verdict");
+  const advised = async () => (await verdict.innerText()).match(/Start \S+ again/g)?.length ?? 0;
+  assertEquals(await advised(), 0);
+  for (const fold of await verdict.locator("summary").all()) await fold.click();
+  assertEquals([await advised(), await verdict.getByText(/^denamo health/).count(), errors], [1, 2, []]);
+});
+
+test("dashboard: the charts have a line for each member on request, and their axes have units", async () => {
+  await using server = new MadeUpServer(CRISIS);
+  await using shown = await open(server.url);
+  const { page, errors } = shown;
+  await page.evaluate(`
+    globalThis.drawn = new Set();
+    CanvasRenderingContext2D.prototype.fillText = (text) => drawn.add(text);
+    CanvasRenderingContext2D.prototype.stroke = function () { drawn.add(this.strokeStyle); };
+  `);
+  await page.getByRole("button", { name: "Per member" }).click();
+  // The colours of the members A and E, and the lowest label of each axis.
+  const wanted = JSON.stringify(["#2f6fca", "#8d6140", "0/s", "0 ms", "0 writes"]);
+  await until(
+    "the lines and units",
+    () => page.evaluate<boolean>(`${wanted}.every((one) => drawn.has(one))`),
+  );
+  const legend = await page.locator(".legend").first().innerText();
+  assertMatch(legend, /^A \d+\/s\s+B \d+\/s\s+C \d+\/s\s+D –\s+E –$/);
+  assertEquals(errors, []);
+});
+
+test("dashboard: concurrent values of a key stand side by side, and a button keeps one of them", async () => {
+  await using server = new MadeUpServer(SCENES.healthy);
+  await using shown = await open(server.url, { viewport: WIDE_LAPTOP });
+  const { page, errors } = shown;
+  const long = { value: "line\n".repeat(99), writtenMs: 1, contentType: "application/octet-stream" };
+  server.values.set("long", [long, long, long, long]);
+  await find(page, "long");
+  assertEquals(await inSight(page, ".values button"), 4);
+  await page.getByRole("search").getByRole("combobox").fill("");
   await until("a suggestion", async () => await page.locator('option[value="cart:1042"]').count() === 1);
   await find(page, "cart:1042");
+  await page.getByText("two chairs").waitFor();
   const boxes = await Promise.all(
     (await page.locator(".values figure").all()).map((one) => one.boundingBox()),
   );
@@ -231,6 +285,7 @@ test("dashboard: the charts hold still under the pointer, and a range is chosen 
   await using server = new MadeUpServer(SCENES.healthy);
   await using shown = await open(server.url);
   const { page, errors } = shown;
+  await page.locator(".plot").first().scrollIntoViewIfNeeded();
   const { x, y, width } = (await page.locator(".plot").first().boundingBox())!;
   const at = (share: number) => [x + share * width, y + 40] as const;
   const when = page.locator(".charts .when");
@@ -262,7 +317,7 @@ test("dashboard: everything can be reached and used with the keyboard", async ()
     }
     assertMatch(await focus(), new RegExp(`^${wanted}`));
   };
-  await press("Latency");
+  await press("Latency. The arrow keys");
   await page.keyboard.press("ArrowLeft");
   await until(
     "the time at the pointer",

@@ -41,7 +41,16 @@
 import { assert } from "../../../storage/util/assert.ts";
 import type { NodeId } from "../object/ids.ts";
 import type { Refusal } from "./refusal.ts";
-import { applyUpdates, type Member, type Motion, ownersOf, type Ring, type RingChange } from "./ring.ts";
+import {
+  applyUpdates,
+  freeOrdinal,
+  type Member,
+  type Motion,
+  ownersOf,
+  type Ring,
+  type RingChange,
+  withOrdinal,
+} from "./ring.ts";
 
 /** A member's report on how far it is with a membership change. */
 export type MoveReport = {
@@ -218,7 +227,11 @@ export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ri
     return tooLate("some partitions already have a new number of copies, and all must have the same number");
   }
   const rest = { since: change.since, gone: change.gone, joining: null, leaving: null, motions };
-  return { ok: true, next: { ...ring, epoch, change: motions.length === 0 ? null : rest } };
+  // After a cancelled replacement both members stay, so they cannot share an ordinal any longer.
+  const members = joiner < 0 || change.leaving === null
+    ? ring.members
+    : ring.members.with(joiner, withOrdinal(ring.members[joiner]!, freeOrdinal(ring.members)));
+  return { ok: true, next: { ...ring, epoch, members, change: motions.length === 0 ? null : rest } };
 }
 
 /**

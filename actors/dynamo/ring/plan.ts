@@ -8,7 +8,15 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import { type Assignment, claim } from "./claim.ts";
 import { beginChange } from "./moves.ts";
 import type { Refusal } from "./refusal.ts";
-import { applyUpdates, checkMember, type Member, type MemberUpdate, type Ring } from "./ring.ts";
+import {
+  applyUpdates,
+  checkMember,
+  freeOrdinal,
+  type Member,
+  type MemberUpdate,
+  type Ring,
+  withOrdinal,
+} from "./ring.ts";
 
 export type MembershipChange =
   | { readonly kind: "join"; readonly member: Member }
@@ -52,8 +60,10 @@ export function plan(
 ): ChangePlan {
   const refusal = refuse(ring, change, addressOf);
   if (refusal !== null) return refusal;
-  const joining = "member" in change ? change.member : null;
   const leaving = "id" in change ? change.id : null;
+  const replaced = ring.members.find(({ id }) => id === leaving);
+  const ordinal = replaced === undefined ? freeOrdinal(ring.members) : replaced.ordinal;
+  const joining = "member" in change ? withOrdinal(change.member, ordinal) : null;
   const updates = "updates" in change ? change.updates.toSorted((a, b) => a.id < b.id ? -1 : 1) : [];
   const members = applyUpdates(ring.members, updates).filter(({ id }) => id !== leaving);
   if (joining !== null) members.push(joining);

@@ -1,8 +1,10 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { cancelChange, nextRing } from "./moves.ts";
 import { type MembershipChange, plan } from "./plan.ts";
 import { isColocated } from "./testing/rings.ts";
 import { checkRing, createRing, type Member, type Ring } from "./ring.ts";
+import { decodeRing, encodeRing } from "./ring_codec.ts";
 
 const id = (i: number) => (i * 2654435761 >>> 0).toString(16).padStart(32, "0");
 
@@ -84,6 +86,25 @@ Deno.test("ring change: a replacement takes over exactly the partitions of the o
     assertEquals(moves.length, uneven.owners.filter(([owner]) => owner === index).length);
     assert(moves.every(({ to }) => to === id(50)));
   }
+});
+
+Deno.test("ring change: members keep their ordinals; a replacement inherits one, and a join takes the lowest free one", () => {
+  const ordinals = ({ members }: Ring, ...numbers: number[]) =>
+    numbers.map((i) => members.find((one) => one.id === id(i))!.ordinal ?? 0);
+  const ring = grown(5);
+  assertEquals(ordinals(ring, 1, 2, 3, 4, 5), [0, 1, 2, 3, 4]);
+  assertEquals(ordinals(apply(ring, { kind: "replace", id: id(1), member: member(9) }).next, 9, 2), [0, 1]);
+  const { begun, next } = apply(ring, { kind: "replace", id: id(2), member: member(9) });
+  assertEquals([ordinals(begun, 2, 9), ordinals(next, 1, 9, 3, 4, 5)], [[1, 1], [0, 1, 2, 3, 4]]);
+  assertEquals(decodeRing(encodeRing(begun)), { ok: true, ring: begun });
+  const smaller = apply(ring, { kind: "leave", id: id(3) }).next;
+  assertEquals(ordinals(apply(smaller, { kind: "join", member: member(9) }).next, 2, 9, 4), [1, 2, 3]);
+  // If the replacement is cancelled after a partition has moved, both members stay.
+  const { since, motions } = begun.change!;
+  const report = { epoch: begun.epoch, since, ready: new Set(motions.map(({ partition }) => partition)) };
+  const cancelled = cancelChange(nextRing(begun, new Map(begun.members.map(({ id }) => [id, report])))!);
+  assert(cancelled.ok);
+  assertEquals(ordinals(cancelled.next, 2, 9), [1, 5]);
 });
 
 Deno.test("ring change: when a change begins, the ring records which members are joining, leaving or lost", () => {

@@ -22,7 +22,28 @@ export type Member = {
   readonly zone: string;
   /** The member's share of the partitions, relative to other members. Greater than 0. */
   readonly weight: number;
+  /**
+   * A small number by which people recognize the member: the dashboard derives a letter and a colour from it. It is
+   * absent if it is 0. A new member gets the lowest free one, or that of the member which it replaces.
+   */
+  readonly ordinal?: number;
 };
+
+/** A node that asks to become a member. The plan of the change gives it its ordinal. */
+export type NewMember = Omit<Member, "ordinal">;
+
+/** Returns the member with another ordinal. */
+export function withOrdinal({ ordinal: _, ...member }: Member, ordinal = 0): Member {
+  return ordinal === 0 ? member : { ...member, ordinal };
+}
+
+/** Returns the lowest ordinal that no member has. */
+export function freeOrdinal(members: readonly Member[]): number {
+  const taken = new Set(members.map(({ ordinal = 0 }) => ordinal));
+  let free = 0;
+  while (taken.has(free)) free++;
+  return free;
+}
 
 /** A new zone and weight for a member. */
 export type MemberUpdate = Pick<Member, "id" | "zone" | "weight">;

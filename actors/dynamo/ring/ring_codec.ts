@@ -5,8 +5,8 @@
  * All integers are big-endian. A text is its length as u16, and its UTF-8 bytes. An id is its 16 bytes.
  *
  * ```text
- * u8   format, 2                        u16  members, then per member, ascending by id:
- * id   cluster id                            id, f64 weight, text address, text zone
+ * u8   format, 3                        u16  members, then per member, ascending by id:
+ * id   cluster id                            id, f64 weight, text address, text zone, u16 ordinal
  * text cluster name                     u32  removed ids, then each id, ascending
  * u64  epoch                            per partition a list of owners
  * u8   n                                u8   0 at rest; 1 and a change; or 2, a change and its updates
@@ -19,19 +19,20 @@
  * updates            u16 members, then per member, ascending by id: id, f64 weight, text zone
  * ```
  *
+ * This program reads the formats 1 and 2, but never writes them. They have no ordinals, so each member gets its index.
  * Format 1 cannot describe a membership change. Its lists of owners have no length, because each has min(n, members)
- * owners. This program reads format 1, but never writes it.
+ * owners.
  *
- * The encoding is canonical: each ring has exactly one encoding in format 2.
+ * The encoding is canonical: each ring has exactly one encoding in format 3.
  */
 
 import { ByteReader, LayoutError } from "../../../storage/util/byte_reader.ts";
 import { ByteWriter } from "../../../storage/util/byte_writer.ts";
 import { equalBytes, u32At } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import { checkRing, type Member, type Motion, type Ring, type RingChange } from "./ring.ts";
+import { checkRing, type Member, type Motion, type Ring, type RingChange, withOrdinal } from "./ring.ts";
 
-const FORMAT = 2;
+const FORMAT = 3;
 const FORMAT_OF_REST = 1;
 const CHECKSUM_BYTES = 4;
 const [AT_REST, CHANGING, UPDATING] = [0, 1, 2];
@@ -77,6 +78,7 @@ function writeRing(ring: Ring): Uint8Array<ArrayBuffer> {
     writer.f64(member.weight);
     writer.name(member.address);
     writer.name(member.zone);
+    writer.u16(member.ordinal ?? 0);
   }
   writer.u32(ring.removed.length);
   for (const id of ring.removed) writer.hex(id);
@@ -163,7 +165,7 @@ function failed(code: "damaged" | "newer-format" | "unsound", message: string): 
 
 function readRing(reader: ByteReader): Ring {
   const format = reader.u8();
-  if (format !== FORMAT && format !== FORMAT_OF_REST) {
+  if (format < FORMAT_OF_REST) {
     throw new LayoutError(`the ring has the unknown format ${format}`);
   }
   const clusterId = reader.hex(16);
@@ -175,7 +177,8 @@ function readRing(reader: ByteReader): Ring {
   for (let left = reader.u16(); left > 0; left--) {
     const id = reader.hex(16);
     const weight = reader.f64();
-    members.push({ id, address: reader.name(), zone: reader.name(), weight });
+    const member = { id, address: reader.name(), zone: reader.name(), weight };
+    members.push(withOrdinal(member, format === FORMAT ? reader.u16() : members.length));
   }
   const removed = reader.many(reader.u32(), 16, () => reader.hex(16));
   const copies = Math.min(n, members.length);

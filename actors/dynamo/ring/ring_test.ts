@@ -22,6 +22,7 @@ import {
   type Ring,
   type RingChange,
   underReplicated,
+  withOrdinal,
 } from "./ring.ts";
 import { decodeRing, encodeRing, ringDigest, sameRing } from "./ring_codec.ts";
 
@@ -45,7 +46,7 @@ const rings: fc.Arbitrary<Ring> = fc.record({
   epoch,
   n,
   partitions,
-  members: Array.from({ length: size }, (_, i) => member(i)),
+  members: Array.from({ length: size }, (_, i) => withOrdinal(member(i), i)),
   owners: Array.from(
     { length: partitions },
     (_, p) => Array.from({ length: Math.min(n, size) }, (_, i) => (p + i) % size),
@@ -171,7 +172,7 @@ function sealed(...body: number[]): Uint8Array {
 Deno.test("FAULTS 47: a ring in a newer format is refused with the error `newer-format`", () => {
   const ring = createRing({ clusterId: id(9), cluster: "c", n: 3, partitions: 4, member: member(1) });
   const [, ...rest] = encodeRing(ring).subarray(0, -4);
-  for (const bytes of [sealed(3, ...rest), sealed(3)]) {
+  for (const bytes of [sealed(4, ...rest), sealed(4)]) {
     const decoded = decodeRing(bytes);
     assert(!decoded.ok && decoded.code === "newer-format");
   }
@@ -198,19 +199,17 @@ Deno.test("ring codec: bytes that break a rule of the format are refused with a 
   }
 });
 
-Deno.test("ring codec: rings in format 1 can still be read", () => {
+Deno.test("ring codec: rings in the formats 1 and 2 can still be read, and their members get different ordinals", () => {
   fc.assert(fc.property(rings, (ring) => {
-    const bytes = encodeRing(ring);
-    // Format 1 has no counts before the lists of owners, and no membership changes.
+    const body = [...encodeRing(ring).subarray(1, -4)];
+    // Format 2 has no ordinals.
+    let end = 33 + new TextEncoder().encode(ring.cluster).length;
+    for (const { address, zone } of ring.members) body.splice(end += 28 + address.length + zone.length, 2);
+    assertEquals(decodeRing(sealed(2, ...body)), { ok: true, ring });
+    // Format 1 also has no counts before the lists of owners, and no membership changes.
     const lists = ring.owners.length * (1 + 2 * ring.owners[0]!.length);
-    const at = bytes.length - 4 - 1 - lists;
     const owners = ring.owners.flatMap((list) => list.flatMap((owner) => [owner >> 8, owner & 0xff]));
-    const old = new Uint8Array([...bytes.subarray(0, at), ...owners, 0, 0, 0, 0]);
-    old[0] = 1;
-    new DataView(old.buffer).setUint32(old.length - 4, crc32c(old.subarray(0, -4)));
-    const decoded = decodeRing(old);
-    assert(decoded.ok, JSON.stringify(decoded));
-    assertEquals(decoded.ring, ring);
+    assertEquals(decodeRing(sealed(1, ...body.slice(0, -1 - lists), ...owners)), { ok: true, ring });
   }));
 });
 

@@ -1,17 +1,26 @@
 /** Charts of the last hours. They hold still while the reader points at them or has chosen a range. */
 
 import { html, useEffect, useMemo, useRef, useState } from "./preact.js";
+import { Mark } from "./ring.js";
 import { SYMBOLS } from "./story.js";
 import { clock, counted, duration, number } from "./words.js";
 
 /** The ranges to choose from, in minutes. */
 const RANGES = [5, 30, 120, 600];
 
-/** `meaning` explains the figure in a sentence. */
+/** Writes the numbers of an axis, such as `1.2K`. */
+const SHORT = new Intl.NumberFormat("en", { notation: "compact" });
+const perSecond = (value) => `${SHORT.format(value)}/s`;
+
+/**
+ * The charts, in the order of the figures in `Sample.members`. `meaning` explains the figure in a sentence, and `unit`
+ * writes a value with its unit.
+ */
 const CHARTS = [
   {
     title: "Requests",
     lines: ["reads", "writes", "failures"],
+    unit: perSecond,
     value: ({ reads, writes, failures }) => `${number(reads + writes + failures)} a second`,
     meaning: ({ reads, writes, failures }) =>
       html`<i class="line" /> ${number(reads)} reads <i class="line dashed" /> ${number(writes)} writes
@@ -20,6 +29,7 @@ const CHARTS = [
   {
     title: "Latency",
     lines: ["p99Ms"],
+    unit: (ms) => ms < 1_000 ? `${SHORT.format(ms)} ms` : `${SHORT.format(ms / 1_000)} s`,
     value: ({ p99Ms }) => p99Ms === null ? "unknown" : duration(p99Ms),
     meaning: ({ p99Ms }) =>
       p99Ms === null ? "There were too few requests." : "1 request in 100 took longer, at the slowest member",
@@ -27,22 +37,24 @@ const CHARTS = [
   {
     title: "Hints",
     lines: ["hints"],
+    unit: (count) => `${SHORT.format(count)} write${count === 1 ? "" : "s"}`,
     value: ({ hints }) => counted(Math.round(hints), "write"),
     meaning: () => "kept for members that are away",
   },
   {
     title: "Repairs",
     lines: ["repairs"],
+    unit: perSecond,
     value: ({ repairs }) => `${number(repairs)} a second`,
     meaning: () => "copies that were outdated, and are up to date now",
   },
 ];
 
-/** Writes the numbers of an axis, such as `1.2K`. */
-const SHORT = new Intl.NumberFormat("en", { notation: "compact" });
 /** The charts show at least this much time. */
 const LEAST_MS = 60_000;
 const MOST_POINTS = 180;
+/** The place of the latency among the figures of a member. */
+const LATENCY = 1;
 
 /**
  * Returns the samples of a range. If there are many, neighbours are joined: the result has the longest of their
@@ -62,12 +74,45 @@ export function thinned(samples, { fromMs, toMs }) {
       ...Object.fromEntries(names.map((name) => [name, mean(name)])),
       atMs: some.at(-1).atMs,
       p99Ms: latencies.length === 0 ? null : Math.max(...latencies),
+      members: joinMembers(some),
     };
   });
 }
 
+function joinMembers(samples) {
+  const all = samples.flatMap(({ members = {} }) => Object.entries(members));
+  return Object.fromEntries([...Map.groupBy(all, ([ordinal]) => ordinal)].map(([ordinal, some]) => {
+    const joined = CHARTS.map((_, index) => {
+      const values = some.flatMap(([, figures]) => figures[index] ?? []);
+      if (values.length === 0) return null;
+      return index === LATENCY ? Math.max(...values) : values.reduce((sum, one) => sum + one) / values.length;
+    });
+    return [ordinal, joined];
+  }));
+}
+
+/** The lines of a chart of all members together. The line of the failures appears only where there are some. */
+function totalLines({ lines }) {
+  return lines.map((name, index) => ({
+    colour: ["line", "second", "bad"][index],
+    isFilled: index === 0,
+    isDashed: index === 1,
+    figure: (sample) => name === "failures" && sample[name] === 0 ? null : sample[name],
+  }));
+}
+
+/** One line for each member. It has a gap where the member did not report. */
+function memberLines(chart, marks) {
+  const index = CHARTS.indexOf(chart);
+  const byOrdinal = new Map([...marks.values()].map((mark) => [mark.ordinal, mark]));
+  return [...byOrdinal.values()].sort((a, b) => a.ordinal - b.ordinal).map((mark) => (
+    { mark, colour: mark.name, figure: ({ members }) => members?.[mark.ordinal]?.[index] ?? null }
+  ));
+}
+
 /** All charts have the same range and the same pointer. */
-export function Charts({ samples, news }) {
+export function Charts({ samples, news, marks }) {
+  const [wantsEach, setWantsEach] = useState(false);
   const [minutes, setMinutes] = useState(RANGES[1]);
   const [chosen, setChosen] = useState(null);
   const [pointed, setPointed] = useState(null);
@@ -80,6 +125,8 @@ export function Charts({ samples, news }) {
   const shown = useMemo(() => thinned(held.current, range), [held.current, range.fromMs, range.toMs]);
   const sample = shown[pointed ?? -1] ?? held.current.at(-1);
   const near = pointed === null ? null : nearest(news, sample.atMs, (range.toMs - range.fromMs) / 60);
+  const hasEach = samples.at(-1).members !== undefined && marks.size > 1;
+  const isEach = wantsEach && hasEach;
   const choose = (minutes) => {
     setChosen(null);
     setMinutes(minutes);
@@ -87,12 +134,18 @@ export function Charts({ samples, news }) {
   return html`
     <section class="charts" aria-labelledby="figures">
       <header>
-        <h2 id="figures">All members together</h2>
+        <h2 id="figures">Charts</h2>
         <span class="when" aria-live="off">${pointed !== null
           ? html`<strong>${clock(sample.atMs)}</strong> ${near?.text}`
           : chosen
           ? `${clock(range.fromMs)} to ${clock(range.toMs)}`
           : ""}</span>
+        ${hasEach && html`
+          <div class="choice" role="group" aria-label="Lines of the charts">
+            <button aria-pressed=${!isEach} onClick=${() => setWantsEach(false)}>Cluster</button>
+            <button aria-pressed=${isEach} onClick=${() => setWantsEach(true)}>Per member</button>
+          </div>
+        `}
         <div class="choice" role="group" aria-label="Range of the charts">
           ${RANGES.map((one) =>
             html`
@@ -103,18 +156,31 @@ export function Charts({ samples, news }) {
         </div>
       </header>
       <div class="grid">
-        ${CHARTS.map((chart) =>
-          html`
+        ${CHARTS.map((chart) => {
+          const lines = isEach ? memberLines(chart, marks) : totalLines(chart);
+          return html`
             <figure key=${chart.title}>
               <figcaption><h3>${chart.title}</h3> <strong>${chart.value(sample)}</strong>
-                <span>${chart.meaning(sample)}</span></figcaption>
-              <${Chart} samples=${shown} onChoose=${setChosen} onPoint=${setPointed}
-                ...${{ chart, news, range }} />
+                ${isEach
+                  ? html`<${Legend} ...${{ chart, lines, sample }} />`
+                  : html`<p>${chart.meaning(sample)}</p>`}</figcaption>
+              <${Chart} key=${lines.map(({ colour }) => colour).join()} samples=${shown} onChoose=${setChosen}
+                onPoint=${setPointed} ...${{ chart, lines, news, range }} />
             </figure>
-          `
-        )}
+          `;
+        })}
       </div>
     </section>
+  `;
+}
+
+function Legend({ chart, lines, sample }) {
+  return html`
+    <ul class="legend">
+      ${lines.map(({ mark, figure }) =>
+        html`<li><${Mark} mark=${mark} /> ${figure(sample) === null ? "–" : chart.unit(figure(sample))}</li>`
+      )}
+    </ul>
   `;
 }
 
@@ -130,21 +196,21 @@ function isMarked({ kind }) {
 }
 
 /** The library `uPlot` draws the chart. This component only passes it the new data. */
-function Chart({ chart, samples, news, range, onChoose, onPoint }) {
+function Chart({ chart, lines, samples, news, range, onChoose, onPoint }) {
   const place = useRef(null);
   const plot = useRef(null);
   const props = useRef({});
-  props.current = { samples, news, onChoose, onPoint };
+  props.current = { lines, samples, news, onChoose, onPoint };
   useEffect(() => {
     const element = place.current;
     const create = () => {
       plot.current?.destroy();
-      const data = dataOf(chart, props.current.samples);
+      const data = dataOf(props.current);
       plot.current = new globalThis.uPlot(optionsOf(chart, element, props), data, element);
     };
     create();
     const observer = new ResizeObserver(() =>
-      plot.current.setSize({ width: element.clientWidth, height: element.clientHeight })
+      plot.current.setSize({ width: widthOf(element), height: element.clientHeight })
     );
     observer.observe(element);
     const scheme = matchMedia("(prefers-color-scheme: dark)");
@@ -156,7 +222,7 @@ function Chart({ chart, samples, news, range, onChoose, onPoint }) {
     };
   }, []);
   useEffect(() => {
-    plot.current.setData(dataOf(chart, samples), false);
+    plot.current.setData(dataOf(props.current), false);
     plot.current.setScale("x", { min: range.fromMs / 1_000, max: range.toMs / 1_000 });
   }, [samples]);
   const onKeyDown = (event) => {
@@ -174,17 +240,17 @@ function Chart({ chart, samples, news, range, onChoose, onPoint }) {
   `;
 }
 
-function dataOf({ lines }, samples) {
-  // The line of the failures appears only where there are some.
-  const valueOf = (sample, line) => line === "failures" && sample[line] === 0 ? null : sample[line];
-  return [
-    samples.map(({ atMs }) => atMs / 1_000),
-    ...lines.map((line) => samples.map((sample) => valueOf(sample, line))),
-  ];
+/** Rounds down, unlike `clientWidth`, so that a chart is never wider than its place. */
+function widthOf(element) {
+  return Math.floor(element.getBoundingClientRect().width);
+}
+
+function dataOf({ lines, samples }) {
+  return [samples.map(({ atMs }) => atMs / 1_000), ...lines.map(({ figure }) => samples.map(figure))];
 }
 
 /** The options of `uPlot`. `props` has the newest properties of the chart. */
-function optionsOf({ lines }, element, props) {
+function optionsOf({ unit }, element, props) {
   const style = getComputedStyle(element);
   // Each colour of the page has a light and a dark variant. Only the property `color` gets the one that applies.
   const colour = (name) => {
@@ -193,9 +259,8 @@ function optionsOf({ lines }, element, props) {
   };
   const font = `11px ${style.fontFamily}`;
   const axis = { stroke: colour("quiet"), font, ticks: { show: false } };
-  const strokes = [colour("line"), colour("second"), colour("bad")];
   return {
-    width: element.clientWidth,
+    width: widthOf(element),
     height: element.clientHeight,
     padding: [8, 14, 0, 0],
     legend: { show: false },
@@ -208,11 +273,11 @@ function optionsOf({ lines }, element, props) {
     scales: { x: { time: true }, y: { range: (_, __, most) => [0, Math.max(1, (most ?? 0) * 1.12)] } },
     series: [
       {},
-      ...lines.map((_, index) => ({
-        stroke: strokes[index],
-        width: index === 0 ? 1.6 : 1.3,
-        dash: index === 1 ? [5, 3] : undefined,
-        fill: index === 0 ? colour("wash") : undefined,
+      ...props.current.lines.map((line) => ({
+        stroke: colour(line.colour),
+        width: 1.5,
+        dash: line.isDashed ? [5, 3] : undefined,
+        fill: line.isFilled ? colour("wash") : undefined,
         points: { show: false },
       })),
     ],
@@ -226,10 +291,10 @@ function optionsOf({ lines }, element, props) {
       },
       {
         ...axis,
-        size: 38,
+        size: 70,
         space: 32,
         grid: { stroke: colour("rule"), width: 1 },
-        values: (_, values) => values.map((value) => SHORT.format(value)),
+        values: (_, values) => values.map(unit),
       },
     ],
     hooks: {

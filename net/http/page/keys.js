@@ -119,12 +119,6 @@ function Found({ found, marks, onPoint, onWritten }) {
   const { name, place, items, values: { values, context, error } } = found;
   return html`
     <h3><code class="key">${escaped(name)}</code></h3>
-    ${place.error
-      ? html`<p class="warning">The replicas cannot be shown. ${place.error}</p>`
-      : items
-      ? html`<p>Partition ${place.partition}. This key has items.${" "}
-        <code>denamo export</code> shows them.</p>`
-      : html`<${Replicas} ...${{ place, marks, onPoint }} />`}
     ${error && html`<p class="error">The value cannot be read. ${error}</p>`}
     ${values.length > 1 && html`<p>
       <strong>${values.length} values were written at the same time.</strong>${" "}
@@ -137,6 +131,12 @@ function Found({ found, marks, onPoint, onWritten }) {
         `
       )}
     </div>
+    ${place.error
+      ? html`<p class="warning">The replicas cannot be shown. ${place.error}</p>`
+      : items
+      ? html`<p>Partition ${place.partition}. This key has items.${" "}
+        <code>denamo export</code> shows them.</p>`
+      : html`<${Replicas} ...${{ place, marks, onPoint }} />`}
   `;
 }
 

@@ -55,19 +55,19 @@ function Page() {
       <${Connection} overview=${overview} lostMs=${lostMs} />
     </header>
     <main>
-      <${Verdict} ...${{ overview, ring, onPlan: setPlan }} />
-      ${past.samples.length > 0 && html`<${Charts} ...${past} />`}
+      <${Verdict} ...${{ overview, ring, marks, onPlan: setPlan }} />
       <${Members} ...${{ overview, marks, pointed, onPoint: setPointed, plan, onPlan: setPlan }} />
+      ${past.samples.length > 0 && html`<${Charts} ...${past} marks=${marks} />`}
       <${Story} news=${past.news} sinceMs=${past.samples[0]?.atMs ?? 0} />
       <${Slow} members=${overview.members} marks=${marks} />
     </main>
     <aside>
+      <${Keys} ...${{ marks, found, onFound: setFound, onPoint: setPointed }} />
       ${ring && html`
         <${Ring} members=${overview.members} change=${overview.change} plan=${plan?.seen ?? null}
           found=${found?.place.replicas ? found.place : null} onPoint=${setPointed}
           ...${{ ring, marks, pointed }} />
       `}
-      <${Keys} ...${{ marks, found, onFound: setFound, onPoint: setPointed }} />
     </aside>
   `;
 }

@@ -9,13 +9,25 @@ import { counted, duration, number, sentence, size } from "./words.js";
 
 /** How many members are shown at first. */
 const FEW = 12;
+/** A disk that is fuller than this gets the colour of a warning. */
+const FULL_SHARE = 0.85;
 const STATES = { alive: "alive", suspect: "does not answer", down: "down" };
 
 /** The columns with figures. `figure` returns a member's number, and `text` formats it. */
 const COLUMNS = [
   { name: "Keys", meaning: "Keys that it holds", figure: ({ summary }) => summary.keys, text: number },
-  { name: "Disk", meaning: "The size of its store", figure: ({ summary }) => summary.diskBytes, text: size },
-  { name: "Free", meaning: "Free space on its disk", figure: ({ summary }) => summary.freeBytes, text: size },
+  { name: "Data", meaning: "The size of its store", figure: ({ summary }) => summary.diskBytes, text: size },
+  {
+    name: "Disk",
+    meaning: "How much of its disk is in use, also by other programs",
+    figure: ({ summary: { freeBytes, totalBytes } }) => totalBytes ? 1 - freeBytes / totalBytes : null,
+    text: (share, { freeBytes, totalBytes }) =>
+      html`
+        <span class=${share > FULL_SHARE ? "disk warning" : "disk"} title=${`${size(freeBytes)} are free`}>
+          <span class="gauge"><span style=${{ width: `${100 * share}%` }} /></span>
+          ${Math.round(100 * share)} % <small>of ${size(totalBytes)}</small></span>
+      `,
+  },
   {
     name: "Requests/s",
     meaning: "Requests that it takes from clients",
@@ -53,6 +65,7 @@ export function Members({ overview, marks, pointed, onPoint, plan, onPlan }) {
   const [wanted, setWanted] = useState("");
   const found = members.filter(({ address, zone }) => `${address} ${zone}`.includes(wanted.trim()));
   const [shown, more] = useFew(sort(found, order), FEW, "member");
+  const version = members.find(({ id }) => id === node)?.summary?.version;
   const sortBy = (column) => setOrder({ column, isUp: order.column === column && !order.isUp });
   return html`
     <section class="members" aria-labelledby="members">
@@ -81,8 +94,8 @@ export function Members({ overview, marks, pointed, onPoint, plan, onPlan }) {
         <tbody>
           ${shown.map((member) =>
             html`
-              <${Row} key=${member.id} mark=${marks.get(member.id)} isAsked=${member.id === node}
-                ...${{ member, pointed, onPoint, onPlan }} />
+              <${Row} key=${member.id} mark=${marks.get(member.id)}
+                ...${{ member, version, pointed, onPoint, onPlan }} />
             `
           )}
         </tbody>
@@ -102,19 +115,23 @@ function sort(members, { column, isUp }) {
   );
 }
 
-function Row({ member, mark, isAsked, pointed, onPoint, onPlan }) {
+/** `version` is that of the node which the page comes from. Another version stands out. */
+function Row({ member, mark, version, pointed, onPoint, onPlan }) {
   const { id, address, zone, liveness, silentMs, summary } = member;
   const isAway = liveness !== "alive";
+  const tone = version && summary?.version !== version ? "warning" : "";
   return html`
     <tr class=${pointed === id ? "pointed" : ""} onPointerEnter=${() => onPoint(id)} onPointerLeave=${() =>
       onPoint(null)}>
       <th scope="row"><${Mark} mark=${mark} isAway=${isAway} /> <span class="address">${address}</span>
-        ${" "}<small>${zone !== "default" && zone} ${isAsked && "this page"}</small></th>
-      <td class=${`state ${liveness}`}>${STATES[liveness]}${isAway && ` for ${duration(silentMs)}`}</td>
-      ${COLUMNS.map(({ name, text }, column) => {
+        <small class="facts">zone ${zone}${summary && html`, <span class=${tone}>v${summary.version}</span>`}
+        </small></th>
+      <td class=${`state ${liveness}`} colspan=${summary ? 1 : 1 + COLUMNS.length}>${STATES[liveness]}
+        ${isAway && html`<small> for ${duration(silentMs)}</small>`}</td>
+      ${summary && COLUMNS.map(({ name, text }, column) => {
         const figure = figureOf(member, column);
-        const style = summary === null ? "figure unknown" : "figure";
-        return html`<td class=${style} data-name=${name}>${figure !== null && text(figure)}</td>`;
+        const style = figure === null ? "figure unknown" : "figure";
+        return html`<td class=${style} data-name=${name}>${figure !== null && text(figure, summary)}</td>`;
       })}
       <td class="act"><button class="plain" aria-label=${`Change ${address}`}
         onFocus=${() => onPoint(id)} onBlur=${() => onPoint(null)}

@@ -1,10 +1,14 @@
 import { CASES, WELL } from "../../../actors/admin/testing/facts.ts";
 import { findProblems } from "../../../actors/admin/problems.ts";
+import { begun, following, id, member, ringOf } from "../../../actors/dynamo/ring/testing/rings.ts";
+import type { Ring } from "../../../actors/dynamo/ring/ring.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { groupProblems } from "./advice.js";
 import { thinned } from "./charts.js";
 import { upToDate } from "./keys.js";
-import { copiesInWords, movesOf } from "./ring.js";
+import { copiesInWords, marksOf, movesOf } from "./ring.js";
 import { stepsOf } from "./slow.js";
+import { MadeUp } from "./testing/made_up.ts";
 import { actionOf } from "./verdict.js";
 
 Deno.test("dashboard: a command that is suggested to fix a problem gets a button if the dashboard can run it", () => {
@@ -15,6 +19,37 @@ Deno.test("dashboard: a command that is suggested to fix a problem gets a button
   assertEquals(verbs(true), new Set(["force-remove", "cancel", "restore-votes"]));
   assert(!verbs(false).has("cancel"));
   assertEquals(actionOf("denamo force-remove 127.0.0.1:3003 -p 3001")?.member, "127.0.0.1:3003");
+});
+
+Deno.test("dashboard: each piece of advice is given once, with a command for each member, also on several machines", () => {
+  const absences = [4, 5].map((member) => ({ member, downMs: 60_000 }));
+  const { problems, members } = new MadeUp({ members: 10, absences }, 0).next();
+  const groups = groupProblems(problems, members.map(({ address }) => address));
+  assertEquals(groups.map(({ problems }) => problems[0]!.code), ["no-quorum", "member-down"]);
+  assertEquals(groups[1]!.message, "10.0.0.14:3001 and 10.0.0.15:3001 are down");
+  assertEquals(groups.map(({ steps }) => steps.map(({ commands }) => commands.length)), [[], [2, 2, 2, 2]]);
+});
+
+Deno.test("dashboard: no command is lost when problems are joined", () => {
+  const problems = CASES.flatMap(([, change]) => findProblems({ ...WELL, ...change }))
+    .map((problem) => ({ ...problem, forMs: 0, by: [WELL.address] }));
+  const steps = groupProblems(problems, WELL.ring.members.map(({ address }) => address))
+    .flatMap(({ steps }) => steps);
+  assertEquals(
+    new Set(steps.flatMap(({ commands }) => commands.map(({ command }) => command))),
+    new Set(problems.flatMap(({ help }) => help.map(({ command }) => command))),
+  );
+});
+
+Deno.test("dashboard: a replacement at another address gets the letter and colour of the member, and the others keep theirs", () => {
+  const marks = ({ members }: Ring, ...numbers: number[]) => numbers.map((i) => marksOf(members).get(id(i)));
+  // With eight members, the ring has a ninth while the replacement lasts.
+  const ring = ringOf(8);
+  const before = marks(ring, 1, 2, 3, 8);
+  assertEquals(before.map((mark) => mark.letter), ["A", "B", "C", "H"]);
+  const change = { kind: "replace", id: id(2), member: member(9) } as const;
+  assertEquals(marks(begun(ring, change), 1, 9, 3, 8), before);
+  assertEquals(marks(following(ring, change), 1, 9, 3, 8), before);
 });
 
 Deno.test("dashboard: a replica is shown as outdated if it lacks a write that another replica has", () => {
@@ -72,10 +107,12 @@ Deno.test("dashboard: a chart point that combines samples shows their average co
       p99Ms: index === 7 ? 90 : null,
       hints: 0,
       repairs: 0,
+      members: { 2: [index % 2, index % 20, 0, 0] },
     }
   ));
   const some = thinned(samples, { fromMs: 0, toMs: 7_200_000 });
   assert(some.length <= 182 && some.length >= 179);
   assertEquals([some[0]!.reads, some[0]!.writes, some[0]!.p99Ms, some[1]!.p99Ms], [0.5, 1, 90, null]);
+  assertEquals(some[0]!.members, { 2: [0.5, 19, 0, 0] });
   assertEquals(thinned(samples, { fromMs: 0, toMs: 20_000 }).length, 11);
 });

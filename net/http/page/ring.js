@@ -11,15 +11,23 @@ const MOST_COLOURS = 8;
 const MOST_CHORDS = 16;
 const LABEL_RADIUS = 213;
 
-/** Maps the id of each member to its letter, and to the style with its colour. All parts of the page use them. */
+/**
+ * Maps the id of each member to its letter, and to the style with its colour. All parts of the page use them. Both come
+ * from the member's ordinal in the ring, so they are the same on every node, and a replacement inherits them.
+ */
 export function marksOf(members) {
-  const sorted = members.toSorted((a, b) => a.address.localeCompare(b.address, "en", { numeric: true }));
   const zones = [...new Set(members.map(({ zone }) => zone))].sort();
-  const isSmall = members.length <= MOST_COLOURS;
-  return new Map(sorted.map(({ id, zone }, index) => [id, {
-    letter: isSmall ? String.fromCharCode(65 + index) : "",
-    colour: { "--colour": `var(--c${(isSmall ? index : zones.indexOf(zone)) % MOST_COLOURS})` },
-  }]));
+  const isSmall = areFew(members);
+  return new Map(members.map(({ id, zone, ordinal = 0 }) => {
+    const name = `c${(isSmall ? ordinal : zones.indexOf(zone)) % MOST_COLOURS}`;
+    const letter = !isSmall ? "" : ordinal < 26 ? String.fromCharCode(65 + ordinal) : String(ordinal + 1);
+    return [id, { ordinal, letter, name, colour: { "--colour": `var(--${name})` } }];
+  }));
+}
+
+/** A member and its replacement count as one. */
+function areFew(members) {
+  return new Set(members.map(({ ordinal = 0 }) => ordinal)).size <= MOST_COLOURS;
 }
 
 export function Mark({ mark, isAway = false }) {
@@ -60,7 +68,7 @@ export function Ring({ ring, marks, members, change, plan, found, pointed, onPoi
     : [...movesOf(plan ?? change, plan !== null, owners), ...plan ? [] : hintsOf(members)]
       .filter(({ from }) => angles.has(from));
   const faint = (id) => pointed === null || pointed === id ? "" : "faint";
-  const isSmall = members.length <= MOST_COLOURS;
+  const isSmall = areFew(members);
   return html`
     <figure class=${found ? "ring found" : "ring"}>
       <svg viewBox=${isSmall ? `0 0 ${SIDE} ${SIDE}` : `-60 -20 ${SIDE + 120} ${SIDE + 40}`} role="img"

@@ -6,6 +6,7 @@
 export { default as preact } from "htm/preact/standalone" with { type: "text" };
 export { default as uplot } from "uplot/dist/uPlot.iife.min.js" with { type: "text" };
 export { default as uplotCss } from "uplot/dist/uPlot.min.css" with { type: "text" };
+export { default as advice } from "./advice.js" with { type: "text" };
 export { default as api } from "./api.js" with { type: "text" };
 export { default as charts } from "./charts.js" with { type: "text" };
 export { default as icon } from "./icon.svg" with { type: "text" };

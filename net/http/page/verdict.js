@@ -1,8 +1,9 @@
 /** The first part of the page: whether all is well, and if not, what is wrong and what to do. */
 
 import { html, useState } from "./preact.js";
+import { groupProblems, isOwn, named } from "./advice.js";
 import { ask } from "./api.js";
-import { copiesInWords } from "./ring.js";
+import { copiesInWords, Mark } from "./ring.js";
 import { clock, counted, duration, sentence, size } from "./words.js";
 
 export const HEADINGS = { healthy: "Healthy", degraded: "Degraded", failing: "Failing" };
@@ -42,14 +43,15 @@ export function actionOf(command) {
   return null;
 }
 
-/** How many problems are shown at first. */
+/** How many kinds of problems are shown at first. */
 const FEW = 3;
 
-export function Verdict({ overview, ring, onPlan }) {
+export function Verdict({ overview, ring, marks, onPlan }) {
   const { severity, problems, members, change, sample: { atMs: nowMs } } = overview;
   const away = new Set(members.filter(({ liveness }) => liveness !== "alive").map(({ id }) => id));
   const copies = ring === null ? "" : copiesInWords(ring, away);
-  const [shown, more] = useFew(problems, FEW, "problem");
+  const markOf = new Map(members.map(({ id, address }) => [address, marks.get(id)]));
+  const [shown, more] = useFew(groupProblems(problems, [...markOf.keys()]), FEW, "problem");
   const alive = members.length - away.size;
   const all = members.length;
   const healthy = all === 1 ? "The only member is alive." : `All ${all} members are alive.`;
@@ -59,10 +61,9 @@ export function Verdict({ overview, ring, onPlan }) {
       <p class="lead">${MEANINGS[severity] ?? healthy} ${copies}</p>
       ${change && html`<${Change} change=${change} members=${members} />`}
       <ol class="problems">
-        ${shown.map((problem) => {
-          const key = `${problem.code} ${problem.member} ${problem.by[0]}`;
-          return html`<${Problem} key=${key} ...${{ problem, nowMs, alive, onPlan }} />`;
-        })}
+        ${shown.map((group) =>
+          html`<${Group} key=${group.problems[0].code} ...${{ group, nowMs, alive, markOf, onPlan }} />`
+        )}
       </ol>
       ${more}
     </section>
@@ -77,40 +78,70 @@ export function useFew(items, few, noun) {
   return [isWhole ? items : items.slice(0, few), items.length > few && button];
 }
 
-/** The problems of the whole cluster. All others belong to the members that report them. */
-const OF_CLUSTER = ["no-quorum", "change-waits", "crowded-machine", "under-replicated"];
-
-function Problem({ problem, nowMs, alive, onPlan }) {
-  const { code, message, severity, forMs, by, member, help } = problem;
-  const isOwn = member === null && !OF_CLUSTER.includes(code);
-  const reporters = `${by[0]}${by.length > 1 ? ` and ${counted(by.length - 1, "other")}` : ""}`;
+/** The problems of one kind in one line. Their details and the advice are folded, so that the members stay in sight. */
+function Group({ group: { problems, message, steps }, nowMs, alive, markOf, onPlan }) {
+  const [first] = problems;
+  const forMs = Math.max(...problems.map(({ forMs }) => forMs));
+  const textOf = (problem, message = problem.message) =>
+    `${isOwn(problem) && alive > 1 ? `${named(problem.by)}: ` : ""}${sentence(message)}`;
+  const reporters = [...new Set(problems.flatMap(({ by }) => by))];
+  const others = message === null ? problems.slice(1) : [];
+  const heading = html`
+    <${Severity} severity=${first.severity} />
+    <div>
+      <h2>${textOf(first, message ?? first.message)}</h2>
+      <p class="since">For ${duration(forMs)}, since ${clock(nowMs - forMs)}.
+        ${!isOwn(first) && reporters.length < alive && ` Reported only by ${named(reporters)}.`}
+        ${others.length > 0 && ` ${others.length} more like this.`}</p>
+    </div>
+  `;
+  if (steps.length + others.length === 0) {
+    return html`
+      <li>
+        <div class="problem">${heading}</div>
+      </li>
+    `;
+  }
   return html`
     <li>
-      <h2><${Severity} severity=${severity} /> ${isOwn && alive > 1 && `${reporters}: `}${sentence(
-        message,
-      )}</h2>
-      <p class="since">For ${duration(forMs)}, since ${clock(nowMs - forMs)}.
-        ${!isOwn && by.length < alive && ` Reported only by ${reporters}.`}</p>
-      <ul class="help">
-        ${help.map((one) => html`<${Help} key=${one.command} help=${one} onPlan=${onPlan} />`)}
+      <details>
+        <summary class="problem">${heading}
+        <span class="fold">${steps.length > 0 ? "What to do" : "Details"}</span></summary>
+        <ul class="help">
+        ${others.map((problem) => html`<li>${textOf(problem)}</li>`)}
+        ${steps.map(({ purpose, commands }) =>
+          html`
+            <li key=${purpose}>${sentence(purpose).replace(/\.$/, ":")}
+              ${commands.map(({ command, subject }) =>
+                html`
+                  <p key=${`${subject} ${command}`}>
+                    ${problems.length > 1 &&
+                      html`<${Subject} address=${subject} mark=${markOf.get(subject)} />`}
+                    <${Help} ...${{ command, onPlan }} /></p>
+                `
+              )}</li>
+          `
+        )}
       </ul>
+      </details>
     </li>
   `;
 }
 
+/** Says for which member a command is. In a large cluster, members have no letters. */
+function Subject({ address, mark }) {
+  return mark?.letter
+    ? html`<span title=${address}><${Mark} mark=${mark} /></span>`
+    : html`<code>${address}</code>`;
+}
+
 /** A button if this page can help, or else a command to type. */
-function Help({ help: { purpose, command }, onPlan }) {
+function Help({ command, onPlan }) {
   const action = actionOf(command);
-  return html`
-    <li>${sentence(purpose).replace(/\.$/, ":")}
-      ${action === null
-        ? html`<${Command} text=${command} />`
-        : action.plan === undefined
-        ? html`<${Act} ...${action} />`
-        : html`<button onClick=${() => onPlan({ kind: action.plan, member: action.member })}>
-            ${action.label}</button>`}
-    </li>
-  `;
+  if (action === null) return html`<${Command} text=${command} />`;
+  if (action.plan === undefined) return html`<${Act} ...${action} />`;
+  const plan = () => onPlan({ kind: action.plan, member: action.member });
+  return html`<button onClick=${plan}>${action.label}</button>`;
 }
 
 /** A button that makes a change without showing a plan, and then shows the outcome. */

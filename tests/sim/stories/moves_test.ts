@@ -163,6 +163,7 @@ Deno.test("FAULTS 51: an empty node can replace a lost member; 55: the replaceme
       await until(async () => await isAtRest(client, 3) && await isAtRest(heir, 3));
       const { members } = await client.admin("clusterState", {});
       assert(!members.some(({ id }) => id === old));
+      assertEquals(members.map(({ ordinal = 0 }) => ordinal).sort(), [0, 1, 2]);
       return heir;
     });
     assertEquals(lost, []);

@@ -47,7 +47,8 @@ const LONG_MS = 2_400_000;
 /** Create a member. In small clusters all members are on this machine, as with `denamo cluster`. */
 function memberOf(number: number, { members, zones = 1 }: Scene): Member {
   const address = members <= 9 ? `127.0.0.1:${3000 + number}` : `10.0.${number % zones}.${10 + number}:3001`;
-  return { id: id(number), address, zone: zones === 1 ? "default" : `zone-${number % zones + 1}`, weight: 1 };
+  const zone = zones === 1 ? "default" : `zone-${number % zones + 1}`;
+  return { id: id(number), address, zone, weight: 1, ordinal: number - 1 };
 }
 
 type Counters = Pick<NodeSummary, "reads" | "writes" | "failures" | "repairs"> & { readonly cpuMs: number };
@@ -188,7 +189,9 @@ export class MadeUp {
       dashboard: `http://${member.address.replace(":3", ":808")}/`,
       keys: isNew ? 3_100 : 98_304 + this.#random.integer(9),
       diskBytes: isNew ? 4e6 : 131e6,
-      freeBytes: 42e9,
+      freeBytes: isFull ? 0 : 42e9,
+      totalBytes: 100 * 2 ** 30,
+      version: member.ordinal === 2 ? "0.2.0" : "0.1.0",
       hints: this.#down.map((node) => {
         const count = Math.min(30_000, Math.round(0.07 * busy * this.#absentMs(node) / EVERY_MS));
         return { node, count, bytes: 1_100 * count };
@@ -233,6 +236,7 @@ export const SCENES = {
     absences: [{ member: 2, downMs: 1_100_000, forMs: 170_000 }, { member: 3, downMs: 134_000 }],
   },
   failing: { members: 3, absences: [{ member: 2, downMs: 40_000 }, { member: 3, downMs: 134_000 }] },
+  crisis: { members: 5, zones: 3, absences: [{ member: 4, downMs: 40_000 }, { member: 5, downMs: 134_000 }] },
   joining: { members: 3, change: "join" },
   alone: { members: 1 },
   hundred: {
