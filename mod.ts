@@ -19,7 +19,6 @@
  */
 
 export { Client } from "./net/client/client.ts";
-export { type ClientErrorCode, DenamoError } from "./net/client/errors.ts";
-export { GetResult } from "./net/client/found.ts";
+export { BatchError, type ClientErrorCode, DenamoError } from "./net/client/errors.ts";
 export { Cluster } from "./net/cluster/cluster.ts";
 export { Node } from "./net/server/node.ts";

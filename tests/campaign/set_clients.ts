@@ -1,6 +1,6 @@
 /** Clients that add elements to sets and remove others, while nodes fail. */
 
-import { Client, DenamoError, type GetResult } from "../../mod.ts";
+import { Client, DenamoError, type GetResult } from "../../net/api/client_mod.ts";
 import { sleep, until } from "../outside/harness.ts";
 import { countFates, type Element, type Fates, newElement } from "./elements.ts";
 

@@ -7,7 +7,7 @@
  * section 4.4). A write that was not acknowledged may have happened or not.
  */
 
-import { Client, type GetResult } from "../../mod.ts";
+import { Client, type GetResult } from "../../net/api/client_mod.ts";
 import { sleep } from "./harness.ts";
 
 /** A request that failed. */
