@@ -38,7 +38,6 @@
 export type {
   Bytes,
   CallOptions,
-  Change,
   CompareAndSetOptions,
   ConnectOptions,
   DeleteManyOptions,
@@ -53,6 +52,7 @@ export type {
   SetOptions,
   UpdateAtomicallyOptions,
   UpdateOptions,
+  Updater,
   WatchOptions,
 } from "../client/client_options.ts";
 export { Client } from "../client/client.ts";

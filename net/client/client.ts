@@ -14,7 +14,6 @@ import { type CompareAndSetResult, compared, GetResult, type Written, written } 
 import {
   type Bytes,
   type CallOptions,
-  type Change,
   type CompareAndSetOptions,
   type ConnectOptions,
   type DeleteManyOptions,
@@ -29,6 +28,7 @@ import {
   toKeyText,
   type UpdateAtomicallyOptions,
   type UpdateOptions,
+  type Updater,
   type WatchOptions,
 } from "./client_options.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
@@ -172,7 +172,7 @@ export class Client implements AsyncDisposable {
    * succeed, and leave siblings. The next update needs the option `merge` for them: without it, it writes nothing and
    * rejects with `siblings`. To count, use {@link Client.increment}. The module `./client` has an example.
    */
-  async update<T>(key: Bytes, change: Change<T>, options: UpdateOptions<T> = {}): Promise<Written> {
+  async update<T>(key: Bytes, change: Updater<T>, options: UpdateOptions<T> = {}): Promise<Written> {
     options = readOptions("update", options);
     if (typeof change !== "function") {
       refuse(`update needs a function that changes the value, not ${typeof change}`);
@@ -203,7 +203,7 @@ export class Client implements AsyncDisposable {
    */
   async updateAtomically<T>(
     key: Bytes,
-    change: Change<T>,
+    change: Updater<T>,
     options: UpdateAtomicallyOptions<T> = {},
   ): Promise<CompareAndSetResult<T>> {
     options = readOptions("updateAtomically", options);

@@ -41,7 +41,7 @@ export function unescapeKey(text: string): Uint8Array | null {
  * Makes the new value of a key from its `current` one, which is undefined if the key is missing. Returns null to delete
  * the key, and undefined to write nothing. It may run several times, and must not be async.
  */
-export type Change<T> = (current: T | undefined) => T | null | undefined;
+export type Updater<T> = (current: T | undefined) => T | null | undefined;
 
 /**
  * Makes one value of the values that clients have written at the same time. The winner, usually the youngest value,

@@ -4,7 +4,6 @@ import { afterPrefix, compareBytes } from "../../storage/util/bytes.ts";
 import {
   type Bytes,
   type CallOptions,
-  type Change,
   type DeleteManyOptions,
   type DeleteOptions,
   type GetOptions,
@@ -14,6 +13,7 @@ import {
   toBytes,
   toKeyText,
   type UpdateOptions,
+  type Updater,
 } from "./client_options.ts";
 import { type ClientFailure, DenamoError, type Outcome, unwrap } from "./errors.ts";
 import { readOptions, refuse } from "./read_options.ts";
@@ -29,7 +29,7 @@ interface ItemRequests {
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>>;
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>>;
   writeMany(writes: readonly KeyWrite[], options: CallOptions): Promise<Outcome<PutSuccess>[]>;
-  update<T>(key: Uint8Array, change: Change<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>>;
+  update<T>(key: Uint8Array, change: Updater<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>>;
   items(
     request: Omit<ItemsRequest, "timeoutMs">,
     options: CallOptions,
@@ -107,7 +107,7 @@ export class Items {
   }
 
   /** Read an item, and write what `change` makes of its value; see `Client.update`. */
-  async update<T>(item: Bytes, change: Change<T>, options: UpdateOptions<T> = {}): Promise<Written> {
+  async update<T>(item: Bytes, change: Updater<T>, options: UpdateOptions<T> = {}): Promise<Written> {
     options = readOptions("update", options);
     if (typeof change !== "function") {
       refuse(`update needs a function that changes the value, not ${typeof change}`);

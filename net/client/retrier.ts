@@ -19,12 +19,12 @@ import type { ClientEnvironment } from "./client_settings.ts";
 import { GetResult } from "./found.ts";
 import type {
   CallOptions,
-  Change,
   CompareAndSetOptions,
   GetOptions,
   Merge,
   UpdateAtomicallyOptions,
   UpdateOptions,
+  Updater,
 } from "./client_options.ts";
 import { type KeyWrite, type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
@@ -82,7 +82,7 @@ export class Retrier {
   }
 
   /** Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. */
-  update<T>(key: Uint8Array, change: Change<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>> {
+  update<T>(key: Uint8Array, change: Updater<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>> {
     const { ttlMs, r, merge, ...shared } = options;
     return this.#inTurn<PutSuccess>(key, "write", options, PASSING_FOR_UPDATE, (deadline) => {
       /** The function that writes the new value. Null until the key is read and `change` has run. */
@@ -131,7 +131,7 @@ export class Retrier {
    */
   updateAtomically<T>(
     key: Uint8Array,
-    change: Change<T>,
+    change: Updater<T>,
     { ttlMs, merge, ...options }: UpdateAtomicallyOptions<T>,
   ): Promise<Outcome<Pick<ChangeAnswer, "ok" | "isWritten" | "got">>> {
     const passing = new Set(PASSING);
@@ -275,7 +275,7 @@ export function compareAndSetOf(value: Encoded | null, options: CompareAndSetOpt
 /** Returns the value to write in place of `found`; null to delete the key, and undefined to write nothing. */
 function applyChange<T>(
   found: GetResult<T>,
-  change: Change<T>,
+  change: Updater<T>,
   merge?: Merge<T>,
 ): Encoded | null | undefined {
   const value = refusePromise("change", change(found.json(merge)));

@@ -104,7 +104,7 @@ function kindOfValue(value: unknown): Kind {
 
 /** Returns null if the type says nothing. `curl -d` calls everything a form. */
 function kindOfType(contentType: string | null): Kind | null {
-  const type = contentType?.split(";")[0]!.trim().toLowerCase();
+  const type = contentType?.split(";")[0]?.trim().toLowerCase();
   if (type === undefined || type === "application/x-www-form-urlencoded") return null;
   return /[/+]json$/.test(type) ? "json" : type.startsWith("text/") ? "text" : "bytes";
 }
