@@ -2,7 +2,7 @@
 
 import { isGuessable } from "../../storage/util/guessable.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { exact, type Infer, oneOf, type Schema, SchemaError, text } from "../../storage/util/schema.ts";
+import { exact, oneOf, type Schema, SchemaError, text } from "../../storage/util/schema.ts";
 
 /** A step does not give a member more secrets than this. */
 export const MOST_SECRETS = 8;
@@ -13,10 +13,10 @@ const secret: Schema<string> = (value, path) => {
   throw new SchemaError(path, `one word of at least ${LIMITS.secretChars} random characters`, value);
 };
 
-export const secretStepSchema = exact({ step: oneOf("add", "use", "finish"), secret });
+export const secretStepSchema: Schema<SecretStep> = exact({ step: oneOf("add", "use", "finish"), secret });
 
 /** One step for the new `secret`. `add`: accept it, too. `use`: prefer it. `finish`: accept no other secret. */
-export type SecretStep = Infer<typeof secretStepSchema>;
+export type SecretStep = { readonly step: "add" | "use" | "finish"; readonly secret: string };
 
 /** The secrets that a member accepts. */
 export type MemberSecrets = {
