@@ -22,11 +22,17 @@ export { Node, type NodeOptions, VERSION } from "../server/node.ts";
 export { type EngineName, ENGINES } from "../../storage/engine/engines.ts";
 export type { AccessStatus, UserChange, UserOutcome } from "../../actors/messages/access_protocol.ts";
 export type { Role, User } from "../../actors/messages/users.ts";
+export type { MemberSecrets, SecretStep } from "../../actors/messages/secrets.ts";
 export type { CoordinatorStatus } from "../../actors/messages/coordinator_protocol.ts";
 export type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 export type { Liveness } from "../../actors/dynamo/gossip/rumour.ts";
 export type { Explanation, ReplicaExplanation } from "../../actors/messages/explain_answer.ts";
-export type { BackupBegun, BackupOutcome, BackupProgress } from "../../actors/messages/operator_protocol.ts";
+export type {
+  BackupBegun,
+  BackupOutcome,
+  BackupPiece,
+  BackupProgress,
+} from "../../actors/messages/operator_protocol.ts";
 export type {
   Flow,
   MemberOverview,
@@ -64,6 +70,7 @@ export type {
   Preview,
   PreviewRequest,
   RingView,
+  SecretOutcome,
   VotesOutcome,
 } from "../../actors/messages/operator_protocol.ts";
 export type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
@@ -77,7 +84,14 @@ export type { ReplicaStoreStatus } from "../../actors/messages/store_protocol.ts
 export type { TreeStatus } from "../../actors/messages/tree_protocol.ts";
 export type { MoveReport, MoveReports } from "../../actors/dynamo/ring/moves.ts";
 export type { Move } from "../../actors/dynamo/ring/plan.ts";
-export type { Member, MemberUpdate, Motion, Ring, RingChange } from "../../actors/dynamo/ring/ring.ts";
+export type {
+  Member,
+  MemberUpdate,
+  Motion,
+  NewMember,
+  Ring,
+  RingChange,
+} from "../../actors/dynamo/ring/ring.ts";
 export type { HttpOptions, RespOptions } from "../../actors/node/options.ts";
 export type { EngineStats, SyncPolicy } from "../../storage/engine/engine.ts";
 export type { ProcessMetrics } from "../../storage/env/real/process.ts";
