@@ -89,20 +89,26 @@ export class GetResult<T = unknown> {
 /** Node, Bun and Deno print what the method of this name returns, instead of its object. */
 const INSPECT = Symbol.for("nodejs.util.inspect.custom");
 
-Object.defineProperty(GetResult.prototype, INSPECT, { value: showFound });
+Object.defineProperties(GetResult.prototype, {
+  [INSPECT]: { value: showFound },
+  toJSON: { value: showFound },
+});
 
+/** What `console.log` and `JSON.stringify` show. Each name is the way to get at its value in a program. */
 function showFound(this: GetResult): object {
-  const shown = this.values.map((bytes, at) => {
-    const expiresMs = this.expiresMs[at] ?? null;
-    const expiry = expiresMs === null ? {} : { expires: new Date(expiresMs) };
-    try {
-      return { json: decodeValue(bytes, this.contentTypes[at]!), ...expiry };
-    } catch {
-      return { value: bytes, contentType: this.contentTypes[at], ...expiry };
-    }
-  });
+  const { values, contentTypes, expiresMs } = this;
   const name = "item" in this ? { item: this.item } : {};
-  return { ...name, ...(shown.length > 1 ? { siblings: shown } : shown[0] ?? { json: undefined }) };
+  const expiry = expiresMs.some((one) => one !== null) ? { expiresMs } : {};
+  try {
+    const all = values.map((bytes, at) => decodeValue(bytes, contentTypes[at]!));
+    return {
+      ...name,
+      ...(all.length > 1 ? { "siblings for json(merge)": all } : { "json()": all[0] }),
+      ...expiry,
+    };
+  } catch {
+    return { ...name, values, contentTypes, ...expiry };
+  }
 }
 
 const WITHOUT_CONTEXT = {

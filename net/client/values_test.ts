@@ -119,9 +119,11 @@ Deno.test("a value survives a delete beside it, but an atomic call needs a merge
 
 Deno.test("console.log shows the values of a result, and not the bytes of its context", () => {
   for (const show of [Deno.inspect, inspect]) {
-    assertEquals(show(resultOf(['{"a":1}'])), "{ json: { a: 1 } }");
-    assertEquals(show(resultOf([])), "{ json: undefined }");
-    assertEquals(show(resultOf(["1", "2"])), "{ siblings: [ { json: 1 }, { json: 2 } ] }");
+    const shown = (values: string[]) => show(resultOf(values)).replaceAll('"', "'");
+    assertEquals(shown(['{"a":1}']), "{ 'json()': { a: 1 } }");
+    assertEquals(shown([]), "{ 'json()': undefined }");
+    assertEquals(shown(["1", "2"]), "{ 'siblings for json(merge)': [ 1, 2 ] }");
     assertEquals(show(written({ ok: true, context })), "{ sloppy: false }");
   }
+  assertEquals(JSON.stringify(resultOf(['{"a":1}'])), '{"json()":{"a":1}}');
 });
