@@ -71,6 +71,11 @@ export class ClientSession {
   }
 
   onFrame(frame: Frame): void {
+    // The periodic check alone would leave a user the old rights for a moment. A ping needs no rights, and must not cut
+    // off the answer to an admin who changes the own password.
+    if (this.user !== null && frame.message !== PING.number && !this.owner.isCurrent(this.user)) {
+      return void this.channel.close("this user was changed or removed");
+    }
     switch (frame.message) {
       case GET.number:
         return this.#onGet(frame);

@@ -124,6 +124,28 @@ Deno.test("limited users: new rights apply to open connections, at every port", 
   await shop.get("session:1");
 });
 
+Deno.test("limited users: the very next request at the native port has the new rights", async () => {
+  await using node = await shopNode();
+  const { root, shop } = node;
+  const options = { timeoutMs: 30_000 };
+  const give = (prefix: string) => {
+    const rights = { role: "write", prefixes: [prefix] } as const;
+    return root.admin("changeUser", { name: "shop", rights, password: null }, options);
+  };
+  const calls: (() => Promise<unknown>)[] = [
+    () => shop.get("cart:1", options),
+    () => shop.set("cart:1", 5, options),
+    () => shop.increment("cart:1", 1, options),
+    () => shop.items("cart:1").range(options).next(),
+  ];
+  for (const call of calls) {
+    await give("cart:");
+    await until("it is allowed", () => call().then(() => true, () => false));
+    await give("session:");
+    await assertRejects(call, Error);
+  }
+});
+
 Deno.test("limited users: a script has the rights of its user", async () => {
   await using node = await shopNode();
   const { root, redis, admin, logIn, password } = node;
