@@ -60,7 +60,13 @@ export class GetResult<T = unknown> {
     const decoded = values.map((value, at) => decodeValue(value, contentTypes[at]!) as T | undefined);
     decoded.unshift(...decoded.splice(this.#winner, 1));
     const [first, ...others] = decoded.filter((value) => value !== undefined);
-    return hasConflict && first !== undefined ? refusePromise("merge", merge!([first, ...others])) : first;
+    if (!hasConflict || first === undefined) return first;
+    const merged = refusePromise("merge", merge!([first, ...others]));
+    // Undefined means a missing key, so an update would replace all siblings with a fresh value.
+    if (merged === undefined) {
+      throw new TypeError("merge must return the merged value, but it returned undefined");
+    }
+    return merged;
   }
 
   /** The bytes of the value, or of the winner of several: usually the youngest. Undefined if the key is missing. */

@@ -110,6 +110,10 @@ Deno.test("json() needs a merge for siblings, even for equal ones, and gives it 
   );
 });
 
+Deno.test("a merge that returns nothing is an error, because an update would take the key for missing", () => {
+  assertThrows(() => resultOf(["[1]", "[2]"]).json(() => {}), TypeError, "merge must return");
+});
+
 Deno.test("a value survives a delete beside it, but an atomic call needs a merge if the delete has won", () => {
   assertEquals(resultOf(["1"], { isDeleted: true }).json(), 1);
   const atomic = resultOf(["1"], { isDeleted: true }, true);
