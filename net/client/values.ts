@@ -84,7 +84,19 @@ export function decodeValue(bytes: Uint8Array, contentType: string | null): unkn
   if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER && `${value}` !== text.trim()) {
     refuseStored("is a number that JavaScript cannot hold exactly");
   }
+  if (typeof value === "object" && hasRoundedInteger(text)) {
+    refuseStored("contains a whole number that JavaScript cannot hold exactly");
+  }
   return value ?? undefined;
+}
+
+/** Whether valid JSON has a whole number that parsing changes, such as a 64-bit id. */
+function hasRoundedInteger(json: string): boolean {
+  if (!/\d{16}/.test(json)) return false;
+  const outsideTexts = json.replace(/\\./g, "").replace(/"[^"]*"/g, "");
+  return (outsideTexts.match(/[\d.eE+-]+/g) ?? []).some((token) =>
+    /^-?\d{16,}$/.test(token) && `${Number(token)}` !== token
+  );
 }
 
 /** Returns what a function of the application has returned. Throws a `TypeError` if that is a promise. */

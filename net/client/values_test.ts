@@ -75,6 +75,16 @@ Deno.test("a value of another writer is read by its content type, or by its look
   for (const [bytes, type] of bad) assertThrows(() => decodeValue(bytes, type), DenamoError, "bad-value");
 });
 
+Deno.test("a whole number that JavaScript would round is refused inside a value, too", () => {
+  const read = (text: string) => decodeValue(encodeUtf8(text), "application/json");
+  for (const text of ['{"id":12345678901234567891}', "[[-9007199254740993]]"]) {
+    assertThrows(() => read(text), DenamoError, "bad-value");
+  }
+  const fine = { text: "12345678901234567891", numbers: [2 ** 53, 2 ** 64, 1e300, 0.1 + 0.2], '"': '\\"' };
+  assertEquals(read(JSON.stringify(fine)), fine);
+  assertEquals(read("[0.12345678901234567891, 6.02E23]"), [0.12345678901234568, 6.02e23]);
+});
+
 Deno.test("an update keeps a content type only if the new value comes back with it", () => {
   assertEquals(encodeUpdated("12", ["text/html"]).contentType, "text/html");
   assertEquals(encodeUpdated(12, ["text/html"]).contentType, "application/json");
