@@ -29,6 +29,10 @@ export function readAddresses(
     return { addresses, options: readOptions("connect", options) };
   }
   const [, user, password, hosts = "", authority] = URL_FORM.exec(text) ?? refuseAddress(BAD_URL);
+  // An unset variable in a template gives this form. Without credentials the client would trust any node.
+  if (user === "" && password === "") {
+    refuseAddress("the secret in the URL is empty; give it, or leave out :@");
+  }
   const credentials = {
     ...(user
       ? { user: decode(user), password: decode(password!) }

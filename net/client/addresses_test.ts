@@ -41,3 +41,7 @@ Deno.test("a URL that is almost right is refused, and the error does not show it
     assert(!Deno.inspect(error).includes("hunter2"), error.message);
   }
 });
+
+Deno.test("a URL with an empty secret is refused, so that the client does not connect without encryption", () => {
+  assertThrows(() => readAddresses("denamo://:@one", {}), Error, "the secret in the URL is empty");
+});
