@@ -70,7 +70,8 @@ export class Access {
 
   logIn(name: string, password: string): User | null {
     const user = this.users.get(name);
-    return this.options.passwords.isRight(password, user?.verifier ?? "") ? user! : null;
+    // A removed user has a verifier if the password was changed at the time of the removal.
+    return this.options.passwords.isRight(password, user?.role ? user.verifier : "") ? user! : null;
   }
 
   isCurrent(user: User): boolean {
@@ -93,7 +94,7 @@ export class Access {
 const ASK = { timeoutMs: 2_000 };
 const COMPARE_MS = 2_000;
 const FANOUT = 8;
-const REMOVED = { role: null, prefixes: [], verifier: "" };
+const NO_RIGHTS = { role: null, prefixes: [] };
 
 export function access(table: Access): NodeActor<AccessProtocol> {
   return {
@@ -136,14 +137,19 @@ class UserExchange {
       return refused("too-many", `a cluster has at most ${MOST_USERS} users, including removed ones`);
     }
     const isRemoved = rights === null && password === null;
-    const { role, prefixes, verifier } = isRemoved ? REMOVED : { ...old!, ...rights };
+    const stamp = toHex(this.context.environment.random.bytes(8));
+    const newRights = isRemoved ? NO_RIGHTS : rights;
+    const verifier = isRemoved
+      ? ""
+      : password === null
+      ? null
+      : this.table.options.passwords.createVerifier(password);
     const user: User = {
+      ...old!,
       name,
-      role,
-      prefixes,
-      verifier: password === null ? verifier : this.table.options.passwords.createVerifier(password),
-      version: (old?.version ?? 0) + 1,
-      stamp: toHex(this.context.environment.random.bytes(8)),
+      ...(newRights && { ...newRights, version: (old?.version ?? 0) + 1, stamp }),
+      ...(verifier !== null &&
+        { verifier, ofVerifier: { version: (old?.ofVerifier?.version ?? 0) + 1, stamp } }),
     };
     users = mergeUsers(users, new Map([[name, user]]));
     const written = await this.#ofMembers(async (member) => {

@@ -178,12 +178,26 @@ Deno.test("users: new rights keep the password, end open logins, and reach a mem
   await stop();
 });
 
-Deno.test("users: a removal wins against a change of rights at the same time", async () => {
+Deno.test("users: a removal wins against a change of rights or password at the same time", async () => {
   const { change, logIn, stop } = await begin();
   for (let round = 0; round < 8; round++) {
     await change(A, {});
-    await Promise.all([change(A, GONE), change(B, { password: null })]);
+    await Promise.all([change(A, GONE), change(B, round % 2 === 0 ? { password: null } : { rights: null })]);
     assertEquals(IDS.map((node) => logIn(node)), [null, null, null]);
+  }
+  await stop();
+});
+
+Deno.test("users: if rights and password are changed at the same time, both changes count", async () => {
+  const { change, logIn, stop } = await begin();
+  await change(A, {});
+  for (const role of ROLES) {
+    const password = `for ${role}`;
+    await Promise.all([
+      change(A, { rights: { role, prefixes: [] }, password: null }),
+      change(B, { rights: null, password }),
+    ]);
+    assertEquals(IDS.map((node) => logIn(node, password)?.role), [role, role, role]);
   }
   await stop();
 });
@@ -244,13 +258,17 @@ Deno.test("users: merging two tables gives the same result in either order", () 
     role: fc.constantFrom(null, ...ROLES),
     version: fc.integer({ min: 1, max: 3 }),
     stamp: fc.constantFrom("0".repeat(16), "1".repeat(16)),
+    ofVerifier: fc.record({
+      version: fc.integer({ min: 1, max: 3 }),
+      stamp: fc.constantFrom("0".repeat(16), "1".repeat(16)),
+    }),
   })).map((list): Users => {
     // Real records with the same version and stamp are identical. So the other fields are derived from these two.
     const records = list.map((one): User => ({
       ...one,
       role: one.version === 3 ? null : ROLES[one.version]!,
       prefixes: [],
-      verifier: one.stamp,
+      verifier: JSON.stringify(one.ofVerifier),
     }));
     return records.reduce<Users>((all, one) => mergeUsers(all, new Map([[one.name, one]])), new Map());
   });

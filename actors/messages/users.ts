@@ -1,14 +1,25 @@
 /**
  * The users of a cluster and their rights. Pure functions.
  *
- * Every member has a table of all users. When two tables are merged, the newer record of each user wins. A removed user
- * keeps a record. Otherwise an older record from another member would bring the user back.
+ * Every member has a table of all users. When two tables are merged, each user gets the newer rights and the newer
+ * password. They have separate versions, so that a new password does not undo rights that were changed at the same
+ * time. A removed user keeps a record. Otherwise an older record from another member would bring the user back.
  */
 
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { decodeMsgpack, encodeMsgpack } from "../../storage/util/msgpack.ts";
-import { hexId, integer, list, nullable, oneOf, record, schema, text } from "../../storage/util/schema.ts";
+import {
+  hexId,
+  integer,
+  list,
+  nullable,
+  oneOf,
+  optional,
+  record,
+  schema,
+  text,
+} from "../../storage/util/schema.ts";
 
 /** The rights of a user: `read` reads keys, `write` also writes them, `admin` may do everything. */
 export type Role = "read" | "write" | "admin";
@@ -25,10 +36,12 @@ export type User = {
   readonly prefixes: readonly string[];
   /** The salted hash of the password; empty if the user was removed. */
   readonly verifier: string;
-  /** Grows with each change to the user. If two members have different records of a user, the higher version wins. */
+  /** Grows with each change of the rights. If two members have different rights for a user, the higher version wins. */
   readonly version: number;
   /** A tie-breaker: 8 random bytes as hex. If two records have the same version, the greater `stamp` wins. */
   readonly stamp: string;
+  /** The same for the password. If it is missing, every other password is newer. */
+  readonly ofVerifier?: { readonly version: number; readonly stamp: string };
 };
 
 export type Users = ReadonlyMap<string, User>;
@@ -44,19 +57,35 @@ const USER = record({
   verifier: text(LIMITS.nameBytes),
   version: integer(1),
   stamp: hexId(8),
+  ofVerifier: optional(record({ version: integer(1), stamp: hexId(8) })),
 });
 const TABLE = list(USER, 2 * MOST_USERS); // two members may add users at the same time, and the merged table must fit
 
 /** Merges two tables of users. Returns `known` itself if `more` has no newer record. */
 export function mergeUsers(known: Users, more: Users): Users {
-  const newer = more.values().filter((user) => isNewer(user, known.get(user.name))).toArray();
-  return newer.length === 0 ? known : new Map([...known, ...newer.map((user) => [user.name, user] as const)]);
+  const changed = more.values().map((user) => mergeUser(known.get(user.name) ?? user, user))
+    .filter((user) => user !== known.get(user.name)).toArray();
+  return changed.length === 0
+    ? known
+    : new Map([...known, ...changed.map((user) => [user.name, user] as const)]);
 }
 
-function isNewer(user: User, than: User | undefined): boolean {
-  if (than === undefined) return true;
+/** Returns `known` itself if `other` has nothing newer. */
+function mergeUser(known: User, other: User): User {
+  const rights = hasNewerRights(other, known) ? other : known;
+  const password = hasNewerPassword(other, known) ? other : known;
+  const { verifier, ofVerifier } = password;
+  return rights === password || ofVerifier === undefined ? rights : { ...rights, verifier, ofVerifier };
+}
+
+function hasNewerPassword({ ofVerifier: one }: User, { ofVerifier: than }: User): boolean {
+  if (one === undefined || than === undefined) return one !== undefined;
+  return one.version === than.version ? one.stamp > than.stamp : one.version > than.version;
+}
+
+function hasNewerRights(user: User, than: User): boolean {
   if (user.version !== than.version) return user.version > than.version;
-  // A removal wins a tie. Otherwise a change of rights at the same time would keep the user's password valid.
+  // A removal wins a tie. Otherwise a change of rights at the same time would keep the user.
   return (user.role === null) === (than.role === null) ? user.stamp > than.stamp : user.role === null;
 }
 
