@@ -24,7 +24,7 @@ export function readAddresses(
       'a client needs the address of a node, "host:port", or a list of them, or a URL as text',
     );
   }
-  if (!/[@/]/.test(text)) {
+  if (!/[@/]|^denamo%|^denamo:(?!\d+(,|\s|$))/i.test(text)) {
     const addresses = split(text).map((one) => withPort(one) ?? refuseAddress(`${one} is not host:port`));
     return { addresses, options: readOptions("connect", options) };
   }

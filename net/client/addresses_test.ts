@@ -4,6 +4,7 @@ import { readAddresses } from "./addresses.ts";
 Deno.test("an address without a port has the default port", () => {
   const { addresses } = readAddresses("localhost, [::1],[::1]:7,10.0.0.1:8\n", {});
   assertEquals(addresses, ["localhost:3001", "[::1]:3001", "[::1]:7", "10.0.0.1:8"]);
+  assertEquals(readAddresses("denamo:7", {}).addresses, ["denamo:7"]);
   for (const wrong of ["3001", "::1", "a:", "a:70000"]) {
     assertThrows(() => readAddresses(wrong, {}), Error, "is not host:port");
   }
@@ -27,6 +28,8 @@ Deno.test("a URL that is almost right is refused, and the error does not show it
     "redis://ann:hunter2@host",
     "denamo:/ann:hunter2@host",
     "denamo://ann:hunter2",
+    "denamo:ann:hunter2",
+    encodeURIComponent("denamo://ann:hunter2@host"),
     "denamo://hunter2@host",
     "denamo://ann:hunter2%@host",
     "denamo://ann:hunter2/x@host",

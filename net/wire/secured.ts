@@ -24,7 +24,7 @@ export async function secured<E extends { readonly network: Network; readonly lo
 ): Promise<E> {
   const { secrets, user } = keys;
   if (user === undefined && secrets.length === 0) return environment;
-  if (user !== undefined && authority === undefined) {
+  if (user !== undefined && !authority?.includes("-----BEGIN CERTIFICATE-----")) {
     throw new RangeError(
       `user ${user.name} needs the cluster's certificate from the file that "denamo user add" writes: its authority`,
     );
