@@ -102,6 +102,8 @@ const SILENT: RefillSource = { epoch: -1, same: new Set() };
 
 export class Refill {
   fetchedBytes = 0;
+  /** Whether the last bulk fetch completed no partition, as on a full disk. The next one waits for a good exchange. */
+  #isBulkFutile = false;
 
   constructor(readonly options: RefillerOptions, readonly context: NodeContext<RefillerProtocol>) {}
 
@@ -151,12 +153,11 @@ export class Refill {
     const partitions = losses.map(({ partition }) => partition);
     let { roots } = await askForRoots(this.context, owner, { epoch, partitions });
     const small = partitions.filter((_, at) => progress.epoch >= losses[at]!.since && isSmall(roots[at]!));
-    if (small.length >= BULK_PARTITIONS) {
-      this.fetchedBytes += await fetchSmall(this.context, owner, this.options.budget, {
-        epoch,
-        partitions: small,
-      });
+    if (small.length >= BULK_PARTITIONS && !this.#isBulkFutile) {
+      const bytes = await fetchSmall(this.context, owner, this.options.budget, { epoch, partitions: small });
+      this.fetchedBytes += bytes;
       ({ roots } = await askForRoots(this.context, owner, { epoch, partitions }));
+      this.#isBulkFutile = bytes > 0 && roots.filter(isSmall).length >= small.length;
     }
     if (!await this.#hasKeptAll(owner, progress.runId)) return SILENT;
     const same = new Set(partitions.filter((_, at) => isEqual(roots[at]!)));
@@ -185,6 +186,7 @@ export class Refill {
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;
+    if (isThrough) this.#isBulkFutile = false;
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.
     return isThrough && await this.#hasKeptAll(owner, source.runId);
