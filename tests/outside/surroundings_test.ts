@@ -114,8 +114,8 @@ function isRunning(pid: number): boolean {
 }
 
 /** The status of a process, as Linux shows it. `cat` reads it, because these tests lack the permission. */
-function statusOf(pid: number): string {
-  const { success, stdout } = new Deno.Command("cat", { args: [`/proc/${pid}/status`], stderr: "null" })
+function statusOf(pid: number, file = "status"): string {
+  const { success, stdout } = new Deno.Command("cat", { args: [`/proc/${pid}/${file}`], stderr: "null" })
     .outputSync();
   if (!success) throw new Error(`there is no process ${pid}`);
   return new TextDecoder().decode(stdout);
@@ -125,6 +125,12 @@ function statusOf(pid: number): string {
 function catchesStop(pid: number): boolean {
   const [, mask] = /^SigCgt:\s*([0-9a-f]+)$/m.exec(statusOf(pid))!;
   return (BigInt(`0x${mask}`) & 0x4002n) === 0x4002n;
+}
+
+/** The CPU time of a process's main thread, in ticks of 10 ms. */
+function ticksOf(pid: number): number {
+  const fields = statusOf(pid, `task/${pid}/stat`).split(") ")[1]!.split(" ");
+  return Number(fields[11]) + Number(fields[12]);
 }
 
 /** Whether a process can get its own process namespace on this machine, in which its id is 1. */
@@ -148,6 +154,9 @@ for (const isFirst of [false, true]) {
       await using server = new Running({ program: program!, args: rest });
       const pid = isFirst ? await until("the node's process", () => childOf(server.pid)) : server.pid;
       await until("a process that listens for signals", () => catchesStop(pid));
+      // Deno catches the signals a moment before it has registered the listener. A signal in between ends the process.
+      const ticks = ticksOf(pid);
+      await until("the registration of the listener", () => ticksOf(pid) >= ticks + 2);
       Deno.kill(pid, "SIGTERM");
       assertEquals(await server.ended, 0, server.err.join("\n"));
     },
