@@ -56,13 +56,18 @@ def check_admitted(answers, limit, is_exact):
     assert count == limit if is_exact else count <= limit, f"{count} were admitted, and the limit is {limit}"
 
 
+def increment(cache, name, is_exact):
+    # After any error reply, cache.incr falls back to a GET and a SET, which race. The page says what to do instead.
+    return cache.incr(name) if is_exact else cache.client.get_client().incr(cache.make_key(name))
+
+
 def count_with_django(name, is_exact):
     added = together(THREADS, is_exact, lambda index: caches[f"node{index}"].add(name, 0, 3600))
     check_admitted(added, 1, is_exact)
     if not any(added):
         return
     count = 200 if is_exact else 24
-    numbers = together(count, is_exact, lambda index: caches[f"node{index}"].incr(name))
+    numbers = together(count, is_exact, lambda index: increment(caches[f"node{index}"], name, is_exact))
     assert len(set(numbers)) == len(numbers), f"a number was given twice: {sorted(numbers)}"
     if is_exact:
         assert sorted(numbers) == list(range(1, 201)) and caches["node1"].get(name) == 200
