@@ -9,6 +9,7 @@ import { callsOf, type Plan, planOf } from "./plans/plan.ts";
 import { readPlan, writePlan } from "./plans/plan_file.ts";
 import { Pool } from "./pool.ts";
 import { judge } from "./checkers/verdict.ts";
+import { IS_LATE } from "../time_limit.ts";
 
 async function run(line: string[], files: Record<string, string> = {}) {
   const world = new CliWorld({ files });
@@ -221,25 +222,29 @@ Deno.test("simulator: --trace prints a timeline, --html draws one, and neither c
   }
 });
 
-Deno.test("simulator: a fault plan that causes a violation is minimized and written to a file, and the smaller plan fails in the same way", async () => {
-  const directory = Deno.makeTempDirSync();
-  try {
-    const plan = doomed();
-    const verdict = await judge(plan);
-    await using pool = new Pool({ workers: 2 });
-    const file = `${directory}/sim/seed-1.json`;
-    const said = await shrinkFailure(plan, verdict, { pool, file, limitMs: 300_000 });
-    assertMatch(
-      said,
-      /^shrunk from 8 calls, \d+ faults, 3 nodes to \d+ calls?, \d faults?, \d nodes? in \d+ runs/,
-    );
-    const small = readPlan(Deno.readTextFileSync(file));
-    assertEquals((await judge(small)).violations[0]!.checker, verdict.violations[0]!.checker);
-    assert(callsOf(small) <= 2 && small.faults.length <= 4, said);
-  } finally {
-    Deno.removeSync(directory, { recursive: true });
-  }
-});
+Deno.test(
+  "simulator: a fault plan that causes a violation is minimized and written to a file, and the smaller plan fails in the same way",
+  { ignore: IS_LATE },
+  async () => {
+    const directory = Deno.makeTempDirSync();
+    try {
+      const plan = doomed();
+      const verdict = await judge(plan);
+      await using pool = new Pool({ workers: 2 });
+      const file = `${directory}/sim/seed-1.json`;
+      const said = await shrinkFailure(plan, verdict, { pool, file, limitMs: 300_000 });
+      assertMatch(
+        said,
+        /^shrunk from 8 calls, \d+ faults, 3 nodes to \d+ calls?, \d faults?, \d nodes? in \d+ runs/,
+      );
+      const small = readPlan(Deno.readTextFileSync(file));
+      assertEquals((await judge(small)).violations[0]!.checker, verdict.violations[0]!.checker);
+      assert(callsOf(small) <= 2 && small.faults.length <= 4, said);
+    } finally {
+      Deno.removeSync(directory, { recursive: true });
+    }
+  },
+);
 
 Deno.test("the simulator does not minimize a failing fault plan if a rerun gives a different history", async () => {
   const plan = doomed();

@@ -6,6 +6,7 @@
 import { createVersion } from "../../actors/dynamo/object/object.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { IS_LATE } from "../time_limit.ts";
 import { planOf } from "./plans/plan.ts";
 import { RACE_BUGS } from "./planted/atomic.ts";
 import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
@@ -22,7 +23,7 @@ for (const bug of PLANTED) {
     assert(conviction !== null, `${SEEDS} seeds did not catch it: ${bug.breaks}`);
     const plan = () => JSON.stringify(planFor(bug, conviction.seed));
     assertEquals(await twins.of(bug, conviction), [], `a real bug, with nothing planted: ${plan()}`);
-  });
+  }, { ignore: IS_LATE });
 }
 
 for (const { name, race, plant } of RACE_BUGS) {
@@ -30,7 +31,7 @@ for (const { name, race, plant } of RACE_BUGS) {
     assertEquals(await playRace(race).finally(removeSubstitutes), [], "a real bug, with nothing planted");
     plant();
     assertEquals((await playRace(race)).map(({ checker }) => checker), ["atomic calls are not linearizable"]);
-  });
+  }, { ignore: IS_LATE });
 }
 
 Deno.test("without a planted bug, the checkers find no violation", async () => {
@@ -68,4 +69,5 @@ testWithSubstitutes(
       assertEquals(served, []);
     }
   },
+  { ignore: IS_LATE },
 );

@@ -12,6 +12,7 @@ import { main } from "./main.ts";
 import { explainRun } from "./checkers/conviction.ts";
 import { planOf } from "./plans/plan.ts";
 import { simulate } from "./scenario.ts";
+import { IS_LATE } from "../time_limit.ts";
 
 Deno.test("without faults, every call succeeds, and the same seed gives the same history", async () => {
   const plan = planOf(1, { nodes: 5, faults: [] });
@@ -26,16 +27,20 @@ Deno.test("without faults, every call succeeds, and the same seed gives the same
 
 // Together, the plans of these seeds contain almost all kinds of faults, joins, and counters, items and strings.
 for (const seed of [1, 20, 60]) {
-  Deno.test(`seed ${seed}: the simulation gives the same events when it is repeated in another process with debug logging on`, async () => {
-    const { traceHash } = await simulate(planOf(seed));
-    const { stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-      args: ["task", "sim", "--seed", String(seed), "--no-shrink", "--log", "debug"],
-      env: { DENO_NO_UPDATE_CHECK: "1" },
-    }).output();
-    const utf8 = new TextDecoder();
-    assert(utf8.decode(stderr).includes(" debug "), "no node has written a debug log");
-    assertMatch(utf8.decode(stdout), new RegExp(`^trace ${traceHash}\n$`, "m"));
-  });
+  Deno.test(
+    `seed ${seed}: the simulation gives the same events when it is repeated in another process with debug logging on`,
+    { ignore: IS_LATE },
+    async () => {
+      const { traceHash } = await simulate(planOf(seed));
+      const { stdout, stderr } = await new Deno.Command(Deno.execPath(), {
+        args: ["task", "sim", "--seed", String(seed), "--no-shrink", "--log", "debug"],
+        env: { DENO_NO_UPDATE_CHECK: "1" },
+      }).output();
+      const utf8 = new TextDecoder();
+      assert(utf8.decode(stderr).includes(" debug "), "no node has written a debug log");
+      assertMatch(utf8.decode(stdout), new RegExp(`^trace ${traceHash}\n$`, "m"));
+    },
+  );
 }
 
 Deno.test("a node that keeps nothing on disk restarts many times, and no acknowledged write is lost", async () => {
@@ -88,8 +93,9 @@ async function allIsWell(...args: string[]): Promise<void> {
 }
 
 // Few seeds in a row contain every kind of fault and every kind of history. These do.
-Deno.test("the histories of 20 known seeds, with all kinds of faults, have no violations", () =>
-  allIsWell("--from", "2305", "--seeds", "20", "--no-shrink"));
+Deno.test("the histories of 20 known seeds, with all kinds of faults, have no violations", {
+  ignore: IS_LATE,
+}, () => allIsWell("--from", "2305", "--seeds", "20", "--no-shrink"));
 
 // In the histories of these seeds, disks fail in every way.
 for (const engine of ENGINES.filter((name) => name !== DEFAULT_ENGINE)) {

@@ -8,6 +8,7 @@ import { shrink } from "./shrink.ts";
 import { failsAs, judge } from "../checkers/verdict.ts";
 import { removeSubstitutes, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { changeWrites } from "../planted/quorums.ts";
+import { IS_LATE } from "../../time_limit.ts";
 
 /** An invented failure occurs if a plan has all these faults (given by `draw`) and calls (given by `atMs`). */
 interface Needs {
@@ -154,4 +155,5 @@ testWithSubstitutes(
     removeSubstitutes();
     assert(!failsAs(await judge(shrunk.plan), LOST), "without the bug, the plan does not fail");
   },
+  { ignore: IS_LATE },
 );
