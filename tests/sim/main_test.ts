@@ -223,7 +223,7 @@ Deno.test("simulator: --trace prints a timeline, --html draws one, and neither c
 });
 
 Deno.test(
-  "simulator: a fault plan that causes a violation is minimized and written to a file, and the smaller plan fails in the same way",
+  "simulator: a failing fault plan is minimized and written to a file, and the smaller plan fails in the same way",
   { ignore: IS_LATE },
   async () => {
     const directory = Deno.makeTempDirSync();

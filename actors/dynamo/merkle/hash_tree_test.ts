@@ -175,7 +175,7 @@ for (const [bug, core] of Object.entries(PLANTED)) {
         store.settle(page);
         store.check();
       }),
-      { numRuns: 200 },
+      { numRuns: 200, endOnFailure: true },
     );
     assert(found.failed);
   });
