@@ -8,6 +8,9 @@
 import { Client } from "../../mod.ts";
 import type { ConnectOptions } from "../../net/api/client_mod.ts";
 import { PERMISSIONS, V8_FLAGS } from "../../cli/common/local_node.ts";
+import { freePorts } from "./ports.ts";
+
+export { freePorts };
 
 /** The root of the repository. */
 export const ROOT = new URL("../..", import.meta.url);
@@ -46,24 +49,6 @@ export class Scratch implements Disposable {
   [Symbol.dispose](): void {
     Deno.removeSync(this.path, { recursive: true });
   }
-}
-
-/**
- * Find free ports. They are below the ports that the system uses for outgoing connections, so that a node finds its
- * port free again when it restarts.
- */
-export function freePorts(count: number): number[] {
-  const ports = new Set<number>();
-  while (ports.size < count) {
-    const port = 10_000 + Math.floor(Math.random() * 20_000);
-    try {
-      Deno.listen({ hostname: "127.0.0.1", port }).close();
-      ports.add(port);
-    } catch (error) {
-      if (!(error instanceof Deno.errors.AddrInUse)) throw error;
-    }
-  }
-  return [...ports];
 }
 
 /** The arguments of `deno` that run a program of the repository as `deno task denamo` runs the CLI. */

@@ -1,0 +1,47 @@
+/**
+ * Ports for the processes that tests start.
+ *
+ * A port stays unused for a while after it was chosen: until its node has started, and while its node is down. So a
+ * port that is free now may belong to another test. All tests on this machine therefore take their ports in turn from
+ * one counter in a file. It comes back to a port only after {@link PORTS_IN_TURN} other ports.
+ */
+
+import { tmpdir } from "node:os";
+
+/** The ports are below the fixed ones of `task_test.ts`, and below those that the system uses for outgoing connections. */
+const FIRST = 10_000;
+/** The ports just above a port stay unused, because `denamo cluster` counts upwards from its port. */
+const STEP = 5;
+/** How many different ports the counter gives. */
+const PORTS_IN_TURN = 2_000;
+
+/** Find free ports of 127.0.0.1 that no other test has got. Throws if all ports are in use. */
+export function freePorts(count: number): number[] {
+  const path = `${tmpdir()}/denamo-ports-${Deno.env.get("USER") ?? "any"}`;
+  using counter = Deno.openSync(path, { read: true, write: true, create: true });
+  counter.lockSync(true); // closing the file unlocks it
+  // A new counter starts anywhere, because containers may share their ports without sharing their files.
+  const turn = Uint32Array.of(Math.random() * PORTS_IN_TURN);
+  const bytes = new Uint8Array(turn.buffer);
+  counter.readSync(bytes);
+  const ports: number[] = [];
+  for (let left = PORTS_IN_TURN; ports.length < count; left--) {
+    if (left === 0) throw new Error(`fewer than ${count} ports are free`);
+    turn[0] = (turn[0]! + 1) % PORTS_IN_TURN;
+    const port = FIRST + STEP * turn[0];
+    if (isFree(port)) ports.push(port);
+  }
+  counter.seekSync(0, Deno.SeekMode.Start);
+  counter.writeSync(bytes);
+  return ports;
+}
+
+function isFree(port: number): boolean {
+  try {
+    Deno.listen({ hostname: "127.0.0.1", port }).close();
+    return true;
+  } catch (error) {
+    if (error instanceof Deno.errors.AddrInUse) return false;
+    throw error;
+  }
+}
