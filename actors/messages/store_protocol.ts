@@ -152,6 +152,8 @@ export interface Losses {
   readonly outdated: readonly number[];
   /** The partitions that have data in damaged files of the storage engine. */
   readonly damaged: readonly number[];
+  /** Whether partitions must be fetched, but the disk has no space for values. */
+  readonly isFull: boolean;
 }
 
 const counts = list(integer(0), LIMITS.partitions);

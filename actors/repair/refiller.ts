@@ -102,12 +102,13 @@ const SILENT: RefillSource = { epoch: -1, same: new Set() };
 
 export class Refill {
   fetchedBytes = 0;
-  /** Whether the last bulk fetch completed no partition, as on a full disk. The next one waits for a good exchange. */
-  #isBulkFutile = false;
+  /** Whether the disk was full when this run began. No partition is fetched as a whole then, only to be refused. */
+  #isFull = false;
 
   constructor(readonly options: RefillerOptions, readonly context: NodeContext<RefillerProtocol>) {}
 
-  async run({ ring, losses }: Losses): Promise<void> {
+  async run({ ring, losses, isFull }: Losses): Promise<void> {
+    this.#isFull = isFull;
     const store = storeOf(this.context, null);
     let refilled = 0;
     for (let from = 0; from < losses.length; from += TREE_ITEMS) {
@@ -153,11 +154,10 @@ export class Refill {
     const partitions = losses.map(({ partition }) => partition);
     let { roots } = await askForRoots(this.context, owner, { epoch, partitions });
     const small = partitions.filter((_, at) => progress.epoch >= losses[at]!.since && isSmall(roots[at]!));
-    if (small.length >= BULK_PARTITIONS && !this.#isBulkFutile) {
+    if (small.length >= BULK_PARTITIONS && !this.#isFull) {
       const bytes = await fetchSmall(this.context, owner, this.options.budget, { epoch, partitions: small });
       this.fetchedBytes += bytes;
       ({ roots } = await askForRoots(this.context, owner, { epoch, partitions }));
-      this.#isBulkFutile = bytes > 0 && roots.filter(isSmall).length >= small.length;
     }
     if (!await this.#hasKeptAll(owner, progress.runId)) return SILENT;
     const same = new Set(partitions.filter((_, at) => isEqual(roots[at]!)));
@@ -177,6 +177,7 @@ export class Refill {
     // Compare the Merkle roots again, because this node may just have fetched the same data from another owner.
     const roots = (await askForRoots(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
     if (isEqual(roots)) return await this.#hasKeptAll(owner, source.runId);
+    if (this.#isFull && lacksMost(roots)) return false;
     const { budget, exchangeSteps } = this.options;
     const { isThrough, bytes } = await exchange({
       ...exchangeSteps,
@@ -186,7 +187,6 @@ export class Refill {
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;
-    if (isThrough) this.#isBulkFutile = false;
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.
     return isThrough && await this.#hasKeptAll(owner, source.runId);

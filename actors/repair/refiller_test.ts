@@ -83,7 +83,7 @@ async function begin(given: Partial<World>) {
         looks++;
         if (world.isFailing) throw new Error("the test says so");
         const losses = world.lost.map((partition) => ({ partition, lossId: `${partition}`, since: 1 }));
-        return { ring: RING, losses, outdated: world.suspects, damaged: [] };
+        return { ring: RING, losses, outdated: world.suspects, damaged: [], isFull: false };
       },
       refilled({ partition }) {
         refilled.push(partition);

@@ -180,7 +180,9 @@ export class Partitions implements CopyStates {
     // Hide damaged files during a membership change: reporting them starts a rewrite, which would delay the change.
     const mayMend = this.ownership.ring.change === null && !this.#isSalvaging;
     const damaged = mayMend ? this.objects.engine.damaged?.() ?? [] : [];
-    return { ...this.incomplete.list(), outdated: this.outdated.list(), damaged };
+    const incomplete = this.incomplete.list();
+    const isFull = incomplete.losses.length > 0 && (this.options.space?.refusal ?? null) !== null;
+    return { ...incomplete, outdated: this.outdated.list(), damaged, isFull };
   }
 
   /** Fetches the partitions that this node gains in a new ring, and drops those that no longer belong to it. */

@@ -89,6 +89,9 @@ export class Table {
         const content = this.contentOf(scratch, 0, sizeBytes, offset);
         return findRecord(content, 0, content.length, key, keyBytes, true);
       }
+      // The filter may be wrong. The head of a large record tells that for much less than the record itself.
+      const head = this.readHead(block);
+      if (head !== null && findInBlock(head, 0, head.length, key, keyBytes) < 0) return undefined;
       const alone = this.#fetch(block);
       if (typeof alone !== "number") return findRecord(alone, 0, alone.length, key, keyBytes, false);
       slot = alone;

@@ -88,6 +88,18 @@ Deno.test("table: get, scan and seek find exactly the keys that were written", (
   fc.assert(property, { numRuns: 60 });
 });
 
+Deno.test("table: if the filter wrongly admits a key, the large record in its place is not read", () => {
+  const large = { partition: 0, key: Uint8Array.of(5), record: new Uint8Array(100_000).fill(1) };
+  const table = makeTable([large]).open();
+  assertEquals(get(table, 0, large.key), large.record);
+  let readBytes = 0;
+  const read = table.read.bind(table);
+  table.read = (into, offset) => (readBytes += into.length, read(into, offset));
+  const absent = tableKey(0, Uint8Array.of(4));
+  assertEquals(table.get(absent, absent.length, filterHash(0, hashKey(large.key))), undefined);
+  assert(readBytes > 0 && readBytes < 2_000, `${readBytes} bytes were read`);
+});
+
 function contentsOf(entries: MadeEntries) {
   return [...Map.groupBy(entries, ({ partition }) => partition)].map(([partition, all]) => ({
     partition,

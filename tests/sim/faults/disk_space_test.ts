@@ -209,29 +209,34 @@ for (const engine of ENGINES) {
     }));
 }
 
-Deno.test("a new member with a full disk does not fetch its small partitions in bulk again and again", () =>
-  onStage({ nodes: 3, machines: 4, node: { partitions: 128 } }, async (stage) => {
-    const { cluster, world, sleep } = stage;
-    const client = await cluster.connect({ to: [0] });
-    const keys = Array.from({ length: 200 }, (_, n) => `k${n}`);
-    const value = new Uint8Array(6_000);
-    await Promise.all(keys.map((key) => client.put(key, value, { w: 3 })));
-    const { client: joiner } = await newcomer(stage, 4001, {
-      partitions: 128,
-      storage: { path: "data", reserveBytes: RESERVE_BYTES },
-    });
-    await sleep(1_000); // until the space is reserved
-    const disk = world.disk("newcomer4001");
-    disk.faults.capacityBytes = disk.usedBytes + 100_000;
-    await joiner.admin("join", { known: cluster.node(0).address }, { timeoutMs: 30_000 });
-    const spentAfter = async (ms: number) => {
-      await sleep(ms);
-      return (await joiner.admin("status", {})).background.spentBytes;
-    };
-    const before = await spentAfter(5_000);
-    const spentBytes = await spentAfter(5_000) - before;
-    assert(spentBytes < keys.length * value.length, `${spentBytes} bytes were fetched for nothing`);
-    disk.faults.capacityBytes = Infinity;
-    await stage.until(() => isAtRest(client, 4));
-    for (const key of keys) assertEquals((await joiner.get(key, { r: 1 })).values.length, 1);
-  }));
+for (const partitions of [8, 128]) {
+  Deno.test(`a new member with a full disk does not fetch its ${partitions} partitions again and again`, () =>
+    onStage({ nodes: 3, machines: 4, node: { partitions } }, async (stage) => {
+      const { cluster, world, sleep } = stage;
+      const client = await cluster.connect({ to: [0] });
+      const keys = Array.from({ length: 200 }, (_, n) => `k${n}`);
+      const value = new Uint8Array(6_000);
+      await Promise.all(keys.map((key) => client.put(key, value, { w: 3 })));
+      const { client: joiner } = await newcomer(stage, 4001, {
+        partitions,
+        storage: { path: "data", reserveBytes: RESERVE_BYTES },
+      });
+      await sleep(1_000); // until the space is reserved
+      const disk = world.disk("newcomer4001");
+      disk.faults.capacityBytes = disk.usedBytes + 100_000;
+      await joiner.admin("join", { known: cluster.node(0).address }, { timeoutMs: 30_000 });
+      const spentAfter = async (ms: number) => {
+        await sleep(ms);
+        const senders = await Promise.all([0, 1, 2].map((index) => statusOf(stage, index)));
+        return senders.reduce((sum, { background }) => sum + background.spentBytes, 0);
+      };
+      const before = await spentAfter(5_000);
+      const spentBytes = await spentAfter(5_000) - before;
+      // Each second, the new member may try to finish the one partition that it has begun.
+      const mostBytes = 5 * 2 * keys.length * value.length / partitions;
+      assert(spentBytes < mostBytes, `${spentBytes} bytes were fetched for nothing`);
+      disk.faults.capacityBytes = Infinity;
+      await stage.until(() => isAtRest(client, 4));
+      for (const key of keys) assertEquals((await joiner.get(key, { r: 1 })).values.length, 1);
+    }));
+}
