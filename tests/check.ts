@@ -1,17 +1,22 @@
 /**
- * `deno task check`: checks everything about the source that can be judged without running it. All steps run, and
- * the exit code is 1 if any of them failed. Arguments such as `--frozen` go to the steps that resolve dependencies.
+ * `deno task check`: checks everything about the source that can be judged without running it. All steps run at
+ * once, and the exit code is 1 if any of them failed. Arguments such as `--frozen` go to the steps that resolve
+ * dependencies.
  */
 
+import { globSync } from "node:fs";
 import denoJson from "../deno.json" with { type: "json" };
 import { PERMISSIONS } from "../cli/common/local_node.ts";
+
+/** The pages whose examples have their types checked. `deno check` does not find them in a folder. */
+const PAGES = ["*.md", "{actors,storage,net,cli,tests}/**/*.md"];
 
 /** The steps. Each has a name for people, and the arguments of `deno`. */
 function steps(options: readonly string[]): [name: string, args: string[]][] {
   return [
     ["format", ["fmt", "--check"]],
     ["lint", ["lint"]],
-    ["types", ["check", ...options, "."]],
+    ["types", ["check", ...options, "--doc", ".", ...globSync(PAGES)]],
     ["documentation", ["doc", "--lint", ...Object.values(denoJson.exports)]],
     ["publishable", ["publish", "--dry-run", "--allow-dirty"]],
     ["layering, banned calls, tidiness", ["test", ...options, ...PERMISSIONS, "tests/tidy_test.ts"]],
@@ -19,19 +24,21 @@ function steps(options: readonly string[]): [name: string, args: string[]][] {
 }
 
 const failed: string[] = [];
-for (const [name, args] of steps(Deno.args)) {
-  const start = performance.now();
-  const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args,
-    env: { DENO_NO_UPDATE_CHECK: "1" },
-  }).output();
-  const seconds = ((performance.now() - start) / 1000).toFixed(1);
-  say(`${code === 0 ? "ok    " : "FAILED"} ${name} (${seconds} s)\n`);
-  if (code === 0) continue;
-  failed.push(name);
-  Deno.stderr.writeSync(stdout);
-  Deno.stderr.writeSync(stderr);
-}
+await Promise.all(
+  steps(Deno.args).map(async ([name, args]) => {
+    const start = performance.now();
+    const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
+      args,
+      env: { DENO_NO_UPDATE_CHECK: "1" },
+    }).output();
+    const seconds = ((performance.now() - start) / 1000).toFixed(1);
+    say(`${code === 0 ? "ok    " : "FAILED"} ${name} (${seconds} s)\n`);
+    if (code === 0) return;
+    failed.push(name);
+    Deno.stderr.writeSync(stdout);
+    Deno.stderr.writeSync(stderr);
+  }),
+);
 if (failed.length > 0) say(`check failed: ${failed.join("; ")}\n`);
 Deno.exit(failed.length > 0 ? 1 : 0);
 

@@ -2,6 +2,7 @@
  * `deno task test` runs the tests that stand beside the code, and the examples in the documentation. This takes about
  * two minutes on two free cores. `deno task test --all` also runs the tests in `tests/`: simulated clusters, real
  * processes and long random tests. Other arguments go to `deno test`; with a path, only the tests there run.
+ * `--no-check` leaves out the check of the types, which `deno task check` makes, too.
  *
  * The last line has the counts.
  */
@@ -36,7 +37,7 @@ const PRODUCT = ["actors", "storage", "net", "cli", "mod.ts", "README.md", "LEAR
 
 /** The arguments for `deno test`, from those of `deno task test`. */
 export function argumentsOf(given: readonly string[]): string[] {
-  const options = given.filter((one) => one !== "--all");
+  const options = given.filter((one) => one !== "--all" && one !== "--no-check");
   // A word after an option may be its value, as in `--reporter dot`.
   const isPath = (one: string) =>
     !one.startsWith("-") && (/[./]/.test(one) || ["tests", ...PRODUCT].includes(one));
@@ -55,7 +56,7 @@ if (import.meta.main) {
       stderr,
     });
   // The types are checked while the tests run, because a check uses only one core.
-  const checked = command(false, "piped").output();
+  const checked = Deno.args.includes("--no-check") ? null : command(false, "piped").output();
   const child = command(true, "inherit").spawn();
   let tail = "";
   const decoder = new TextDecoder();
@@ -65,10 +66,10 @@ if (import.meta.main) {
   }
   const { success } = await child.status;
   const types = await checked;
-  if (!types.success) Deno.stderr.writeSync(types.stderr);
+  if (types?.success === false) Deno.stderr.writeSync(types.stderr);
   const found = readSummary(tail) ?? { passed: 0, failed: 0, skipped: 0 };
   // Wrong types count as one failure, and so does a run that fails without a failed test, because of a leak or a crash.
-  const failed = Math.max(found.failed, success ? 0 : 1) + (types.success ? 0 : 1);
+  const failed = Math.max(found.failed, success ? 0 : 1) + (types?.success === false ? 1 : 0);
   Deno.stdout.writeSync(new TextEncoder().encode(`${countsLine({ ...found, failed })}\n`));
   Deno.exit(failed === 0 ? 0 : 1);
 }

@@ -1,39 +1,12 @@
 import { decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
-import type { Arguments } from "./arguments.ts";
 import { encodeEntries } from "./entries.ts";
 import { StepAborted } from "./key_space.ts";
-import { COLLECTION_CONTENT_TYPES, type KeyValue } from "./key_value.ts";
+import { COLLECTION_CONTENT_TYPES } from "./key_value.ts";
 import { Double } from "./reply.ts";
 import { decodeCalls, encodeCalls, runCommand, runStep } from "./step.ts";
-import { adding, call, names, repeatedCommands, spaceOf, valueAfter } from "./testing/heavy_steps.ts";
-
-const K = encodeUtf8("k");
-
-function lastReply(value: KeyValue | null, calls: readonly Arguments[]): string {
-  return decodeLatin1(runStep(spaceOf(value), calls, 2).at(-1)!).trim();
-}
-
-Deno.test("a step adds 100,000 members, and another removes most of them, within the limit on work", () => {
-  const members = names(100_000);
-  const most = members.slice(10);
-  for (
-    const [add, count, removal] of [
-      ["HSET", "HLEN k", call("HDEL k").concat(most)],
-      ["SADD", "SCARD k", call("SPOP k 99990")],
-      ["ZADD", "ZCARD k", call("ZREM k").concat(most)],
-      ["RPUSH", "LLEN k", call("RPOP k 99990")],
-    ] as const
-  ) {
-    const value = valueAfter(adding(add, members));
-    assertEquals(lastReply(value, [call(count)]), ":100000");
-    assertEquals(lastReply(value, [removal, call(count)]), ":10");
-  }
-  assertEquals(lastReply(null, [...members.map((one) => adding("ZADD", [one])), call("ZCARD k")]), ":100000");
-  const list = valueAfter(adding("RPUSH", members.map((one, index) => index % 10 > 0 ? K : one)));
-  assertEquals(lastReply(list, [call("LREM k 0 k")]), ":90000");
-});
+import { adding, call, lastReply, repeatedCommands, spaceOf, valueAfter } from "./testing/heavy_steps.ts";
 
 Deno.test("a step that repeats a command on a large value is stopped", () => {
   for (const [title, value, calls] of repeatedCommands(5_000)) {

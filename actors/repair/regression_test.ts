@@ -50,7 +50,7 @@ async function resolved(
     },
     tell: (kind: string, body: unknown) => void told.push([kind, body]),
   });
-  const losses = { ring: RING, losses: [], outdated: [], damaged: [], ...found };
+  const losses = { ring: RING, losses: [], isFull: false, outdated: [], damaged: [], ...found };
   await resolveOutdated({ ref } as never, A, losses);
   return { told, asked };
 }

@@ -55,7 +55,7 @@ export function newElement(): Element {
 }
 
 /** The fate of an element. `isThere`: whether it is there in the end. */
-export function chooseRecovery({ addedAt, removal, wasMissed }: Element, isThere: boolean): ElementState {
+export function fateOf({ addedAt, removal, wasMissed }: Element, isThere: boolean): ElementState {
   if (removal === "acknowledged") return isThere ? "resurrected" : "removed";
   if (removal === "begun") return "in doubt";
   if (addedAt === null) return isThere ? "recovered" : "never read";
@@ -72,6 +72,6 @@ export function countFates(
   isThere: (name: string) => boolean,
 ): Fates {
   const counts = Object.fromEntries(FATES.map((fate) => [fate, 0])) as Record<ElementState, number>;
-  for (const [name, element] of elements) counts[chooseRecovery(element, isThere(name))]++;
+  for (const [name, element] of elements) counts[fateOf(element, isThere(name))]++;
   return counts;
 }

@@ -1,10 +1,10 @@
 /** Tests of the campaign `sets`: a short run of real processes, and the classification of elements. */
 
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { chooseRecovery, countFates, type Element, type ElementState, newElement } from "./elements.ts";
+import { countFates, type Element, type ElementState, fateOf, newElement } from "./elements.ts";
 import { setRun } from "./set_campaign.ts";
 
-Deno.test("chooseRecovery() tells whether an element of a set was kept, lost, removed or resurrected", () => {
+Deno.test("fateOf() tells whether an element of a set was kept, lost, removed or resurrected", () => {
   const element = (part: Partial<Element>): Element => ({ ...newElement(), ...part });
   const cases: [ElementState, Partial<Element>, boolean][] = [
     ["stable", { addedAt: 1 }, true],
@@ -17,7 +17,7 @@ Deno.test("chooseRecovery() tells whether an element of a set was kept, lost, re
     ["resurrected", { addedAt: 1, removal: "acknowledged" }, true],
     ["in doubt", { addedAt: 1, removal: "begun" }, true],
   ];
-  for (const [fate, part, isThere] of cases) assertEquals(chooseRecovery(element(part), isThere), fate);
+  for (const [fate, part, isThere] of cases) assertEquals(fateOf(element(part), isThere), fate);
   const elements = new Map([["a", element({ addedAt: 1 })], ["b", element({ addedAt: 1 })]]);
   const fates = countFates(elements, (name) => name === "a");
   assertEquals([fates.stable, fates.lost], [1, 1]);

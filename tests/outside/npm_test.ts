@@ -80,7 +80,7 @@ await client.close();
 console.log("closed");
 `;
 
-/** For `tsc --module commonjs`, without other options. Node would print a warning for the signal. */
+/** For `tsc --module commonjs`, with the default target. Node would print a warning for the signal. */
 const COMMON_JS = `
 import { BatchError, Client, DenamoError } from "@denamo/client";
 
@@ -138,13 +138,15 @@ Deno.test({
     const tools = ["typescript@5.9.3", "@types/node@20.19.0", "jest@30.5.2"];
     await run(folder, "npm", "install", "--no-audit", "--no-fund", `./${packed}`, ...tools);
     Deno.writeTextFileSync(`${folder}/program.ts`, PROGRAM);
-    const options = ["--strict", "--target", "es2022", "--module", "nodenext"];
-    await run(folder, "node", "node_modules/typescript/bin/tsc", ...options, "program.ts");
+    const options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node"];
+    // This leaves out only TypeScript's own declarations, whose check takes half of the time.
+    const tsc = [`${folder}/node_modules/typescript/bin/tsc`, "--skipDefaultLibCheck"];
+    await run(folder, "node", ...tsc, ...options, "program.ts");
     const common = `${folder}/common`;
     Deno.mkdirSync(common);
     const files = { "package.json": "{}", "main.ts": COMMON_JS, "client.test.js": JEST };
     for (const [name, text] of Object.entries(files)) Deno.writeTextFileSync(`${common}/${name}`, text);
-    await run(common, "node", "../node_modules/typescript/bin/tsc", "--module", "commonjs", "main.ts");
+    await run(common, "node", ...tsc, "--module", "commonjs", "main.ts");
 
     const secretPath = `${folder}/secret`;
     Deno.writeTextFileSync(secretPath, SECRET, { mode: 0o600 });

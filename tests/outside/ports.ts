@@ -8,7 +8,7 @@
 
 import { tmpdir } from "node:os";
 
-/** The ports are below the fixed ones of `task_test.ts`, and below those that the system uses for outgoing connections. */
+/** The ports are below the fixed ones of `task_test.ts`, and below those of outgoing connections. */
 const FIRST = 10_000;
 /** The ports just above a port stay unused, because `denamo cluster` counts upwards from its port. */
 const STEP = 5;

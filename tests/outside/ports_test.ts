@@ -9,7 +9,7 @@ Deno.test("processes that choose ports at the same time get different ports", as
     import { freePorts } from "${import.meta.resolve("./ports.ts")}";
     console.log(JSON.stringify(Array.from({ length: 200 }, () => freePorts(2)).flat()));`;
   const ports = await Promise.all([1, 2, 3].map(async () => {
-    const options = { args: ["eval", program], env: { TMPDIR: scratch.path }, stderr: "inherit" } as const;
+    const options = { args: ["eval", program], env: { TMPDIR: scratch.path } };
     const { stdout } = await new Deno.Command(Deno.execPath(), options).output();
     return JSON.parse(new TextDecoder().decode(stdout)) as number[];
   }));

@@ -5,11 +5,11 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { type Fault, FAULT_KINDS } from "../../actors/simulated/faults.ts";
 import { shrinkFailure } from "./campaign.ts";
 import { main } from "./main.ts";
+import { cutOff } from "./plans/simpler.ts";
 import { callsOf, type Plan, planOf } from "./plans/plan.ts";
 import { readPlan, writePlan } from "./plans/plan_file.ts";
 import { Pool } from "./pool.ts";
 import { judge } from "./checkers/verdict.ts";
-import { IS_LATE } from "../time_limit.ts";
 
 async function run(line: string[], files: Record<string, string> = {}) {
   const world = new CliWorld({ files });
@@ -19,10 +19,10 @@ async function run(line: string[], files: Record<string, string> = {}) {
 
 /** A plan that must fail: all three nodes lose their stores at the same time. */
 function doomed(): Plan {
-  const plan = planOf(1, { nodes: 3, ops: 8, faults: ["crash"] });
+  const plan = cutOff(planOf(1, { nodes: 3, ops: 48, faults: ["crash"] }), 6_000);
   const wipe = (node: number): Fault => ({
     kind: "wipe",
-    atMs: 20_000,
+    atMs: 5_000,
     lastsMs: 100,
     nodes: [node],
     amount: 0,
@@ -224,7 +224,6 @@ Deno.test("simulator: --trace prints a timeline, --html draws one, and neither c
 
 Deno.test(
   "simulator: a failing fault plan is minimized and written to a file, and the smaller plan fails in the same way",
-  { ignore: IS_LATE },
   async () => {
     const directory = Deno.makeTempDirSync();
     try {
@@ -235,7 +234,7 @@ Deno.test(
       const said = await shrinkFailure(plan, verdict, { pool, file, limitMs: 300_000 });
       assertMatch(
         said,
-        /^shrunk from 8 calls, \d+ faults, 3 nodes to \d+ calls?, \d faults?, \d nodes? in \d+ runs/,
+        /^shrunk from 7 calls, \d+ faults, 3 nodes to \d+ calls?, \d faults?, \d nodes? in \d+ runs/,
       );
       const small = readPlan(Deno.readTextFileSync(file));
       assertEquals((await judge(small)).violations[0]!.checker, verdict.violations[0]!.checker);

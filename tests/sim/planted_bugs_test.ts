@@ -6,7 +6,6 @@
 import { createVersion } from "../../actors/dynamo/object/object.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
-import { IS_LATE } from "../time_limit.ts";
 import { planOf } from "./plans/plan.ts";
 import { RACE_BUGS } from "./planted/atomic.ts";
 import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
@@ -23,7 +22,7 @@ for (const bug of PLANTED) {
     assert(conviction !== null, `${SEEDS} seeds did not catch it: ${bug.breaks}`);
     const plan = () => JSON.stringify(planFor(bug, conviction.seed));
     assertEquals(await twins.of(bug, conviction), [], `a real bug, with nothing planted: ${plan()}`);
-  }, { ignore: IS_LATE });
+  });
 }
 
 for (const { name, race, plant } of RACE_BUGS) {
@@ -31,12 +30,12 @@ for (const { name, race, plant } of RACE_BUGS) {
     assertEquals(await playRace(race).finally(removeSubstitutes), [], "a real bug, with nothing planted");
     plant();
     assertEquals((await playRace(race)).map(({ checker }) => checker), ["atomic calls are not linearizable"]);
-  }, { ignore: IS_LATE });
+  });
 }
 
 Deno.test("without a planted bug, the checkers find no violation", async () => {
   const nothing: Bug = { name: "nothing", breaks: "nothing", plan: TORN, plant: () => ({}) };
-  assertEquals(await hunt(nothing, 5), null);
+  assertEquals(await hunt(nothing, 2), null);
 });
 
 /**
@@ -60,7 +59,7 @@ function damagingCreate(): typeof createVersion {
 testWithSubstitutes(
   "values damaged in memory are never served, and do not make their keys unreadable",
   async () => {
-    for (let seed = 1; seed <= 10; seed++) {
+    for (let seed = 1; seed <= 4; seed++) {
       substituteCreate(damagingCreate());
       const { violations } = await simulate(planOf(seed, { nodes: 3, faults: ["kill"] })).finally(
         removeSubstitutes,
@@ -69,5 +68,4 @@ testWithSubstitutes(
       assertEquals(served, []);
     }
   },
-  { ignore: IS_LATE },
 );

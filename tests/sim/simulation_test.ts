@@ -12,7 +12,6 @@ import { main } from "./main.ts";
 import { explainRun } from "./checkers/conviction.ts";
 import { planOf } from "./plans/plan.ts";
 import { simulate } from "./scenario.ts";
-import { IS_LATE } from "../time_limit.ts";
 
 Deno.test("without faults, every call succeeds, and the same seed gives the same history", async () => {
   const plan = planOf(1, { nodes: 5, faults: [] });
@@ -29,7 +28,6 @@ Deno.test("without faults, every call succeeds, and the same seed gives the same
 for (const seed of [1, 20, 60]) {
   Deno.test(
     `seed ${seed}: the simulation gives the same events when it is repeated in another process with debug logging on`,
-    { ignore: IS_LATE },
     async () => {
       const { traceHash } = await simulate(planOf(seed));
       const { stdout, stderr } = await new Deno.Command(Deno.execPath(), {
@@ -93,9 +91,8 @@ async function allIsWell(...args: string[]): Promise<void> {
 }
 
 // Few seeds in a row contain every kind of fault and every kind of history. These do.
-Deno.test("the histories of 20 known seeds, with all kinds of faults, have no violations", {
-  ignore: IS_LATE,
-}, () => allIsWell("--from", "2305", "--seeds", "20", "--no-shrink"));
+Deno.test("the histories of 20 known seeds, with all kinds of faults, have no violations", () =>
+  allIsWell("--from", "2305", "--seeds", "20", "--no-shrink"));
 
 // In the histories of these seeds, disks fail in every way.
 for (const engine of ENGINES.filter((name) => name !== DEFAULT_ENGINE)) {

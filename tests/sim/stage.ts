@@ -40,9 +40,12 @@ export async function onStage(
   const { clock } = world.environment("harness");
   const sleep = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
   const until = async (condition: () => Promise<boolean> | boolean) => {
-    for (let tries = 0; tries < 600; tries++) {
+    // The pauses grow, because most conditions ask for a status, which costs more CPU time than an idle cluster does.
+    for (let waitedMs = 0; waitedMs < 30_000;) {
       if (await condition()) return;
-      await sleep(50);
+      const pauseMs = Math.max(50, Math.min(500, Math.floor(waitedMs / 8)));
+      await sleep(pauseMs);
+      waitedMs += pauseMs;
     }
     fail("the condition was not met in time");
   };

@@ -1,11 +1,11 @@
 /** Steps that make much work, for the tests of the limit on work. */
 
-import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { decodeLatin1, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { Arguments } from "../arguments.ts";
 import { KeySpace } from "../key_space.ts";
 import type { KeyValue } from "../key_value.ts";
-import { runCommand } from "../step.ts";
+import { runCommand, runStep } from "../step.ts";
 
 export const call = (text: string): Uint8Array[] => text.split(" ").map(encodeUtf8);
 
@@ -74,4 +74,9 @@ export function* repeatedCommands(count: number): Generator<readonly [string, Ke
   yield ["SETRANGE", zeros, [call("DEL k"), call(`SETRANGE k ${LIMITS.valueBytes - 1} a`)]];
   yield ["SET IFEQ", zeros, [[...call("SET k a IFEQ"), zeros.value.with(-1, 1)]]];
   yield ["PFCOUNT", valueAfter(adding("PFADD", names(5_000))), [call("PFCOUNT k")]];
+}
+
+/** Runs a step on a key with this value, and returns its last reply as text. */
+export function lastReply(value: KeyValue | null, calls: readonly Arguments[]): string {
+  return decodeLatin1(runStep(spaceOf(value), calls, 2).at(-1)!).trim();
 }

@@ -43,14 +43,11 @@ const bodies = new Map<string, () => unknown>();
 const undos: (() => void)[] = [];
 let results: Promise<Results> | undefined;
 
-/**
- * Declares a test in which {@link substitute} works. The substitutes end with the test. `ignore` saves time only if all
- * such tests of the file have it.
- */
-export function testWithSubstitutes(title: string, body: () => unknown, { ignore = false } = {}): void {
+/** Declares a test in which {@link substitute} works. The substitutes end with the test. */
+export function testWithSubstitutes(title: string, body: () => unknown): void {
   if (bodies.has(title)) throw new Error(`two tests have the title "${title}"`);
   bodies.set(title, body);
-  Deno.test(title, { ignore: ignore || !title.includes(ONLY) }, async () => {
+  Deno.test(title, { ignore: !title.includes(ONLY) }, async () => {
     const error = (await (results ??= runChild()))[title];
     if (error !== null) throw new Error(error ?? "the child process did not run this test");
   });

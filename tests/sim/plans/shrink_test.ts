@@ -5,10 +5,11 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { FAULTS } from "../../../actors/simulated/faults.ts";
 import { callsOf, isFair, type Plan, planOf } from "./plan.ts";
 import { shrink } from "./shrink.ts";
+import { cutOff } from "./simpler.ts";
+import { ALL_WRITE } from "../planted/bug.ts";
 import { failsAs, judge } from "../checkers/verdict.ts";
 import { removeSubstitutes, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { changeWrites } from "../planted/quorums.ts";
-import { IS_LATE } from "../../time_limit.ts";
 
 /** An invented failure occurs if a plan has all these faults (given by `draw`) and calls (given by `atMs`). */
 interface Needs {
@@ -140,20 +141,19 @@ testWithSubstitutes(
     const LOST = "an acknowledged write is lost";
     const fails = async (plan: Plan) => failsAs(await judge(plan), LOST);
     let plan: Plan;
-    // Seed 5 fails, too, but needs 16 calls to fail reliably.
-    for (let seed = 6;; seed++) {
-      const faults = ["power", "two-way", "crash", "delay"] as const;
-      plan = planOf(seed, { nodes: 3, ops: 60, engine: "memory", faults });
+    // A read asks only one replica, so the bug shows in many histories. The plan of seed 8 shrinks in few runs.
+    for (let seed = 8;; seed++) {
+      const drawn = planOf(seed, { nodes: 3, ops: 120, engine: "memory", faults: ["two-way", "delay"] });
+      plan = { ...cutOff(drawn, 8_000), quorum: ALL_WRITE, sloppy: false };
       if (await fails(plan)) break;
     }
     let smallest = plan;
     const isSmall = () => callsOf(smallest) + smallest.faults.length <= 6;
     const onStep = (_: number, plan: Plan) => void (smallest = plan);
-    const shrunk = await shrink(plan, { fails, runs: 800, chances: 5, onStep, isOver: isSmall });
+    const shrunk = await shrink(plan, { fails, runs: 800, chances: 3, onStep, isOver: isSmall });
     assert(await fails(shrunk.plan));
     assert(isSmall(), JSON.stringify(shrunk));
     removeSubstitutes();
     assert(!failsAs(await judge(shrunk.plan), LOST), "without the bug, the plan does not fail");
   },
-  { ignore: IS_LATE },
 );

@@ -23,13 +23,13 @@ export const HINT_BUGS: readonly Bug[] = [
   {
     name: "a hint is deleted before it is durable at its target",
     breaks: "an acknowledged write is lost if its hint was the only copy",
-    plan: PLAN,
+    plan: { ...PLAN, from: 2 },
     plant: () => substitute(handoffModule, () => ({ isDelivered: () => true })),
   },
   {
     name: "a hint is acknowledged before it is durable",
     breaks: "a power cut takes acknowledged writes whose only copy was a hint",
-    plan: { ...PLAN, adjust: (plan) => hintsAtRisk(plan, 3_500) },
+    plan: { ...PLAN, adjust: (plan) => hintsAtRisk(plan, 3_500), from: 4 },
     plant: () => ({
       internals: opening(
         "hints",
@@ -40,7 +40,7 @@ export const HINT_BUGS: readonly Bug[] = [
   {
     name: "a hint store keeps its writer id after it has deleted hints",
     breaks: "the next version that it creates claims that the deleted one was replaced (Riak's kv679)",
-    plan: { ...PLAN, adjust: halfAway },
+    plan: { ...PLAN, adjust: halfAway, from: 4 },
     plant: () => substitute(hintStoreModule, () => ({ mustRenew: () => false })),
   },
 ];

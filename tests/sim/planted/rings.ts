@@ -77,7 +77,7 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "a refill copies from only one of the other owners",
     breaks: "if that owner has lost its data too, both count as complete and reads miss acknowledged writes",
-    plan: { kind: "losers" },
+    plan: { kind: "losers", from: 6 },
     isUnmended: true,
     plant: () =>
       substitute(refillerModule, (honest) => ({
@@ -93,7 +93,7 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "an old owner drops its copy when the move begins",
     breaks: "it still serves reads and is copied from, but has no data",
-    plan: CHANGING,
+    plan: { ...CHANGING, from: 6 },
     plant: dropEarly,
   },
   {
@@ -109,7 +109,7 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "a member accepts a ring in a lower ballot than it has promised",
     breaks: "two operators who ask for a change at the same time are both told that it was made",
-    plan: { ...OPERATORS, from: 8 },
+    plan: { ...OPERATORS, from: 9 },
     plant: () =>
       substitute(paxos, (honest) => ({
         onAccept: (acceptor, ...of) => honest.onAccept({ ...acceptor, promised: null }, ...of),

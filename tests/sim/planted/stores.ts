@@ -186,7 +186,7 @@ export const STORE_BUGS: readonly Bug[] = [
   {
     name: "a store fetches lost data from only one of the other owners",
     breaks: "an acknowledged write may be on another owner only",
-    plan: { faults: [], quorum: TWO_OF_THREE, adjust: wipedBesideStale },
+    plan: { faults: [], quorum: TWO_OF_THREE, adjust: wipedBesideStale, from: 14 },
     plant: () =>
       substitute(refillerModule, () => ({
         chooseSources: (ring, losses, node) =>

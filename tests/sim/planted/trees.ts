@@ -76,7 +76,7 @@ export const TREE_BUGS: readonly Bug[] = [
   {
     name: "a comparison of replicas that breaks off counts as successful",
     breaks: "the replicas stay different (Riak's anti-entropy counted failed exchanges as repaired)",
-    plan: { ...APART, from: 4 },
+    plan: { ...APART, from: 7 },
     plant: () =>
       substitute(exchangeModule, (honest) => ({
         exchange: (options) => {
@@ -99,7 +99,7 @@ export const TREE_BUGS: readonly Bug[] = [
   {
     name: "hash trees that differ are taken for equal",
     breaks: "a replica lacks the writes that it missed until a client reads the keys",
-    plan: { ...APART, from: 4 },
+    plan: { ...APART, from: 7 },
     plant: () => substitute(exchangeModule, () => ({ isEqual: () => true })),
   },
 ];
