@@ -1,5 +1,6 @@
 import { assertEquals } from "../storage/util/testing/assert.ts";
-import { argumentsOf, countsLine, readSummary } from "./run.ts";
+import { countsLine, readSummary } from "./run.ts";
+import { planRun, PRODUCT, readSelection } from "./run_plan.ts";
 
 Deno.test("run: the numbers of passed and failed tests are read from the output of `deno test`, coloured or not", () => {
   const cases: [summary: string, counts: string | undefined][] = [
@@ -21,11 +22,31 @@ Deno.test("run: the numbers of passed and failed tests are read from the output 
 });
 
 Deno.test("test runner: by default it runs only the product's tests; --all selects all tests, and a path selects the tests in it", () => {
-  const pathsOf = (...given: string[]) => argumentsOf(given).filter((one) => !one.startsWith("-"));
-  assertEquals(pathsOf().includes("actors"), true);
-  assertEquals(pathsOf().includes("tests"), false);
-  assertEquals([pathsOf("--all"), pathsOf("--frozen", "--all")], [[], []]); // `deno test` then finds all files
-  assertEquals(pathsOf("--fail-fast", "tests/sim"), ["tests/sim"]);
-  assertEquals(pathsOf("--reporter", "dot").includes("actors"), true);
-  assertEquals(argumentsOf(["--all", "--frozen"]).includes("--all"), false);
+  const pathsOf = (...given: string[]) => readSelection(given).paths;
+  assertEquals([pathsOf(), pathsOf("--reporter", "dot")], [PRODUCT, PRODUCT]);
+  assertEquals([pathsOf("--all"), pathsOf("--frozen", "--all")], [[...PRODUCT, "tests"], [
+    ...PRODUCT,
+    "tests",
+  ]]);
+  const options = ["--fail-fast", "tests/sim"];
+  assertEquals(readSelection(options), { paths: null, options, checksTypes: true });
+  const { options: passed, checksTypes } = readSelection(["--all", "--frozen", "--no-check"]);
+  assertEquals([passed, checksTypes], [["--frozen"], false]);
+});
+
+Deno.test("test runner: every file runs exactly once; real nodes and snapshots are in no group", () => {
+  const many = Array.from({ length: 30 }, (_, n) => `net/redis/${n}_test.ts`);
+  const paths = [
+    ...many,
+    "net/redis/deep/a_test.ts",
+    "cli/a_test.ts",
+    "cli/shot_test.ts",
+    "tests/outside/a_test.ts",
+  ];
+  const { real, alone, groups } = planRun(
+    paths.map((path) => ({ path, hasSnapshots: path.includes("shot") })),
+  );
+  assertEquals([real, alone], [["tests/outside/a_test.ts"], ["cli/shot_test.ts"]]);
+  assertEquals([...groups.keys()], ["cli.1", "net.redis.1", "net.redis.2", "net.redis.3"]);
+  assertEquals([...real, ...alone, ...[...groups.values()].flat()].sort(), paths.sort());
 });

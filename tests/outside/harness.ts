@@ -29,7 +29,7 @@ export function sleep(ms: number): Promise<void> {
  */
 export async function until<T>(what: string, probe: () => T | Promise<T>): Promise<NonNullable<T>> {
   let last: unknown;
-  for (const start = performance.now(); performance.now() - start < PATIENCE_MS; await sleep(20)) {
+  for (const start = performance.now(); performance.now() - start < PATIENCE_MS; await pause(start)) {
     try {
       last = await probe();
       if (last !== false && last !== null && last !== undefined) return last as NonNullable<T>;
@@ -38,6 +38,11 @@ export async function until<T>(what: string, probe: () => T | Promise<T>): Promi
     }
   }
   throw new Error(`waited ${PATIENCE_MS} ms for ${what}; last: ${last}`);
+}
+
+/** The pause between two probes grows with the wait, because the probes would otherwise keep a core busy. */
+function pause(start: number): Promise<void> {
+  return sleep(Math.max(20, Math.min(250, (performance.now() - start) / 10)));
 }
 
 /** A temporary directory that is removed at the end of the test. */
