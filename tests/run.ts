@@ -60,7 +60,8 @@ function lanesOf(paths: readonly string[], folder: string): Lane[] {
   const { real, alone, groups } = planRun(files);
   const imports = (some: readonly string[]) =>
     some.map((path) => `import "${pathToFileURL(path)}";\n`).join("");
-  const modules = [...groups].map(([name, some]) => {
+  // The long groups of `tests/` begin first, and the short ones of the product fill the cores at the end.
+  const modules = [...groups].reverse().map(([name, some]) => {
     Deno.writeTextFileSync(`${folder}/${name}.ts`, imports(some));
     return `${folder}/${name}.ts`;
   });

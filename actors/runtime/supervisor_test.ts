@@ -225,7 +225,7 @@ Deno.test("a supervisor that is stopped and started again forgets earlier restar
  * Crash random children at random times. Check that each crash restarts the children that the strategy names, and
  * that in the end all children run, or the supervisor has given up once.
  */
-async function keepsItsChildrenUp(decideRestart: typeof decide): Promise<void> {
+async function keepsItsChildrenUp(decideRestart: typeof decide, numRuns = 60): Promise<void> {
   const strategies = fc.constantFrom<Strategy>("one-for-one", "one-for-all", "rest-for-one");
   const events = fc.array(
     fc.record({ child: fc.nat(2), waitMs: fc.nat(30), failsNext: fc.boolean() }),
@@ -259,7 +259,7 @@ async function keepsItsChildrenUp(decideRestart: typeof decide): Promise<void> {
       assertEquals(puppets.map((puppet) => puppet.up), [false, false, false]);
       assertEquals(clock.pending, 0);
     }),
-    { numRuns: 60 },
+    { numRuns },
   );
 }
 
@@ -267,18 +267,24 @@ Deno.test("after random crashes, a supervisor has restarted its children or has 
   await keepsItsChildrenUp(decide);
 });
 
+/** One run in twelve shows the first bug. The search ends at that run, so a high limit costs nothing. */
+const SEARCH_RUNS = 1_000;
+
 Deno.test("planted bug: a supervisor always restarts only the crashed child; the test detects it", async () => {
   await assertRejects(() =>
-    keepsItsChildrenUp((policy, history, failure) =>
-      decide({ ...policy, strategy: "one-for-one" }, history, failure)
+    keepsItsChildrenUp(
+      (policy, history, failure) => decide({ ...policy, strategy: "one-for-one" }, history, failure),
+      SEARCH_RUNS,
     )
   );
 });
 
 Deno.test("planted bug: a supervisor restarts the wrong child; the test detects it", async () => {
   await assertRejects(() =>
-    keepsItsChildrenUp((policy, history, failure) =>
-      decide(policy, history, { ...failure, child: (failure.child + 1) % failure.children })
+    keepsItsChildrenUp(
+      (policy, history, failure) =>
+        decide(policy, history, { ...failure, child: (failure.child + 1) % failure.children }),
+      SEARCH_RUNS,
     )
   );
 });

@@ -110,7 +110,7 @@ function crashLeavesWhatItMay(make: () => Subject): void {
       file.crash(random);
       assert(possible.allows(file.view()), `${file.view().length} bytes that were never there`);
     }),
-    { endOnFailure: true },
+    { endOnFailure: true, numRuns: 500 }, // only one run in ten shows the rarest planted bug
   );
 }
 

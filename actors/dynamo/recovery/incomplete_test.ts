@@ -39,32 +39,35 @@ function counting(): () => string {
 /** Checks with random events that a refill repairs only the loss for which it began. */
 function repairsNothingElse(newLossId: () => string): void {
   const event = fc.constantFrom("begin", "end", "lose", "ring", "start");
-  fc.assert(fc.property(fc.array(event, { maxLength: 12 }), (events) => {
-    let state = incomplete(newLossId);
-    let epoch = 1;
-    let begun = "";
-    let lostSince = false;
-    let isComplete = true;
-    for (const what of events) {
-      if (what === "begin") {
-        begun = state.list().losses.find(({ partition }) => partition === 0)?.lossId ?? "";
-        lostSince = false;
-      } else if (what === "end") {
-        state.regain(0, begun);
-        if (!lostSince && begun !== "") isComplete = true;
-      } else {
-        if (what === "lose") void state.lose(0);
-        else if (what === "ring") state.takeRing({ ...ring, epoch: ++epoch }, NONE, NONE);
-        else {
-          state = incomplete(newLossId);
-          state.loseAll();
+  fc.assert(
+    fc.property(fc.array(event, { maxLength: 12 }), (events) => {
+      let state = incomplete(newLossId);
+      let epoch = 1;
+      let begun = "";
+      let lostSince = false;
+      let isComplete = true;
+      for (const what of events) {
+        if (what === "begin") {
+          begun = state.list().losses.find(({ partition }) => partition === 0)?.lossId ?? "";
+          lostSince = false;
+        } else if (what === "end") {
+          state.regain(0, begun);
+          if (!lostSince && begun !== "") isComplete = true;
+        } else {
+          if (what === "lose") void state.lose(0);
+          else if (what === "ring") state.takeRing({ ...ring, epoch: ++epoch }, NONE, NONE);
+          else {
+            state = incomplete(newLossId);
+            state.loseAll();
+          }
+          if (what !== "ring") isComplete = false;
+          lostSince = true;
         }
-        if (what !== "ring") isComplete = false;
-        lostSince = true;
+        assertEquals(state.has(0), !isComplete);
       }
-      assertEquals(state.has(0), !isComplete);
-    }
-  }));
+    }),
+    { numRuns: 2_000 },
+  ); // only one run in fifteen shows the planted bug below
 }
 
 Deno.test("incomplete partitions: recovery from one data loss does not clear a second, later loss", () => {
