@@ -197,8 +197,9 @@ const MOST_PAGES = 20;
  * (those of nodes may be wrong), and that the history went on until after the last deadline.
  */
 export function deadlinesAreKept({ operations }: Case): Violation[] {
-  const limitMs = ({ kind, timeoutMs }: Operation) =>
-    (kind === "range" ? MOST_PAGES : 1) * timeoutMs + LATE_MS;
+  // The call `WATCH` is two requests, each with its own deadline: a read, and then `EXEC` (seed 396755598).
+  const limitMs = ({ kind, verb, timeoutMs }: Operation) =>
+    (verb === "WATCH" ? 2 : 1) * ((kind === "range" ? MOST_PAGES : 1) * timeoutMs + LATE_MS);
   return operations
     .filter((operation) => operation.endMs - operation.startMs > limitMs(operation))
     .map((operation) => ({
