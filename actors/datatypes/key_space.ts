@@ -181,15 +181,14 @@ export class KeyState {
     return this.#opened as CollectionOf<T>;
   }
 
-  /** Replaces the key, whatever its type. Null deletes it. */
+  /** Replaces the key, whatever its type. Null deletes it. @throws {ReplyError} if the value is too large */
   overwrite(value: KeyValue | null): void {
+    if (value !== null) checkStringSize(value.value.length);
     this.isChanged ||= value !== null || this.exists || this.#opened?.entries.isChanged === true;
     this.isOverwritten = true;
     this.#held = value;
     this.#opened = this.#buffer = null;
-    if (value === null) return;
-    checkStringSize(value.value.length);
-    if (value.expiresMs !== undefined) this.expire(value.expiresMs);
+    if (value?.expiresMs !== undefined) this.expire(value.expiresMs);
   }
 
   /** Changes a string, and keeps its expiry time. */

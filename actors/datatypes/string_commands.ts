@@ -19,7 +19,7 @@ import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 
 const NO_BYTES = new Uint8Array(0);
 
-export interface RedisSetOptions {
+interface RedisSetOptions {
   /** Absent if the value is written in any case. */
   readonly condition?: "nx" | "xx" | "ifeq";
   /** For `ifeq`: the value that the key must have. */
@@ -38,7 +38,7 @@ function refuseOtherCondition(option: string): void {
 }
 
 /** Reads the arguments of SET after the value. As in Redis, an option may be repeated. */
-export function parseSetOptions(words: Arguments): RedisSetOptions {
+function parseSetOptions(words: Arguments): RedisSetOptions {
   let options: RedisSetOptions = {};
   for (let at = 0; at < words.length; at++) {
     const [option, next] = [word(words[at]), words[at + 1]];

@@ -13,11 +13,9 @@ import {
   type DataCommands,
   keysOf,
 } from "../../actors/datatypes/command.ts";
-import { parseExpiry, type TimeOption } from "../../actors/datatypes/expiry_commands.ts";
 import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
 import { bulk, type RedisReply, ReplyError, WRONG_TYPE } from "../../actors/datatypes/reply.ts";
 import { findDataCommand } from "../../actors/datatypes/step.ts";
-import { parseSetOptions } from "../../actors/datatypes/string_commands.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
@@ -25,16 +23,7 @@ import type { CommandCall } from "./command_table.ts";
 import type { Commands, RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 import { SEVERAL_KEYS } from "./several_keys.ts";
-import {
-  change,
-  distinct,
-  readAll,
-  readAs,
-  RequestFailed,
-  runHere,
-  type StepOptions,
-  write,
-} from "./store.ts";
+import { change, distinct, readAll, readAs, RequestFailed, runHere, type StepOptions } from "./store.ts";
 
 /** Returns the commands of the port for these functions. */
 export function served(commands: DataCommands): Commands {
@@ -43,12 +32,12 @@ export function served(commands: DataCommands): Commands {
 
 function serve(name: string, command: DataCommand): RedisCommand {
   const { run: _, ...signature } = command;
+  if (name === "get") return { ...signature, isData: true, run: get };
   const first = bulk(name);
-  const shortcut = SHORTCUTS[name];
   const run: RedisCommand["run"] = (client, parameters) =>
-    shortcut?.(client, parameters) ?? place(client, name, command, [first, ...parameters]);
+    place(client, name, command, [first, ...parameters]);
   // With the option DB, COPY uses two keys of the same name.
-  return { ...signature, isData: name !== "copy", isShared: shortcut === undefined, run };
+  return { ...signature, isData: name !== "copy", isShared: true, run };
 }
 
 async function place(
@@ -141,44 +130,11 @@ export async function runOnKey(
   return runHere(client, await readAll(client, [key]), calls);
 }
 
-function writeWithTime(
-  client: Session,
-  name: string,
-  [key, value]: Arguments,
-  time: readonly [TimeOption, Uint8Array],
-) {
-  const expiresMs = parseExpiry(
-    {
-      get nowMs() {
-        return Math.trunc(client.server.wallMs());
-      },
-    },
-    name,
-    time,
+/** GET is the most frequent command, so it skips the general way. */
+function get(client: Session, [key]: Arguments): Promise<RedisReply> {
+  return readAs(
+    client,
+    key!,
+    (found) => found && (redisTypeOf(found) === "string" ? found.value : new ReplyError(WRONG_TYPE)),
   );
-  return write(client, key!, value!, { expiresMs });
 }
-
-/**
- * The most frequent commands skip the general way. A SET that does not depend on the present value is a plain write,
- * which needs no lead. A shortcut returns undefined if it does not apply.
- */
-const SHORTCUTS: Readonly<
-  Partial<Record<string, (client: Session, parameters: Arguments) => Promise<RedisReply> | undefined>>
-> = {
-  get: (client, [key]) =>
-    readAs(
-      client,
-      key!,
-      (found) => found && (redisTypeOf(found) === "string" ? found.value : new ReplyError(WRONG_TYPE)),
-    ),
-  set(client, parameters) {
-    const { time, ...others } = parameters.length === 2 ? {} : parseSetOptions(parameters.slice(2));
-    if (Object.keys(others).length > 0) return undefined;
-    return time
-      ? writeWithTime(client, "set", parameters, time)
-      : write(client, parameters[0]!, parameters[1]!);
-  },
-  setex: (client, [key, time, value]) => writeWithTime(client, "setex", [key!, value!], ["ex", time!]),
-  psetex: (client, [key, time, value]) => writeWithTime(client, "psetex", [key!, value!], ["px", time!]),
-};

@@ -68,13 +68,13 @@ function stepPerCommand(): void {
   }));
 }
 
-/** Steps that begin with this command ignore whether their key has changed. */
-function unguarded(name: string): () => void {
+/** Steps that begin with one of these commands ignore whether their key has changed. */
+function unguarded(...names: string[]): () => void {
   return () =>
     substitute(storeModule, (honest) => ({
       change(client, key, calls, options = {}) {
         const { watched: _, ...others } = options;
-        return honest.change(client, key, calls, word(calls[0]![0]) === name ? others : options);
+        return honest.change(client, key, calls, names.includes(word(calls[0]![0])) ? others : options);
       },
     }));
 }
@@ -112,7 +112,11 @@ const RACES: Readonly<Record<string, readonly [Story, bug: string, plant: () => 
     "each command of a transaction is a step",
     stepPerCommand,
   ],
-  RENAME: [race("SET k$ v", "RENAME k$ to$", "OK", ["MGET k$ to$", [null, "v"]]), ...ANY_SOURCE],
+  RENAME: [
+    race("SET k$ v", "RENAME k$ to$", "OK", ["MGET k$ to$", [null, "v"]]),
+    "the keys are written even if they have changed",
+    unguarded("copy", "del"),
+  ],
   "RENAMENX to different keys": [race("SET k$ v", "RENAMENX k$ to$:#", 1, ["EXISTS k$", 0]), ...ANY_SOURCE],
   SMOVE: [
     race("SADD k$ m n", "SMOVE k$ to$ m", 1, ["MULTI|SMEMBERS k$|SMEMBERS to$|EXEC", [["n"], ["m"]]]),
@@ -160,10 +164,12 @@ promise(
   },
   "SET leaves the older value beside its own",
   () =>
-    substitute(storeModule, () => ({
-      async write({ server, user }, key, value, expiry) {
-        await server.kv.putAsync(user, key, value, expiry);
-        return "OK" as const;
+    substitute(storeModule, (honest) => ({
+      async change(client, key, calls) {
+        const [name, , value] = calls[0]!;
+        if (word(name) !== "set") return await honest.change(client, key, calls);
+        await client.server.kv.putAsync(client.user, key, value!, { ttlMs: 300 });
+        return { isWritten: true, replies: [new EncodedReply(bulk("+OK\r\n"))] };
       },
     })),
   "the hash is back",

@@ -129,8 +129,8 @@ Deno.test("if DEL fails after it has deleted one of its keys, the error says tha
 
 Deno.test("if one write of MSET is refused and another is in doubt, the error is TIMEOUT", async () => {
   const { replies } = served(["MSET a 1 b 2"], {
-    put: (_: null, key: Uint8Array, _value: unknown, _options: unknown, { answer }: Requester<GetOutcome>) =>
-      answer({
+    change: (_: null, key: Uint8Array) =>
+      Promise.resolve({
         ok: false,
         code: "quorum-unmet",
         message: "too few replicas",

@@ -37,7 +37,6 @@ import {
   RequestFailed,
   type StepOptions,
   watch,
-  write,
 } from "./store.ts";
 
 const SOURCE_CHANGED =
@@ -72,7 +71,10 @@ const setAll = inSteps(async (client, words) => {
   for (const at of places) checkStringSize(words[at + 1]!.length);
   // If a key is given twice, the last value counts.
   const last = new Map(places.map((at) => [decodeLatin1(words[at]!), at]));
-  await gather([...last.values()], (at) => write(client, words[at]!, words[at + 1]!));
+  await gather(
+    [...last.values()],
+    (at) => change(client, words[at]!, [[bulk("set"), words[at]!, words[at + 1]!]]),
+  );
   return "OK";
 });
 

@@ -1,6 +1,6 @@
 /**
- * How commands read and write keys. Each function here is linearizable: it is one linearizable read, one write with
- * majorities, or one atomic change. A command whose write depends on the present value must use {@link change}.
+ * How commands read and write keys. Each function here is linearizable: it is one linearizable read, or one atomic
+ * change. Every write goes through the key's lead, also SET, so that one node orders them all.
  */
 
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
@@ -8,10 +8,9 @@ import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { Arguments } from "../../actors/datatypes/arguments.ts";
 import { Entries } from "../../actors/datatypes/entries.ts";
 import { KeySpace, StepAborted, type StepSetting } from "../../actors/datatypes/key_space.ts";
-import { type Expiry, expiryOf, type KeyValue } from "../../actors/datatypes/key_value.ts";
-import { encodeCalls, runStep } from "../../actors/datatypes/step.ts";
+import { expiryOf, type KeyValue } from "../../actors/datatypes/key_value.ts";
+import { encodeCalls, findDataCommand, runStep } from "../../actors/datatypes/step.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
-import { checkAccess } from "../../actors/kv/kv.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
 import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
@@ -123,26 +122,6 @@ export function readAs<T>(
   });
 }
 
-/** Write the value of a key. It replaces every write that was acknowledged before. */
-export function write(
-  client: Session,
-  key: Uint8Array,
-  value: Uint8Array,
-  expiry: Expiry = {},
-): Promise<"OK"> {
-  const stored = storedKeyOf(key, client.database);
-  return new Promise((resolve, reject) => {
-    client.server.kv.put(client.user, stored, value, { replace: true, expiresMs: expiry.expiresMs }, {
-      ignoresContext: true,
-      answer(outcome) {
-        if (outcome.ok || !outcome.definite) client.writes++;
-        if (outcome.ok) resolve("OK");
-        else reject(new RequestFailed(outcome));
-      },
-    });
-  });
-}
-
 /** What a key that a step reads counts besides its name and value. This also limits the number of such keys. */
 const INPUT_OVERHEAD_BYTES = 512;
 
@@ -208,7 +187,7 @@ export async function change(
     calls: encoded,
     protocol,
     seed: random.integer(2 ** 32),
-    mayWrite: user === null || checkAccess(user, "write", stored) === null,
+    mayWrite: calls.some((words) => findDataCommand(words)!.isWrite),
     ...(inputs && { inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) }),
     ...(watched && { watched }),
   }, { ignoresContext: true });

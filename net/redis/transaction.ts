@@ -149,7 +149,7 @@ export class Transaction {
    */
   async #runPart({ place, calls }: TransactionPart, watched?: WatchedVersion): Promise<RedisReply[] | null> {
     const client = this.#client;
-    // A single command keeps its own way, for example that of a plain SET.
+    // A single command keeps its own way, for example that of GET.
     if (calls.length === 1 && watched === undefined) {
       return [await replyOf(() => runSingly(client, calls[0]!))];
     }
