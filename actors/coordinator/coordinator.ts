@@ -30,7 +30,6 @@ import {
   type CoordinatorProtocol,
   type GetOutcome,
   type GetRequest,
-  MAJORITY,
   NOT_FINAL,
   type OriginProtocol,
   type PutOutcome,
@@ -202,7 +201,8 @@ class Coordinator implements OperationHost {
     const requestOptions = this.#admit(
       request,
       "R",
-      request.isLinearizable ? MAJORITY : request.r || this.#quorum.r,
+      request.isLinearizable ? majorityOf(this.#quorum.n) : request.r || this.#quorum.r,
+      request.isLinearizable,
     );
     if (requestOptions !== null) {
       if (request.isWatched) this.#askForNotices(request);
@@ -231,10 +231,6 @@ class Coordinator implements OperationHost {
     if (requestId.startsWith(STORE_PREFIX)) {
       return this.#send(received, refused("bad-request", `a request id must not begin with ${STORE_PREFIX}`));
     }
-    // The version takes over the ballot of the value that has expired. A new value must never get that ballot.
-    if (received.isExpiry && value !== null) {
-      return this.#send(received, refused("bad-request", "only a delete can remove an expired value"));
-    }
     const request = this.context.tracer.follow("write", received);
     if (request.attempt) request.span?.set({ retry: true });
     const requestOptions = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
@@ -244,9 +240,12 @@ class Coordinator implements OperationHost {
   }
 
   /** Returns the quorum that a request must meet. If the request cannot begin, sends a refusal and returns null. */
-  #admit(request: GetRequest | PutRequest, name: string, asked: number): PutOperationOptions | null {
-    const isMajority = asked === MAJORITY;
-    const needed = isMajority ? majorityOf(this.#quorum.n) : asked;
+  #admit(
+    request: GetRequest | PutRequest,
+    name: string,
+    needed: number,
+    isMajority = false,
+  ): PutOperationOptions | null {
     request.span?.set({ origin: request.origin.actor, ...(request.client && { client: request.client }) });
     const refusal = this.#refusal(request.deadline, name, needed);
     if (refusal !== null) {
@@ -255,13 +254,12 @@ class Coordinator implements OperationHost {
     }
     request.span?.set({ needed });
     const { sloppy = this.options.quorum.sloppy, patient = false } = request;
-    const r = isMajority ? needed : this.#quorum.r;
     return {
       needed,
       isMajority,
       sloppy: sloppy && !isMajority,
       patient,
-      r,
+      r: this.#quorum.r,
       conflicts: this.options.conflicts,
     };
   }

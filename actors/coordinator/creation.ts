@@ -10,7 +10,7 @@ import { carryMs, LOST_MS } from "./resend.ts";
 /** A client's write for which no node has created a version of the object yet. */
 export type NewWrite = Pick<
   PutOperation,
-  "nodes" | "place" | "request" | "requestOptions" | "tried" | "heard" | "isOnce"
+  "nodes" | "place" | "request" | "requestOptions" | "tried" | "heard"
 >;
 
 /**
@@ -83,7 +83,7 @@ export class Creation {
     const triedMs = nowMs - this.#askedAt;
     const carriedMs = carryMs(value?.length ?? 0);
     if (this.isAbandoned) return;
-    if (this.write.isOnce || nextCoordinator(this.write) === undefined) {
+    if (this.write.request.forwarded || nextCoordinator(this.write) === undefined) {
       const isLost = nodes.isLost(this.coordinator, this.#askedAt, LOST_MS + carriedMs);
       this.isAbandoned = isLost && !requestOptions.patient;
     } else {

@@ -11,7 +11,7 @@ import type { CoordinatorOptions, OperationHost } from "./coordinator.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { type GetOutcome, type GetRequest, NOT_FINAL } from "../messages/coordinator_protocol.ts";
-import { countsForRead, isFinal } from "../dynamo/atomic/reading.ts";
+import { countsForRead, isFinal, needsTombstone } from "../dynamo/atomic/reading.ts";
 import { laterTerm } from "../dynamo/atomic/term.ts";
 import { NO_TERM } from "../dynamo/object/winner.ts";
 import { summarizeRead, uncounted } from "./lead_operations.ts";
@@ -123,10 +123,11 @@ export class GetOperation {
     if (state === "impossible" && !this.outdated) this.#fail("quorum-unmet");
     if (state !== "enough") return;
     const object = this.#read.quorum.response();
-    if (this.request.isLinearizable && !this.#isFinal()) return this.#answer(NOT_FINAL);
+    const nowMs = object?.siblings.some(canExpire) ? this.#begunWallMs() : -Infinity;
+    if (this.request.isLinearizable && !this.#isFinal(nowMs)) return this.#answer(NOT_FINAL);
     this.#read.lookForStale();
     if (object === null) return this.#answer(NOTHING);
-    const shown = shownValues(this.options.conflicts, object, () => this.#begunWallMs());
+    const shown = shownValues(this.options.conflicts, object, () => nowMs);
     const { values } = shown;
     const seen = seenByReader(object, shown, this.#read.quorum.isUnanimous);
     const context = encodeContext(seen, this.request.key, this.#read.place.ring.clusterId);
@@ -136,9 +137,9 @@ export class GetOperation {
   }
 
   /** Whether a linearizable read may answer. Without the cluster's time, it cannot tell whether a value has expired. */
-  #isFinal(): boolean {
+  #isFinal(nowMs: number | null): boolean {
     const reading = summarizeRead(this.#read, this.#term);
-    return isFinal(reading) && (!reading.object?.siblings.some(canExpire) || this.#begunWallMs() !== null);
+    return isFinal(reading) && nowMs !== null && !needsTombstone(reading.object, nowMs);
   }
 
   /**

@@ -21,10 +21,11 @@ import {
   type Steps,
   type WaitingChange,
 } from "../dynamo/atomic/lead.ts";
+import { needsTombstone } from "../dynamo/atomic/reading.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { NodeId, RequestId } from "../dynamo/object/ids.ts";
-import { termKeyOf } from "../dynamo/object/stored_key.ts";
+import { isItemKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
 import { validateKey } from "../kv/validate.ts";
@@ -42,6 +43,8 @@ export interface LeadOptions {
   readonly conflicts: ConflictPolicy;
   /** The cluster's time: the median of the members' wall clocks. Null if this node does not know it yet. */
   readonly wallMs: () => number | null;
+  /** Called when this node has replaced a value that had expired. Items do not count. */
+  readonly onExpired?: () => void;
 }
 
 /** How often the actor checks that the nodes which owe it an answer are still there. */
@@ -91,7 +94,7 @@ function refusalOf(change: RoutedChange, ring: Ring, begun: Recent<RequestId, tr
   };
 }
 
-type QueuedChange = WaitingChange & RoutedChange;
+type QueuedChange = WaitingChange & RoutedChange & { readonly deadline: number };
 
 /** Runs one batch of a key at a time. The changes that arrive meanwhile form the next batch. */
 class Batches {
@@ -186,9 +189,15 @@ class BatchHost implements LeadHost {
     return wait(this.context.ref("coordinator").ask("readAsLead", body, this.#patience()));
   }
 
-  create(draft: ChangeDraft) {
-    const body = { partition: this.partition, key: this.key, draft, createBy: this.#request.deadline };
-    return wait(this.context.ref("replica_store").ask("createChange", body, this.#patience()));
+  *create(draft: ChangeDraft, createBy: number) {
+    const body = { partition: this.partition, key: this.key, draft, createBy };
+    const created = yield* wait(
+      this.context.ref("replica_store").ask("createChange", body, this.#patience()),
+    );
+    if (created.ok && needsTombstone(draft.read, draft.nowMs) && !isItemKey(this.key)) {
+      this.options.onExpired?.();
+    }
+    return created;
   }
 
   write(what: "key" | "term", { object, record, gcRound }: Replicable, term: Term) {

@@ -34,7 +34,13 @@ export function uncounted(answer: ReadAnswer): ReadAnswer {
 /** Summarizes a read that has its majority. `term` is the highest term that the answers have named. */
 export function summarizeRead({ quorum, place }: KeyRead, term: Term): MajorityReading {
   const isEqual = areEqual(quorum.isUnanimous, place.others.length > 0);
-  return { object: quorum.response(), gcRound: quorum.gcRound, term, isEqual };
+  return {
+    object: quorum.response(),
+    gcRound: quorum.gcRound,
+    term,
+    isEqual,
+    hasLateCopy: quorum.hasLateCopy,
+  };
 }
 
 /** What a read and a write of a lead have in common. The coordinator calls the public methods. */

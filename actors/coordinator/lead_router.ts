@@ -8,12 +8,13 @@
  * An owner declines if it reaches no majority, if its copy may be incomplete, or if its disk is full or hangs. The next
  * owner is then asked. If no owner leads and a disk is the reason, the owners are asked again, and may use such a disk.
  *
- * A change that is in doubt is never sent again. So a change goes only to a node that has just answered.
+ * A change that is in doubt is never sent again. So a change goes only to a node that has just answered. If that node
+ * then falls silent, the failure waits for the end of the lease.
  */
 
-import { sleep } from "../../storage/env/sleep.ts";
+import { sleep, sleepUntil } from "../../storage/env/sleep.ts";
 import { toHex } from "../../storage/util/bytes.ts";
-import { needsNoSpace } from "../dynamo/atomic/change.ts";
+import { needsNoSpace, sizeOfChange } from "../dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
 import { majorityOf } from "../dynamo/atomic/reading.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -23,6 +24,7 @@ import type { NodeContext } from "../messages/directory.ts";
 import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
 import { AskError } from "../runtime/messages.ts";
 import type { LeadOptions } from "./lead.ts";
+import { changeLeaseMs } from "./resend.ts";
 
 /** For this long, the answer to the question whether a node can be reached is used again. */
 const FRESH_MS = 100;
@@ -82,8 +84,13 @@ export class LeadRouter {
   async route(request: LeadProtocol["change"][0]): Promise<AtomicOutcome> {
     const deadline = this.#now() + request.timeoutMs;
     const retryUntil = request.patient ? deadline : Math.min(deadline, this.#now() + RETRY_FOR_MS);
+    let leaseMs = request.change.kind === "read" ? Infinity : changeLeaseMs(sizeOfChange(request.change));
     for (let mayUseReserve = false;;) {
-      const outcome = await this.#askOwners(request, deadline, mayUseReserve);
+      const outcome = await this.#askOwners(request, deadline, mayUseReserve, leaseMs);
+      if (!outcome.ok && outcome.isLate && leaseMs < Infinity && this.#now() < request.createBy) {
+        leaseMs = Infinity;
+        continue;
+      }
       if (!isDeclined(outcome)) return outcome;
       const { declined, ...failure } = outcome;
       if (declined === "full") {
@@ -102,6 +109,7 @@ export class LeadRouter {
     request: LeadProtocol["change"][0],
     deadline: number,
     mayUseReserve: boolean,
+    leaseMs: number,
   ): Promise<AtomicOutcome> {
     const ring = this.options.ring();
     const owners = preferenceList(ring, partitionOf(request.key, ring.partitions)).map(({ id }) => id);
@@ -112,7 +120,18 @@ export class LeadRouter {
       const timeoutMs = Math.floor(deadline - this.#now());
       if (timeoutMs <= 0) return LATE;
       const requestId = toHex(this.context.environment.random.bytes(16));
-      const outcome = await this.deliver(hop, { ...request, timeoutMs, lead, mayUseReserve, requestId });
+      const createBy = Math.min(
+        request.createBy,
+        hop === this.options.node ? Infinity : this.#now() + leaseMs,
+      );
+      const outcome = await this.deliver(hop, {
+        ...request,
+        timeoutMs,
+        createBy,
+        lead,
+        mayUseReserve,
+        requestId,
+      });
       if (!isDeclined(outcome)) return outcome;
       // All disks are full. If each owner tried the value, each would first take the term from the last one.
       if (mayUseReserve && outcome.declined === "full" && !needsNoSpace(request.change)) return outcome;
@@ -135,6 +154,7 @@ export class LeadRouter {
       if (!(error instanceof AskError)) throw error;
       // A read changes nothing, so another owner may repeat it.
       if (error.definite || error.code === "unreachable" || change.change.kind === "read") return UNREACHABLE;
+      await sleepUntil(this.context.environment.clock, change.createBy);
       return {
         ok: false,
         code: "timeout",

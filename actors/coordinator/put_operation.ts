@@ -17,10 +17,7 @@
  *    - This node seems to reach fewer than W nodes, so the write would probably fail. The read tests this. If it fails,
  *      this node creates no version, and can tell the client that nothing was written.
  *  - `catching-up`: the client has seen versions that the local replica lacks. The replica first fetches them.
- *    A write with `replace` skips this phase if R replicas have answered it.
- *
- * Some writes must not take effect twice: those of the Redis port. If a node may have created the
- * version of such a write, no other node is asked, and the write fails with `timeout`.
+ *    A write with `replace` skips this phase.
  */
 
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
@@ -37,12 +34,7 @@ import { Creation, isCutOff, leaseMs, nextCoordinator } from "./creation.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 import type { PeerTable } from "./peer_table.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
-import {
-  MAJORITY,
-  type PutOutcome,
-  type PutRequest,
-  type PutSuccess,
-} from "../messages/coordinator_protocol.ts";
+import type { PutOutcome, PutRequest, PutSuccess } from "../messages/coordinator_protocol.ts";
 import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 import { Replication } from "./replication.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
@@ -138,12 +130,6 @@ export class PutOperation {
     return this.#phase === ANSWERED;
   }
 
-  /** Whether this write must not go to a second node if the first one may have created its version. */
-  get isOnce(): boolean {
-    const { isOnce, forwarded } = this.request;
-    return isOnce === true || forwarded;
-  }
-
   /** The end of the lease that the sender has given to this write. */
   get #createBy(): number {
     const { createBy = Infinity, deadline, forwarded } = this.request;
@@ -162,7 +148,6 @@ export class PutOperation {
   }
 
   #giveUp(): void {
-    if (this.isOnce && !this.request.forwarded && this.#attempts.isInDoubt) return this.#failInDoubt();
     const message = this.request.forwarded
       ? "this node is not an owner of the key"
       : "no owner of the key can be reached";
@@ -177,7 +162,7 @@ export class PutOperation {
     const { nodes, requestOptions: { needed: w, sloppy }, place: { replicas } } = this;
     const attempts = this.#attempts;
     // The numbers from the next multiple of `CLIENT_STEP` on belong to the client.
-    if (attempts.isInDoubt && (this.isOnce || attempts.next % CLIENT_STEP < NODE_STEP)) {
+    if (attempts.isInDoubt && (this.request.forwarded || attempts.next % CLIENT_STEP < NODE_STEP)) {
       return this.#failInDoubt();
     }
     if (nodes.now() >= this.#createBy) return this.#failLate();
@@ -198,7 +183,7 @@ export class PutOperation {
       ? nodes.create(this.#createVersion(attempt, createBy, caughtUp), this.#standsInFor)
       : nodes.forward(coordinator, {
         ...this.request,
-        w: this.requestOptions.isMajority ? MAJORITY : w,
+        w,
         sloppy,
         forwarded: true,
         asStandIn: !replicas.includes(coordinator),
@@ -242,10 +227,10 @@ export class PutOperation {
   #createVersion(attempt: number, createBy: number, caughtUp: boolean): VersionRequest {
     const { request, ticket, place: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, trace } = request;
-    const { replace, ttlMs, expiresMs, contentType, isExpiry, afterMs, isImport } = request;
+    const { replace, ttlMs, expiresMs, contentType, afterMs, isImport } = request;
     // deno-fmt-ignore
     return {
-      key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType, isExpiry,
+      key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType,
       afterMs, isImport, ticket, partition, epoch, attempt, createBy, caughtUp,
     };
   }
@@ -373,8 +358,7 @@ export class PutOperation {
 
   #read(needed: number, withoutValues: boolean): KeyRead {
     const { request: { key, value, deadline, span }, requestOptions: { sloppy, patient = false } } = this;
-    const isMajority = withoutValues && this.requestOptions.isMajority === true;
-    const requestOptions = { needed, isMajority, sloppy, patient, valueBytes: value?.length ?? 0 };
+    const requestOptions = { needed, sloppy, patient, valueBytes: value?.length ?? 0 };
     const read = new KeyRead(
       this.nodes,
       { key, deadline, ticket: this.ticket, withoutValues },
@@ -406,7 +390,7 @@ export class PutOperation {
       const context = found &&
         encodeContext({ vector: found.vector }, request.key, this.place.ring.clusterId);
       this.#isUninformed = question.quorum.isSloppy;
-      const afterMs = this.#isUninformed ? undefined : Math.max(0, newestWriteMs(found?.siblings ?? []));
+      const afterMs = Math.max(0, newestWriteMs(found?.siblings ?? []));
       this.request = { ...request, context: context ?? request.context, afterMs, replace: false };
     }
     this.#tryNext();

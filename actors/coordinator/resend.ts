@@ -23,6 +23,14 @@ export function carryMs(sizeBytes: number): number {
  */
 export const LOST_MS = 1_000;
 
+/**
+ * The first lease of an atomic change of this size, in milliseconds. If its node dies, the caller waits this long for the
+ * failure. A change that was too late for this lease gets a second one, until its deadline.
+ */
+export function changeLeaseMs(sizeBytes: number): number {
+  return LOST_MS + carryMs(sizeBytes);
+}
+
 /** The retry schedule of one request. Callers pass the current time, in monotonic milliseconds. */
 export class Resend {
   #repeats = 0;

@@ -8,8 +8,7 @@
  * The idea: a node sends such requests one after the other. While one is under way, the others wait. Of those that
  * wait, only the latest is sent, and its outcome answers them all. This is correct for reads: the latest read is sent
  * after all waiting reads have arrived, so it sees every write that was acknowledged before any of them arrived. Writes
- * are combined only if they overwrite whatever the key has, like Redis's `SET`. If such writes were all sent in order,
- * only the value of the latest would remain anyway.
+ * only take turns, because each of their clients needs a context of its own.
  */
 
 import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
@@ -34,10 +33,10 @@ interface Queued<T> {
  * import { Coalescer } from "./coalescer.ts";
  * import { assertEquals } from "@std/assert";
  *
- * const writes = new Coalescer<string>();
- * const write = (value: string) =>
- *   new Promise((answer) => writes.run(Uint8Array.of(1), (done) => queueMicrotask(() => done(value)), true, answer));
- * assertEquals(await Promise.all([write("a"), write("b"), write("c")]), ["a", "c", "c"]);
+ * const reads = new Coalescer<string>();
+ * const read = (found: string) =>
+ *   new Promise((answer) => reads.run(Uint8Array.of(1), (done) => queueMicrotask(() => done(found)), true, answer));
+ * assertEquals(await Promise.all([read("a"), read("b"), read("c")]), ["a", "c", "c"]);
  * ```
  */
 export class Coalescer<T> {

@@ -5,7 +5,6 @@ import {
   type GetOutcome,
   type GetRequest,
   type GetRequestOptions,
-  MAJORITY,
   type OriginProtocol,
   type PutBody,
   type PutOutcome,
@@ -33,7 +32,7 @@ export interface SubmitPutOptions
 export interface PortOptions {
   /** Whether requests wait for unresponsive nodes until the deadline, and not just a second. */
   readonly isPatient?: boolean;
-  /** Whether only owners count, a write needs majorities, and fails instead of being re-sent when it is in doubt. */
+  /** Whether only owners count for a quorum, and no stand-ins. */
   readonly isStrict?: boolean;
   /**
    * Whether the clients manage their writes, as the native client does: every write brings its request id, and the
@@ -60,21 +59,7 @@ export class CoordinatorClient {
     if (!manner.clientsManageWrites) this.#id.set(newRequestPrefix(random));
   }
 
-  /** Read a key. Never rejects. */
-  get(key: Uint8Array, options: GetRequestOptions = {}): Promise<GetOutcome> {
-    const deadline = this.deadlineOf(options);
-    return new Promise((answer) => this.submitGet(key, options, { deadline, isWrite: false, answer }));
-  }
-
-  /** Write a key, or delete it if `value` is null. Never rejects. */
-  put(key: Uint8Array, value: Uint8Array | null, options: SubmitPutOptions): Promise<PutOutcome> {
-    const deadline = this.deadlineOf(options);
-    return new Promise((answer) =>
-      this.submitPut(key, value, options.context ?? null, options, { deadline, isWrite: true, answer })
-    );
-  }
-
-  /** Like `get`, but needs no promise. The ticket has the deadline, and gets the outcome. */
+  /** Read a key. The ticket has the deadline, and gets the outcome. */
   submitGet(key: Uint8Array, options: SubmitGetOptions, ticket: Ticket<GetOutcome>): void {
     const { isPatient = false, isStrict } = this.manner;
     const trace = ticket.trace ?? options.trace ?? this.context.tracer.begin();
@@ -95,7 +80,7 @@ export class CoordinatorClient {
     if (result !== "sent") this.#tickets.refuse(number, result);
   }
 
-  /** Like `put`, but needs no promise. It sends `context`, which has no seal, in place of `options.context`. */
+  /** Write a key, or delete it if `value` is null. `context` has no seal, and takes the place of `options.context`. */
   submitPut(
     key: Uint8Array,
     value: Uint8Array | null,
@@ -112,16 +97,13 @@ export class CoordinatorClient {
       value,
       crc32c: options.crc32c ?? (value === null ? 0 : crc32c(value)),
       context,
-      w: options.w || (isStrict ? MAJORITY : 0),
+      w: options.w ?? 0,
       sloppy: isStrict ? false : options.sloppy,
-      isOnce: isStrict,
       patient: options.patient ?? isPatient,
       replace: options.replace,
       ttlMs: options.ttlMs,
       expiresMs: options.expiresMs,
       contentType: options.contentType,
-      isExpiry: options.isExpiry,
-      afterMs: options.afterMs,
       requestId: options.requestId ?? this.requestId(),
       attempt: options.attempt,
       createBy: options.createBy,

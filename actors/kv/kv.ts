@@ -40,6 +40,7 @@ import type {
 } from "../messages/listing_protocol.ts";
 import { narrowed } from "./rights.ts";
 import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import { sleepUntil } from "../../storage/env/sleep.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { AskError, type AskKind, type Body, type Ref } from "../runtime/messages.ts";
 import type { Traced } from "../runtime/tracing.ts";
@@ -70,10 +71,7 @@ export interface KvOptions extends PortOptions {
 
 /** Gets the outcome of one request. Its `deadline`, if it has one, takes the place of the option `timeoutMs`. */
 export interface Requester<T> extends Partial<Pick<Ticket, "deadline" | "trace" | "client">> {
-  /**
-   * Set this if the client never sees the context of the outcome. The context then gets no seal, which saves a hash.
-   * And a queued write with `replace` may be left out in favour of a later one, whose outcome it gets.
-   */
+  /** Set this if the client never sees the context of the outcome. The context then gets no seal, which saves a hash. */
   readonly ignoresContext?: boolean;
   /** Called exactly once. A refusal arrives before the method that took the request has returned. */
   answer(outcome: T): void;
@@ -95,8 +93,6 @@ const WATCHED = { isLinearizable: true, isWatched: true };
 const LEAD_GRACE_MS = 750;
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
 const NO_QUORUM_OPTIONS = definitely("bad-request", "a linearizable read takes neither r nor sloppy");
-/** The tombstone of an expiry takes over the ballot of a change, so a client could disturb the order of changes. */
-const NO_EXPIRY = definitely("bad-request", "only a node may mark a write as an expiry");
 const STOPPING = definitely("stopping", "this node is stopping");
 const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or does not come from this cluster");
 
@@ -211,7 +207,6 @@ export class Kv {
       validateChecksum(value, options.crc32c) ?? validateCollection(value, options.contentType) ??
       (options.context && context === null ? BAD_CONTEXT : null);
     if (refusal !== null) request.answer(refusal);
-    else if (options.isExpiry) request.answer(NO_EXPIRY);
     else if (options.replace && !this.options.clientsManageWrites) {
       this.#queuePut(key, value, options, request);
     } else this.#coordinator.submitPut(key, value, context, options, request);
@@ -235,12 +230,15 @@ export class Kv {
   /**
    * Make an atomic change (`actors/dynamo/atomic/change.ts`). It needs a majority of the key's owners. If the outcome
    * is a failure that is not `definite`, the change has taken effect once or never.
+   *
+   * @param createBy the end of the lease that the client has given to the change, on the monotonic clock
    */
   async change(
     user: User | null,
     key: Uint8Array,
     change: AtomicChange,
     options: ChangeOptions = NO_OPTIONS,
+    createBy = Infinity,
   ): Promise<AtomicOutcome> {
     const isWrite = change.kind === "commands" ? change.mayWrite : change.kind !== "read";
     const opened = this.#opened(change);
@@ -253,6 +251,7 @@ export class Kv {
         opened,
         options.deadline ?? this.#coordinator.deadlineOf(options),
         options,
+        createBy,
       ));
     this.options.metrics.count(isWrite, outcome);
     return outcome.ok && !options.ignoresContext ? this.#seal.sealed(outcome) : outcome;
@@ -329,12 +328,12 @@ export class Kv {
 
   /** Send a write that replaces all values of a key, after the earlier such writes. */
   #queuePut(key: Uint8Array, value: Uint8Array | null, options: SubmitPutOptions, request: KvRequest): void {
-    const { deadline, requester: { ignoresContext = false } } = request;
+    const { deadline } = request;
     const send = (answer: Done<PutOutcome>) => {
       if (this.context.environment.clock.now() >= deadline) answer(TOO_MANY_WRITES);
       else this.#coordinator.submitPut(key, value, null, options, { deadline, isWrite: true, answer });
     };
-    this.#writes.run(key, send, ignoresContext, (outcome) => request.answer(outcome));
+    this.#writes.run(key, send, false, (outcome) => request.answer(outcome));
   }
 
   /** Send an atomic change to the actor `lead`. */
@@ -343,12 +342,14 @@ export class Kv {
     change: AtomicChange,
     deadline: number,
     from: Pick<Ticket, "trace" | "client"> = NO_OPTIONS,
+    leaseEnd = Infinity,
   ): Promise<AtomicOutcome> {
     const { tracer, self, environment: { clock } } = this.context;
     const timeoutMs = Math.max(0, Math.min(LIMITS.deadlineMs, Math.floor(deadline - clock.now())));
     const { span } = tracer.follow<Traced>(change.kind, { trace: from.trace ?? tracer.begin() });
     span?.set({ origin: self.address.actor, ...(from.client && { client: from.client }) });
-    const body = { key, change, patient: this.options.isPatient ?? false, timeoutMs };
+    const createBy = Math.min(leaseEnd, clock.now() + timeoutMs);
+    const body = { key, change, patient: this.options.isPatient ?? false, timeoutMs, createBy };
     let outcome: AtomicOutcome;
     try {
       // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
@@ -357,6 +358,8 @@ export class Kv {
     } catch (error) {
       if (!(error instanceof AskError)) throw error;
       const { definite } = error;
+      // The actor may have passed the change on before it crashed.
+      if (!definite && change.kind !== "read") await sleepUntil(clock, createBy);
       const code = definite ? "unavailable" : "timeout";
       outcome = { ok: false, code, message: "this node could not make the change", definite };
     }

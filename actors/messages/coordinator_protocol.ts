@@ -94,14 +94,8 @@ export type GetRequest = Received & LaidOut<typeof getBody>;
 /** The outcome of a linearizable read whose value is not final yet. The sender must ask the lead. */
 export const NOT_FINAL: Failure = definitely("unavailable", "the value of the key is not final yet");
 
-/** In place of R or W: a majority of the key's owners, and during a move a majority of each list of owners. */
-export const MAJORITY = 255;
-
 export type PutBody = LaidOut<typeof putBody>;
-export type PutRequest = Received & PutBody & {
-  /** Whether the write must fail, and not go to a second node, if the first one may have made it. Never on the wire. */
-  readonly isOnce?: boolean;
-};
+export type PutRequest = Received & PutBody;
 /** The fields that reads and writes have in common. */
 export type ClientRequest = Received & Pick<PutBody, "key" | "sloppy">;
 
@@ -174,10 +168,8 @@ export const putBody = struct({
   expiresMs: optional(128, u64),
   /** The media type of the value, as the client gave it. */
   contentType: optional(2048, contentType),
-  /** Whether the write is a delete of values that have expired (`actors/repair/expirer.ts`). */
-  isExpiry: option(4096),
   /**
-   * Set if `context` comes from a read of R replicas, and the write is to replace all values of the key. It is the
+   * Set if `context` comes from a read of the replicas, and the write is to replace all values of the key. It is the
    * latest creation time that the read has found, or 0. The coordinator sets it for `replace`.
    */
   afterMs: optional(32768, u64),
@@ -192,6 +184,7 @@ export const getSuccess = published<GetSuccess>()(struct({
   ok: constant(true),
   flags: u8,
   isDeleted: option(1),
+  needsNoMerge: option(4),
   winner: optional(2, u32),
   context: sized(u32),
   values: array(
@@ -327,9 +320,7 @@ type Chosen =
   | "replace"
   | "ttlMs"
   | "expiresMs"
-  | "contentType"
-  | "isExpiry"
-  | "afterMs";
+  | "contentType";
 
 export interface PutRequestOptions
   extends Omit<GetRequestOptions, "r" | "isLinearizable">, Partial<Pick<PutRequest, Chosen>> {

@@ -26,6 +26,8 @@ const keyChange = {
   key: bytes(LIMITS.storedKeyBytes, 1),
   change: changeSchema,
   timeoutMs: integer(0, LIMITS.deadlineMs),
+  /** The end of the change's lease, on the local monotonic clock. `net/wire/control_codec.ts` converts it. */
+  createBy: integer(0, 0xffff_ffff),
 };
 
 const routedChange = record({
@@ -61,11 +63,13 @@ export const atomicOutcome: Schema<AtomicOutcome> = outcome(
     values: list(shownValue, LIMITS.frameBytes),
     winner: optional(integer(0)),
     isDeleted: optional(flag),
+    needsNoMerge: optional(flag),
   }),
   record({
     code: oneOf(...FAILURE_CODES),
     message: text(1024),
     definite: flag,
+    isLate: optional(flag),
     answered: optional(integer(0)),
     needed: optional(integer(0)),
     declined: optional(oneOf("unable", "full")),

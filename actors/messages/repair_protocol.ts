@@ -1,7 +1,5 @@
 /** The messages of the actors that repair replicas, and their parts of the status report. */
 
-import type { OriginProtocol } from "./coordinator_protocol.ts";
-
 /** The refiller's part of the node's status report. */
 export type CopyStatus = {
   /** The number of bytes that this actor has fetched from other owners of partitions since it started. */
@@ -46,9 +44,7 @@ export type AntiEntropyProtocol = {
   partitions: [Record<never, never>, readonly PartitionHealth[]];
 };
 
-export type ExpirerProtocol = OriginProtocol & {
+export type ExpirerProtocol = {
   /** Delete the values that have expired. Sent by the expirer's own timer. */
   look: [Record<never, never>, void];
-  /** Fail the requests whose deadline has passed. Sent by the expirer's own timer. */
-  tick: [Record<never, never>, void];
 };

@@ -28,7 +28,6 @@ import {
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { ReplicaRead, ReplicaWrite } from "./key_requests.ts";
 import type { ReadAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
-import type { VersionVector } from "../dynamo/object/version_vector.ts";
 import type { Loss } from "../dynamo/recovery/incomplete.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import type { Replicable, StepResult } from "../dynamo/atomic/lead.ts";
@@ -103,9 +102,7 @@ export interface VersionRequest extends Placement, Traced {
   readonly replace?: boolean | undefined;
   /** The media type of the value. */
   readonly contentType?: string | undefined;
-  /** Whether the write is a delete of values that have expired. */
-  readonly isExpiry?: boolean | undefined;
-  /** Set if the write is to replace all values: the latest creation time that its read of R replicas has found. */
+  /** Set if the write is to replace all values: the latest creation time that its read of the replicas has found. */
   readonly afterMs?: number | undefined;
   /** Whether the write imports a sibling, so that the higher limits for imports apply. */
   readonly isImport?: boolean | undefined;
@@ -276,14 +273,8 @@ export type ReplicaStoreStatus = {
   readonly tombstones: { readonly known: number; readonly collected: number };
 };
 
-export interface ExpiredKey {
-  readonly key: Uint8Array;
-  /** The version vector of the key. The delete replaces only the versions that this vector includes. */
-  readonly vector: VersionVector;
-}
-
 /** Some expired keys of one partition, and the number of bytes read. */
 export interface ExpiryStep {
-  readonly due: readonly ExpiredKey[];
+  readonly due: readonly Uint8Array[];
   readonly readBytes: number;
 }

@@ -23,7 +23,7 @@ import { isDeleted } from "../dynamo/object/history.ts";
 import { readHead, scanHeads } from "./heads.ts";
 import type { Records } from "./records.ts";
 import { TimeQueue } from "./time_queue.ts";
-import type { ExpiredKey, ExpiryStep } from "../messages/store_protocol.ts";
+import type { ExpiryStep } from "../messages/store_protocol.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner before it deletes an expired key. */
 const TURN_MS = 15_000;
@@ -88,7 +88,7 @@ export class ExpiryIndex {
   }
 
   #takeDue(partition: number, queue: TimeQueue, times: Times): ExpiryStep {
-    const due: ExpiredKey[] = [];
+    const due: Uint8Array[] = [];
     let readBytes = 0;
     for (let n = 0; n < STEP_KEYS && readBytes < STEP_BYTES && queue.firstMs <= times.dueMs; n++) {
       const key = fromHex(queue.firstName)!;
@@ -110,7 +110,7 @@ export class ExpiryIndex {
     const scanned = scanHeads(this.records, partition, scan.after);
     // An `await` would let a write run, whose time this page would then replace by an older one.
     const { entries, done } = scanned instanceof Promise ? await scanned : scanned;
-    const due: ExpiredKey[] = [];
+    const due: Uint8Array[] = [];
     let readBytes = 0;
     for (const entry of entries) {
       const found = readHead(this.records, partition, entry);
@@ -125,10 +125,10 @@ export class ExpiryIndex {
   }
 
   /** Adds a key to `due` if its object has expired, and decides when to look at the key again. */
-  #judge(partition: number, key: Uint8Array, object: StoredObject | null, times: Times, due: ExpiredKey[]) {
+  #judge(partition: number, key: Uint8Array, object: StoredObject | null, times: Times, due: Uint8Array[]) {
     const atMs = object === null ? Infinity : expiresAt(object);
     if (atMs > times.dueMs) return this.#schedule(partition, key, atMs);
-    due.push({ key, vector: object!.vector });
+    due.push(key);
     this.#schedule(partition, key, times.nowMs + DELETE_RETRY_MS);
   }
 

@@ -15,6 +15,7 @@ import {
   withoutOldHistory,
 } from "../dynamo/object/history.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { UpkeepKeys } from "./upkeep_index.ts";
@@ -107,7 +108,11 @@ export class Remover {
     const isDamaged = gone.some(({ found }) => found.object === null);
     if (isDamaged) this.parts.dots.renew();
     if (gone.length === 0 || isDamaged && !await partitions.onDamaged(partition)) return { removed: 0 };
-    const changes = gone.map(({ key, left }) => ({ partition, key, record: left && encodeObject(left) }));
+    const changes = gone.map(({ key, found, left }) => ({
+      partition,
+      key,
+      record: left && withLateMark(encodeObject(left), hasLateMark(found.record)),
+    }));
     try {
       // Do not wait until the removal is durable. If a crash undoes it, the next garbage collection repeats it.
       objects.write(changes).catch((error) =>

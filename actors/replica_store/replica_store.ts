@@ -11,7 +11,8 @@ import type { Engine } from "../../storage/engine/engine.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { hashOfWhole } from "../dynamo/quorum/read_quorum.ts";
-import { type Sibling, type StoredObject, withoutValues } from "../dynamo/object/object.ts";
+import { originOf, type Sibling, type StoredObject, withoutValues } from "../dynamo/object/object.ts";
+import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import { isSimple, readCounter, replaces } from "../dynamo/object/simple.ts";
 import { compareDots } from "../dynamo/object/version_vector.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
@@ -280,8 +281,9 @@ class ReplicaStore {
     const answer: ReadAnswer = typeof record === "string"
       ? { ok: false, code: record }
       : this.#shortened(read, this.#answer(partition, record));
-    if (read.isAtomic && answer.ok) this.#terms.answerRead(read, answer);
-    else this.#objects.answerRead(read, answer);
+    if (!read.isAtomic || !answer.ok) return this.#objects.answerRead(read, answer);
+    const isLateCopy = record instanceof Uint8Array && hasLateMark(record);
+    this.#terms.answerRead(read, isLateCopy && answer.object ? { ...answer, isLateCopy } : answer);
   }
 
   /**
@@ -298,7 +300,8 @@ class ReplicaStore {
     return read.isAtomic ? { ok: false, code: "incomplete", object: null } : { ...answer, object };
   }
 
-  #answer(partition: number, object: EncodedObject | null): ReadAnswer {
+  #answer(partition: number, record: EncodedObject | null): ReadAnswer {
+    const object = record && withLateMark(record, false); // readers compare the bytes
     if (!this.#partitions.may("send", partition)) return { ok: false, code: "incomplete", object: null };
     const gcRound = this.options.gcRounds.announced;
     if (!this.#partitions.may("read", partition)) return { ok: false, code: "incomplete", object, gcRound };
@@ -316,7 +319,8 @@ class ReplicaStore {
   readonly #storage: KeyStorage = {
     gcRound: () => this.options.gcRounds.announced,
     read: ({ partition, key }) => this.#objects.recall(partition, key),
-    write: (body, { object, record, before }, waiter) => {
+    write: (body, { object, record: unmarked, before }, waiter) => {
+      const record = this.#terms.mark(body.partition, object, unmarked, before);
       const refusal = this.#objects.groups.write(
         body.partition,
         body.key,
@@ -365,28 +369,30 @@ class ReplicaStore {
     if (local === null || incoming === null && replaces(body.object, local)) {
       return this.#commit(body, incoming, body.object, local);
     }
-    if (equalBytes(local, body.object)) return this.#commit(body, incoming, body.object, body.object);
+    if (equalBytes(local, body.object)) return this.#commit(body, incoming, local, local);
     const held = this.#objects.decode(local);
     if (held === null) return this.#replaceDamaged(body, incoming);
     incoming ??= decodeObject(body.object);
     const object = merge(held, incoming);
     // The new object usually replaces the old one. Then its bytes are the record, which saves a copy of the value.
     const record = isUnchanged(incoming, object) ? body.object : encodeObject(object);
-    return this.#commit(body, object, record, equalBytes(record, local) ? record : local);
+    return this.#commit(body, object, record, local);
   }
 
   /**
-   * Writes `record` to the engine. `before` is the key's old record: null if there is none, undefined if it is damaged.
-   * If `record` is `before` itself, the write is skipped, unless an earlier disk write has failed.
+   * Writes `merged` to the engine. `before` is the key's old record: null if there is none, undefined if it is damaged.
+   * If both hold the same object, the write is skipped, unless an earlier disk write has failed.
    */
   #commit(
     body: Incoming,
     object: StoredObject | null,
-    record: EncodedObject,
+    merged: EncodedObject,
     before: EncodedObject | null | undefined,
   ): boolean {
     const { groups } = this.#objects;
-    const isHeld = before === record;
+    const isHeld = before === merged ||
+      object !== null && !!before && equalBytes(withLateMark(merged, hasLateMark(before)), before);
+    const record = isHeld ? before! : this.#terms.mark(body.partition, object, merged, before);
     if (isHeld && groups.join(body)) return true;
     const code = groups.write(
       body.partition,
@@ -412,7 +418,7 @@ class ReplicaStore {
     const values = valuesIn(record);
     if (values === undefined || values.length === 0) return values !== undefined;
     const held = before && valuesIn(before) || [];
-    const isSame = (a: Sibling, b: Sibling) => compareDots(a.rewriteOf ?? a.dot, b.rewriteOf ?? b.dot) === 0;
+    const isSame = (a: Sibling, b: Sibling) => compareDots(originOf(a), originOf(b)) === 0;
     return (values.length < held.length || values.some(({ rewriteOf }) => rewriteOf)) &&
       values.every((one) => held.some((old) => isSame(old, one)));
   }

@@ -5,14 +5,16 @@
 
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
 import { createChange } from "../dynamo/atomic/draft.ts";
-import type { Replicable, Setback, StepResult } from "../dynamo/atomic/lead.ts";
-import { STALL_MS } from "../dynamo/atomic/reading.ts";
+import { LATE, type Replicable, type Setback, type StepResult } from "../dynamo/atomic/lead.ts";
+import { comesLate, STALL_MS } from "../dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, laterTerm, termOf } from "../dynamo/atomic/term.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
+import { ownersOf } from "../dynamo/ring/ring.ts";
 import type { StoredObject, VersionOutcome } from "../dynamo/object/object.ts";
 import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
-import type { Term } from "../dynamo/object/winner.ts";
+import { findLastChange, type Term } from "../dynamo/object/winner.ts";
 import type { ReadAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
 import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
@@ -103,6 +105,27 @@ export class Terms {
     return !incomplete.has(partition) || ownership.incoming.has(partition);
   }
 
+  /**
+   * Returns `record` as this store must keep it: with the mark if its last change comes late. `object` is the decoded
+   * record, or null for a single plain value. `before` is the record that it replaces, if there is a readable one.
+   */
+  mark(
+    partition: number,
+    object: StoredObject | null,
+    record: EncodedObject,
+    before?: EncodedObject | null,
+  ): EncodedObject {
+    if (object === null || !findLastChange(object.siblings)) return withLateMark(record, false);
+    const { partitions } = this;
+    const isAtRest = partitions.may("read", partition) &&
+      ownersOf(partitions.ownership.ring, partition).others.length === 0;
+    const term = isAtRest ? this.#termOf(partition) : undefined;
+    // The term alone decides nearly always, and then the old record need not be decoded.
+    const isLate = comesLate(object, null, term) &&
+      comesLate(object, before && !hasLateMark(before) ? this.#objects.decode(before) : null, term);
+    return withLateMark(record, isLate);
+  }
+
   claim(
     { partition, least, mayUseReserve }: ReplicaStoreProtocol["claimTerm"][0],
   ): StepResult<Replicable & { term: Term }> {
@@ -124,20 +147,9 @@ export class Terms {
   createChange(request: ReplicaStoreProtocol["createChange"][0]): StepResult<Replicable & CreatedChange> {
     const { partition, draft, createBy } = request;
     const { dots } = this.#objects;
-    if (this.#now() >= createBy) {
-      return {
-        ok: false,
-        code: "overloaded",
-        message: "the change waited too long at this node",
-        definite: true,
-      };
-    }
+    if (this.#now() >= createBy) return LATE;
     const refusal = this.#refusalOf(partition);
     if (refusal !== null) return refusal;
-    if (draft.seen !== null && dots.isAhead(draft.seen.vector)) {
-      const message = "the context names a version that this node never issued";
-      return { ok: false, code: "bad-context", message, definite: true };
-    }
     const [term, held] = [this.#termOf(partition), this.#read(request)];
     if (term === undefined || held === null) return UNREADABLE;
     if (draft.read !== null) this.#objects.renewIfAhead(draft.read.vector);

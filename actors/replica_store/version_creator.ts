@@ -108,7 +108,7 @@ export class VersionCreator {
   ): void | Promise<void> {
     const { store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
-    const { partition, requestId, attempt, ticket, span, isExpiry } = body;
+    const { partition, requestId, attempt, ticket, span } = body;
     const held = local === null ? null : store.decode(local);
     const seen: CausalContext = body.replace && held !== null ? { vector: held.vector } : given;
     const { vector: context, own } = seen;
@@ -122,10 +122,6 @@ export class VersionCreator {
     if (isBehind && !body.caughtUp && body.afterMs === undefined) {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
     }
-    // The tombstone takes the place of the winner that the expirer has judged. So this copy must be the same.
-    if (isExpiry && (isBehind || !descends(context, known))) {
-      return this.#refuse(body, "superseded", "the key has changed since its values were found expired");
-    }
     const expiresMs = this.#expiryOf(body);
     if (expiresMs === null) {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");
@@ -138,10 +134,9 @@ export class VersionCreator {
       crc32c: body.crc32c,
       requestId,
       attempt,
-      wallMs: clock.wall(),
+      wallMs: this.options.wallMs() ?? clock.wall(),
       expiresMs,
       contentType: body.contentType,
-      isExpiry,
       isImport: body.isImport,
       dot: dots.next(),
     });

@@ -18,7 +18,7 @@ export class GetResult<T = unknown> {
   readonly checksums: readonly number[];
   /** When each value expires, in milliseconds since 1970; null: never. */
   readonly expiresMs: readonly (number | null)[];
-  /** When each value was written, in milliseconds since 1970, by the clock of the node that accepted it. */
+  /** When each value was written, in milliseconds since 1970, by the cluster's clock. */
   readonly writtenMs: readonly number[];
   /** The media type of each value, as its writer gave it; null: none. */
   readonly contentTypes: readonly (string | null)[];
@@ -26,10 +26,14 @@ export class GetResult<T = unknown> {
   readonly context: Uint8Array;
   readonly #winner: number;
   readonly #isDeleted: boolean;
+  readonly #needsNoMerge: boolean;
   readonly #isAtomic: boolean;
 
   /** @ignore */
-  constructor({ values, context, winner = 0, isDeleted = false }: Omit<GetSuccess, "ok">, isAtomic = false) {
+  constructor(
+    { values, context, winner = 0, isDeleted = false, needsNoMerge = false }: Omit<GetSuccess, "ok">,
+    isAtomic = false,
+  ) {
     this.values = values.map(({ value }) => value);
     this.checksums = values.map(({ crc32c }) => crc32c);
     this.expiresMs = values.map(({ expiresMs }) => expiresMs ?? null);
@@ -38,22 +42,26 @@ export class GetResult<T = unknown> {
     this.context = context;
     this.#winner = winner;
     this.#isDeleted = isDeleted;
+    this.#needsNoMerge = needsNoMerge;
     this.#isAtomic = isAtomic;
   }
 
-  /** @ignore For `denamo export`: the position of `value` in `values`, and whether a delete hides it from Redis. */
-  get ranking(): { readonly winner: number; readonly isDeleted: boolean } {
-    return { winner: this.#winner, isDeleted: this.#isDeleted };
+  /** @ignore How the node has ranked `values`: see `Shown`. */
+  get ranking(): { readonly winner: number; readonly isDeleted: boolean; readonly needsNoMerge: boolean } {
+    return { winner: this.#winner, isDeleted: this.#isDeleted, needsNoMerge: this.#needsNoMerge };
   }
 
   /**
    * The value as it was stored: JSON, text or bytes. Undefined if the key is missing. If clients have written at the
-   * same time, `merge` makes one value of theirs.
+   * same time, `merge` makes one value of theirs. If all of them used `set`, the default is the winner.
    *
-   * @throws {DenamoError} `siblings` if the key has siblings and `merge` is missing; `bad-value`
+   * @throws {DenamoError} `siblings` if the key has other siblings and `merge` is missing; `bad-value`
    */
   json(merge?: Merge<T>): T | undefined {
     const { values, contentTypes } = this;
+    if (this.#needsNoMerge && merge === undefined) {
+      return this.value && decodeValue(this.value, contentTypes[this.#winner]!) as T | undefined;
+    }
     // Equal siblings are a conflict, too: two clients that add 1 to 5 both write 6.
     const hasConflict = values.length > 1 || values.length === 1 && this.value === undefined;
     if (hasConflict && merge === undefined) throw new DenamoError(definitely("siblings", NEEDS_MERGE));

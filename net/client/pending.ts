@@ -1,6 +1,6 @@
 import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
-import { carryMs } from "../../actors/coordinator/resend.ts";
+import { carryMs, changeLeaseMs } from "../../actors/coordinator/resend.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -26,11 +26,9 @@ export interface ClientCall<T extends { readonly ok: true }> {
   /** The key of the request; null if it has none. The client prefers to send the request to a replica of this key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
-  /** For the kind `write`: the attempts so far. They include those of earlier calls for the same write. */
+  /** For a write or a change: the attempts so far. They include those of earlier calls for the same write. */
   readonly retries?: Retries;
-  /** For the kind `change`: the size of its value. A node may be silent while a large value is on its way. */
-  readonly valueBytes?: number;
-  /** Send the call; false if it is too large or the channel is closed. Only the kind `write` gets an `attempt`. */
+  /** Send the call; false if it is too large or the channel is closed. A call with `retries` gets an `attempt`. */
   send(channel: Channel, header: Header, attempt?: Pick<PutBody, "attempt" | "createBy">): boolean;
   read(frame: Frame): T | ClientFailure;
 }
@@ -55,6 +53,23 @@ export class Retries extends Attempts {
   /** Doubles the lease, because a node has needed more time. So a write gets through even if all nodes are slow. */
   lengthen(): void {
     this.#factor *= 2;
+  }
+}
+
+/** The attempts for an atomic change. It is never re-sent while it is in doubt, so a short lease would gain little. */
+export class ChangeRetries extends Retries {
+  #wasLate = false;
+
+  constructor(valueBytes: number) {
+    super(valueBytes, true);
+  }
+
+  override leaseMs(): number {
+    return this.#wasLate ? Infinity : changeLeaseMs(this.valueBytes);
+  }
+
+  override lengthen(): void {
+    this.#wasLate = true;
   }
 }
 

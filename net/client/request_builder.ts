@@ -22,7 +22,7 @@ import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import type { Router } from "./router.ts";
 import { onAbort } from "./on_abort.ts";
-import { adminCall, type ClientCall, Retries } from "./pending.ts";
+import { adminCall, ChangeRetries, type ClientCall, Retries } from "./pending.ts";
 import { ABORTED, type ClientFailure, type OnOutcome, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
 import type { CallOptions, GetOptions, PutOptions } from "./client_options.ts";
@@ -135,8 +135,10 @@ export class RequestBuilder {
     return this.#ask(this.calls, options, {
       kind: change.kind === "read" ? "read" : "change",
       key,
-      valueBytes: change.kind === "compareAndSet" ? change.value?.length ?? 0 : 0,
-      send: (channel, header) => channel.send(CHANGE, withTrace(header, options), { key, change }),
+      ...(change.kind !== "read" &&
+        { retries: new ChangeRetries("value" in change ? change.value?.length ?? 0 : 0) }),
+      send: (channel, header, attempt) =>
+        channel.send(CHANGE, withTrace(header, options), { key, change, createBy: attempt?.createBy }),
       read: readChanged,
     });
   }

@@ -96,7 +96,7 @@ export class Retrier {
           if (value === undefined) return read;
           const requestOptions = {
             ...shared,
-            ...chooseExpiry(found, ttlMs),
+            ...chooseExpiry(found, merge, ttlMs),
             contentType: value?.contentType,
             context: read.context,
           };
@@ -142,7 +142,7 @@ export class Retrier {
       const value = applyChange(found, change, merge);
       if (value === undefined) return { ok: true, isWritten: false, got: read };
       const write = compareAndSetOf(value, {
-        ...(value && chooseExpiry(found, ttlMs)),
+        ...(value && chooseExpiry(found, merge, ttlMs)),
         context: read.context,
       });
       const outcome = await this.requests.change(key, write, this.#until(deadline, options));
@@ -280,16 +280,27 @@ function applyChange<T>(
 ): Encoded | null | undefined {
   const value = refusePromise("change", change(found.json(merge)));
   if (value === undefined) return undefined;
-  return value === null ? null : encodeUpdated(value, found.contentTypes);
+  return value === null ? null : encodeUpdated(value, ofChanged(found.contentTypes, found, merge));
 }
 
-/** Returns the expiry of an updated value: `ttlMs` if given, otherwise the latest expiry of the replaced values. */
-function chooseExpiry(
-  { expiresMs }: Pick<GetResult, "expiresMs">,
+/** Picks the entries of the values that `change` has got: all with a `merge`, otherwise that of the winner. */
+function ofChanged<E, T>(
+  entries: readonly E[],
+  found: GetResult<T>,
+  merge: Merge<T> | undefined,
+): readonly E[] {
+  if (merge !== undefined) return entries;
+  return found.value === undefined ? [] : [entries[found.ranking.winner]!];
+}
+
+/** Returns the expiry of an updated value: `ttlMs` if given, otherwise the latest expiry of the changed values. */
+function chooseExpiry<T>(
+  found: GetResult<T>,
+  merge: Merge<T> | undefined,
   ttlMs: number | null | undefined,
 ): Pick<WriteOptions, "ttlMs" | "expiresAtMs"> {
   if (ttlMs === null) return {};
   if (ttlMs !== undefined) return { ttlMs };
-  const latest = Math.max(0, ...expiresMs.map((one) => one ?? Infinity));
+  const latest = Math.max(0, ...ofChanged(found.expiresMs, found, merge).map((one) => one ?? Infinity));
   return latest > 0 && latest < Infinity ? { expiresAtMs: latest } : {};
 }

@@ -146,7 +146,6 @@ export class Router {
     if (awaited.length > 0) pending.inDoubt = true;
     const now = this.#clock.now();
     const attempt = retries && this.#beginAttempt(link, pending, retries, now);
-    if (call.valueBytes) link.allowSilence(Math.min(carryMs(call.valueBytes), deadline - now));
     const header = { number: pending.number, remainingMs: remaining(deadline, now) };
     if (call.send(link.channel, header, attempt)) {
       awaited.push(link);
@@ -172,7 +171,9 @@ export class Router {
     }
     const patienceMs = this.#chooser.patienceMs;
     pending.leaseMs = retries.leaseMs(patienceMs, pending.deadline - now);
-    link.allowSilence(pending.leaseMs);
+    link.allowSilence(
+      pending.isAtMostOnce ? Math.min(carryMs(retries.valueBytes), pending.deadline - now) : pending.leaseMs,
+    );
     // After a long pause, the client knows the node's clock less exactly. The node's lease is shorter by that much.
     const createBy = Math.min(
       pending.deadline,

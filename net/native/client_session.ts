@@ -157,14 +157,14 @@ export class ClientSession {
   }
 
   #onChange(frame: Frame): void {
-    const { key, change } = readMessage(CHANGE, frame);
+    const { key, change, createBy } = readMessage(CHANGE, frame);
     if (this.#isRepeated(frame)) return;
     const heldBytes = change.kind === "compareAndSet"
       ? (change.value?.length ?? 0) + change.context.length
       : 0;
     const request = this.#begin(frame, key.length + heldBytes);
     // The decoder leaves absent fields out, although its type allows them to be undefined.
-    this.owner.kv.change(this.user, key, change as AtomicChange, request).then((outcome) =>
+    this.owner.kv.change(this.user, key, change as AtomicChange, request, createBy).then((outcome) =>
       request.answer(outcome)
     )
       .catch(this.context.crash);

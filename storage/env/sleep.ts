@@ -6,3 +6,8 @@ import type { Clock } from "./environment.ts";
 export function sleep(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => void clock.after(delayMs, resolve));
 }
+
+/** Resolves when the monotonic clock has reached `atMs`, even if a timer fires a little early. */
+export async function sleepUntil(clock: Clock, atMs: number): Promise<void> {
+  while (clock.now() < atMs) await sleep(clock, Math.ceil(atMs - clock.now()));
+}

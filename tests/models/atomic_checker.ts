@@ -9,7 +9,7 @@ import { merge } from "../../actors/dynamo/object/merge.ts";
 import type { StoredObject } from "../../actors/dynamo/object/object.ts";
 import { decodeUtf8, equalBytes } from "../../storage/util/bytes.ts";
 import type { AtomicCluster } from "./atomic_cluster.ts";
-import { type ModelCallKind, RESENT_CALLS } from "./atomic_weather.ts";
+import { type ModelCallKind, PLAIN_WRITES } from "./atomic_weather.ts";
 import { TICKS } from "./atomic_world.ts";
 import { ModelViolation } from "./scheduler.ts";
 
@@ -31,6 +31,8 @@ export interface AtomicCall {
   readonly beganAt: number;
   /** Infinity unless the call has succeeded. */
   endedAt: number;
+  /** When the client got its answer or its failure. */
+  returnedAt: number;
   /** `failed`: the client was told that the call has had no effect. */
   outcome: "ok" | "failed" | "unknown";
   /** For a read or a change that has succeeded: the winner, and all values, that it has found. */
@@ -48,8 +50,13 @@ const TRIPLES = 12;
 const isOneOf = ({ kind }: AtomicCall, ...kinds: readonly ModelCallKind[]) => kinds.includes(kind);
 const isDelete = (call: AtomicCall) => isOneOf(call, "erase", "del");
 /** Whether a call replaces values that its client has not seen. */
-const isOverwrite = (call: AtomicCall) => isOneOf(call, "set", "replace", "swap", "nx") || isDelete(call);
-const mayHaveWritten = (call: AtomicCall) => !isOneOf(call, "get", "peek") && call.isWritten !== false;
+const isOverwrite = (call: AtomicCall) => isOneOf(call, "set", "replace", "nx") || isDelete(call);
+const isPlain = (call: AtomicCall) => isOneOf(call, ...PLAIN_WRITES);
+/** A delete counts even if it has found the key absent. */
+const mayHaveWritten = (call: AtomicCall) =>
+  !isOneOf(call, "get", "peek") && (call.isWritten !== false || isDelete(call));
+const replacesAll = (call: AtomicCall) =>
+  (isOverwrite(call) || isOneOf(call, "cas", "watch")) && mayHaveWritten(call);
 const namesIn = (values: readonly ModelValue[] = []) =>
   new Set(values.flatMap(({ text }) => text.split("+")));
 const textOf = (value: ModelValue | null = null) => value && `${value.text}@${value.expiresAt}`;
@@ -57,19 +64,24 @@ const textOf = (value: ModelValue | null = null) => value && `${value.text}@${va
 /** @throws {ModelViolation} */
 export function checkHistory(cluster: AtomicCluster, history: readonly AtomicCall[]): void {
   checkMerges(cluster);
+  const clockError = 2 * TICKS.skew + cluster.world.weather.resolution;
   for (let key = 0; key < cluster.world.weather.keys; key++) {
     const calls = history.filter((call) => call.key === key && call.outcome !== "failed");
-    if (calls.some((call) => isOneOf(call, ...RESENT_CALLS))) {
-      checkNothingVanishes(calls);
+    if (calls.some(isPlain)) {
+      checkNothingVanishes(calls, clockError);
+      checkUpdatesStay(calls);
+      checkFailedChangesEnd(calls, clockError);
       continue;
     }
+    checkFailedChangesEnd(calls, 0);
     const verdict = isLinearizable(calls.filter(({ kind }) => kind !== "peek"));
     if (verdict === false) {
       throw new ModelViolation("not linearizable", `the calls of key ${key} have no order`);
     }
     cluster.world.count(verdict ? "linearizable keys" : "undecided keys");
-    checkNothingVanishes(calls);
+    checkNothingVanishes(calls, 0);
     checkNothingReturns(calls);
+    checkPortsAgree(calls);
     checkContextsStayValid(calls);
   }
 }
@@ -100,10 +112,12 @@ function checkMerges({ nodes, world: { random } }: AtomicCluster): void {
 
 /**
  * Every read shows each value that was acknowledged before it, or an heir of that value. An heir is a call whose client
- * has seen the value, or an overwrite that did not end before the value's call began, or an heir of these. No other
- * change may destroy a value. A line of heirs may also end in a delete or in an expiry.
+ * has seen the value, or an overwrite that had not returned when the value's call began, or an heir of these. So a write
+ * that has failed removes no later one. A line of heirs may also end in a delete or in an expiry.
+ *
+ * Beside plain writes, clocks order an overwrite that has failed. So it counts as running for `clockError` more ticks.
  */
-function checkNothingVanishes(calls: readonly AtomicCall[]): void {
+function checkNothingVanishes(calls: readonly AtomicCall[], clockError: number): void {
   const writes = calls.filter(mayHaveWritten);
   const saw = new Map(writes.map((call) => [call, namesIn(call.saw)]));
   const reads = calls.filter(({ shown }) => shown).map((read) => ({ read, names: namesIn(read.shown) }));
@@ -113,8 +127,11 @@ function checkNothingVanishes(calls: readonly AtomicCall[]): void {
     const heirs = new Set([call]);
     for (const heir of heirs) { // the loop also visits the calls that it adds
       for (const by of writes) {
-        const mayReplace = isOverwrite(by) ? by.endedAt >= heir.beganAt : saw.get(by)!.has(heir.value.text);
-        if (mayReplace && by.endedAt >= call.beganAt) heirs.add(by);
+        // The value of a native `set` also gives way to a compare-and-set at the same time.
+        const isBlind = isOverwrite(by) || heir.kind === "replace" && replacesAll(by);
+        const endedAt = by.returnedAt + (by.outcome === "ok" ? 0 : clockError);
+        const mayReplace = isBlind && endedAt >= Math.max(heir.beganAt, call.beganAt);
+        if (mayReplace || saw.get(by)!.has(heir.value.text) && by.endedAt >= call.beganAt) heirs.add(by);
       }
     }
     let endsAt = Infinity;
@@ -139,9 +156,7 @@ function checkNothingVanishes(calls: readonly AtomicCall[]): void {
 
 /** After an overwrite, no read shows an earlier value: neither as the winner, nor as a sibling for native clients. */
 function checkNothingReturns(calls: readonly AtomicCall[]): void {
-  const overwrites = calls.filter((call) =>
-    (isOverwrite(call) || isOneOf(call, "cas", "watch")) && mayHaveWritten(call)
-  );
+  const overwrites = calls.filter(replacesAll);
   for (const read of calls.filter(({ shown }) => shown)) {
     const sinceAt = Math.max(...overwrites.filter((by) => by.endedAt < read.beganAt).map((by) => by.beganAt));
     const names = namesIn(read.shown);
@@ -154,9 +169,56 @@ function checkNothingReturns(calls: readonly AtomicCall[]): void {
   }
 }
 
+/**
+ * An overwrite ends the changes that have failed before it. `put` and `update` may replace that overwrite, and then such a
+ * change may appear as a sibling.
+ */
+function checkFailedChangesEnd(calls: readonly AtomicCall[], clockError: number): void {
+  if (calls.some((call) => isOneOf(call, "put", "update"))) return;
+  const overwrites = calls.filter(replacesAll);
+  const failed = calls.filter((call) => call.outcome === "unknown" && !isPlain(call));
+  for (const read of calls.filter(({ shown }) => shown)) {
+    const sinceAt = Math.max(...overwrites.filter((by) => by.endedAt < read.beganAt).map((by) => by.beganAt));
+    const names = namesIn(read.shown);
+    const old = failed.find(({ returnedAt, value }) =>
+      returnedAt + clockError < sinceAt && names.has(value.text)
+    );
+    if (old === undefined) continue;
+    throw new ModelViolation(
+      "a failed change returns",
+      `call ${read.value.text} finds call ${old.value.text}`,
+    );
+  }
+}
+
+/** A read changes nothing: the value of a change stays away after an `update` has replaced it. */
+function checkUpdatesStay(calls: readonly AtomicCall[]): void {
+  if (calls.some(({ kind }) => kind === "expire")) return; // it makes another version with the same text
+  const changed = new Set(calls.filter((call) => !isPlain(call)).map(({ value }) => value.text));
+  for (const update of calls.filter(({ kind }) => kind === "update")) {
+    const replaced = update.saw!.map(({ text }) => text).filter((text) =>
+      changed.has(text.split("+").at(-1)!)
+    );
+    const read = calls.find(({ beganAt, shown }) =>
+      beganAt > update.endedAt && shown?.some(({ text }) => replaced.includes(text))
+    );
+    if (read === undefined) continue;
+    throw new ModelViolation(
+      "a read undoes an update",
+      `call ${read.value.text} finds what call ${update.value.text} has replaced`,
+    );
+  }
+}
+
+/** If only changes write a key, native clients get the one value that Redis clients get. */
+function checkPortsAgree(calls: readonly AtomicCall[]): void {
+  const read = calls.find(({ shown, found }) => shown && shown.length !== (found ? 1 : 0));
+  if (read) throw new ModelViolation("the ports disagree", `call ${read.value.text} finds a sibling`);
+}
+
 /** If only changes write a key, a condition fails only if the value is another one. Rewrites do not count. */
 function checkContextsStayValid(calls: readonly AtomicCall[]): void {
-  if (calls.some((call) => isOneOf(call, "set", "erase", "expire"))) return;
+  if (calls.some((call) => isOneOf(call, "expire"))) return;
   for (const { kind, isWritten, found, expected, value } of calls) {
     // WATCH also notices if an absent key is created and deleted again.
     const isJudged = kind === "cas" || kind === "watch" && expected !== null;
@@ -180,13 +242,8 @@ export function applyCall({ kind, value }: AtomicCall, found: ModelValue | null)
 function decideWrite(call: AtomicCall, found: ModelValue | null): boolean | null {
   const { kind, expected, isWritten } = call;
   const isExpected = textOf(found) === textOf(expected);
-  // A compare-and-set is judged by the value that its client has seen. If that value has expired, and a concurrent SET
-  // has left a sibling which the client has seen too, the key is not absent, and the context still matches.
-  if (kind === "cas" && isWritten) {
-    return isExpected || !found && !call.found && call.shown!.length > 0 || null;
-  }
   if (call.found !== undefined && textOf(call.found) !== textOf(found)) return null;
-  if (kind === "watch" && isWritten) return isExpected || null;
+  if (isOneOf(call, "cas", "watch") && isWritten) return isExpected || null;
   if (kind === "cas" || kind === "watch") return isWritten ?? isExpected;
   if (kind === "del") return found !== null && (isWritten !== false || null);
   // PERSIST writes only if the value has a time to live.
@@ -213,7 +270,7 @@ function chooseOpenCalls(history: readonly AtomicCall[]): AtomicCall[] {
  * that were tried). Returns null if the search takes too long.
  *
  * Each call judges expiry by its own clock, at some time between its begin and its end. So near its expiry time, a
- * value may count as present or as absent.
+ * value may count as present or as absent. But once a call has found it absent, it stays so.
  */
 export function isLinearizable(history: readonly AtomicCall[]): boolean | null {
   const known = history.filter(({ outcome }) => outcome === "ok");
@@ -244,7 +301,7 @@ export function isLinearizable(history: readonly AtomicCall[]): boolean | null {
       return mayFind.some((found) => {
         const writes = decideWrite(call, found);
         if (writes === null || isOpen && !writes) return false;
-        const next = writes ? applyCall(call, found) : value;
+        const next = writes ? applyCall(call, found) : found;
         isDone[at] = true;
         const isFound = isOpen
           ? search(next, left, done, used | bit)

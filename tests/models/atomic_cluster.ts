@@ -1,12 +1,9 @@
 /** Five nodes, of which three own the partition: their repairs, expirers, refills, moves, collections and faults. */
 
 import type { Steps } from "../../actors/dynamo/atomic/lead.ts";
-import { expiresAt, shownValues } from "../../actors/dynamo/object/conflicts.ts";
-import { encodeContext } from "../../actors/dynamo/object/context.ts";
+import { expiresAt } from "../../actors/dynamo/object/conflicts.ts";
 import { isDeleted } from "../../actors/dynamo/object/history.ts";
-import { NOTHING } from "../../actors/dynamo/object/object.ts";
-import { confirmExpiry } from "../../actors/repair/expirer.ts";
-import { AtomicNode, CLUSTER_ID, KEYS, type ModelPeers } from "./atomic_node.ts";
+import { AtomicNode, type ModelPeers } from "./atomic_node.ts";
 import { isSameObject, type ModelRing, NO_RECORDS, TERM_KEY } from "./atomic_store.ts";
 import { FOREVER, TICKS, type TimedWorld, waitFor } from "./atomic_world.ts";
 
@@ -76,25 +73,17 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  /** Deletes the copy of a node when it has expired, as `actors/repair/expirer.ts` does. */
+  /** Lets a lead read a key when the copy of a node has expired, as `actors/repair/expirer.ts` does. */
   *#expire(node: AtomicNode): Steps<void> {
     const { world, world: { random, weather } } = this;
     while (weather.ttls > 0 || weather.calls.includes("expire")) {
       yield* world.sleep(weather.repairs);
       const index = random.integer(weather.keys);
-      const [key, copy, nowMs] = [KEYS[index]!, node.store.memory[index], node.wallMs()];
-      if (!copy || expiresAt(copy) > nowMs) continue;
-      const found = yield* node.read(index, "plain");
-      if (!found.ok) continue;
-      const object = found.object ?? NOTHING;
-      const context = encodeContext({ vector: object.vector }, key, CLUSTER_ID);
-      const read = { ok: true, ...shownValues("siblings", object, () => nowMs), context } as const;
-      if (confirmExpiry({ key, vector: copy.vector }, read, CLUSTER_ID) === null) continue;
-      yield* world.sleep(5);
-      if (!isSameObject(node.store.memory[index]!, copy)) continue;
-      world.count("expired values");
-      const write = { requestId: this.newRequestId(), context: copy.vector, value: null, isExpiry: true };
-      yield* node.put(index, write, Infinity);
+      const copy = node.store.memory[index];
+      if (!copy || expiresAt(copy) > node.wallMs()) continue;
+      const { lead } = this.leadFor(node);
+      const read = { change: { kind: "read" }, createBy: world.now + TICKS.deadline, done() {} } as const;
+      world.after(0, lead.start, () => lead.add(index, [read]));
     }
   }
 

@@ -10,7 +10,7 @@
 import { encodeCalls } from "../../actors/datatypes/step.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome, StepResult, Steps } from "../../actors/dynamo/atomic/lead.ts";
-import { isFinal } from "../../actors/dynamo/atomic/reading.ts";
+import { isFinal, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { seenByReader, type Shown, shownValues, winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts";
 import { NOTHING, type SiblingValue } from "../../actors/dynamo/object/object.ts";
@@ -99,11 +99,13 @@ class ModelClient {
         ...["cas", "watch", "update"].includes(kind) && { expected: winner, saw: values },
         beganAt: world.now,
         endedAt: Infinity,
+        returnedAt: Infinity,
         outcome: "unknown",
       };
       calls.push(call);
       const result = yield* this.#make(call);
       call.outcome = result.ok ? "ok" : result.definite ? "failed" : "unknown";
+      call.returnedAt = world.now;
       if (result.ok) call.endedAt = world.now;
       world.count(`calls: ${call.outcome}`);
     }
@@ -118,7 +120,6 @@ class ModelClient {
       case "get":
       case "peek":
         return this.#read(call);
-      case "set":
       case "erase":
       case "put":
       case "update":
@@ -126,7 +127,7 @@ class ModelClient {
         return this.#write(call, { value: kind === "erase" ? null : value, ...expiry });
       case "nx":
       case "watch":
-      case "swap":
+      case "set":
         return this.#command(
           call,
           "SET",
@@ -192,7 +193,7 @@ class ModelClient {
     return waitFor((resume) => {
       const waiting = changes.map((change, at) => ({
         change,
-        deadline,
+        createBy: deadline,
         done(outcome: AtomicOutcome) {
           if (outcomes[at] !== IN_DOUBT) throw new ModelViolation("a change is answered twice", change.kind);
           outcomes[at] = outcome;
@@ -217,9 +218,10 @@ class ModelClient {
       const reading = yield* node.read(key, kind === "get" ? null : "plain");
       if (!reading.ok) return reading;
       const object = reading.object ?? NOTHING;
-      const shown = shownValues("siblings", object, () => node.judgedAtMs(beganMs));
+      const shown = shownValues("siblings", object, () => beganMs);
       const context = encodeContext(seenByReader(object, shown, reading.isEqual), KEYS[key]!, CLUSTER_ID);
-      return { ok: true, ...shown, context, needsLead: kind === "get" && !isFinal(reading) } as const;
+      const needsLead = kind === "get" && (!isFinal(reading) || needsTombstone(object, beganMs));
+      return { ok: true, ...shown, context, needsLead } as const;
     });
     const read = found.ok && found.needsLead ? (yield* this.#askLead(call, [{ kind: "read" }]))[0]! : found;
     if (!read.ok) return DECLINED;
@@ -250,9 +252,7 @@ class ModelClient {
     return outcome;
   }
 
-  /**
-   * Makes a plain write, and re-sends it by the rules of `actors/dynamo/quorum/attempts.ts` if its kind allows that.
-   */
+  /** Makes a plain write, and re-sends it by the rules of `actors/dynamo/quorum/attempts.ts`. */
   *#write(
     call: AtomicCall,
     content: { value: Uint8Array | null; expiresMs?: number },
@@ -260,7 +260,6 @@ class ModelClient {
     const { world, cluster } = this;
     const { kind, key, beganAt } = call;
     const deadline = beganAt + TICKS.deadline;
-    const isOnce = kind === "set" || kind === "erase";
     const seen = kind === "put"
       ? { vector: [] }
       : kind === "update" && decodeSeen(this.#known[key]!.context, KEYS[key]!, CLUSTER_ID);
@@ -270,8 +269,8 @@ class ModelClient {
       ...seen && { context: seen.vector, own: seen.own },
     };
     const attempts = new Attempts(0, CLIENT_STEP);
-    for (let left = isOnce ? 1 : RESENT.attempts; left > 0; left--) {
-      const until = isOnce ? deadline : world.now + RESENT.lease;
+    for (let left = RESENT.attempts; left > 0; left--) {
+      const until = world.now + RESENT.lease;
       const createBy = seen ? deadline : until; // only a write that reads its context needs a lease
       const [node, attempt] = [cluster.anyOwner(), attempts.begin(createBy)];
       if (attempt > 0) world.count("re-sent writes");

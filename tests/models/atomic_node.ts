@@ -7,6 +7,7 @@
 import type { ChangeDraft } from "../../actors/dynamo/atomic/draft.ts";
 import {
   decideBatch,
+  LATE,
   Leadership,
   type LeadHost,
   type Replicable,
@@ -44,6 +45,7 @@ interface ReplicaAnswer {
   readonly object: StoredObject | null;
   readonly gcRound: number;
   readonly term: Term | undefined;
+  readonly isLate: boolean;
 }
 
 interface ReplicaRequest {
@@ -86,11 +88,6 @@ export class AtomicNode {
     return msOf(this.world.now + this.store.skew);
   }
 
-  /** The time at which a reader judges expiry, if its read began at `beganMs`. */
-  judgedAtMs(beganMs: number): number {
-    return beganMs;
-  }
-
   restartLead(): void {
     this.lead.start.isOver = true;
     this.lead = new ModelLead(this);
@@ -125,6 +122,7 @@ export class AtomicNode {
       gcRound: Math.min(...answers.map((one) => one.gcRound)),
       term: answers.reduce((latest, one) => laterTerm(latest, one.term ?? NO_TERM), NO_TERM),
       isEqual: areEqual(answers.every((one) => isSameObject(one.object, object)), isMoving),
+      hasLateCopy: answers.some(({ isLate }) => isLate),
     };
   }
 
@@ -207,7 +205,13 @@ export class AtomicNode {
     if (sent) store.merge(key, sent.object);
     else if (store.isIncomplete) return;
     const term = isAtomic && store.remembersTerm() ? store.term : undefined;
-    const answer = { from: this.id, object: store.memory[key]!, gcRound: world.announced, term };
+    const answer = {
+      from: this.id,
+      object: store.memory[key]!,
+      gcRound: world.announced,
+      term,
+      isLate: store.isLate(key),
+    };
     if (sent) store.sync(() => reply(answer));
     else if (isAtomic) store.whenDurable(key, () => reply(answer));
     else world.after(0, store.start, () => reply(answer));
@@ -240,7 +244,7 @@ export class ModelLead {
   /** Takes all waiting changes as one batch. */
   decide(host: ModelHost, queue: WaitingChange[]): Steps<void> {
     const batch = queue.splice(0);
-    host.deadline = Math.max(...batch.map(({ deadline }) => deadline));
+    host.deadline = Math.max(...batch.map(({ createBy }) => createBy));
     return decideBatch(host, this.leadership, batch);
   }
 }
@@ -273,10 +277,10 @@ export class ModelHost implements LeadHost {
     return this.node.read(this.index, term);
   }
 
-  *create(draft: ChangeDraft) {
+  *create(draft: ChangeDraft, createBy: number) {
     const { node } = this;
     yield* this.#reachStore();
-    const created = this.now() < this.deadline ? node.store.createChange(this.index, draft) : DECLINED;
+    const created = this.now() < createBy ? node.store.createChange(this.index, draft) : LATE;
     if (created.ok) node.peers.ambush(node, node.world.weather.atCreate);
     return created;
   }

@@ -3,6 +3,7 @@
 import type { CreatedChange } from "../../actors/dynamo/atomic/batch.ts";
 import { type ChangeDraft, createChange } from "../../actors/dynamo/atomic/draft.ts";
 import type { Replicable, Setback, StepResult } from "../../actors/dynamo/atomic/lead.ts";
+import { comesLate, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, termOf } from "../../actors/dynamo/atomic/term.ts";
 import { decodeObject, encodeObject } from "../../actors/dynamo/object/codec.ts";
 import { Dots, newWriterId } from "../../actors/dynamo/object/dots.ts";
@@ -69,6 +70,8 @@ export class ModelStore {
   /** How far the node's clocks are from the true time, in ticks. */
   readonly skew: number;
   readonly #dots: Dots;
+  /** The records whose last change came late. Each record is an object of its own, so the mark follows it to the disk. */
+  readonly #late = new WeakSet<StoredObject>();
   #syncedAt = 0;
 
   constructor(
@@ -113,9 +116,21 @@ export class ModelStore {
     return isTermOf(this.term, this.#dots.writerId);
   }
 
+  /** Whether the copy is complete, and the partition does not move. */
+  isAtRest(): boolean {
+    return !this.isIncomplete && this.node.ring.phase === "rest";
+  }
+
+  isLate(key: number): boolean {
+    return this.#late.has(this.memory[key]!);
+  }
+
   hold(key: number, object: StoredObject | null): void {
     if (object === this.memory[key]) return;
-    this.memory = this.memory.with(key, object);
+    const record = object && { ...object };
+    const timely = this.isLate(key) ? null : this.memory[key]!;
+    if (record && comesLate(record, timely, this.isAtRest() ? this.term : undefined)) this.#late.add(record);
+    this.memory = this.memory.with(key, record);
     if (key === TERM_KEY) this.term = termOf(object);
   }
 
@@ -159,6 +174,7 @@ export class ModelStore {
     if (!this.#mayLead()) return DECLINED;
     const { term } = this;
     if (term !== draft.term || !this.ownsTerm()) return { ...DECLINED, otherTerm: term };
+    if (needsTombstone(draft.read, draft.nowMs)) this.world.count("expired values");
     this.world.count(draft.next === "same" ? "rewrites" : "changes");
     return this.#store(key, createChange(this.memory[key]!, draft, this.#dots.next(), this.#wallMs()));
   }

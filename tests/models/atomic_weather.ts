@@ -5,15 +5,15 @@
 
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 
+/** `get` is linearizable, and `peek` is a plain read of a majority. The others are atomic changes; `set` is Redis's. */
+const ATOMIC_CALLS = ["get", "peek", "set", "nx", "cas", "append", "del", "expire"] as const;
 /**
- * Calls within the atomic promise. `get` is linearizable, and `peek` is a plain read of a majority. `set` and `erase`
- * are plain writes to majorities that are never re-sent, as Redis's SET. The others are atomic changes.
+ * Plain writes, which may be re-sent. `put` has no context, and `update` has the client's last one. `replace` and `erase`
+ * read one: they are the native `set` and `delete`.
  */
-const ATOMIC_CALLS = ["get", "peek", "set", "erase", "nx", "cas", "swap", "append", "del", "expire"] as const;
-/** Writes that may be re-sent. `put` has no context, `update` has the client's last one, and `replace` reads one. */
-export const RESENT_CALLS = ["put", "update", "replace"] as const;
+export const PLAIN_WRITES = ["put", "update", "replace", "erase"] as const;
 /** `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. */
-export type ModelCallKind = typeof ATOMIC_CALLS[number] | "watch" | typeof RESENT_CALLS[number];
+export type ModelCallKind = typeof ATOMIC_CALLS[number] | "watch" | typeof PLAIN_WRITES[number];
 
 /** `store` and `lead` restart only that actor. `wipe` loses a disk. */
 const FAULTS = ["crash", "store", "lead", "pause", "cut", "wipe", "move"] as const;
@@ -78,7 +78,7 @@ export const WEATHERS = {
     ...PLAIN, calls: ["append", "set"], rivals: 0, lostWrites: 0, slow: 0.4, think: 2, patience: 55, repairs: 600,
   },
   expirers: {
-    ...RIVALS, calls: ["swap", "get", "get"], ttls: 0.6, lostWrites: 0.6, slow: 0, patience: 8, repairs: 30, think: 80,
+    ...RIVALS, calls: ["set", "get", "get"], ttls: 0.6, lostWrites: 0.6, slow: 0, patience: 8, repairs: 30, think: 80,
     faults: ["pause"], atCreate: 0.3,
   },
   moves: {
@@ -87,7 +87,7 @@ export const WEATHERS = {
   },
   sets: { ...PLAIN, calls: ["append", "set", "set", "get", "get", "peek"], lostWrites: 0.4, think: 10, resolution: 16 },
   ties: {
-    ...PLAIN, calls: ["append", "set", "set", "get"], rivals: 0, lostWrites: 0.3, slow: 0.1, think: 3, patience: 8,
+    ...PLAIN, calls: ["append", "replace", "replace", "get"], rivals: 0, lostWrites: 0.3, slow: 0.1, think: 3, patience: 8,
     repairs: 600, resolution: 64,
   },
   leases: {
@@ -95,7 +95,7 @@ export const WEATHERS = {
     repairs: 20, patience: 55,
   },
   expiry: {
-    ...PLAIN, calls: ["append", "swap", "set", "expire", "expire", "get", "get", "get"], faults: ["pause"], ttls: 0.7,
+    ...PLAIN, calls: ["append", "set", "set", "expire", "expire", "get", "get", "get"], faults: ["pause"], ttls: 0.7,
     repairs: 20, think: 10, patience: 55,
   },
   collection: {
@@ -106,7 +106,7 @@ export const WEATHERS = {
     patience: 8, idles: true,
   },
   racingSets: {
-    ...PLAIN, calls: ["cas", "set", "set", "peek", "peek", "get", "get"], rivals: 0, lostWrites: 0.6, slow: 0.1,
+    ...PLAIN, calls: ["cas", "replace", "replace", "peek", "peek", "get", "get"], rivals: 0, lostWrites: 0.6, slow: 0.1,
     think: 3, patience: 8, repairs: 20,
   },
   oneLead: {
@@ -136,7 +136,17 @@ export const WEATHERS = {
     ttls: 0.3, think: 5, patience: 8,
   },
   lateWatches: { ...RIVALS, calls: ["watch"], rivals: 0, lostWrites: 0, slow: 0, ttls: 1, think: 200, repairs: 6_000 },
-  everything: { calls: [...ATOMIC_CALLS, ...RESENT_CALLS, "watch", "append", "peek", "peek"] },
+  failedSets: {
+    ...RIVALS, calls: ["append", "append", "append", "append", "replace", "erase", "get", "peek"], lostWrites: 0.3, slow: 0,
+    repairs: 600, think: 40, patience: 8, faults: ["cut"], atCreate: 0.4, resolution: 1,
+  },
+  failedChanges: {
+    ...RIVALS, calls: ["set", "del", "del", "del", "get"], lostWrites: 0.6, slow: 0, repairs: 600, think: 60, patience: 8,
+  },
+  rewrites: {
+    ...RIVALS, calls: ["cas", "update", "get", "get", "get", "peek"], lostWrites: 0.4, slow: 0.1, think: 10, patience: 8,
+  },
+  everything: { calls: [...ATOMIC_CALLS, ...PLAIN_WRITES, "watch", "append", "peek", "peek"] },
 } satisfies Record<string, Partial<ModelWeather>>;
 
 export type WeatherName = keyof typeof WEATHERS;

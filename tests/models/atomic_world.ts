@@ -4,13 +4,12 @@
  */
 
 import type { Steps } from "../../actors/dynamo/atomic/lead.ts";
-import { LEFTOVER_MS } from "../../actors/dynamo/object/winner.ts";
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { ModelWeather } from "./atomic_weather.ts";
 
-/** Times in ticks. As in the product, a call lives shorter than `LEFTOVER_MS`, and a collection waits longer. */
-export const TICKS = { skew: 8, deadline: 100, leftover: 200, collection: 250, history: 1_200 };
-const TICK_MS = LEFTOVER_MS / TICKS.leftover;
+/** Times in ticks. As in the product, a collection waits longer than a call lives. */
+export const TICKS = { skew: 8, deadline: 100, collection: 250, history: 1_200 };
+const TICK_MS = 600;
 
 /** Converts a time in ticks to milliseconds since the Unix epoch. */
 export const msOf = (tick: number): number => (tick + 1_000) * TICK_MS;

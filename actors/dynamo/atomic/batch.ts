@@ -17,13 +17,14 @@ import {
   type Sibling,
   type SiblingValue,
   type StoredObject,
+  valueOf,
 } from "../object/object.ts";
 import { clientKeyOf } from "../object/stored_key.ts";
-import { compareDots, descends, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
+import { compareDots, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
 import { chooseWinner, isLosingBallot } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
 import { type AtomicChange, type ChangeEffect, decideEffect, ImpossibleChange } from "./change.ts";
-import type { ChangeDraft } from "./draft.ts";
+import { type ChangeDraft, chooseKept, NO_VERSION } from "./draft.ts";
 
 /**
  * The answer to an atomic change. `values` is empty, except for a read and for a compare-and-set that did not match.
@@ -86,7 +87,6 @@ export class ChangeBatch {
   #replacesAll = false;
   #writtenBytes = 0;
   #work = 0;
-  #seen: CausalContext | null = null;
 
   /** @param nowMs the cluster's time when the read began; null if it is unknown, and nothing can expire */
   constructor(
@@ -100,7 +100,7 @@ export class ChangeBatch {
     const current = winningValue(this.#shown);
     this.#state = { current, others: this.#shown.values.filter((one) => one !== current), writes: 0 };
     for (const change of changes) {
-      if (this.#writtenBytes >= BATCH_BYTES || this.#work >= BATCH_WORK || this.#hasUnknownVersions()) break;
+      if (this.#writtenBytes >= BATCH_BYTES || this.#work >= BATCH_WORK) break;
       this.#steps.push([this.#apply(change), this.#state]);
     }
   }
@@ -111,23 +111,25 @@ export class ChangeBatch {
   }
 
   /** The version that the batch needs; null if no change has written. */
-  get write(): Pick<ChangeDraft, "next" | "replacesAll" | "seen"> | null {
+  get write(): Pick<ChangeDraft, "next" | "replacesAll"> | null {
     const { current, writes } = this.#state;
-    return writes === 0 ? null : { next: current, replacesAll: this.#replacesAll, seen: this.#seen };
+    const replacesAll = this.#replacesAll;
+    return writes === 0 && !replacesAll ? null : { next: writes === 0 ? "same" : current, replacesAll };
   }
 
-  /** Whether the change at `index` has written. */
+  /** Whether the change at `index` needs the version of the batch. */
   hasWritten(index: number): boolean {
     const [effect] = this.#steps[index]!;
-    return !(effect instanceof ImpossibleChange) && effect.next !== undefined;
+    return !(effect instanceof ImpossibleChange) &&
+      (effect.next !== undefined || effect.replacesAll === true);
   }
 
-  /**
-   * Whether the context of a compare-and-set adds versions to the object that the read has not shown. The context may
-   * be forged, and then stores refuse the object. So no other change may depend on that write.
-   */
-  #hasUnknownVersions(): boolean {
-    return this.#seen !== null && !descends(this.#read.vector, this.#seen.vector);
+  /** The values that would stay beside the next write, if it does not replace all of them. */
+  #keptValues(): readonly SiblingValue[] {
+    const { others, writes } = this.#state;
+    if (writes > 0 || others.length === 0) return others;
+    return chooseKept({ read: this.#read, nowMs: this.nowMs ?? -Infinity, next: null, replacesAll: false })
+      .map(valueOf);
   }
 
   #apply(change: AtomicChange): ChangeEffect | ImpossibleChange {
@@ -146,11 +148,15 @@ export class ChangeBatch {
       });
       this.#writtenBytes += effect.answer?.length ?? 0;
       const { next, replacesAll = false } = effect;
-      if (next === undefined) return effect;
       this.#replacesAll ||= replacesAll;
+      if (next === undefined) return effect;
       this.#writtenBytes += next?.value.length ?? 0;
       const isLive = next !== null && (next.expiresMs ?? Infinity) > nowMs;
-      this.#state = { current: isLive ? next : null, others: replacesAll ? [] : others, writes: writes + 1 };
+      this.#state = {
+        current: isLive ? next : null,
+        others: replacesAll ? [] : this.#keptValues(),
+        writes: writes + 1,
+      };
       return effect;
     } catch (error) {
       if (error instanceof ImpossibleChange) return error;
@@ -166,10 +172,8 @@ export class ChangeBatch {
 
   #matches(seen: CausalContext): boolean {
     const { current, others, writes } = this.#state;
-    const isAbsent = current === null && others.length === 0;
-    const isMatch = seen.isAbsent ? isAbsent : !isAbsent && writes === 0 && hasSeenAll(seen, this.#read);
-    if (isMatch && writes === 0) this.#seen = seen;
-    return isMatch;
+    if (seen.isAbsent) return current === null && this.#keptValues().length === 0;
+    return (current !== null || others.length > 0) && writes === 0 && hasSeenAll(seen, this.#read);
   }
 
   /** The answer to the change at `index`. `created` is the version of the batch; null if no change has written. */
@@ -194,10 +198,13 @@ export class ChangeBatch {
 
   #show({ current, others, writes }: BatchState, created: CreatedChange | null): Shown {
     if (writes === 0) return this.#shown;
-    if (current === null) return others.length === 0 ? { values: [] } : { values: others, isDeleted: true };
+    const mark = others.length > 0 && this.#shown.needsNoMerge && { needsNoMerge: true };
+    if (current === null) {
+      return others.length === 0 ? { values: [] } : { values: others, isDeleted: true, ...mark };
+    }
     const version = versionOf(created!);
     const checksum = current.value === version.value ? version.crc32c : crc32c(current.value);
-    return { values: [{ ...current, crc32c: checksum, writtenMs: version.wallMs }, ...others] };
+    return { values: [{ ...current, crc32c: checksum, writtenMs: version.wallMs }, ...others], ...mark };
   }
 
   /**
@@ -231,5 +238,7 @@ function versionOf({ object, dot }: CreatedChange): Sibling {
 export function hasSeenAll(seen: CausalContext, { siblings }: StoredObject): boolean {
   const winner = chooseWinner(siblings);
   if (seen.own && winner && compareDots(seen.own, originOf(winner)) !== 0) return false;
-  return siblings.every((one) => hasSeen(seen, one) || isLosingBallot(one, siblings));
+  return siblings.every((one) =>
+    hasSeen(seen, one) || isLosingBallot(one, siblings) || compareDots(originOf(one), NO_VERSION) === 0
+  );
 }

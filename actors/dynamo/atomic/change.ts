@@ -87,7 +87,10 @@ export interface ChangeInput {
 export interface ChangeEffect {
   /** The new value; null deletes the key. Absent if nothing is written. */
   readonly next?: KeyValue | null;
-  /** Whether `next` replaces all values of the key. Otherwise it replaces only the value that the change has seen. */
+  /**
+   * Whether the change overwrites or deletes the key. Otherwise it replaces only the value that it has seen. A delete of
+   * an absent key has no `next`, but still needs a ballot: it must end the changes that have failed before it.
+   */
   readonly replacesAll?: boolean;
   /** The client's reply: the replies for `commands`, the sum for `increment`, otherwise null. */
   readonly answer: Uint8Array | null;
@@ -112,6 +115,16 @@ export function needsNoSpace(change: AtomicChange): boolean {
   if (change.kind !== "commands") return change.kind === "read";
   return (decodeCalls(change.calls) ?? []).map(findDataCommand).every((one) =>
     !one?.isWrite || one.mayDelete
+  );
+}
+
+/** About how many bytes a change carries. */
+export function sizeOfChange(change: AtomicChange): number {
+  if (change.kind === "compareAndSet") return change.value?.length ?? 0;
+  if (change.kind !== "commands") return 0;
+  return (change.inputs ?? []).reduce(
+    (sum, { held }) => sum + (held?.value.length ?? 0),
+    change.calls.length,
   );
 }
 
@@ -167,7 +180,9 @@ function decideCommands(change: AtomicChange & { kind: "commands" }, input: Chan
     const answer = encodeEntries(runStep(space, calls, protocol as 2 | 3));
     const key = space.key(name);
     const { isChanged, isOverwritten: replacesAll } = key;
-    return isChanged || replacesAll && hasSiblings ? { next: key.value(), replacesAll, answer } : { answer };
+    return isChanged || replacesAll && hasSiblings
+      ? { next: key.value(), replacesAll, answer }
+      : { replacesAll, answer };
   } catch (error) {
     throw error instanceof StepAborted ? new ImpossibleChange(error.code, error.message) : error;
   } finally {

@@ -3,12 +3,11 @@
 import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { KeyValue } from "../../datatypes/key_value.ts";
-import type { CausalContext } from "../object/context.ts";
+import { findValues, isLive } from "../object/conflicts.ts";
 import { merge } from "../object/merge.ts";
 import {
   buildVersion,
   checkLimits,
-  hasSeen,
   isAbandoned,
   newestWriteMs,
   NOTHING,
@@ -17,33 +16,34 @@ import {
   type StoredObject,
   type VersionOutcome,
 } from "../object/object.ts";
-import { compareDots, covers, type Dot, join, withDot } from "../object/version_vector.ts";
-import {
-  chooseWinner,
-  isLeftover,
-  isLosingBallot,
-  noWriteTimeAt,
-  type Term,
-  type WriteTime,
-  writeTimeOf,
-} from "../object/winner.ts";
+import { compareDots, covers, type Dot, withDot } from "../object/version_vector.ts";
+import { chooseWinner, needsNoMerge, type Term, writeTimeOf } from "../object/winner.ts";
 
 /** The version that a lead wants to create. */
 export interface ChangeDraft {
   readonly term: Term;
   /** The object that the lead has read from a majority; null if there was none. */
   readonly read: StoredObject | null;
-  /** The new value; null deletes the key. `same` is a rewrite: the winner of `read` gets a ballot of this term. */
+  /** The cluster's time when the read began, in milliseconds since the Unix epoch; -Infinity if it is unknown. */
+  readonly nowMs: number;
+  /**
+   * The new value; null deletes the key. `same` is a rewrite, which gives the present state a ballot of this term: it
+   * repeats the winner of `read`, or is a tombstone if the key is absent or has expired.
+   */
   readonly next: KeyValue | null | "same";
-  /** Whether the version replaces all siblings of `read`. Otherwise it replaces the winner and the losing ballots. */
+  /** Whether the version replaces all siblings of `read`. Otherwise {@link chooseKept} decides. */
   readonly replacesAll: boolean;
-  /** The context of a compare-and-set. The version also replaces everything that this client has seen. */
-  readonly seen: CausalContext | null;
 }
+
+/** The original of a rewrite that has found no version. */
+export const NO_VERSION: Dot = { writerId: "0".repeat(32), counter: 1 };
 
 /**
  * Adds the version of `draft` to `held`, the object in the lead's store. Versions that have arrived since the lead's
  * read stay as siblings. The errors are those of `createVersion`.
+ *
+ * A change replaces only versions that the lead has read, even if the context of a compare-and-set covers more. If the
+ * change failed, merges would still remove those other versions, and no later lead would have seen them.
  *
  * @param dot the store's next unused dot. Its counter is also the serial number of the ballot.
  * @param wallMs the present time, in milliseconds since the Unix epoch
@@ -54,23 +54,22 @@ export function createChange(
   dot: Dot,
   wallMs: number,
 ): VersionOutcome {
-  const { read, seen } = draft;
+  const { read } = draft;
   const before = held && read ? merge(held, read) : held ?? read ?? NOTHING;
-  const known = seen === null ? before.vector : join(before.vector, seen.vector);
-  if (covers(known, dot)) {
+  if (covers(before.vector, dot)) {
     return { ok: false, code: "future-dot", message: "the store has used this version number before" };
   }
   assert(!hasMissedOwnChange(before, draft, dot), "a lead builds on a read that lacks its own last change");
-  const replaced = chooseReplaced(draft);
-  const kept = before.siblings.filter((one) =>
-    !replaced.some((gone) => compareDots(gone.dot, one.dot) === 0) && !(seen && hasSeen(seen, one)) &&
-    !isAbandoned(known, one)
-  );
+  const kept = chooseKept(draft);
+  const replaced = (read ?? NOTHING).siblings.filter((one) => !kept.includes(one));
   const laterMs = Math.max(Math.trunc(wallMs), 1 + newestWriteMs(before.siblings));
-  const change = buildChange(draft, dot, Math.min(Number.MAX_SAFE_INTEGER, laterMs));
-  const version = draft.replacesAll && joinsValues(before, kept) ? asNewValue(change) : change;
-  const siblings = [...kept, version].sort((a, b) => compareDots(a.dot, b.dot));
-  const object = { vector: withDot(known, dot), siblings };
+  const version = buildChange(draft, kept.length > 0, dot, Math.min(Number.MAX_SAFE_INTEGER, laterMs));
+  const siblings = [...before.siblings, version]
+    .filter((one) =>
+      !replaced.some((gone) => compareDots(gone.dot, one.dot) === 0) && !isAbandoned(before.vector, one)
+    )
+    .sort((a, b) => compareDots(a.dot, b.dot));
+  const object = { vector: withDot(before.vector, dot), siblings };
   // A rewrite makes no value larger. It must succeed, or nobody could read the key atomically.
   return draft.next !== "same" && checkLimits(before, object, version.tombstone) || { ok: true, object, dot };
 }
@@ -87,59 +86,35 @@ function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDr
 }
 
 /**
- * The siblings of the lead's read that the new version replaces. A change never destroys a value that it has not seen.
- * It also removes leftover tombstones, because they could beat the write time that it inherits.
+ * The values of the lead's read that stay beside the new version. A change never destroys a value that its caller has
+ * not seen, except the losers among concurrent `set`s. A rewrite keeps those, too, because a read changes nothing.
  */
-export function chooseReplaced({ read, replacesAll }: ChangeDraft): readonly Sibling[] {
-  const { siblings } = read ?? NOTHING;
-  const winner = chooseWinner(siblings);
-  const isVoid = (one: Sibling) =>
-    one.ballot ? isLosingBallot(one, siblings) : siblings.some((other) => isLeftover(one, other));
-  return replacesAll ? siblings : siblings.filter((one) => one === winner || isVoid(one));
+export function chooseKept(
+  { read, nowMs, next, replacesAll }: Omit<ChangeDraft, "term">,
+): readonly Sibling[] {
+  if (replacesAll || read === null || read.siblings.length < 2) return [];
+  const winner = chooseWinner(read.siblings)!;
+  const losers = findValues(read.siblings, nowMs).filter((one) => one !== winner);
+  return next !== "same" && needsNoMerge(winner, losers) ? losers.filter(({ ballot }) => ballot) : losers;
 }
 
-/** Whether a change that keeps these siblings of `before` replaces a value beside the winner. */
-function joinsValues({ siblings }: StoredObject, kept: readonly Sibling[]): boolean {
-  const winner = chooseWinner(siblings);
-  return siblings.some((one) =>
-    one !== winner && !one.tombstone && !kept.includes(one) && !isLosingBallot(one, siblings)
-  );
-}
-
-/**
- * Gives a change the next write time after its inherited one, so that it does not count as a change of that value.
- *
- * A change that reaches no majority may lose to a later change of the winner. But merges still remove the siblings of
- * `put` that it has replaced. As a losing ballot it would vanish too, and nothing would be left of those values. With a
- * write time of its own, it stays as a sibling.
- */
-export function asNewValue(change: Sibling): Sibling {
-  const { wallMs, dot: { writerId, counter } } = writeTimeOf(change);
-  const dot = { writerId, counter: Math.min(Number.MAX_SAFE_INTEGER, counter + 1) };
-  return { ...change, inherited: { wallMs, dot } };
-}
-
-/** The write time that a change inherits from the value that it has read (`actors/dynamo/object/winner.ts`). */
-export function inheritWriteTime(base: Sibling): WriteTime {
-  const { wallMs, dot } = writeTimeOf(base);
-  return { wallMs, dot };
-}
-
-function buildChange({ term, read, next, replacesAll }: ChangeDraft, dot: Dot, wallMs: number): Sibling {
-  const base = read === null ? undefined : chooseWinner(read.siblings);
+function buildChange(draft: ChangeDraft, keepsSiblings: boolean, dot: Dot, wallMs: number): Sibling {
+  const { term, read, nowMs, next, replacesAll } = draft;
+  const winner = chooseWinner((read ?? NOTHING).siblings);
+  const found = winner && isLive(winner, nowMs) ? winner : null;
+  const isRewrite = next === "same";
+  // A change that replaces all values, or finds none, builds on nothing.
+  const base = !replacesAll && (found || keepsSiblings || isRewrite) ? winner : undefined;
+  const content = isRewrite ? found : next && { ...next, crc32c: crc32c(next.value) };
   // The request id is the store's own id, so that no retry marker can ever abandon the version.
-  const ordered = {
-    dot,
-    requestId: dot.writerId,
+  const write = { value: null, crc32c: 0, ...content, dot, requestId: dot.writerId };
+  const writeTime = base && writeTimeOf(base);
+  return {
+    ...buildVersion(write, isRewrite && base ? base.wallMs : wallMs, base?.isOverwrite ?? replacesAll),
     ballot: { term, serial: dot.counter },
-    inherited: base === undefined ? noWriteTimeAt(wallMs) : inheritWriteTime(base),
+    ...(writeTime && { inherited: { wallMs: writeTime.wallMs, dot: writeTime.dot } }),
+    ...(keepsSiblings && { keepsSiblings }),
+    // A rewrite remembers the version that it repeats, so that the contexts of clients stay valid.
+    ...(isRewrite && { rewriteOf: winner ? originOf(winner) : NO_VERSION }),
   };
-  // A rewrite remembers the version that it repeats, so that the contexts of clients stay valid.
-  if (next === "same") {
-    assert(base !== undefined, "a lead rewrites a key that has no version");
-    return { ...base, ...ordered, rewriteOf: originOf(base) };
-  }
-  const content = next === null ? { value: null, crc32c: 0 } : { ...next, crc32c: crc32c(next.value) };
-  const isOverwrite = replacesAll || base === undefined || base.isOverwrite === true;
-  return { ...buildVersion({ ...content, ...ordered }, wallMs, isOverwrite), ...ordered };
 }

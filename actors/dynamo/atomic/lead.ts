@@ -21,6 +21,10 @@
  * Until the version exists, the lead may begin again. Afterwards it never does, because another lead may have built on
  * the version: the change would take effect twice. The caller gets a timeout instead.
  *
+ * A caller that has got a timeout may overwrite the key, and its failed change must not come after that. So a change has
+ * a lease, as a `set` has (`../quorum/attempts.ts`): no version is created for it after `createBy`, and a sender that
+ * gets no answer reports the failure only after that time. The overwrite then gets the higher ballot.
+ *
  * An answer without a write, such as "the name is taken", needs the same care. The value on which it rests may be at a
  * minority, and may lose later. So the lead first makes it final (`reading.ts`; compare CASSANDRA-12126).
  *
@@ -30,12 +34,12 @@
 import { canExpire } from "../object/conflicts.ts";
 import type { EncodedObject } from "../object/ids.ts";
 import type { StoredObject } from "../object/object.ts";
-import { chooseWinner, NO_TERM, type Term } from "../object/winner.ts";
+import { NO_TERM, type Term } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
 import { type BatchKey, ChangeBatch, type ChangeSuccess, type CreatedChange } from "./batch.ts";
 import { type AtomicChange, needsTime } from "./change.ts";
 import type { ChangeDraft } from "./draft.ts";
-import { isFinal, type MajorityReading } from "./reading.ts";
+import { isFinal, type MajorityReading, needsTombstone } from "./reading.ts";
 import { laterTerm } from "./term.ts";
 
 /** Work that waits for other actors. It yields whatever its driver understands, and returns `T`. */
@@ -77,8 +81,11 @@ export interface LeadHost extends BatchKey {
   claimTerm(least: Term): Result<Replicable & { readonly term: Term }>;
   /** Reads the key from a majority that includes this node, and counts answers by `countsForRead`. */
   read(term: Term): Result<MajorityReading>;
-  /** Runs `createChange` in this node's store, if the term of the draft is still the store's own. */
-  create(draft: ChangeDraft): Result<Replicable & CreatedChange>;
+  /**
+   * Runs `createChange` in this node's store, if the term of the draft is still the store's own. Fails with
+   * {@link LATE} from `createBy` on.
+   */
+  create(draft: ChangeDraft, createBy: number): Result<Replicable & CreatedChange>;
   /** Sends the key's object, or the term's, to all owners. Each list of owners needs a majority by `countsForWrite`. */
   write(what: "key" | "term", sent: Replicable, term: Term): Result<object>;
   /** Waits for a random time that grows with `attempt`, so that one of two rival leads gets ahead. */
@@ -96,8 +103,8 @@ export class Leadership {
 /** A change that waits for its answer. */
 export interface WaitingChange {
   readonly change: AtomicChange;
-  /** When the caller stops waiting, on the monotonic clock. */
-  readonly deadline: number;
+  /** The end of the change's lease, on the monotonic clock. */
+  readonly createBy: number;
   /** Called exactly once. */
   done(outcome: AtomicOutcome): void;
 }
@@ -105,8 +112,10 @@ export interface WaitingChange {
 /** A batch fails after it has met another term this many times. */
 const MOST_ATTEMPTS = 8;
 
-const LATE: Setback = {
+/** The lease of a change has ended. Its sender may try again with a longer one. */
+export const LATE: Setback = {
   ok: false,
+  isLate: true,
   code: "overloaded",
   message: "the change waited too long for its turn; try again",
   definite: true,
@@ -154,12 +163,12 @@ export function* decideBatch(
 
 function answerLate(host: LeadHost, open: Set<WaitingChange>): void {
   const now = host.now();
-  for (const waiting of open) if (now >= waiting.deadline && open.delete(waiting)) waiting.done(LATE);
+  for (const waiting of open) if (now >= waiting.createBy && open.delete(waiting)) waiting.done(LATE);
 }
 
 /**
  * One attempt. It answers changes and removes them from `open`. Returns the setback of the remaining changes, or null
- * if it has answered at least one change, and the others may go on at once.
+ * if at least one change is answered or late, and the others may go on at once.
  */
 function* attemptBatch(
   host: LeadHost,
@@ -170,22 +179,24 @@ function* attemptBatch(
     open.delete(waiting) && waiting.done(outcome);
   const term = leadership.term ?? (yield* takeTerm(host, leadership));
   if (typeof term !== "string") return term;
-  const nowMs = host.wallMs(); // before the read: a value may be extended between the answers and now
-  const reading = yield* readBase(host, term);
+  const wallMs = host.wallMs(); // before the read: a value may be extended between the answers and now
+  const nowMs = wallMs ?? -Infinity;
+  const reading = yield* readBase(host, term, nowMs);
   if (!reading.ok) return reading;
   const { object: read } = reading;
   answerLate(host, open);
-  for (const waiting of nowMs === null ? open : []) {
+  for (const waiting of wallMs === null ? open : []) {
     if (needsTime(waiting.change) || read?.siblings.some(canExpire)) answer(waiting, NO_TIME);
   }
   if (open.size === 0) return null;
-  const batch = new ChangeBatch(host, read, nowMs, [...open].map(({ change }) => change));
+  const batch = new ChangeBatch(host, read, wallMs, [...open].map(({ change }) => change));
   const changes = [...open].slice(0, batch.size);
   const write = batch.write ??
-    (isFinal(reading) ? null : { next: "same", replacesAll: false, seen: null } as const);
+    (isFinal(reading) && !needsTombstone(read, nowMs) ? null : { next: "same", replacesAll: false } as const);
+  const createBy = Math.min(...changes.map(({ createBy }) => createBy));
   const result = write === null
     ? yield* confirmTerm(host, term)
-    : yield* commit(host, { ...write, term, read }, reading.gcRound);
+    : yield* commit(host, { ...write, term, read, nowMs }, reading.gcRound, createBy);
   if (result.ok) {
     changes.forEach((waiting, index) => {
       const outcome = batch.outcome(index, result.created);
@@ -197,6 +208,7 @@ function* attemptBatch(
     });
     return null;
   }
+  if (result.isLate) return null; // the changes whose leases still run go on without the others
   if (result.definite && (result.otherTerm !== undefined || batch.write === null)) return result;
   // The store has refused the new value, or the version may exist. Only changes that wrote nothing are tried again.
   const inDoubt: AtomicOutcome = { ok: false, code: "timeout", message: result.message, definite: false };
@@ -214,17 +226,22 @@ export function* takeTerm(host: LeadHost, leadership: Leadership): Steps<Term | 
   return written.ok ? leadership.term = claimed.term : written;
 }
 
-/** Reads the value on which a batch builds. A plain value is first written to a majority, so that it cannot vanish. */
-export function* readBase(host: LeadHost, term: Term): Result<MajorityReading> {
+/**
+ * Reads the object on which a batch builds. Its plain writes first go to a majority, unless they have expired. Otherwise
+ * a change could replace them and fail, and the next lead would see neither them nor the change.
+ */
+export function* readBase(host: LeadHost, term: Term, nowMs: number): Result<MajorityReading> {
   const reading = yield* host.read(term);
   if (!reading.ok || reading.object === null) return reading;
   const { object, gcRound, isEqual } = reading;
   // A change of a later term proves that the owners have lost that term, for example in a restore.
   const latest = object.siblings.reduce((found, { ballot }) => laterTerm(found, ballot?.term ?? found), term);
   if (latest !== term) return { ...CONTESTED, otherTerm: latest };
-  if (isEqual || chooseWinner(object.siblings)?.ballot !== undefined) return reading;
+  if (isEqual || object.siblings.every(({ ballot, expiresMs = Infinity }) => ballot || expiresMs <= nowMs)) {
+    return reading;
+  }
   const written = yield* host.write("key", { object, gcRound }, term);
-  return written.ok ? { ...reading, isEqual: true } : written;
+  return written.ok ? { ...reading, isEqual: true, hasLateCopy: true } : written;
 }
 
 /** Checks that this node's store has lost no version of this term, which the read would have missed. */
@@ -239,8 +256,9 @@ export function* commit(
   host: LeadHost,
   draft: ChangeDraft,
   readRound: number,
+  createBy: number,
 ): Result<{ created: CreatedChange }> {
-  const created = yield* host.create(draft);
+  const created = yield* host.create(draft, createBy);
   if (!created.ok) return created;
   const sent = {
     object: created.object,

@@ -3,10 +3,16 @@
  *
  * A replica refuses nothing because of terms. It only names its term in each answer to an atomic call, and the sender
  * counts the answer or not. A replica whose copy may lack acknowledged writes names no term: it may have forgotten one.
+ *
+ * A change is chosen, in Paxos's sense, once a majority has stored it while knowing no later term: every later lead
+ * then reads it. That stays true for ever, but a reader cannot tell it from the terms that the replicas hold now. Without
+ * more knowledge, the first read of each key after a change of the lead would have to write the value again. So a
+ * replica remembers if a change came late ({@link comesLate}).
  */
 
+import { expiresAt } from "../object/conflicts.ts";
 import type { StoredObject } from "../object/object.ts";
-import { chooseWinner, type Term } from "../object/winner.ts";
+import { chooseWinner, compareBallots, findLastChange, type Term } from "../object/winner.ts";
 import type { ReadAnswer, WriteAnswer } from "../quorum/answers.ts";
 
 /** What a majority of a key's owners has answered to a read. */
@@ -19,6 +25,8 @@ export interface MajorityReading {
   readonly term: Term;
   /** Whether the answers are equal: see {@link areEqual}. */
   readonly isEqual: boolean;
+  /** Whether one of these replicas got its last change late: see {@link comesLate}. */
+  readonly hasLateCopy: boolean;
 }
 
 /** A lead gives way to the next owner if its own disk keeps a read waiting this much longer than a majority's disks. */
@@ -51,12 +59,41 @@ export function areEqual(haveSameObject: boolean, isMoving: boolean): boolean {
 }
 
 /**
+ * Whether a replica that stores `object` must remember that the last change in it came late.
+ *
+ * @param timely the object that the replica has held so far; null if there is none, or if that one came late
+ * @param term the replica's term. Undefined if its copy is incomplete or the partition moves: then the replica may lack
+ * a term that a majority has promised.
+ */
+export function comesLate(
+  object: StoredObject,
+  timely: StoredObject | null,
+  term: Term | undefined,
+): boolean {
+  const ballot = findLastChange(object.siblings)?.ballot;
+  if (ballot === undefined || term !== undefined && term <= ballot.term) return false;
+  const heldBallot = timely && findLastChange(timely.siblings)?.ballot;
+  return !heldBallot || compareBallots(heldBallot, ballot) !== 0;
+}
+
+/**
  * Whether a reading may be shown to a client without a write. Otherwise a later read could still find another value.
  *
- * A plain value is final when a majority holds it. A change is final when a majority holds it and no later term has
- * begun. A later lead may have missed the change, and may have made one of its own, which would win.
+ * A plain value is final when a majority holds it. A change is final when a majority holds it, and got it before any
+ * later term. Otherwise a later lead may have missed the change, and may have made one of its own, which would win.
  */
-export function isFinal({ object, term, isEqual }: MajorityReading): boolean {
+export function isFinal({ object, term, isEqual, hasLateCopy }: MajorityReading): boolean {
   const winner = object === null ? undefined : chooseWinner(object.siblings);
-  return winner === undefined || isEqual && (winner.ballot === undefined || term <= winner.ballot.term);
+  return winner === undefined ||
+    isEqual && (winner.ballot === undefined || !hasLateCopy || term <= winner.ballot.term);
+}
+
+/**
+ * Whether the winner, or the last value, has expired at `nowMs`, and no tombstone says so yet. The lead writes one
+ * before any atomic call finds the key absent. Otherwise the value could return: through an extension of its time to
+ * live that is in doubt, or at a node whose clock is a little behind.
+ */
+export function needsTombstone(object: StoredObject | null, nowMs: number): boolean {
+  return object !== null &&
+    Math.min(chooseWinner(object.siblings)?.expiresMs ?? Infinity, expiresAt(object)) <= nowMs;
 }

@@ -22,12 +22,13 @@ import {
   EXPIRES,
   ID_BYTES,
   INHERITS,
+  KEEPS_SIBLINGS,
+  LATE_MARK,
   OVERWRITE,
   putId,
   putWriterId,
   REWRITE,
   SIBLING_BYTES,
-  SIBLING_FLAGS,
   TOMBSTONE,
   TYPED,
   VERSION,
@@ -97,7 +98,8 @@ function flagsOf(sibling: Sibling): number {
   const { tombstone, isOverwrite, expiresMs, contentType, inherited, ballot, rewriteOf } = sibling;
   return (tombstone ? TOMBSTONE : 0) | (isOverwrite ? OVERWRITE : 0) |
     (expiresMs === undefined ? 0 : EXPIRES) | (contentType === undefined ? 0 : TYPED) |
-    (inherited ? INHERITS : 0) | (ballot ? BALLOT : 0) | (rewriteOf ? REWRITE : 0);
+    (inherited ? INHERITS : 0) | (ballot ? BALLOT : 0) | (rewriteOf ? REWRITE : 0) |
+    (sibling.keepsSiblings ? KEEPS_SIBLINGS : 0);
 }
 
 /** Writes the optional fields of a sibling. */
@@ -128,7 +130,7 @@ function putDot(bytes: Uint8Array, at: number, { writerId, counter }: Dot): numb
  */
 export function decodeObject(bytes: EncodedObject): StoredObject {
   const reader = new ObjectReader(bytes);
-  const version = reader.u8();
+  const version = reader.u8() & ~LATE_MARK;
   if (version !== VERSION) {
     throw new ObjectFormatError(`the object has format ${version}, and this release reads format ${VERSION}`);
   }
@@ -178,7 +180,6 @@ function readVector(reader: ObjectReader): VersionVector {
 function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: number): Sibling {
   const dot = readDot(reader, vector, writerIndex);
   const flags = reader.u8();
-  if (flags > SIBLING_FLAGS) throw new ObjectFormatError(`a sibling has unknown flags ${flags}`);
   const tombstone = (flags & TOMBSTONE) !== 0;
   const crc32c = reader.u32();
   const wallMs = reader.u64();
@@ -195,14 +196,15 @@ function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: n
   }
   const options = {
     ...(flags & OVERWRITE && { isOverwrite: true as const }),
+    ...(flags & KEEPS_SIBLINGS && { keepsSiblings: true as const }),
     ...(flags & EXPIRES && { expiresMs: reader.u64() }),
     ...(flags & TYPED && { contentType: reader.contentType() }),
     ...(flags & INHERITS && { inherited: { wallMs: reader.u64(), dot: reader.dot() } }),
     ...(flags & BALLOT && { ballot: { term: reader.hex(TERM_BYTES), serial: reader.u64() } }),
     ...(flags & REWRITE && { rewriteOf: reader.dot() }),
   };
-  if (flags & BALLOT ? !(flags & INHERITS) : flags & REWRITE) {
-    throw new ObjectFormatError("a change has no inherited write time, or a rewrite has no ballot");
+  if (!(flags & BALLOT) && flags & (INHERITS | REWRITE | KEEPS_SIBLINGS)) {
+    throw new ObjectFormatError("a sibling has the flags of a change, but no ballot");
   }
   return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
 }

@@ -7,7 +7,7 @@
  * that its coordinator holds under the key, whether the client has seen it or not. The node counts the values that are
  * lost in this way. Replicas may still have several siblings, if clients wrote through different coordinators. Then a
  * reader gets only the winner (`winner.ts`). Of plain writes, that is the one with the latest creation time, by the
- * clock of the node that created it. Merging does not depend on the policy. So replicas become equal whatever their
+ * clock of the cluster. Merging does not depend on the policy. So replicas become equal whatever their
  * wall clocks say, and a change of the policy loses no stored data.
  *
  * A reader that expects one value gets the winner (`winner.ts`). If the winner has expired or is a delete, the key
@@ -18,7 +18,7 @@ import { join, type VersionVector } from "./version_vector.ts";
 import type { CausalContext } from "./context.ts";
 import { isDeleted } from "./history.ts";
 import { hasSeen, originOf, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
-import { chooseWinner, isLosingBallot } from "./winner.ts";
+import { chooseWinner, isLosingBallot, needsNoMerge } from "./winner.ts";
 
 /** The policy for concurrent writes. All nodes of a cluster use the same policy. */
 export type ConflictPolicy = "siblings" | "last-write-wins";
@@ -52,6 +52,8 @@ export interface Shown {
   readonly winner?: number;
   /** Set if a delete or an expired value beats all `values`. Atomic calls and Redis clients then see no value. */
   readonly isDeleted?: boolean;
+  /** Set if the key has values beside its winner, and a reader may ignore them, because all came from `set`. */
+  readonly needsNoMerge?: boolean;
 }
 
 /**
@@ -69,13 +71,14 @@ export function shownValues(
   if (siblings.length < 2 || policy === "last-write-wins") {
     return { values: winner && isLive(winner, nowMs) ? [valueOf(winner)] : [] };
   }
-  const live = siblings.filter((one) => isLive(one, nowMs) && !isLosingBallot(one, siblings));
+  const live = findValues(siblings, nowMs);
   const isDeleted = live.length > 0 && !isLive(winner!, nowMs);
   const position = live.indexOf(isDeleted ? chooseWinner(live)! : winner!);
   return {
     values: live.map(valueOf),
     ...(position > 0 && { winner: position }),
     ...(isDeleted && { isDeleted }),
+    ...((isDeleted || live.length > 1) && needsNoMerge(winner!, live) && { needsNoMerge: true }),
   };
 }
 
@@ -98,7 +101,13 @@ export function seenByReader(
   return isUnanimous && winner.ballot === undefined ? { vector } : { vector, own: originOf(winner) };
 }
 
-function isLive({ tombstone, expiresMs = Infinity }: Sibling, nowMs: number): boolean {
+/** The siblings that are values at `nowMs`: neither tombstones, nor expired, nor losing ballots. */
+export function findValues(siblings: readonly Sibling[], nowMs: number): Sibling[] {
+  return siblings.filter((one) => isLive(one, nowMs) && !isLosingBallot(one, siblings));
+}
+
+/** Whether a sibling is neither a tombstone nor expired at `nowMs`. */
+export function isLive({ tombstone, expiresMs = Infinity }: Sibling, nowMs: number): boolean {
   return !tombstone && expiresMs > nowMs;
 }
 

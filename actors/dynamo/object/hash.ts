@@ -40,7 +40,7 @@ const HIGH_SEED = 0x1b87_3593;
 export function objectHash(key: Uint8Array, record: EncodedObject): ObjectHash {
   let low = murmur3(key, LOW_SEED);
   let high = murmur3(key, HIGH_SEED);
-  let from = 0;
+  let from = 1; // the first byte may differ between replicas (`late_mark.ts`)
   let at = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
   let siblings = u32At(record, at);
   at += 4;

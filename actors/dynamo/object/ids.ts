@@ -18,6 +18,9 @@ export type RequestId = string;
  */
 export const STORE_PREFIX = "ff";
 
+/** The writer of a rewrite marker (`object.ts`) is the id of a store, with these digits in place of its prefix. */
+export const REWRITE_MARKER_PREFIX = "fe";
+
 /** A sender begins all its request ids with the same bytes, this many. A counter follows. */
 export const REQUEST_PREFIX_BYTES = 10;
 

@@ -7,7 +7,9 @@ import type { RequestId, WriterId } from "./ids.ts";
 import { TERM_BYTES } from "./winner.ts";
 
 /** The version of the encoding. It is the first byte of an object. */
-export const VERSION = 4;
+export const VERSION = 5;
+/** A replica may add this to the first byte of its record (`late_mark.ts`). It is no part of the object. */
+export const LATE_MARK = 128;
 
 export const ID_BYTES = 16;
 const ID_DIGITS = 2 * ID_BYTES;
@@ -31,7 +33,7 @@ export const REQUEST_AT = 27;
 /** Bytes of a sibling without its optional fields and its value. */
 export const SIBLING_BYTES: number = REQUEST_AT + ID_BYTES;
 
-// Flags of a sibling. Each flag except the first two says that an optional field follows.
+// Flags of a sibling. Each flag except the first two and the last says that an optional field follows.
 export const TOMBSTONE = 1;
 /** Flag of a sibling: its write was to replace all values of the key. */
 export const OVERWRITE = 2;
@@ -45,10 +47,11 @@ export const INHERITS = 16;
 export const BALLOT = 32;
 /** Flag of a sibling: an optional field holds the dot of the version that this one repeats. */
 export const REWRITE = 64;
+/** Flag of a sibling: the lead has left other values beside this change. */
+export const KEEPS_SIBLINGS = 128;
 export const TIME_BYTES = 8;
 export const WRITE_TIME_BYTES: number = TIME_BYTES + VECTOR_ENTRY_BYTES;
 export const BALLOT_BYTES: number = TERM_BYTES + 8;
-export const SIBLING_FLAGS: number = TOMBSTONE | OVERWRITE | EXPIRES | TYPED | INHERITS | BALLOT | REWRITE;
 
 /** Returns the position of a sibling's value. `at` is the position of its optional fields. */
 export function valueAt(bytes: Uint8Array, at: number, flags: number): number {

@@ -41,6 +41,11 @@
  *  - the first attempt, because a sibling is dropped if its request id has a marker ({@link isAbandoned}).
  * A marker is forgotten like every other vector entry (`history.ts`). The marker alone does not keep a `set` from
  * losing writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
+ *
+ * Rewrites: a linearizable read may make a lead write a change again, under a new dot (`actors/dynamo/atomic/draft.ts`).
+ * A plain write that replaces the change at the same time does not cover that dot, so the old value would come back.
+ * Therefore a plain write on a key with changes repeats its context in the vector, under ids of their own. These entries
+ * are rewrite markers: a merge drops each rewrite whose original they cover. They are forgotten like retry markers.
  */
 
 import { assert } from "../../../storage/util/assert.ts";
@@ -58,7 +63,7 @@ import {
   withDot,
 } from "./version_vector.ts";
 import type { CausalContext } from "./context.ts";
-import type { RequestId } from "./ids.ts";
+import { type RequestId, REWRITE_MARKER_PREFIX, STORE_PREFIX } from "./ids.ts";
 import {
   BALLOT_BYTES,
   OBJECT_BYTES,
@@ -67,7 +72,7 @@ import {
   VECTOR_ENTRY_BYTES,
   WRITE_TIME_BYTES,
 } from "./layout.ts";
-import { type ChangeBallot, chooseWinner, type WriteTime, writeTimeOf } from "./winner.ts";
+import type { ChangeBallot, WriteTime } from "./winner.ts";
 
 /** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {
@@ -82,7 +87,7 @@ export interface Sibling {
   /** CRC-32C of `value`, as the writer calculated it; 0 for a tombstone. */
   readonly crc32c: number;
   /**
-   * When the version was created, in milliseconds since the Unix epoch, by the coordinator's wall clock. The time is
+   * When the version was created, in milliseconds since the Unix epoch, by the cluster's clock. The time is
    * raised if necessary, so that it is later than every version of the key that the coordinator knew. The policy
    * `last-write-wins` uses it to pick the newest value.
    */
@@ -91,16 +96,15 @@ export interface Sibling {
   readonly expiresMs?: number;
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
-  /**
-   * Set if the write was to replace all values of the key, and a quorum had told it which there are. A change keeps
-   * the mark of the value that it has read. Such a version hides the changes that lose to it (`winner.ts`).
-   */
+  /** Set if the write was to replace all values of the key. A change that builds on a value keeps its mark. */
   readonly isOverwrite?: true;
-  /** The write time of the value that was changed. Only atomic changes and tombstones of expired values have it. */
+  /** Set if the lead has left other values beside this change (`winner.ts`). */
+  readonly keepsSiblings?: true;
+  /** The write time of the value on which this change builds. Absent if the version has a write time of its own. */
   readonly inherited?: WriteTime;
   /** The place of an atomic change among the changes of its partition. Plain writes have no ballot. */
   readonly ballot?: ChangeBallot;
-  /** Set if a lead has only written a value again under its term: the id of the version that first had the value. */
+  /** Set if this change has left the key as clients saw it before: the id of the version that it repeats. */
   readonly rewriteOf?: Dot;
 }
 
@@ -131,8 +135,6 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly expiresMs?: number | undefined;
   /** See {@link Sibling.contentType}. */
   readonly contentType?: string | undefined;
-  /** Whether this delete removes values that have expired. The context must cover all stored siblings. */
-  readonly isExpiry?: boolean | undefined;
   /** Whether the write imports a sibling. The object may then become as large as merges can make it. */
   readonly isImport?: boolean | undefined;
 }
@@ -201,7 +203,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
     Math.max(0, Math.trunc(write.wallMs), 1 + newestWriteMs(siblings), 1 + readMs),
   );
   const { dot } = named;
-  const vector = withDot(known, dot);
+  const vector = withRewriteMarkers(withDot(known, dot), write.context, siblings);
   assert(!covers(held.vector, dot), "a new version has a dot that the object already knows");
   assert(descends(vector, held.vector), "a write makes the object forget versions");
   const seen: CausalContext = write.own === undefined
@@ -211,8 +213,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
     hasSeen(seen, one) || one.dot.writerId === write.requestId ||
     isAbandoned(vector, one)
   );
-  const plain = buildVersion(named, wallMs, write.afterMs !== undefined);
-  const version = write.isExpiry ? inPlaceOf(chooseWinner(gone), plain) : plain;
+  const version = buildVersion(named, wallMs, write.afterMs !== undefined);
   const object: StoredObject = {
     vector,
     siblings: gone.length === siblings.length
@@ -223,10 +224,41 @@ export function createVersion(local: StoredObject | null, write: Write): Version
 }
 
 /**
- * Whether a sibling is the first attempt of a write that was re-sent: the vector has a retry marker for its request.
+ * Whether a marker in the vector drops a sibling: the first attempt of a write that was re-sent, or the rewrite of a
+ * value that a plain write has replaced.
  */
-export function isAbandoned(vector: VersionVector, { dot, requestId }: Sibling): boolean {
+export function isAbandoned(
+  vector: VersionVector,
+  { dot, requestId, rewriteOf, tombstone }: Sibling,
+): boolean {
+  if (rewriteOf !== undefined) return !tombstone && covers(vector, rewriteMarkerOf(rewriteOf));
   return requestId !== dot.writerId && counterOf(vector, requestId) > 0;
+}
+
+function rewriteMarkerOf({ writerId, counter }: Dot): Dot {
+  return { writerId: REWRITE_MARKER_PREFIX + writerId.slice(STORE_PREFIX.length), counter };
+}
+
+/**
+ * Adds the rewrite markers of a plain write with this context, if one of the key's `siblings` is the value of a change.
+ * A vector without room gets none. The old value may then stay as a sibling, but nothing is lost.
+ */
+export function withRewriteMarkers(
+  vector: VersionVector,
+  context: VersionVector,
+  siblings: readonly Sibling[],
+): VersionVector {
+  if (!siblings.some(isChangedValue) || vector.length + context.length > LIMITS.markedVectorEntries) {
+    return vector;
+  }
+  // The collector may have removed the writer of an original from the vector, and so from the context.
+  const originals = siblings.filter((one) => isChangedValue(one) && covers(context, one.dot)).map(originOf);
+  return [...context, ...originals].filter(({ writerId }) => writerId.startsWith(STORE_PREFIX))
+    .reduce((marked, dot) => join(marked, [rewriteMarkerOf(dot)]), vector);
+}
+
+function isChangedValue({ ballot, tombstone }: Sibling): boolean {
+  return ballot !== undefined && !tombstone;
 }
 
 /** Whether this attempt of a write, or a later one, has already created a version. */
@@ -268,22 +300,6 @@ export function buildVersion(
   if (contentType !== undefined) version.contentType = contentType;
   if (isOverwrite) version.isOverwrite = true;
   return version;
-}
-
-/**
- * Gives the tombstone of an expired value the write time and the ballot of that value. So the tombstone wins exactly
- * where the value would have won, and never hides a later change, such as a longer time to live.
- */
-export function inPlaceOf(expired: Sibling | undefined, tombstone: Sibling): Sibling {
-  if (expired === undefined) return tombstone;
-  const { ballot, isOverwrite } = expired;
-  const { wallMs, dot } = writeTimeOf(expired);
-  return {
-    ...tombstone,
-    inherited: { wallMs, dot },
-    ...(ballot && { ballot }),
-    ...(isOverwrite && { isOverwrite }),
-  };
 }
 
 /** Whether a client has seen this sibling, or the version of which it is a rewrite. */
@@ -360,7 +376,7 @@ export interface SiblingValue {
   readonly value: Uint8Array;
   /** See {@link Sibling.crc32c}. */
   readonly crc32c: number;
-  /** When the value was written or last changed, in milliseconds since the Unix epoch, by its coordinator's clock. */
+  /** When the value was written or last changed, in milliseconds since the Unix epoch, by the cluster's clock. */
   readonly writtenMs: number;
   /** See {@link Sibling.expiresMs}. */
   readonly expiresMs?: number;

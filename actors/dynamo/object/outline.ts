@@ -11,6 +11,7 @@ import type { EncodedObject } from "./ids.ts";
 import {
   CRC_AT,
   FLAGS_AT,
+  LATE_MARK,
   LENGTH_AT,
   SIBLING_BYTES,
   TOMBSTONE,
@@ -43,7 +44,7 @@ export function makeOutline(head: Uint8Array): EncodedObject | null {
 export function isLoneTombstone(record: EncodedObject): boolean {
   const at = siblingsAt(record);
   const flags = record[at + FLAGS_AT]!;
-  return record[0] === VERSION && u32At(record, at - 4) === 1 && (flags & TOMBSTONE) !== 0 &&
+  return (record[0]! & ~LATE_MARK) === VERSION && u32At(record, at - 4) === 1 && (flags & TOMBSTONE) !== 0 &&
     valueAt(record, at + SIBLING_BYTES, flags) === record.length;
 }
 

@@ -2,15 +2,20 @@
  * Decides which sibling is the value of a key for an atomic change, and for a reader that expects one value.
  *
  * The problem: two kinds of writes meet in one object. Plain writes are ordered by their times. Atomic changes are
- * ordered by the lead that made them (`actors/dynamo/atomic/lead.ts`). A `SET` that races with an `INCR` must come
- * either before the increment, which then builds on it, or after it. The increment has not seen the `SET`, so only the
- * second order is possible, whatever the clocks say.
+ * ordered by the lead that made them (`actors/dynamo/atomic/lead.ts`).
  *
- * The idea: a change has no write time of its own. It inherits the write time of the value that it read, and carries a
- * ballot. Ballots order the changes among themselves, and a plain write beats the whole line of changes if it is
- * younger than the value with which the line began (the carstamps of Gryff: Burke, Cheng, Lloyd, NSDI 2020, section 3).
+ * The naive attempt: let the youngest version win. Then a clock could undo an acknowledged change. And a `set` that
+ * resets a busy counter would lose to the next increment, which has not seen it.
  *
- * Merging knows nothing of this. The siblings that lose stay in the object until the next write removes them.
+ * The rule:
+ *  1. Among changes, the highest ballot wins. So no clock decides on a key that only atomic calls write.
+ *  2. A plain write beats that change if it is younger than the change's write time. A change that builds on a value
+ *     inherits the write time of that value (the carstamps of Gryff: Burke, Cheng, Lloyd, NSDI 2020, section 3). All
+ *     other writes have a time of their own, from the cluster's clock.
+ *  3. A sibling that loses stays visible, unless it is a change that has failed or was overwritten
+ *     ({@link isLosingBallot}).
+ *
+ * Merging knows nothing of this. The siblings that lose stay in the object until a write removes them.
  */
 
 import type { Sibling } from "./object.ts";
@@ -36,7 +41,7 @@ export interface ChangeBallot {
   readonly serial: number;
 }
 
-/** When a plain write was made. Its dot breaks ties, so no two plain writes have the same write time. */
+/** When a value was written. Its dot breaks ties, so no two writes have the same write time. */
 export interface WriteTime {
   /** Milliseconds since the Unix epoch. */
   readonly wallMs: number;
@@ -44,29 +49,15 @@ export interface WriteTime {
   readonly dot: Dot;
 }
 
-/** The write time of a change that found no object. Every plain write is younger. */
-export const NO_WRITE_TIME: WriteTime = { wallMs: 0, dot: { writerId: "0".repeat(32), counter: 1 } };
-
-/**
- * {@link NO_WRITE_TIME} for a change that is made at `wallMs`. The dot names no version, so its counter is free to keep
- * that time. All later changes of the value inherit it, and {@link isLeftover} reads it.
- */
-export function noWriteTimeAt(wallMs: number): WriteTime {
-  return { ...NO_WRITE_TIME, dot: { ...NO_WRITE_TIME.dot, counter: Math.max(1, wallMs) } };
-}
-
-/**
- * A plain tombstone is a leftover if it is this much older than a change that found no object. A request lives for a
- * shorter time, and the collector waits for a longer time before it removes a tombstone.
- */
-export const LEFTOVER_MS = 120_000;
+/** A change that is made this long after a `set`, without having seen it, was not merely in a race with it. */
+const RACE_MS = 1_000;
 
 /** The write time by which a sibling competes: its own, or the inherited one. */
 export function writeTimeOf(sibling: Sibling): WriteTime {
   return sibling.inherited ?? sibling;
 }
 
-/** Positive if `a` is younger than `b`, negative if it is older, and 0 if both name the same plain write. */
+/** Positive if `a` is younger than `b`, negative if it is older, and 0 if both name the same write. */
 export function compareWriteTimes(a: WriteTime, b: WriteTime): number {
   return a.wallMs - b.wallMs || compareDots(a.dot, b.dot);
 }
@@ -76,51 +67,52 @@ export function compareBallots(a: ChangeBallot, b: ChangeBallot): number {
   return a.term === b.term ? a.serial - b.serial : a.term > b.term ? 1 : -1;
 }
 
-/**
- * Returns the sibling that counts: the change with the highest ballot, unless a plain write is younger than the time
- * that this change has inherited. The winner may be a tombstone, or may have expired. Undefined without siblings.
- */
-export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined {
-  if (siblings.length < 2) return siblings[0];
+/** Returns the change with the highest ballot; undefined if all siblings are plain writes. */
+export function findLastChange(siblings: readonly Sibling[]): Sibling | undefined {
   let change: Sibling | undefined;
   for (const one of siblings) {
     if (one.ballot && (!change || compareBallots(one.ballot, change.ballot!) > 0)) change = one;
   }
-  let winner = change;
-  for (const one of siblings) {
-    if (one.ballot || change && isLeftover(one, change)) continue;
-    if (!winner || isYounger(one, winner)) winner = one;
-  }
-  return winner;
+  return change;
 }
 
-/**
- * Whether a plain tombstone was collected at some owners, and not at others, before a change found the key absent. The
- * change then has no write time, and the tombstone must not beat it, nor the later changes of its value.
- *
- * Only the time of that first change counts. Otherwise a delete that has long been at a minority would beat one change
- * of a value and lose to the next one, and the value would return after a read has found it deleted.
- */
-export function isLeftover(plain: Sibling, change: Sibling): boolean {
-  const { writerId, counter: beganMs } = writeTimeOf(change).dot;
-  return plain.tombstone && writerId === NO_WRITE_TIME.dot.writerId && beganMs - plain.wallMs > LEFTOVER_MS;
+/** Returns the sibling that counts. It may be a tombstone, or may have expired. Undefined without siblings. */
+export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined {
+  if (siblings.length < 2) return siblings[0];
+  let winner = findLastChange(siblings);
+  for (const one of siblings) if (!one.ballot && (!winner || isYounger(one, winner))) winner = one;
+  return winner;
 }
 
 /**
  * Whether a sibling is a losing ballot. Readers never get it, and the next change removes it.
  *
- * A change loses to a later change of the same value, and to a later write that was to replace all values of the key.
- * It does not lose to a `put`, nor to a change of that `put`'s value. Their callers may never have seen it, so it stays
- * as an ordinary sibling.
+ * A lead reads every acknowledged change with a lower ballot. So a change has failed if it stands beside a later change
+ * that has kept no sibling, or that continues the same value. A change also ends with an overwrite that was made after
+ * it. In all other cases it may have been acknowledged, and stays as an ordinary sibling: beside a `put`, and beside an
+ * earlier `set` that has failed and appears late.
  */
 export function isLosingBallot(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   const { ballot } = sibling;
   if (ballot === undefined) return false;
   return siblings.some((other) => {
-    if (!other.ballot) return other.isOverwrite && isYounger(other, sibling) && !isLeftover(other, sibling);
-    if (compareBallots(other.ballot, ballot) <= 0) return false;
-    return other.isOverwrite || compareWriteTimes(writeTimeOf(other), writeTimeOf(sibling)) === 0;
+    const writeTime = writeTimeOf(other);
+    if (other.ballot) {
+      if (compareBallots(other.ballot, ballot) <= 0) return false;
+      if (!other.keepsSiblings || compareWriteTimes(writeTime, writeTimeOf(sibling)) === 0) return true;
+    }
+    return other.isOverwrite && writeTime.wallMs > sibling.wallMs;
   });
+}
+
+/**
+ * Whether a reader may take the winner in place of all these values. That is so if all writers meant to replace the
+ * key, as `set` does. A change that has lost a race against such a write counts as having come before it.
+ */
+export function needsNoMerge(winner: Sibling, values: readonly Sibling[]): boolean {
+  const raceEndMs = writeTimeOf(winner).wallMs + RACE_MS;
+  return winner.isOverwrite === true &&
+    values.every((one) => one === winner || (one.ballot ? one.wallMs < raceEndMs : one.isOverwrite));
 }
 
 function isYounger(a: Sibling, b: Sibling): boolean {

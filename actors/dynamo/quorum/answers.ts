@@ -6,6 +6,7 @@ import {
   hex,
   type LaidOut,
   type Layout,
+  option,
   optional,
   rest,
   struct,
@@ -48,9 +49,12 @@ const termed = { flags: u8, term: optional(1, hex(TERM_BYTES)) };
  */
 const wholeHash = optional(2, hex(HASH_BYTES));
 
+/** Set in an answer to an atomic read if the last change of the object came late (`comesLate` in `reading.ts`). */
+const isLateCopy = option(4);
+
 /** A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now. */
 export const readAnswer = variants(
-  struct({ ok: constant(true), ...termed, wholeHash, ...found }),
+  struct({ ok: constant(true), ...termed, wholeHash, isLateCopy, ...found }),
   struct({ ok: constant(true), ...termed, ...missing }),
   struct({ ...incomplete, ...found }),
   struct({ ...incomplete, ...missing }),

@@ -16,6 +16,7 @@ import {
   checked,
   constant,
   flag,
+  instant,
   type LaidOut,
   nullable,
   optional,
@@ -76,6 +77,11 @@ const changed = struct({
 });
 export type ChangeAnswer = LaidOut<typeof changed>;
 
-export const CHANGE = message(21, "change", struct({ key: sized(u16), change: clientChange }));
+/** An atomic change. Without `createBy`, its lease ends at its deadline. */
+export const CHANGE = message(
+  21,
+  "change",
+  struct({ flags: u8, createBy: optional(1, instant), key: sized(u16), change: clientChange }),
+);
 /** The answer to an atomic change that was decided, also if its condition did not hold. */
 export const CHANGED = message(22, "changed", changed);
