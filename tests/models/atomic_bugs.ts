@@ -113,8 +113,8 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substituteMethod(batchModule.ChangeBatch.prototype, "hasWritten", () => () => false)),
   bug("the lead repeats a change after it has created its version", "reads", 1, () =>
     substitute(leadModule, (honest) => ({
-      *commit(host, draft, round) {
-        const result = yield* honest.commit(host, draft, round);
+      *commit(host, draft, ...rest) {
+        const result = yield* honest.commit(host, draft, ...rest);
         return result.ok ? result : { ...result, definite: true, otherTerm: draft.term };
       },
     }))),
@@ -128,16 +128,16 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       yield* honest.call(this, host, queue);
     })),
   bug("the lead's read may leave out the lead's own store", "oneLead", 16, () => misask(() => ({ needsSelf: false }))),
-  bug("the lead builds on a plain value that only one replica holds", "sets", 11, () =>
-    misread("lead", trustPlainValue)),
+  bug("the lead builds on a plain value that only one replica holds", "markers", 11, () =>
+    misread("lead", trustPlainValue), VANISHES),
 
   // Reads
   bug("a change that writes nothing answers from a version of an earlier term", "reads", 201, () =>
     misread("lead", () => ({ term: NO_TERM }))),
   bug("a reader trusts equal answers although a later term has begun", "reads", 59, () =>
     misread("reader", () => ({ term: NO_TERM }))),
-  bug("a reader returns a plain value that only one replica holds", "sets", 6, () =>
-    misread("reader", trustPlainValue)),
+  bug("a replica does not remember that a change came late", "reads", 59, () =>
+    substitute(readingModule, () => ({ comesLate: () => false }))),
   bug("a replica answers from a record that is not synced", "crashes", 30, () =>
     substituteMethod(ModelStore.prototype, "whenDurable", () => function (this: ModelStore, _key, answer) {
       this.world.after(0, this.start, answer);
@@ -146,34 +146,30 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substitute(readingModule, () => ({ areEqual: (haveSameObject) => haveSameObject }))),
 
   // The winner
-  bug("a change carries the present time in place of the write time of its base", "sets", 1, () =>
-    mischange((one) => ({ ...one, inherited: { wallMs: one.wallMs, dot: one.dot } }))),
-  bug("a change inherits the millisecond of its base, but not the tie-breaker", "ties", 19, () =>
-    mischange((one) => {
-      const dot = { writerId: "f".repeat(32), counter: 1 };
-      return { ...one, inherited: { ...one.inherited!, dot } };
-    })),
-  bug("the time of a plain write is raised only above the local copy", "ties", 2, () =>
-    substitute(objectModule, (honest) => ({
-      createVersion: (held, write) => honest.createVersion(held, { ...write, afterMs: write.afterMs && 0 }),
-    }))),
-  bug("a half-collected tombstone beats a change that found no object", "collection", 13, () =>
-    substitute(winnerModule, () => ({ isLeftover: () => false }))),
-  bug("readers get losing ballots", "sets", 1, () =>
-    substitute(winnerModule, () => ({ isLosingBallot: () => false })), "a replaced value returns"),
+  bug("a change carries the present time in place of the write time of its base", "ties", 1, () =>
+    mischange(({ inherited: _, ...rest }) => rest), VANISHES),
+  bug("a set hides the changes that were made after it had failed", "failedSets", 1, () =>
+    substitute(winnerModule, (honest) => ({
+      isLosingBallot: (one, siblings) =>
+        honest.isLosingBallot({ ...one, wallMs: winnerModule.writeTimeOf(one).wallMs }, siblings),
+    })), VANISHES),
+  bug("a change does not say that it has kept siblings", "siblings", 1, () =>
+    mischange(({ keepsSiblings: _, ...rest }) => rest), VANISHES),
+  bug("readers get losing ballots", "rivals", 1, () =>
+    substitute(winnerModule, () => ({ isLosingBallot: () => false })), "the ports disagree"),
+  bug("the delete of an absent key writes nothing", "failedChanges", 1, () =>
+    substitute(changeModule, ({ decideEffect }) => ({
+      decideEffect(change, input) {
+        const effect = decideEffect(change, input);
+        return effect.next === undefined ? { ...effect, replacesAll: false } : effect;
+      },
+    })), "a failed change returns"),
+  bug("a plain write leaves no rewrite markers", "rewrites", 1, () =>
+    substitute(objectModule, () => ({ withRewriteMarkers: (vector) => vector })), "a read undoes an update"),
 
   // Expiry
-  bug("a reader judges expiry when the answers have arrived", "leases", 2, () =>
-    substituteMethod(AtomicNode.prototype, "judgedAtMs", () => AtomicNode.prototype.wallMs)),
-  bug("the tombstone of an expired value does not copy its ballot", "expirers", 347, () =>
-    substitute(objectModule, (honest) => ({
-      inPlaceOf(expired, tombstone) {
-        const { ballot: _, ...rest } = honest.inPlaceOf(expired, tombstone);
-        return rest;
-      },
-    }))),
-  bug("the tombstone of an expired value is an ordinary delete", "expiry", 13, () =>
-    substitute(objectModule, () => ({ inPlaceOf: (_expired, tombstone) => tombstone }))),
+  bug("a call finds a value expired, and no tombstone is written", "leases", 1, () =>
+    substitute(readingModule, () => ({ needsTombstone: () => false }))),
 
   // Contexts
   bug("a rewrite forgets which version it repeats", "contexts", 1, () =>
@@ -204,13 +200,16 @@ export const MODEL_BUGS: readonly ModelBug[] = [
 
   // Siblings and retry markers
   bug("a change replaces all siblings", "siblings", 1, () =>
-    substitute(draftModule, () => ({ chooseReplaced: ({ read }) => read?.siblings ?? [] })), VANISHES),
+    substitute(draftModule, () => ({ chooseKept: () => [] })), VANISHES),
   bug("a compare-and-set looks only at the winner", "siblings", 12, () =>
     substitute(batchModule, (honest) => ({
       hasSeenAll: (seen, read) => honest.hasSeenAll(seen, { ...read, siblings: [chooseWinner(read.siblings)!] }),
     })), VANISHES),
-  bug("a compare-and-set that has joined siblings can become a losing ballot", "markers", 10063, () =>
-    substitute(draftModule, () => ({ asNewValue: (change) => change })), VANISHES),
+  bug("a compare-and-set that has joined siblings can become a losing ballot", "markers", 1, () =>
+    mischange((one, { read, replacesAll }) => {
+      const base = chooseWinner(read?.siblings ?? []);
+      return replacesAll && base ? { ...one, inherited: winnerModule.writeTimeOf(base) } : one;
+    }), VANISHES),
   bug("a change loses to a put", "siblings", 1, () =>
     substitute(winnerModule, () => ({
       isLosingBallot: (one, siblings) => one.ballot !== undefined && one !== chooseWinner(siblings),

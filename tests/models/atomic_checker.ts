@@ -28,6 +28,8 @@ export interface AtomicCall {
   /** For a call with a context: the winner, and all values, that the client has got with that context. */
   readonly expected?: ModelValue | null;
   readonly saw?: readonly ModelValue[];
+  /** Whether that context comes from a read, and not from the answer to a change. */
+  readonly hasRead?: boolean;
   readonly beganAt: number;
   /** Infinity unless the call has succeeded. */
   endedAt: number;
@@ -59,6 +61,7 @@ const replacesAll = (call: AtomicCall) =>
   (isOverwrite(call) || isOneOf(call, "cas", "watch")) && mayHaveWritten(call);
 const namesIn = (values: readonly ModelValue[] = []) =>
   new Set(values.flatMap(({ text }) => text.split("+")));
+const lastNameOf = ({ text }: ModelValue) => text.split("+").at(-1)!;
 const textOf = (value: ModelValue | null = null) => value && `${value.text}@${value.expiresAt}`;
 
 /** @throws {ModelViolation} */
@@ -179,7 +182,8 @@ function checkFailedChangesEnd(calls: readonly AtomicCall[], clockError: number)
   const failed = calls.filter((call) => call.outcome === "unknown" && !isPlain(call));
   for (const read of calls.filter(({ shown }) => shown)) {
     const sinceAt = Math.max(...overwrites.filter((by) => by.endedAt < read.beganAt).map((by) => by.beganAt));
-    const names = namesIn(read.shown);
+    // A change that races with a plain overwrite stays as a sibling, with all that it was built on.
+    const names = new Set(read.shown!.map(lastNameOf));
     const old = failed.find(({ returnedAt, value }) =>
       returnedAt + clockError < sinceAt && names.has(value.text)
     );
@@ -195,10 +199,8 @@ function checkFailedChangesEnd(calls: readonly AtomicCall[], clockError: number)
 function checkUpdatesStay(calls: readonly AtomicCall[]): void {
   if (calls.some(({ kind }) => kind === "expire")) return; // it makes another version with the same text
   const changed = new Set(calls.filter((call) => !isPlain(call)).map(({ value }) => value.text));
-  for (const update of calls.filter(({ kind }) => kind === "update")) {
-    const replaced = update.saw!.map(({ text }) => text).filter((text) =>
-      changed.has(text.split("+").at(-1)!)
-    );
+  for (const update of calls.filter(({ kind, hasRead }) => kind === "update" && hasRead)) {
+    const replaced = update.saw!.filter((value) => changed.has(lastNameOf(value))).map(({ text }) => text);
     const read = calls.find(({ beganAt, shown }) =>
       beganAt > update.endedAt && shown?.some(({ text }) => replaced.includes(text))
     );

@@ -71,6 +71,7 @@ interface Knowledge {
   readonly context: Uint8Array;
   readonly winner: ModelValue | null;
   readonly values: readonly ModelValue[];
+  readonly hasRead?: boolean;
 }
 
 class ModelClient {
@@ -88,7 +89,7 @@ class ModelClient {
       if (world.isIdle) continue;
       const [kind, key] = [random.pick(weather.calls), random.integer(weather.keys)];
       const hasTtl = kind !== "append" && random.chance(kind === "expire" ? 0.7 : weather.ttls);
-      const { winner, values } = this.#known[key]!;
+      const { winner, values, hasRead = false } = this.#known[key]!;
       const call: AtomicCall = {
         kind,
         key,
@@ -96,7 +97,7 @@ class ModelClient {
           text: `${calls.length}`,
           expiresAt: hasTtl ? world.now + 20 + random.integer(60) : Infinity,
         },
-        ...["cas", "watch", "update"].includes(kind) && { expected: winner, saw: values },
+        ...["cas", "watch", "update"].includes(kind) && { expected: winner, saw: values, hasRead },
         beganAt: world.now,
         endedAt: Infinity,
         returnedAt: Infinity,
@@ -227,7 +228,7 @@ class ModelClient {
     if (!read.ok) return DECLINED;
     call.found = winnerOf(read);
     call.shown = read.values.map(toModel);
-    this.#known[key] = { context: read.context, winner: call.found, values: call.shown };
+    this.#known[key] = { context: read.context, winner: call.found, values: call.shown, hasRead: true };
     return read;
   }
 

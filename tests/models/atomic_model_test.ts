@@ -30,7 +30,7 @@ const EVENTS = [
   "moves",
 ];
 
-Deno.test("atomic calls are linearizable, and beside re-sent writes no acknowledged value vanishes", () => {
+Deno.test("atomic calls are linearizable, and neither a failed write nor a read undoes an acknowledged one", () => {
   const total: Record<string, number> = {};
   for (let n = 0; n < HISTORIES; n++) {
     const [weather, seed] = [NAMES[n % NAMES.length]!, FIRST_SEED + Math.floor(n / NAMES.length)];

@@ -24,6 +24,7 @@ import {
 } from "../../actors/dynamo/atomic/reading.ts";
 import { laterTerm } from "../../actors/dynamo/atomic/term.ts";
 import { newestWriteMs, type StoredObject } from "../../actors/dynamo/object/object.ts";
+import { descends, join } from "../../actors/dynamo/object/version_vector.ts";
 import { NO_TERM, type Term } from "../../actors/dynamo/object/winner.ts";
 import {
   DECLINED,
@@ -149,6 +150,10 @@ export class AtomicNode {
       if (!found.ok) return found;
       context = found.object?.vector ?? [];
       afterMs = Math.max(0, newestWriteMs(found.object?.siblings ?? []));
+    } else if (!descends(this.store.memory[key]?.vector ?? [], join(context, write.own ? [write.own] : []))) {
+      const found = yield* this.read(key, "plain"); // the phase `catching-up`
+      if (!found.ok || !this.store.accepts(this.ring.epoch, found.gcRound)) return DECLINED;
+      this.store.merge(key, found.object);
     }
     if (this.world.now >= createBy || !this.ring.owners.includes(this.id)) return DECLINED;
     const created = this.store.createVersion(key, { ...write, context, afterMs });

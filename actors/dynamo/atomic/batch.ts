@@ -20,7 +20,7 @@ import {
   valueOf,
 } from "../object/object.ts";
 import { clientKeyOf } from "../object/stored_key.ts";
-import { compareDots, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
+import { compareDots, covers, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
 import { chooseWinner, isLosingBallot } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
 import { type AtomicChange, type ChangeEffect, decideEffect, ImpossibleChange } from "./change.ts";
@@ -221,9 +221,10 @@ export class ChangeBatch {
     const isAbsent = current === null && (others.length === 0 || !showsValues);
     if (writes === 0 || writes < this.#state.writes) return { vector, isAbsent };
     const { object, dot } = created!;
-    return object.siblings.length === 1
-      ? { vector: object.vector, isAbsent }
-      : { vector, own: dot, isAbsent };
+    const hasUnseen = object.siblings.some((one) =>
+      compareDots(one.dot, dot) !== 0 && !covers(vector, one.dot)
+    );
+    return hasUnseen ? { vector, own: dot, isAbsent } : { vector: object.vector, isAbsent };
   }
 }
 

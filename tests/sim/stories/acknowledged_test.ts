@@ -1,0 +1,230 @@
+/** What was acknowledged stays: neither a failed write, nor a read, nor a wrong clock undoes it. */
+
+import type { Client } from "../../../net/client/client.ts";
+import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
+import { REDIS_PORT } from "../redis_strings.ts";
+import { machine, onStage, replicasOf, type Stage, statusOf } from "../stage.ts";
+import {
+  converge,
+  deleteBesideReads,
+  failWrites,
+  keysOf,
+  restartInTurn,
+  type Site,
+  STORIES,
+} from "./acknowledged.ts";
+
+function story(title: string, play: (site: Site, stage: Stage) => Promise<void>): void {
+  Deno.test(title, () =>
+    onStage({ nodes: 3, node: { resp: { port: REDIS_PORT } } }, async (stage) => {
+      const { cluster, world } = stage;
+      const hosts = cluster.addresses.map((address) => address.split(":")[0]!);
+      await using opened = new AsyncDisposableStack();
+      await play({
+        redis: (node) =>
+          RedisClient.connect(world.environment("redis").network, { host: hosts[node]!, port: REDIS_PORT }),
+        client: async (node) => opened.use(await cluster.connect({ to: [node], discover: false })),
+        isolate: () => world.network.partition([machine(0)], [machine(1), machine(2)]),
+        heal: () => world.network.heal(),
+        restart: (node) => cluster.stop(node).then(async () => void await cluster.start(node)),
+        until: (condition) => stage.until(() => Promise.try(condition).catch(() => false)),
+      }, stage);
+    }));
+}
+
+const succeeds = (call: Promise<unknown>) => call.then(() => true, () => false);
+
+/** The keys whose lead is node 0. */
+async function keysOfFirstNode(client: Client): Promise<string[]> {
+  const keys = keysOf(120);
+  const owners = await Promise.all(keys.map((key) => replicasOf(client, key)));
+  return keys.filter((_, n) => owners[n]![0] === 0);
+}
+
+/** Sends a command for each key to its lead, node 0, which is cut off while the first ones end. Returns the keys in doubt. */
+async function leaveInDoubt(
+  site: Site,
+  { cluster, sleep }: Stage,
+  keys: string[],
+  command: (key: string) => string,
+) {
+  const connections = await Promise.all(keys.map(() => site.redis(0)));
+  const replies = await Promise.all(keys.map(async (key, n) => {
+    await sleep(n / 4);
+    return connections[n]!.ask(command(key)).finally(site.isolate);
+  }));
+  cluster.kill(0);
+  await sleep(30_000); // the connections close, and drop the writes that wait in them
+  const inDoubt = keys.filter((_, n) => `${replies[n]}`.startsWith("-TIMEOUT"));
+  assert(inDoubt.length > 0, "no command is in doubt");
+  return inDoubt;
+}
+
+async function countWrites(stage: Stage): Promise<number> {
+  const all = await Promise.all([0, 1, 2].map((node) => statusOf(stage, node)));
+  return all.reduce((sum, { coordinator }) => sum + coordinator.puts, 0);
+}
+
+for (const [title, play] of Object.entries(STORIES)) story(title, play);
+
+for (const verb of ["set", "delete"] as const) {
+  story(
+    `a native ${verb} that has failed removes no later increment, and loses to a later SET`,
+    async (site, { sleep }) => {
+      const keys = keysOf(64);
+      const [cutOff, client, redis] = [await site.client(0), await site.client(1), await site.redis(1)];
+      await failWrites(site, keys, async (key) =>
+        await succeeds(cutOff.set(key, 0)) &&
+        await succeeds(verb === "set" ? cutOff.set(key, 0) : cutOff.delete(key)));
+      await sleep(10_000);
+      const [counters, overwritten] = [keys.slice(0, 32), keys.slice(32)];
+      for (const key of counters) {
+        await client.increment(key, 100);
+      }
+      for (const key of overwritten) {
+        await redis.ask(`SET ${key} new`);
+      }
+      site.heal();
+      await converge(site, keys);
+      for (const key of overwritten) {
+        assertEquals([await redis.ask(`GET ${key}`), (await client.get(key)).json()], ["new", "new"]);
+      }
+      let beaten = 0;
+      for (const key of counters) {
+        if (await client.increment(key) === 101) {
+          continue;
+        }
+        beaten++;
+        const found = await client.get(key);
+        assertEquals(found.texts().sort(), ["1", "100"]);
+        assertThrows(() => found.json(), Error, "merge");
+      }
+      assert(beaten > 0, "no failed write has appeared");
+    },
+  );
+}
+
+story("a DEL that finds no key ends a SET that has failed before it", async (site, stage) => {
+  const redis = await site.redis(1);
+  const all = await keysOfFirstNode(await site.client(1));
+  await redis.pipeline(keysOf(200).map((key) => `INCR other-${key}`));
+  const keys = await leaveInDoubt(site, stage, all, (key) => `SET ${key} old`);
+  assert(Number(await redis.ask(`DEL ${keys.join(" ")}`)) < keys.length);
+  site.heal();
+  await stage.cluster.start(0);
+  const client = await converge(site, keys);
+  assertEquals((await client.getMany(keys, { r: 3 })).flatMap((found) => found.texts()), []);
+});
+
+story(
+  "a value that was read as expired does not return with a lead whose EXPIRE was in doubt",
+  async (site, stage) => {
+    const redis = await site.redis(1);
+    const all = await keysOfFirstNode(await site.client(1));
+    await redis.pipeline(all.map((key) => `SET ${key} ann EX 10`));
+    const keys = await leaveInDoubt(site, stage, all, (key) => `EXPIRE ${key} 10000`);
+    const readAll = () => redis.pipeline(keys.map((key) => `GET ${key}`));
+    const before = await readAll();
+    assert(before.includes(null));
+    site.heal();
+    await stage.cluster.start(0);
+    await converge(site, keys);
+    assertEquals(await readAll(), before);
+  },
+);
+
+story(
+  "an increment whose node dies does not reach its lead after the client's later overwrite",
+  async (site, stage) => {
+    const [doomed, redis] = [await site.client(1), await site.redis(2)];
+    const [key] = await keysOfFirstNode(doomed);
+    await doomed.increment(key!);
+    Object.assign(stage.world.network.link(machine(1), machine(0)), { delayMs: 700 });
+    const failed = succeeds(doomed.increment(key!));
+    await stage.sleep(20);
+    stage.cluster.kill(1);
+    assertEquals([await failed, await redis.ask(`SET ${key} 10`)], [false, "+OK"]);
+    await stage.sleep(5_000);
+    assertEquals(await redis.ask(`GET ${key}`), "10");
+  },
+);
+
+story(
+  "a delete at a node whose clock is ahead beats no later counter that has not seen it",
+  async (site, stage) => {
+    const { cluster, world, sleep } = stage;
+    world.clock(machine(0)).skewMs = 180_000;
+    await sleep(5_000);
+    // As after half a collection, only one owner holds the tombstones.
+    const [keys, ahead, client] = [keysOf(10), await site.client(0), await site.client(1)];
+    site.isolate();
+    await Promise.all(keys.map((key) => ahead.delete(key, { w: 1 })));
+    cluster.kill(0);
+    await sleep(30_000);
+    for (const key of keys) await client.increment(key, 7);
+    site.heal();
+    await cluster.start(0);
+    await converge(site, keys);
+    for (const key of keys) assertEquals(await client.increment(key), 8);
+  },
+);
+
+story("after a rolling restart, the first GET of a key writes nothing", async (site, stage) => {
+  const keys = keysOf(300);
+  await (await site.redis(0)).pipeline(keys.map((key) => `INCR ${key}`));
+  await restartInTurn(site);
+  const writes = await countWrites(stage);
+  assertEquals(await (await site.redis(1)).pipeline(keys.map((key) => `GET ${key}`)), keys.map(() => "1"));
+  assertEquals(await countWrites(stage) - writes, 0);
+});
+
+story("a GET that must write a value again does not undo a concurrent update", async (site, stage) => {
+  const [keys, client] = [keysOf(100), await site.client(1)];
+  stage.cluster.kill(0);
+  for (const key of keys) await client.compareAndSet(key, "old");
+  await stage.cluster.start(0);
+  await converge(site, keysOf(200).map((key) => `other ${key}`));
+  const writes = await countWrites(stage);
+  await deleteBesideReads(site, keys);
+  assert(await countWrites(stage) > writes + keys.length, "no read has written");
+});
+
+story(
+  "values that two clients have set at once need no merge, and the next write clears the loser",
+  async (site) => {
+    const [ann, bob] = [await site.client(0), await site.client(1)];
+    const next = [
+      (key: string) => ann.increment(key),
+      (key: string) => ann.update<number>(key, (count) => count! + 1),
+      (key: string) => ann.updateAtomically<number>(key, (count) => count! + 1),
+    ];
+    let races = 0;
+    for (const [n, key] of keysOf(30).entries()) {
+      await Promise.all([ann.set(key, 10, { ttlMs: 60_000 }), bob.set(key, 20)]);
+      const found = await bob.get<number>(key, { linearizable: n % 2 === 0 });
+      const winner = found.json()!;
+      assertEquals(`${winner}`, found.text());
+      if (found.json(([a, b]) => a + b!) === 30) races++;
+      await next[n % 3]!(key);
+      const after = await bob.get(key);
+      assertEquals([after.texts(), after.expiresMs[0] === null], [[`${winner + 1}`], winner === 20]);
+    }
+    assert(races > 10);
+  },
+);
+
+story("a set that races with increments needs no merge, and a put does", async (site, { sleep }) => {
+  const [ann, bob] = [await site.client(0), await site.client(1)];
+  for (const [n, key] of keysOf(30).entries()) {
+    await Promise.all([ann, bob].map(async (client, at) => {
+      await sleep(at * n);
+      await client.set(key, 0);
+      for (let left = 5; left > 0; left--) await client.increment(key);
+    }));
+    assertEquals(await ann.increment(key), (await bob.get(key)).json());
+    await bob.put(key, 1);
+    const found = await ann.get(key);
+    assertThrows(() => found.json(), Error, "merge");
+  }
+});
