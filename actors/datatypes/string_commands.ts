@@ -13,7 +13,7 @@ import {
 import { ALL_KEYS, type DataCommand, type DataCommands, deletes, reads, writes } from "./command.ts";
 import { formatDecimal, isTooLarge, parseUnits } from "./decimal.ts";
 import { isTimeOption, parseExpiry, type TimeOption } from "./expiry_commands.ts";
-import type { KeySpace, KeyState } from "./key_space.ts";
+import { checkStringSize, type KeySpace, type KeyState } from "./key_space.ts";
 import type { Expiry } from "./key_value.ts";
 import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 
@@ -80,9 +80,15 @@ function settingWithTime(name: string, option: TimeOption, summary: string): Dat
 }
 
 /** Makes MSET or MSETNX. */
+/** Checks the keys and values of MSET before any of them is written. @throws {ReplyError} */
+export function checkPairs(name: string, words: Arguments): void {
+  if (words.length % 2 > 0) throw wrongArity(name);
+  for (let at = 1; at < words.length; at += 2) checkStringSize(words[at]!.length);
+}
+
 function settingAll(name: string, summary: string, onlyIfAbsent: boolean): DataCommand {
   const run = (space: KeySpace, words: Arguments) => {
-    if (words.length % 2 > 0) throw wrongArity(name);
+    checkPairs(name, words);
     const keys = words.filter((_, at) => at % 2 === 0).map((one) => space.key(one));
     if (onlyIfAbsent && keys.some(({ exists }) => exists)) return 0;
     keys.forEach((key, index) => key.overwrite({ value: words[2 * index + 1]! }));

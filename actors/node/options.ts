@@ -104,6 +104,8 @@ export interface RespOptions {
   readonly key?: string;
   /** Whether other machines may connect without TLS, so that the network sees their passwords. Default false. */
   readonly plaintext?: boolean;
+  /** Whether all commands of a pipeline take effect in order, not only those of one key or `{tag}`. Default false. */
+  readonly ordered?: boolean;
 }
 
 /** The options of the HTTP port: its address, its certificate, and who may read the metrics. */

@@ -60,7 +60,14 @@ const OPTIONS = group<NodeOptions>({
     reserveBytes: integer(0),
     memoryBytes: integer(LIMITS.leastMemoryBytes, LIMITS.mostMemoryBytes),
   }),
-  resp: group<NodeOptions["resp"]>({ port, host: string, certificate: string, key: string, plaintext: flag }),
+  resp: group<NodeOptions["resp"]>({
+    port,
+    host: string,
+    certificate: string,
+    key: string,
+    plaintext: flag,
+    ordered: flag,
+  }),
   http: group<NodeOptions["http"]>({
     port,
     host: string,

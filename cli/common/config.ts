@@ -102,6 +102,11 @@ export const FIELDS = {
     false,
     "Whether Redis clients on other machines may connect without TLS, which exposes their passwords",
   ),
+  "resp.ordered": defaulted(
+    kind.boolean,
+    false,
+    "Whether a Redis pipeline keeps its order among all keys, not only within a {tag}; this is slower",
+  ),
   "http.port": unset(
     kind.port,
     "off",

@@ -97,9 +97,13 @@ export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
     ...files,
     authority: authority && terminal.readFile(authority),
   });
-  const resp = respPort === undefined
-    ? undefined
-    : given({ port: respPort, host: config["resp.host"], plaintext: config["resp.plaintext"], ...files });
+  const resp = respPort === undefined ? undefined : given({
+    port: respPort,
+    host: config["resp.host"],
+    plaintext: config["resp.plaintext"],
+    ordered: config["resp.ordered"],
+    ...files,
+  });
   return given({ secrets, http, resp });
 }
 

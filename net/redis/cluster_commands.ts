@@ -11,6 +11,7 @@
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import type { RedisPort } from "./redis_port.ts";
 import { bulk, fields, type RedisReply } from "../../actors/datatypes/reply.ts";
+import { tagOf } from "./hash_tag.ts";
 import type { Session } from "./session.ts";
 
 const SLOTS = 16_384;
@@ -47,11 +48,8 @@ function describeNode(port: RedisPort, index: number): RedisReply {
  * (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/).
  */
 export function slotOf(key: Uint8Array): number {
-  const open = key.indexOf(0x7b);
-  const close = open < 0 ? -1 : key.indexOf(0x7d, open);
-  const hashed = close > open + 1 ? key.subarray(open + 1, close) : key;
   let crc = 0;
-  for (const byte of hashed) {
+  for (const byte of tagOf(key)) {
     crc ^= byte << 8;
     for (let bit = 0; bit < 8; bit++) crc = crc & 0x8000 ? crc << 1 ^ 0x1021 : crc << 1;
   }

@@ -14,7 +14,13 @@ import {
   keysOf,
 } from "../../actors/datatypes/command.ts";
 import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
-import { bulk, type RedisReply, ReplyError, WRONG_TYPE } from "../../actors/datatypes/reply.ts";
+import {
+  bulk,
+  type EncodedReply,
+  type RedisReply,
+  ReplyError,
+  WRONG_TYPE,
+} from "../../actors/datatypes/reply.ts";
 import { findDataCommand } from "../../actors/datatypes/step.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
@@ -58,19 +64,22 @@ async function place(
 }
 
 /**
- * Checks a command that takes several steps, or is a part of a transaction, before anything changes.
+ * Checks a command that takes several steps, or is a part of a transaction, before anything changes. Returns the keys
+ * that it may write.
  *
  * @throws {ReplyError} if a key is invalid or forbidden to the user, or if the command is refused for several keys
  */
-export function checkCall(client: Session, command: CommandSignature, words: Arguments): void {
+export function checkCall(client: Session, command: CommandSignature, words: Arguments): Arguments {
   const name = word(words[0]);
   const keys = keysOf(command, words);
   const isStore = findDataCommand(words)?.isStore ?? false;
+  const written: Uint8Array[] = [];
   for (const [index, key] of keys.entries()) {
     const isSource = isStore ? index > 0 : name === "copy" && index === 0;
     const role = command.isWrite && !isSource ? "write" : "read";
     const failure = checkAccess(client.user, role, storedKeyOf(key, client.database));
     if (failure !== null) throw new RequestFailed(failure);
+    if (role === "write") written.push(key);
   }
   const isScript = name.startsWith("eval");
   if (
@@ -81,6 +90,7 @@ export function checkCall(client: Session, command: CommandSignature, words: Arg
       `ERR ${name.toUpperCase()} is not supported for several keys: a step is atomic for one key`,
     );
   }
+  return written;
 }
 
 /** Returns the only key of a command that can be a part of a step; null for all other commands. */
@@ -122,7 +132,7 @@ export async function runOnKey(
   key: Uint8Array,
   calls: readonly Arguments[],
   options: StepOptions = {},
-): Promise<readonly RedisReply[] | null> {
+): Promise<readonly EncodedReply[] | null> {
   const { watched, database = client.database } = options;
   const needsLead = watched !== undefined || database !== client.database ||
     calls.some((words) => findDataCommand(words)!.isWrite);

@@ -58,6 +58,20 @@ function checkChannel({ user }: Session, role: Role, channel: Uint8Array): void 
   );
 }
 
+/** The channels on which Redis itself reports changes of keys. */
+const NOTIFICATIONS = /^(__key(space|event)@|__redis__:invalidate$)/;
+/** The patterns that aim at these channels, such as `__key*__:*`. A pattern such as `*` has other uses. */
+const NOTIFICATION_PATTERNS = /^\**(__key(space|event)@|__key(space|event)?[*?[]|__redis__:)/;
+
+/** A subscriber would take the silence of these channels to mean that no key changes. */
+function refuseNotifications(kind: SubscriptionKind, name: Uint8Array): void {
+  if (!(kind === "pattern" ? NOTIFICATION_PATTERNS : NOTIFICATIONS).test(decodeLatin1(name))) return;
+  throw new ReplyError(
+    "ERR keyspace notifications are not supported: no message would ever come. Poll the keys, or let their " +
+      "writers PUBLISH",
+  );
+}
+
 function publishing(isSharded: boolean, summary: string): RedisCommand {
   return {
     arity: 3,
@@ -99,8 +113,9 @@ function subscribing(verb: string, kind: SubscriptionKind, summary: string): Red
     summary,
     async run(client, names) {
       const { relay, subscriptions } = client.server;
-      // Every user may name every pattern, and gets only the messages of the channels that the user may read.
+      // A pattern needs no rights: it delivers only the messages of the channels that the user may read.
       for (const name of names) kind === "pattern" ? checkLength(name) : checkChannel(client, "read", name);
+      for (const name of names) refuseNotifications(kind, name);
       await relay.introduce();
       if (client.isClosed) return NO_REPLY;
       subscriptions.checkRoom(client, kind, names);

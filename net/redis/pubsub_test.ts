@@ -453,3 +453,21 @@ Deno.test("the queue for a silent member is limited: PUBLISH is refused at first
     assertEquals(ports.sent.flatMap(({ body }) => (body as PublishedBatch).messages).length, fitting + 1);
   });
 });
+
+Deno.test("a subscription to keyspace notifications is refused, because no message would ever come", () =>
+  simulated(1, async (connect) => {
+    const client = await connect(0);
+    const commands = [
+      "PSUBSCRIBE __keyspace@0__:*",
+      "PSUBSCRIBE __key*__:*",
+      "PSUBSCRIBE news *__keyevent*",
+      "SUBSCRIBE news __keyevent@0__:expired",
+      "SSUBSCRIBE __keyspace@0__:k",
+      "SUBSCRIBE __redis__:invalidate",
+    ];
+    for (const command of commands) {
+      assertMatch(String(await client.ask(command)), /^-ERR keyspace notifications are not supported/);
+    }
+    assertEquals(await client.ask("PSUBSCRIBE *"), ["psubscribe", "*", 1]);
+    assertEquals(await client.ask("PSUBSCRIBE __keyboard*"), ["psubscribe", "__keyboard*", 2]);
+  }));

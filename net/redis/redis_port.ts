@@ -45,6 +45,8 @@ export interface RedisPortOptions {
   readonly network: Pick<Network, "listen">;
   /** Offers TLS to clients. Default none. */
   readonly tls?: Pick<RedisTls, "secure"> | null;
+  /** Whether each command waits for all earlier commands of its connection. Default false. */
+  readonly isOrdered?: boolean;
   readonly node: NodeId;
   readonly version: string;
   readonly ring: () => Ring;

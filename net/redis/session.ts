@@ -2,9 +2,10 @@
  * The connection of one Redis client.
  *
  * Clients send many commands without waiting for the replies (a pipeline). Commands with different keys then run side
- * by side, because each takes several messages between nodes. Commands with the same key run one after the other, and
- * those that had to wait travel as one step. The replies are always sent in the order of the commands. A command that
- * changes the database, the protocol or the user runs alone, so each command has those of its place in the pipeline.
+ * by side, because each takes several messages between nodes. Commands with the same key or `{tag}` run one after the
+ * other, and those of one key that had to wait travel as one step. The replies are always sent in the order of the
+ * commands. A command that changes the database, the protocol or the user runs alone, so each command has those of its
+ * place in the pipeline. With the setting `resp.ordered`, every command runs alone.
  *
  * A reply waits in memory until the replies to all earlier commands are sent. To limit this memory, the commands under
  * way use at most {@link MOST_KEYS} keys together, and further commands wait. A command with more keys runs alone.
@@ -157,7 +158,7 @@ export class Session {
         const ended = call instanceof ReplyError || call.command !== TRANSACTIONS.exec
           ? null
           : this.transaction;
-        const keyCount = keyCountOf(call, ended);
+        const keyCount = this.server.options.isOrdered ? MOST_KEYS : keyCountOf(call, ended);
         // A PUBLISH waits until all earlier commands have ended, unless only other PUBLISH commands are under way.
         const publishes = !(call instanceof ReplyError) && call.command.publishes === true;
         const room = publishes && !this.#hasPublished ? MOST_KEYS : keyCount;

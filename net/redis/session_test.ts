@@ -45,7 +45,8 @@ function served(commands: readonly string[], more: object = {}) {
     getAsync(user, key).then(reply.answer);
   const server = {
     environment: fake().environment,
-    options: { hasUsers: false },
+    options: { hasUsers: false, wallMs: () => 0 },
+    scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },
     kv: { get, getAsync, ...more },
   };

@@ -11,11 +11,10 @@ import {
   parseInteger,
   SYNTAX_ERROR,
   word,
-  wrongArity,
 } from "../../actors/datatypes/arguments.ts";
-import { checkStringSize } from "../../actors/datatypes/key_space.ts";
 import { type KeyValue, redisTypeOf } from "../../actors/datatypes/key_value.ts";
 import { bulk, type EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { checkPairs } from "../../actors/datatypes/string_commands.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
@@ -66,9 +65,8 @@ function getAll(client: Session, keys: Arguments): Promise<(Uint8Array | null)[]
 }
 
 const setAll = inSteps(async (client, words) => {
-  if (words.length % 2 > 0) throw wrongArity("mset");
+  checkPairs("mset", words);
   const places = Array.from({ length: words.length / 2 }, (_, index) => 2 * index);
-  for (const at of places) checkStringSize(words[at + 1]!.length);
   // If a key is given twice, the last value counts.
   const last = new Map(places.map((at) => [decodeLatin1(words[at]!), at]));
   await gather(

@@ -16,7 +16,7 @@ import { gather } from "./gather.ts";
 import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { bulk, EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { bulk, EncodedReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 
@@ -139,7 +139,7 @@ export async function remove(client: Session, key: Uint8Array, database = client
 }
 
 /** Runs commands that only read, on values that were read before. Returns their replies. */
-export function runHere(client: Session, keys: FoundKeys, calls: readonly Arguments[]): RedisReply[] {
+export function runHere(client: Session, keys: FoundKeys, calls: readonly Arguments[]): EncodedReply[] {
   const { options, environment: { random } } = client.server;
   // Without keys, a command that writes can only find a mistake in its arguments.
   const setting = {

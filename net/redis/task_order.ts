@@ -1,4 +1,6 @@
+import { equalBytes } from "../../storage/util/bytes.ts";
 import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
+import { tagOf } from "./hash_tag.ts";
 
 interface Task<I, R> {
   /** For how many of its turns the task still waits. */
@@ -6,11 +8,11 @@ interface Task<I, R> {
   /** Begins the task. Null if the task never had to wait. */
   begin: (() => void) | null;
   /** The items of a shared task, and their results. Later items join while the task waits. */
-  shared: { readonly items: I[]; readonly results: Promise<readonly R[]> } | null;
+  shared: { readonly key: Uint8Array; readonly items: I[]; readonly results: Promise<readonly R[]> } | null;
 }
 
 /**
- * Runs tasks with the same key one after the other, and tasks with different keys side by side. A shared task has items
+ * Runs tasks with the same key or `{tag}` one after the other, and other tasks side by side. A shared task has items
  * of the type `I`, and a result of the type `R` for each.
  */
 export class TaskOrder<I, R> {
@@ -18,29 +20,30 @@ export class TaskOrder<I, R> {
     if (--task.waitsFor === 0) task.begin!();
   });
 
-  /** Run a task after all earlier tasks that use the same keys. */
+  /** Run a task after all earlier tasks that use the same tags. */
   run<T>(keys: readonly Uint8Array[], work: () => T | Promise<T>): T | Promise<T> {
     const task: Task<I, R> = { waitsFor: 0, begin: null, shared: null };
-    const turns = keys.map((key) => this.#keys.join(key, "write", task));
-    // A task that names a key twice must not wait for itself.
+    const turns = keys.map((key) => this.#keys.join(tagOf(key), "write", task));
+    // A task that names a tag twice must not wait for itself.
     for (const turn of turns) if (turn.before?.value === task) this.#keys.leave(turn);
     return this.#begin(task, turns, work);
   }
 
   /**
-   * Like {@link run}, for one item. If the last task of the key is shared and still waits, the item joins it. `work`
-   * gets the items in their order, and returns a result for each.
+   * Like {@link run}, for one item. If the last task of the tag is shared, has the same key and still waits, the item
+   * joins it. `work` gets the items in their order, and returns a result for each.
    */
   share(key: Uint8Array, item: I, work: (items: readonly I[]) => Promise<readonly R[]>): Promise<R> {
     const task: Task<I, R> = { waitsFor: 0, begin: null, shared: null };
-    const turn = this.#keys.join(key, "write", task);
+    const turn = this.#keys.join(tagOf(key), "write", task);
     let shared = turn.before?.state === "waiting" ? turn.before.value.shared : null;
-    if (shared !== null) {
+    if (shared !== null && equalBytes(shared.key, key)) {
       this.#keys.leave(turn);
       shared.items.push(item);
     } else {
       const items = [item];
       shared = task.shared = {
+        key,
         items,
         results: Promise.resolve(this.#begin(task, [turn], () => work(items))),
       };

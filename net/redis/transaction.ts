@@ -1,25 +1,32 @@
 /**
  * Runs the commands between MULTI and EXEC.
  *
- * Consecutive commands of one key are one atomic step, so a transaction on one key is atomic. A command without keys,
- * such as PUBLISH, does not divide a step: it runs after the step, and only if the step has run.
+ * All commands of one key are one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic. A command
+ * without keys, such as PUBLISH, runs after the steps, and only if they have run.
  *
- * The steps of a transaction over several keys run one after the other, and other clients may see a part of them. If a
- * step fails as a whole, no later step runs. So a later command never takes effect without an earlier one, or before
- * it.
+ * Other clients may see a part of the steps. If a step fails as a whole, no further step begins.
  */
 
-import { word } from "../../actors/datatypes/arguments.ts";
-import { NULL_ARRAY, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
-import { equalBytes } from "../../storage/util/bytes.ts";
+import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
+import { type EncodedReply, NULL_ARRAY, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { checkPairs } from "../../actors/datatypes/string_commands.ts";
+import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { CommandCall } from "./command_table.ts";
-import { parseDatabase } from "./connection_commands.ts";
-import { checkCall, runOnKey, stepKeyOf } from "./data_commands.ts";
-import { replyBytesOf } from "./gather.ts";
-import { KEYSPACE } from "./keyspace_commands.ts";
+import { checkCall, runOnKey } from "./data_commands.ts";
+import { gather, replyBytesOf } from "./gather.ts";
+import { tagOf } from "./hash_tag.ts";
 import type { Session } from "./session.ts";
 import { distinct, RequestFailed, type WatchedVersion } from "./store.ts";
+import {
+  type DatabaseKey,
+  joinReplies,
+  type KeyStep,
+  pieceKeysOf,
+  planTransaction,
+  split,
+  type TransactionPart,
+} from "./transaction_plan.ts";
 
 /**
  * How long the WATCH of an absent key lasts. If the key is written and deleted meanwhile, only its tombstone shows
@@ -28,13 +35,11 @@ import { distinct, RequestFailed, type WatchedVersion } from "./store.ts";
  */
 export const ABSENT_WATCH_MS = LIMITS.deadlineMs;
 
-const NOT_RUN = new ReplyError("ERR not run, because an earlier command of the transaction has failed");
-
-/** A key in one of the databases. */
-interface DatabaseKey {
-  readonly key: Uint8Array;
-  readonly database: number;
-}
+const SAME_TAG =
+  "ERR a transaction that writes several keys of one {tag} is not supported: a step is atomic for one " +
+  "key. If their order is enough, use a pipeline without MULTI";
+const HAS_FAILED = "another command of the transaction has failed";
+const TOO_LARGE = `the replies have more than ${LIMITS.messageBytes} bytes`;
 
 /** The key that a connection watches. */
 export interface WatchedKey extends DatabaseKey {
@@ -44,17 +49,12 @@ export interface WatchedKey extends DatabaseKey {
   refusal: string | null;
 }
 
-/** One step with the commands without keys that stand around it, or else one command that uses several keys. */
-interface TransactionPart {
-  /** The key of the step; null if the part has no step. */
-  place: DatabaseKey | null;
-  readonly calls: CommandCall[];
-}
-
 export class Transaction {
   readonly #client: Session;
   readonly #watched: WatchedKey | null;
   readonly #calls: CommandCall[] = [];
+  /** For each tag, the key that the commands write. */
+  readonly #written = new Map<string, Uint8Array>();
   /** The size of the queued commands. */
   sizeBytes = 0;
   /** Whether a command of the transaction was refused. EXEC then runs none of its commands. */
@@ -76,7 +76,12 @@ export class Transaction {
         const name = word(call.words[0]).toUpperCase();
         throw new ReplyError(`ERR ${name} is not supported inside MULTI: ${call.command.notInTransaction}`);
       }
-      checkCall(this.#client, call.command, call.words);
+      // Keys get one tag so that Redis Cluster isolates their transaction. This port cannot do that.
+      for (const key of checkCall(this.#client, call.command, call.words)) {
+        const tag = decodeLatin1(tagOf(key));
+        if (!equalBytes(this.#written.get(tag) ?? key, key)) throw new ReplyError(SAME_TAG);
+        this.#written.set(tag, key);
+      }
     } catch (error) {
       if (!(error instanceof ReplyError)) throw error;
       this.isBroken = true;
@@ -101,90 +106,118 @@ export class Transaction {
   }
 
   async #run(): Promise<RedisReply> {
-    const parts = divide(this.#calls, this.#client.database);
-    if (this.#watched !== null) return await this.#runWatched(parts, this.#watched);
-    const replies: RedisReply[] = [];
-    let sizeBytes = 0;
-    for (const part of parts) {
-      try {
-        for (const reply of (await this.#runPart(part))!) {
-          replies.push(reply);
-          sizeBytes += replyBytesOf(reply);
-        }
-      } catch (error) {
-        const earlier = this.#calls.slice(0, replies.length);
-        const hasOnlyRead = earlier.every(({ command, keys }) => keys.length > 0 && !command.isWrite);
-        if (hasOnlyRead || !(error instanceof RequestFailed)) throw error;
-        const shown = afterEffects(error);
-        for (const { keys } of part.calls) replies.push(keys.length > 0 || !part.place ? shown : NOT_RUN);
-        break;
-      }
-      if (sizeBytes > LIMITS.messageBytes && replies.length < this.#calls.length) {
-        replies.push(
-          new ReplyError(`ERR not run, because the replies have more than ${LIMITS.messageBytes} bytes`),
-        );
-        break;
-      }
-    }
-    return this.#calls.map((_, index) => index < replies.length ? replies[index]! : NOT_RUN);
-  }
-
-  async #runWatched(parts: readonly TransactionPart[], watched: WatchedKey): Promise<RedisReply> {
+    const [client, calls, watched] = [this.#client, this.#calls, this.#watched];
+    const parts = planTransaction(calls, client.database);
+    if (watched === null) return await new Execution(client).run(parts);
     const abort = (reason: string) => new ReplyError(`EXECABORT Transaction discarded because ${reason}`);
     if (watched.refusal !== null) throw abort(watched.refusal);
-    const isForeign = ({ place, calls }: TransactionPart) =>
-      place === null ? !calls.every(isKeyless) : !isSameKey(place, watched);
-    if (parts.some(isForeign)) throw abort("after WATCH, its commands may use only the watched key");
+    const { key, database } = watched;
+    const [step = { key, database, pieces: [] }, ...others] = parts[0]!.rounds.flat();
+    if (parts.length > 1 || others.length > 0 || step.database !== database || !equalBytes(step.key, key)) {
+      throw abort("after WATCH, its commands may use only the watched key");
+    }
     const { version, atMs } = watched.seen!;
-    if (!version.exists && this.#client.server.environment.clock.now() - atMs > ABSENT_WATCH_MS) {
-      return NULL_ARRAY;
-    }
-    return await this.#runPart({ place: watched, calls: this.#calls }, version) ?? NULL_ARRAY;
-  }
-
-  /**
-   * Returns the replies to the commands of a part; null if the key has changed since `watched`.
-   *
-   * @throws {RequestFailed} if the part has failed as a whole
-   */
-  async #runPart({ place, calls }: TransactionPart, watched?: WatchedVersion): Promise<RedisReply[] | null> {
-    const client = this.#client;
-    // A single command keeps its own way, for example that of GET.
-    if (calls.length === 1 && watched === undefined) {
-      return [await replyOf(() => runSingly(client, calls[0]!))];
-    }
-    const replies = new Array<RedisReply | undefined>(calls.length);
-    const step = new Map<number, readonly Uint8Array[]>();
-    for (const [index, call] of calls.entries()) {
-      const { command, words, keys } = call;
-      // An EVALSHA of the step may need the script that SCRIPT LOAD brings.
-      if (word(words[0]) === "script") replies[index] = await replyOf(() => runSingly(client, call));
-      else if (keys.length > 0) {
-        const data = command.toData ? await replyOf(() => command.toData!(client, words)) : words;
-        if (data instanceof ReplyError) replies[index] = data;
-        else step.set(index, data);
-      }
-    }
-    if (place !== null) {
-      const options = { database: place.database, ...(watched && { watched }) };
-      const answers = await runOnKey(client, place.key, [...step.values()], options);
-      if (answers === null) return null;
-      [...step.keys()].forEach((index, at) => replies[index] = answers[at]!);
-    }
-    for (const [index, call] of calls.entries()) {
-      if (replies[index] !== undefined) continue;
-      replies[index] = await replyOf(() => runSingly(client, call)).catch((error) => {
-        if (!(error instanceof RequestFailed)) throw error;
-        return afterEffects(error);
-      });
-    }
-    return replies as RedisReply[];
+    if (!version.exists && client.server.environment.clock.now() - atMs > ABSENT_WATCH_MS) return NULL_ARRAY;
+    return await new Execution(client, version).run([{ calls, rounds: [[step]] }]);
   }
 }
 
-/** Runs a command that is no part of a step. */
-function runSingly(client: Session, { command, parameters }: CommandCall): RedisReply | Promise<RedisReply> {
-  return command.run(client, parameters);
+/** One run of a transaction's plan. */
+class Execution {
+  /** The commands that run in steps: the words of each piece, and its reply once it has run. */
+  readonly #pieces = new Map<CommandCall, { readonly words: Arguments; reply?: EncodedReply }[]>();
+  /** The replies to the other commands. */
+  readonly #replies = new Map<CommandCall, RedisReply>();
+  /** The commands that the cluster has failed to run. */
+  readonly #failed = new Set<CommandCall>();
+  /** The reason. Of several failures, one that is in doubt counts. */
+  #failure: RequestFailed | null = null;
+  #replyBytes = 0;
+  /** Whether a command has run that does more than read keys. */
+  #hasEffects = false;
+  #hasWatchedChanged = false;
+
+  constructor(readonly client: Session, readonly watched?: WatchedVersion) {}
+
+  /** Returns the reply to EXEC. */
+  async run(parts: readonly TransactionPart[]): Promise<RedisReply> {
+    for (const { calls, rounds } of parts) {
+      if (this.#isStopped) break;
+      for (const call of calls) await this.#prepare(call);
+      for (const steps of rounds) await gather(steps, (step) => this.#runStep(step));
+      if (this.#hasWatchedChanged) return NULL_ARRAY;
+      for (const call of calls) {
+        if (this.#pieces.has(call) || this.#replies.has(call)) continue;
+        await this.#attempt([call], () => this.#runSingly(call));
+      }
+    }
+    if (this.#failure !== null && !this.#hasEffects) return this.#failure;
+    return parts.flatMap(({ calls }) => calls).map((call) => this.#replyTo(call));
+  }
+
+  get #isStopped(): boolean {
+    return this.#failure !== null || this.#replyBytes > LIMITS.messageBytes;
+  }
+
+  /** Finds the pieces of a command, or the error for which none of them may run. */
+  async #prepare(call: CommandCall): Promise<void> {
+    const { command, words, parameters } = call;
+    // An EVALSHA of a step may need the script that SCRIPT LOAD brings.
+    if (word(words[0]) === "script") return await this.#runSingly(call);
+    if (!pieceKeysOf(call)?.length) return;
+    const data = await replyOf(() => {
+      if (word(words[0]) === "mset") checkPairs("mset", parameters);
+      return command.toData?.(this.client, words) ?? words;
+    });
+    if (data instanceof ReplyError) this.#replies.set(call, data);
+    else this.#pieces.set(call, split(data).map((words) => ({ words })));
+  }
+
+  async #runStep({ key, database, pieces: planned }: KeyStep): Promise<void> {
+    const { client, watched } = this;
+    const pieces = planned.flatMap(([call, index]) => this.#pieces.get(call)?.[index] ?? []);
+    await this.#attempt(planned.map(([call]) => call), async () => {
+      const options = { database, ...(watched && { watched }) };
+      const replies = await runOnKey(client, key, pieces.map(({ words }) => words), options);
+      this.#hasWatchedChanged = replies === null;
+      this.#replyBytes += replyBytesOf(replies);
+      replies?.forEach((reply, index) => pieces[index]!.reply = reply);
+    });
+  }
+
+  async #runSingly(call: CommandCall): Promise<void> {
+    const reply = await replyOf(() => call.command.run(this.client, call.parameters));
+    this.#replyBytes += replyBytesOf(reply);
+    this.#replies.set(call, reply);
+  }
+
+  /** Runs some commands, unless the transaction has stopped. A failure stops it. */
+  async #attempt(calls: readonly CommandCall[], run: () => Promise<void>): Promise<void> {
+    if (this.#isStopped) return;
+    try {
+      await run();
+      this.#hasEffects ||= calls.some(({ command, keys }) => command.isWrite || keys.length === 0);
+    } catch (error) {
+      if (!(error instanceof RequestFailed)) throw error;
+      if (this.#failure === null || !error.failure.definite) this.#failure = error;
+      for (const call of calls) this.#failed.add(call);
+    }
+  }
+
+  #replyTo(call: CommandCall): RedisReply {
+    if (this.#replies.has(call)) return this.#replies.get(call)!;
+    const pieces = this.#pieces.get(call);
+    const replies = pieces?.flatMap(({ reply }) => reply ?? []) ?? [];
+    if (replies.length === pieces?.length) return joinReplies(call, replies);
+    const failure = this.#failure;
+    if (failure === null || !this.#failed.has(call)) {
+      const extent = replies.length > 0 ? "run for only some of its keys" : "not run";
+      return new ReplyError(`ERR ${extent}, because ${failure === null ? TOO_LARGE : HAS_FAILED}`);
+    }
+    // After CLUSTERDOWN or TRYAGAIN a Cluster client would repeat the steps that have taken effect.
+    const isInDoubt = replies.length > 0 || /^(CLUSTERDOWN|TRYAGAIN) /.test(failure.message);
+    return isInDoubt ? new RequestFailed(failure.failure, true) : failure;
+  }
 }
 
 /** Turns the error of a command into its reply. @throws {RequestFailed} if the cluster has failed */
@@ -193,53 +226,6 @@ async function replyOf<T>(run: () => T | Promise<T>): Promise<T | ReplyError> {
     return await run();
   } catch (error) {
     if (error instanceof ReplyError && !(error instanceof RequestFailed)) return error;
-    throw error;
-  }
-}
-
-/**
- * After CLUSTERDOWN or TRYAGAIN a Cluster client repeats the whole transaction, also the part that has taken effect.
- */
-function afterEffects(error: RequestFailed): RequestFailed {
-  return /^(CLUSTERDOWN|TRYAGAIN) /.test(error.message) ? new RequestFailed(error.failure, true) : error;
-}
-
-/** Whether a command uses no key at all. Commands such as DBSIZE name no key, but use all. */
-function isKeyless({ words, keys }: CommandCall): boolean {
-  return keys.length === 0 && !Object.hasOwn(KEYSPACE, word(words[0]));
-}
-
-function isSameKey(a: DatabaseKey, b: DatabaseKey): boolean {
-  return a.database === b.database && equalBytes(a.key, b.key);
-}
-
-/** Divides the commands of a transaction into parts, in their order. `database` is that of the first command. */
-function divide(calls: readonly CommandCall[], database: number): TransactionPart[] {
-  const parts: TransactionPart[] = [];
-  let open: TransactionPart | null = null;
-  for (const call of calls) {
-    const key = stepKeyOf(call);
-    if (key === null && !isKeyless(call)) {
-      parts.push({ place: null, calls: [call] });
-      open = null;
-      continue;
-    }
-    const place = key && { key, database };
-    if (open === null || place && open.place && !isSameKey(place, open.place)) {
-      parts.push(open = { place, calls: [] });
-    }
-    open.place ??= place;
-    open.calls.push(call);
-    database = databaseAfter(call, database);
-  }
-  return parts;
-}
-
-function databaseAfter({ words }: CommandCall, database: number): number {
-  try {
-    return word(words[0]) === "select" ? parseDatabase(words[1]!) : database;
-  } catch (error) {
-    if (error instanceof ReplyError) return database;
     throw error;
   }
 }

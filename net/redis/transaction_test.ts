@@ -50,7 +50,7 @@ Deno.test("a transaction on one key is one step, also with commands without keys
     assertEquals(await last(client, "MULTI|INCR a|INCR a|INCR b|PING|INCR b|MGET a b|INCR a|DBSIZE|EXEC"), [
       ...[1, 2, 1, "PONG", 2, ["2", "2"], 3, 2],
     ]);
-    assertEquals(tap.keys, ["k", "a", "b", "a"]);
+    assertEquals(tap.keys, ["k", "b", "a"]);
     assertEquals(tap.mostRunning, 1);
   });
 });
@@ -87,7 +87,7 @@ Deno.test("after a step that failed, no later step runs, and CLUSTERDOWN means t
   const down = definitely("quorum-unmet", "why");
   using _ = tapChanges({ down, unknown: { ...down, definite: false } });
   const inDoubt = "-TIMEOUT why; the command may have taken effect nevertheless";
-  const notRun = "-ERR not run, because an earlier command of the transaction has failed";
+  const notRun = "-ERR not run, because another command of the transaction has failed";
   await simulated(4, async (connect) => {
     const [client, listener] = [await connect(0), await connect(0)];
     await listener.ask("SUBSCRIBE c");
@@ -98,6 +98,11 @@ Deno.test("after a step that failed, no later step runs, and CLUSTERDOWN means t
       ...[1, inDoubt, notRun, notRun],
     ]);
     assertEquals(await last(client, "MULTI|INCR a|INCR unknown|INCR later|EXEC"), [2, inDoubt, notRun]);
+    assertEquals(await last(client, "MULTI|MSET down 1 unknown 1|EXEC"), inDoubt);
+    assertEquals(await last(client, "MULTI|MSET down 1 a 1|INCR a|INCR later|EXEC"), [inDoubt, 2, notRun]);
+    assertEquals(await last(client, "MULTI|DEL a later|INCR down|INCR later|EXEC"), [
+      ...[notRun.replace("not run", "run for only some of its keys"), inDoubt, notRun],
+    ]);
     assertEquals(await say(client, "EXISTS later|PUBLISH c late"), [0, 1]);
     assertEquals(await listener.read(), ["message", "c", "late"]);
   });
@@ -235,3 +240,88 @@ Deno.test("if all disks are full, a transaction that writes changes nothing, and
     assertEquals(await last(client, "WATCH h|MULTI|HGETALL h|DEL h|EXEC"), [["a", "1"], 1]);
   });
 });
+
+Deno.test("a transaction that reads and deletes a key around another key's command loses no increment", () =>
+  simulated(11, async (connect) => {
+    const [drainer, counter] = [await connect(0), await connect(1)];
+    let [sent, drained] = [0, 0];
+    const drain = async () => {
+      const [fields] = await last(drainer, "MULTI|HGETALL k|ZREM pending k|DEL k|EXEC") as string[][];
+      drained += Number(fields![1] ?? 0);
+    };
+    const counting = (async () => {
+      for (; sent < 100; sent++) await counter.ask("HINCRBY k n 1");
+    })();
+    while (sent < 100) await drain();
+    await counting.then(drain);
+    assertEquals(drained, 100);
+  }));
+
+const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`);
+/** The commands of `set_many` in Django. */
+const SET_MANY = `MULTI|MSET ${KEYS.join(" v ")} v|EXPIRE ${KEYS.join(" 600|EXPIRE ")} 600|EXEC`;
+
+Deno.test("if the node dies in a transaction of MSET and EXPIRE, no key is left without its time to live", () =>
+  simulated(12, async (connect, cluster) => {
+    const [client, other] = [await connect(0), await connect(1)];
+    void say(client, SET_MANY).catch(() => {}); // the connection ends with the node
+    while (await other.ask("EXISTS k0") === 0) await cluster.sleep(1);
+    cluster.kill(0);
+    await cluster.sleep(5_000);
+    const ttls = await other.pipeline(KEYS.map((key) => `TTL ${key}`));
+    assertEquals(new Set(ttls.map((ttl) => Number(ttl) > 0 ? "expires" : ttl)), new Set(["expires", -2]));
+  }));
+
+Deno.test("the keys of an MSET take one step each, side by side, whatever follows in the transaction", async () => {
+  using tap = tapChanges();
+  await simulated(13, async (connect) => {
+    assertEquals(await last(await connect(0), SET_MANY), ["OK", ...KEYS.map(() => 1)]);
+    assertEquals([tap.keys, tap.mostRunning], [KEYS, 32]);
+  });
+});
+
+Deno.test("steps run in the order of their last commands, and a command between keys divides them", async () => {
+  using tap = tapChanges();
+  await simulated(14, async (connect) => {
+    const client = await connect(0);
+    const cases: [commands: string, replies: Answer[], steps: string][] = [
+      ["INCR a|INCR b|INCR c|GET a", [1, 1, 1, "1"], "bca"],
+      ["EXISTS a b a x|DEL a b b|INCR b|INCR a", [3, 2, 1, 1], "ba"],
+      ["MSET a 1 b 2 a 3|MGET a x b|INCR c|INCR a", ["OK", ["3", null, "2"], 2, 4], "bca"],
+      ["INCR a|COPY a d|INCR a|GET d", [5, 1, 6, "5"], "ada"],
+      ["INCR a|MSET a 0 b|INCR a", [7, "-ERR wrong number of arguments for 'mset' command", 8], "a"],
+    ];
+    for (const [commands, replies, steps] of cases) {
+      assertEquals(await last(client, `MULTI|${commands}|EXEC`), replies);
+      assertEquals(tap.keys.splice(0).join(""), steps);
+    }
+    assertEquals(tap.mostRunning, 1);
+  });
+});
+
+Deno.test("a transaction that writes several keys of one tag is refused, and changes nothing", () =>
+  simulated(15, async (connect) => {
+    const client = await connect(0);
+    for (const command of ["INCR {t}b", "INCR t", "DEL x b{t}", "RENAME {t}a {t}b", "EVAL return 1 {t}b"]) {
+      const [, refusal, ...rest] = await say(client, `MULTI|SET {t}a 1|${command}|EXEC|EXISTS {t}a`);
+      assertMatch(String(refusal), /^-ERR a transaction that writes several keys of one \{tag\}/);
+      assertEquals(rest, ["-EXECABORT Transaction discarded because of previous errors.", 0]);
+    }
+    const allowed = "MULTI|INCR {t}a|GET {t}b|COPY {t}b {t}a|INCR {u}a|INCR {}a|INCR {}b|EXEC";
+    assertEquals(await last(client, allowed), [1, null, 0, 1, 1, 1]);
+  }));
+
+for (const ordered of [false, true]) {
+  const [how, tag] = ordered ? ["with resp.ordered", ""] : ["within a tag", "{t}"];
+  Deno.test(`a pipeline frees its lock only after it has written the data, ${how}`, async () => {
+    using tap = tapChanges();
+    await simulated(16, async (connect) => {
+      const [client, data, lock] = [await connect(0), `${tag}d`, `${tag}lock`];
+      for (const free of [`DEL ${lock}`, `MULTI|DEL ${lock}|EXEC`]) {
+        await say(client, `HSET ${data} a 1|HSET ${data} b 2|${free}`);
+        assertEquals([tap.keys.splice(0), tap.mostRunning], [[data, data, lock], 1]);
+      }
+      assertEquals(await last(client, `SET ${lock} 1|EXISTS ${tag}x ${data} ${lock}`), 2);
+    }, { ordered });
+  });
+}

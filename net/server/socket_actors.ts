@@ -166,6 +166,7 @@ function otherPorts(
       node,
       endpoint: { host: resp.host ?? "127.0.0.1", port: resp.port },
       tls: redisTls,
+      isOrdered: resp.ordered ?? false,
       network: openNetwork,
       ring: () => state.ring,
       hasUsers: settings.keys.secrets.length > 0,

@@ -1,5 +1,6 @@
 /** A simulated cluster whose nodes have Redis ports. */
 
+import type { RespOptions } from "../../../actors/node/options.ts";
 import { Cluster } from "../../cluster/cluster.ts";
 import { RedisClient } from "./redis_client.ts";
 
@@ -10,8 +11,9 @@ export const PORT = 6380;
 export async function simulated(
   seed: number,
   task: (connect: (index: number) => Promise<RedisClient>, cluster: Cluster) => Promise<void>,
+  resp: Partial<RespOptions> = {},
 ): Promise<void> {
-  await using cluster = await Cluster.inProcess({ seed, node: { resp: { port: PORT } } });
+  await using cluster = await Cluster.inProcess({ seed, node: { resp: { ...resp, port: PORT } } });
   const { network } = cluster.simulation!.environment("redis");
   const hosts = cluster.addresses.map((address) => address.split(":")[0]!);
   await cluster.run(() =>
