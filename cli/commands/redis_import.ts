@@ -1,5 +1,6 @@
 /** `denamo import --from`: copies a running Redis into the cluster. `cli/common/redis_source.ts` reads the keys. */
 
+import type { CompareAndSetResult } from "../../net/client/found.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -8,7 +9,7 @@ import { CommandError, type Context, EXIT, show } from "../common/command.ts";
 import { inOrder } from "../common/in_order.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
 import { counted, size } from "../common/paint.ts";
-import { patiently, REQUEST } from "../common/patiently.ts";
+import { PATIENCE_MS, patiently, REQUEST } from "../common/patiently.ts";
 import { Progress } from "../common/progress.ts";
 import { type LeftKey, type MeasuredKey, parseRedisUrl, RedisSource } from "../common/redis_source.ts";
 
@@ -120,12 +121,23 @@ async function copyKey(
   const endMs = clock.now() + (ttlMs ?? Infinity);
   try {
     return await patiently(clock, async () => {
-      const restMs = Math.ceil(endMs - clock.now());
-      if (restMs <= 0) return { reason: null };
-      // A sloppy write could leave an older value of the key in place.
-      const options = { ...REQUEST, contentType: null, ...typed, database, sloppy: false };
-      await client.set(key, value, ttlMs === null ? options : { ...options, ttlMs: restMs });
-      return { sizeBytes: value.length };
+      const deadline = clock.now() + PATIENCE_MS;
+      // Only atomic calls may write a Redis key: a plain write that has failed could still appear later.
+      for (let context: Uint8Array | null = null;;) {
+        const restMs = Math.ceil(endMs - clock.now());
+        if (restMs <= 0) return { reason: null };
+        const options = {
+          ...REQUEST,
+          contentType: null,
+          ...typed,
+          database,
+          ...(ttlMs !== null && { ttlMs: restMs }),
+        };
+        const result: CompareAndSetResult = await client.compareAndSet(key, value, { ...options, context });
+        if (result.isWritten) return { sizeBytes: value.length };
+        if (clock.now() >= deadline) return { reason: "other clients keep writing this key in denamo" };
+        context = result.current.context;
+      }
     });
   } catch (error) {
     if (!isRequestFailure(error) || error.code !== "forbidden") throw error;

@@ -295,7 +295,7 @@ function nullIfRefused(reply: RegExp): (error: unknown) => null {
 
 const nullIfRetyped = nullIfRefused(/^WRONGTYPE/);
 
-/** Returns why a server with this reply to INFO may not have all keys; null if it has them. */
+/** Returns why a server with this reply to INFO may not have all present keys; null if it has them. */
 export function findUnfitness(info: string): string | null {
   if (/^cluster_enabled:1/m.test(info)) {
     return "is a node of a Redis Cluster, and has only a part of the keys";
@@ -303,6 +303,10 @@ export function findUnfitness(info: string): string | null {
   if (/^(redis|server)_mode:sentinel/m.test(info)) return "is a Sentinel, and has no keys: name its master";
   if (/^(loading:1|master_sync_in_progress:1|master_link_down_since_seconds:-1)/m.test(info)) {
     return "has not loaded its data yet";
+  }
+  if (/^master_link_status:down/m.test(info)) {
+    return "is a replica that has lost its master, so its data may be old: name the master, or accept this data " +
+      "with REPLICAOF NO ONE";
   }
   return /^# Keyspace/mi.test(info) ? null : "does not list its databases in INFO";
 }

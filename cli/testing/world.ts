@@ -205,8 +205,11 @@ export class CliWorld implements Context, Terminal {
         this.store.set(text(key), [bytes(value)]);
         return Promise.resolve(WRITTEN);
       },
-      compareAndSet: () => {
-        throw new Error("this world makes no atomic changes");
+      compareAndSet: (key, value, options = {}) => {
+        if (this.store.has(text(key))) throw new Error("this world only creates keys atomically");
+        this.asked.push(["compareAndSet", text(key), options]);
+        this.store.set(text(key), [bytes(value!)]);
+        return Promise.resolve({ isWritten: true, context: WRITTEN.context });
       },
       delete: (key, options = {}) => {
         this.asked.push(["delete", text(key), options]);

@@ -194,7 +194,8 @@ export class Client implements AsyncDisposable {
       refuse("compareAndSet: a delete has no expiry and no content type");
     }
     const encoded = value === null ? null : encodeValue(value, options.contentType);
-    return compared(await this.#verbs.change(keyOf(key), compareAndSetOf(encoded, options), options));
+    const change = compareAndSetOf(encoded, options);
+    return compared(await this.#verbs.change(keyOf(key, options.database), change, options));
   }
 
   /**

@@ -156,7 +156,7 @@ export interface UpdateOptions<T = unknown>
 }
 
 /** Options of `compareAndSet`. The result of a read may stand in their place, and gives its context. */
-export interface CompareAndSetOptions extends Omit<SetOptions, "w" | "sloppy" | "database"> {
+export interface CompareAndSetOptions extends Omit<SetOptions, "w" | "sloppy"> {
   /** The context of an earlier read or write. The key must be unchanged since then. Default: the key must be absent. */
   readonly context?: Uint8Array | null;
 }

@@ -132,6 +132,7 @@ const KNOWN = {
     expiresAtMs: number,
     contentType: nullable(text),
     context,
+    database,
   } satisfies Schemas<CompareAndSetOptions>,
   updateAtomically: { ...CALL, merge, ttlMs: nullable(number) } satisfies Schemas<UpdateAtomicallyOptions>,
   increment: { ...CALL, ttlMs: number } satisfies Schemas<IncrementOptions>,

@@ -186,11 +186,11 @@ test("import --from lists what it cannot take, exits 8, and does not fetch a key
   await redis.mset("a", 1, "b", 2);
   const world = new CliWorld();
   const honest = await world.connect([]);
-  const set: NodeClient["set"] = (key, ...rest) =>
+  const compareAndSet: NodeClient["compareAndSet"] = (key, ...rest) =>
     decodeUtf8(key as Uint8Array) === "forbidden"
       ? Promise.reject(new FakeRequestError("forbidden", true))
-      : honest.set(key, ...rest);
-  world.connect = () => Promise.resolve({ ...honest, set });
+      : honest.compareAndSet(key, ...rest);
+  world.connect = () => Promise.resolve({ ...honest, compareAndSet });
 
   const { code, stdout, stderr } = await denamo(
     ["import", "--from", `redis://mover${LOGIN}${source.at}`],
@@ -288,6 +288,26 @@ test("import --from fails loudly if the source refuses, is a cluster, or dies; i
   const { code, stdout, stderr } = await denamo(["import", "--from", source.url], world);
   assertMatch(stderr, /lost the Redis at .*; the import is incomplete after \d+ keys?/);
   assertEquals([code, stdout], [6, ""]);
+});
+
+test("import --from refuses a replica that has lost its master, because its data may be old", async () => {
+  await using master = await startRedis("--repl-diskless-sync-delay 0");
+  await master.redis.set("k", "old");
+  await using replica = await startRedis(
+    `--replicaof ${master.at.replace(":", " ")} --masterauth ${PASSWORD}`,
+  );
+  const importWhen = async (link: string) => {
+    await until(
+      `the link is ${link}`,
+      async () => (await replica.redis.info()).includes(`link_status:${link}`),
+    );
+    return await denamo(["import", "--from", replica.url], new CliWorld());
+  };
+  assertEquals((await importWhen("up")).code, 0);
+  master.kill();
+  const { code, stderr } = await importWhen("down");
+  assertEquals(code, 1);
+  assertMatch(stderr, /is a replica that has lost its master.*nothing was copied/);
 });
 
 test("import --from runs with the permissions of the program, and DEBUG does not reveal the password", async () => {
