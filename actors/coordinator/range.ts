@@ -24,7 +24,7 @@ export interface KeyRange {
 
 const ALL: KeyRange = { after: null, upTo: null };
 const ITEMS: KeyRange = rangeOf(itemsPrefixOf(new Uint8Array(0)));
-/** Only the keys of terms and of the databases 1 to 15 lie between this key and the items. */
+/** Only the keys of terms, of locks and of the databases 1 to 15 lie between this key and the items. */
 const BEFORE_TERMS: Cut = keyBefore(termKeyOf(0));
 
 /**

@@ -14,7 +14,7 @@ export type ListPosition = {
 /** As the `database` of a listing: the databases 1 to 15 together. One listing of them costs less than fifteen. */
 export const OTHER_DATABASES = -1;
 
-/** The listings with these values of `database` return the keys of all databases. */
+/** The listings with these values of `database` return the keys of all Redis databases. */
 export const ALL_DATABASES: readonly number[] = [0, OTHER_DATABASES];
 
 /** Asks for the next keys of a listing. */

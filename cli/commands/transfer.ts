@@ -1,5 +1,6 @@
 /** `denamo export` and `import`. Unlike a backup, an exported file fits any cluster, and other programs can read it. */
 
+import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
@@ -88,7 +89,7 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
       sum.values += found.values.length;
       sum.sizeBytes += new TextEncoder().encode(line).length;
       // The keys are listed partition by partition, so the partition of this key shows the progress.
-      // It begins again for the databases 1 to 15, which are listed together.
+      // It begins again for the databases 1 to 15, which are listed together, and for the locks.
       const done = partitionOf(key, partitions) / partitions;
       progress.show(done, `${counted(sum.keys, "key")}, ${size(sum.sizeBytes)}`);
     }
@@ -108,7 +109,7 @@ interface ExportEntry extends ExportedName {
 
 async function* listEntries(client: NodeClient, prefix: string): AsyncGenerator<ExportEntry, void> {
   const options = { timeoutMs: PATIENCE_MS };
-  for (const databases of ALL_DATABASES) {
+  for (const databases of [...ALL_DATABASES, LOCKS_DATABASE]) {
     const listing = client.listed({ prefix, database: databases, ...options });
     for await (const { key, database = 0, hasValue, hasItems } of listing) {
       if (hasValue) yield { key, database };

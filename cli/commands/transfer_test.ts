@@ -209,7 +209,7 @@ Deno.test("import: a line that is not valid ends the import, which says how to g
     [`{"key":"e","key_base64":"ZQ==","values":[]}\n`, /line 5: expected either "key"/],
     [`{"key":"e","type":"hash","item":"field","values":[{"value":"x"}]}\n`, /line 5: .*type/],
     [`{"database":1,"key":"e","item":"","values":[{"value":"x"}]}\n`, /line 5: only the keys of database 0/],
-    [`{"database":16,"key":"e","values":[{"value":"x"}]}\n`, /line 5: .*database/],
+    [`{"database":17,"key":"e","values":[{"value":"x"}]}\n`, /line 5: .*database/],
     [line("e", { value: "x", deleted: true }), /line 5: a delete has no other field/],
   ];
   for (const [bad, says] of cases) {

@@ -7,7 +7,7 @@
  *     {"key":"cart:7","item":"book","values":[{"value":"2"}]}
  *     {"database":1,"key":"user:1","values":[{"value":"bob"}]}
  *
- * `database` is the Redis database of the key, and is left out for database 0.
+ * `database` is the Redis database of the key, and is left out for database 0. Database 16 holds the locks.
  * A key, item or value that is not UTF-8 is in `key_base64`, `item_base64` or `value_base64`. `expiresMs` is the time
  * at which a value expires, in milliseconds since 1970. A key can have items, which are named values: each item has a
  * line of its own. The values are in the order in which they were written, but the winner comes last,
@@ -17,6 +17,7 @@
  * A Redis collection has the form of `actors/datatypes/readable.ts`, which takes the place of its content type.
  */
 
+import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
 import {
   COLLECTION_TYPES,
@@ -78,7 +79,7 @@ const VALUE = exact({
   deleted: optional(flag),
 });
 const LINE = exact({
-  database: optional(integer(0, LIMITS.databases - 1)),
+  database: optional(integer(0, LOCKS_DATABASE)),
   key: optional(anyText),
   key_base64: optional(anyText),
   item: optional(anyText),

@@ -238,8 +238,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Wait for a lock, and take it. It renews itself, and lives in the key `name`: never write or delete that key.
-   * Rejects with `timeout` after `timeoutMs`, and with `not-a-lock` if the key holds another value.
+   * Wait for a lock, and take it. It renews itself, and has nothing to do with the key of the same name.
+   * Rejects with `timeout` after `timeoutMs`.
    */
   async lock(name: Bytes, options: LockOptions = {}): Promise<HeldLock> {
     options = readOptions("lock", options);

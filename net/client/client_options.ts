@@ -98,7 +98,7 @@ export interface GetOptions extends CallOptions {
    * older value. It needs a majority of the key's owners, and cannot be combined with `r` or `sloppy`. Default false.
    */
   readonly linearizable?: boolean;
-  /** @ignore Only for `denamo export` and `import`: the Redis database of the key, from 0 to 15. Default 0. */
+  /** @ignore Only for `denamo export` and `import`: the Redis database of the key, or 16 for a lock. Default 0. */
   readonly database?: number;
 }
 

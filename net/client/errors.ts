@@ -22,7 +22,7 @@ export type ClientErrorCode =
   | "siblings"
   /** A stored value is not what its content type says, or is a number that JavaScript cannot hold exactly. */
   | "bad-value"
-  /** The key of a lock holds a value that is no lock. */
+  /** An import has left a value under the name of a lock that is no lock. */
   | "not-a-lock"
   /** The reason of a lock's signal: the lock is released, lost, or may be lost. */
   | "lock-lost"

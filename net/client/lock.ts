@@ -1,5 +1,5 @@
 /**
- * Locks, as a recipe on compare-and-set. The nodes know nothing of them.
+ * Locks, as a recipe on compare-and-set. To the nodes they are only the keys of a database of their own.
  *
  * The problem: a holder may die, so a lock must end by itself. But a holder that is only paused wakes up later, and
  * still believes that it holds the lock.
@@ -15,7 +15,7 @@
  * Each call of `lock` has a random holder id. If a write is in doubt, the next read looks for that id.
  */
 
-import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { LOCKS_DATABASE, storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
@@ -282,7 +282,7 @@ class LockClaim {
   ): Promise<Outcome<SeenLock>> {
     this.#seen = null;
     const sentAt = this.#clock.now();
-    const outcome = await this.requests.change(storedKeyOf(this.name), change, call);
+    const outcome = await this.requests.change(storedKeyOf(this.name, LOCKS_DATABASE), change, call);
     if (!outcome.ok) return outcome;
     const { isWritten, nowMs, got: { context, values } } = outcome;
     // The lead has read its clock after `sentAt`. So a lease never ends earlier in the cluster than at its holder.

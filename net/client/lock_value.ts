@@ -12,7 +12,7 @@ export interface LockValue {
 }
 
 const NEVER_TAKEN: LockValue = { token: 0, holder: null, endsMs: 0 };
-/** Only the exact form counts, so that a lock never overwrites the data of an application. */
+/** Only the exact form counts, so that a damaged value never gives a wrong token. */
 const FORM = /^\{"token":[1-9]\d{0,14},"holder":(null|"[0-9a-f]{32}"),"endsMs":(0|[1-9]\d{0,14})\}$/;
 
 export function encodeLock({ token, holder, endsMs }: LockValue): string {

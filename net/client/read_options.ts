@@ -4,6 +4,7 @@
  * copy that the application cannot change. `actors/kv/validate.ts` checks the ranges that nodes check too.
  */
 
+import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
@@ -63,7 +64,7 @@ const bytes: Schema<Uint8Array> = (value, path) => toBytes(someBytes(value, path
 const context = nullable((value, path) => toBytes(someContext(value, path)));
 const merge = satisfying<Merge<unknown>>("a function", (value) => typeof value === "function");
 const limit: Schema<number> = (value, path) => value === Infinity ? value : integer(0)(value, path);
-const database = integer(0, LIMITS.databases - 1);
+const database = integer(0, LOCKS_DATABASE);
 
 /** One schema for each option, so that the compiler reports an option that has none. */
 type Schemas<Options> = { readonly [Name in keyof Options]-?: Schema<Options[Name]> };

@@ -68,7 +68,7 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
     (c) => c.items("k").get("a", { database: 1 }),
     /only the keys of database 0/,
   ],
-  "a database that does not exist": [(c) => c.get("k", { database: 16 }), /database: expected/],
+  "a database that does not exist": [(c) => c.get("k", { database: 17 }), /database: expected/],
   "text as sloppy": [(c) => c.set("k", "v", wrong({ sloppy: "false" })), /sloppy: expected true or false/],
   "text as timeoutMs": [(c) => c.get("k", wrong({ timeoutMs: "50" })), /timeoutMs: expected a number/],
   "a timeoutMs above the limit": [(c) => c.get("k", { timeoutMs: 60_001 }), /at most 60000/],

@@ -7,7 +7,7 @@ import { Cluster } from "../cluster/cluster.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import type { Session } from "./session.ts";
 import { type Answer, RedisClient } from "./testing/redis_client.ts";
-import { PORT } from "./testing/simulated.ts";
+import { PORT, simulated } from "./testing/simulated.ts";
 
 type Connect = (index: number) => Promise<RedisClient>;
 
@@ -292,3 +292,19 @@ testWithSubstitutes(
       assert(reads > 0 && reads < 50, `${reads} reads`);
     }),
 );
+
+Deno.test("no Redis command sees or deletes a lock, so the next holder gets the next token after FLUSHDB", () =>
+  simulated(1, async (connect, cluster) => {
+    const [redis, client] = [await connect(0), await cluster.connect()];
+    for (const [index, command] of ["FLUSHDB", "FLUSHALL", "SET l 1", "DEL l", "DENAMO.DEL l"].entries()) {
+      await using lock = await client.lock("l");
+      assertEquals(lock.token, index + 1);
+      await redis.ask(command);
+    }
+    assertEquals(await redis.pipeline(["GET l", "KEYS *", "DBSIZE", "RANDOMKEY"]), [null, [], 0, null]);
+    assertEquals(/keys=/.test(String(await redis.ask("INFO keyspace"))), false);
+    assertEquals(await Array.fromAsync(client.keys()), []);
+    for (const command of ["SELECT 16", "MOVE l 16", "COPY l l DB 16"]) {
+      assertEquals(await redis.ask(command), "-ERR DB index is out of range");
+    }
+  }));

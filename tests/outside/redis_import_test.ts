@@ -163,6 +163,19 @@ test("import --from copies all types, databases and times to live, also twice; e
   assertEquals([imported.code, await contentOf(other.redis, [0, 1, 15])], [0, expected]);
 });
 
+test("export and import carry the locks, so their tokens go on in the new cluster", async () => {
+  let exported = "";
+  for (const token of [1, 2]) {
+    await using node = await startNode();
+    await denamo(["import", "-", ...node.where], new Reaching({ input: encodeUtf8(exported) }));
+    await using client = await Client.connect(`127.0.0.1:${node.where[1]}`);
+    const lock = await client.lock("l");
+    await lock.release();
+    assertEquals([lock.token, await node.redis.dbsize()], [token, 0]);
+    exported = (await denamo(["export", ...node.where])).stdout;
+  }
+});
+
 test("import --from lists what it cannot take, exits 8, and does not fetch a key that is far too large", async () => {
   await using source = await startRedis("--databases 20");
   const { redis } = source;

@@ -9,6 +9,7 @@
  * a byte 00 is inserted after the ff. `storage/FORMAT.md`, "Keys", has the layout.
  *
  * The keys of the Redis databases 1 to 15 begin with ff 00 03 and the number of the database. They have no items.
+ * Locks are the keys of one more database ({@link LOCKS_DATABASE}).
  *
  * Each partition has one more key, which no client can name: the key of its term (`actors/dynamo/atomic/term.ts`).
  */
@@ -21,12 +22,18 @@ const ESCAPE = 0;
 const ITEM = 1;
 /** After ff 00, the escaped key of a client has a byte 00 or 01. This byte marks the key of a term instead. */
 const TERM = 2;
-/** After ff 00, this byte marks a key of the Redis databases 1 to 15. The number of the database follows. */
+/** After ff 00, this byte marks a key of the databases 1 to 16. The number of the database follows. */
 const DATABASE = 3;
 /** In the key of an item, 00 01 marks the end of the parent's key. A byte 00 in the parent's key becomes 00 ff. */
 const END = 1;
 /** This byte precedes the name of an item. The bytes 1 to 3 are retired. */
 const NAME = 0;
+
+/**
+ * The database that holds the locks (`net/client/lock.ts`). No Redis command can name it, so none can delete a lock and
+ * thereby set its fencing token back.
+ */
+export const LOCKS_DATABASE: number = LIMITS.databases;
 
 /** A decoded storage key: the key that the client uses, and the item, if there is one. */
 export interface ReadKey {
@@ -85,7 +92,7 @@ export function readStoredKey(stored: Uint8Array): ReadKey | null {
   if (stored[0] !== SPECIAL || !(stored[1]! <= ITEM)) return { key: stored };
   if (stored[1] === ESCAPE && stored[2] === DATABASE) {
     const database = stored[3] ?? 0;
-    return database > 0 && database < LIMITS.databases ? { key: stored.subarray(4), database } : null;
+    return database > 0 && database <= LOCKS_DATABASE ? { key: stored.subarray(4), database } : null;
   }
   if (stored[1] === ESCAPE) {
     const key = concatBytes(Uint8Array.of(SPECIAL), stored.subarray(2));

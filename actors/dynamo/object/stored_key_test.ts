@@ -80,7 +80,7 @@ Deno.test("stored key: the longest keys and the longest items fit the limit", ()
 });
 
 Deno.test("stored key: a key has another stored key in each database, but the same partition", () => {
-  const database = fc.nat(LIMITS.databases - 1);
+  const database = fc.nat(LIMITS.databases);
   fc.assert(fc.property(key, key, database, database, (a, b, one, other) => {
     const stored = storedKeyOf(a, one);
     assertEquals(readStoredKey(stored), { key: a, ...(one > 0 && { database: one }) });
@@ -105,6 +105,6 @@ Deno.test("stored key: the decoder refuses invalid keys", () => {
     2,
     3,
   ]];
-  invalid.push([255, 0, 3], [255, 0, 3, 0, 7], [255, 0, 3, 16, 7]);
+  invalid.push([255, 0, 3], [255, 0, 3, 0, 7], [255, 0, 3, 17, 7]);
   for (const bytes of invalid) assertEquals(readStoredKey(Uint8Array.from(bytes)), null, `${bytes}`);
 });

@@ -3,6 +3,7 @@
  * fields, because the sender may rely on them.
  */
 
+import { LOCKS_DATABASE } from "../../../actors/dynamo/object/stored_key.ts";
 import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/messages/users.ts";
 import { CONFLICT_POLICIES } from "../../../actors/dynamo/object/conflicts.ts";
 import { OTHER_DATABASES } from "../../../actors/messages/listing_protocol.ts";
@@ -79,7 +80,7 @@ const REQUESTS = {
         }),
       ),
       prefix: bytes(LIMITS.keyBytes),
-      database: optional(integer(OTHER_DATABASES, LIMITS.databases - 1)),
+      database: optional(integer(OTHER_DATABASES, LOCKS_DATABASE)),
       most: integer(1),
       timeoutMs: integer(1, LIMITS.deadlineMs),
     }),

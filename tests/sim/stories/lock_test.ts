@@ -1,5 +1,6 @@
 /** The locks of the client, with a whole cluster. */
 
+import { LOCKS_DATABASE } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";
 import type { HeldLock } from "../../../net/client/lock.ts";
@@ -11,6 +12,8 @@ import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
 const NODES = others(3).map(machine);
 const LEASE = { ttlMs: 3_000 };
 const ONCE = { timeoutMs: 0 };
+/** The option by which export and import reach a lock. */
+const RAW = { database: LOCKS_DATABASE };
 const IN_DOUBT = { ok: false, code: "timeout", message: "the answer was lost", definite: false } as const;
 
 /** Connects two clients, on the machines `ann` and `bob`. */
@@ -74,7 +77,7 @@ Deno.test("a lock renews itself, whatever the clients' wall clocks say; a waiter
     assertEquals((await failureOf(ann.lock("l", ONCE))).code, "timeout");
     await lock.release();
     assertEquals([lock.signal.reason.code, (await bob.lock("l", ONCE)).token], ["lock-lost", 2]);
-    assertEquals((await bob.get("l")).expiresMs, [null]);
+    assertEquals((await bob.get("l", RAW)).expiresMs, [null]);
   }));
 
 Deno.test("FAULTS 82: a holder that pauses loses the lock, sees that at once, and leaves the next holder's lock", () =>
@@ -196,16 +199,22 @@ Deno.test("a key with another value is no lock, and stays as it is; a holder not
   onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
     const client = await cluster.connect();
     for (const value of ["", "7", '{"token":7}', '{"token":7,"holder":null,"endsMs":0,"user":"ann"}']) {
-      await client.set("k", value);
+      await client.set("k", value, RAW);
       assertEquals((await failureOf(client.lock("k"))).code, "not-a-lock");
-      assertEquals((await client.get("k")).texts(), [value]);
+      assertEquals((await client.get("k", RAW)).texts(), [value]);
     }
     const locks: HeldLock[] = await Promise.all(
       ["set", "put", "deleted"].map((name) => client.lock(name, LEASE)),
     );
-    await Promise.all([client.set("set", "data"), client.put("put", "data"), client.delete("deleted")]);
+    await Promise.all([
+      client.set("set", "data", RAW),
+      client.put("put", "data", RAW),
+      client.delete("deleted", RAW),
+    ]);
     await sleep(1_200);
     assertEquals(locks.map(({ signal }) => signal.reason?.code), ["lock-lost", "lock-lost", "lock-lost"]);
     for (const lock of locks) await lock.release();
-    assertEquals([(await client.get("set")).texts(), (await client.get("put")).values.length], [["data"], 2]);
+    assertEquals([(await client.get("set", RAW)).texts(), (await client.get("put", RAW)).values.length], [[
+      "data",
+    ], 2]);
   }));
