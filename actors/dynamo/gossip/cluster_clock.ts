@@ -8,6 +8,8 @@
  *
  * A message that travels for a long time makes the sender's clock look slow. So only the fastest of the last few
  * messages of a sender is used (Cristian 1989, "Probabilistic clock synchronization", section 4, in one direction).
+ * After a pause or a partition, many old messages arrive at once. Such a backlog counts as one message, so that it does
+ * not push out the fast ones.
  */
 
 import type { NodeId } from "../object/ids.ts";
@@ -15,26 +17,41 @@ import type { NodeId } from "../object/ids.ts";
 /** If two clocks differ by more than this, at least one of them is wrong. */
 const APART_MS = 5_000;
 const SAMPLES = 4;
+/** The messages that arrive within this time are one sample. */
+const BURST_MS = 250;
+/** A clock that seems to run faster by this fraction does not drift: its messages are a backlog that is shrinking. */
+const MAX_DRIFT = 0.1;
 /** 1 January 2020. Earlier times are rejected: a machine without a battery for its clock starts in 1970. */
 const EARLIEST_MS = 1_577_836_800_000;
 
+interface ClockSample {
+  /** The difference between a member's clock and this node's monotonic clock. */
+  offsetMs: number;
+  heardAt: number;
+}
+
 export class ClusterClock {
   #members: readonly NodeId[] = [];
-  /** Maps each member to the latest differences between its clock and this node's monotonic clock. */
-  readonly #offsets = new Map<NodeId, number[]>();
+  /** The latest samples of each member. */
+  readonly #samples = new Map<NodeId, ClockSample[]>();
 
   constructor(readonly self: NodeId) {}
 
   setMembers(members: readonly NodeId[]): void {
     this.#members = members;
-    for (const node of this.#offsets.keys()) if (!members.includes(node)) this.#offsets.delete(node);
+    for (const node of this.#samples.keys()) if (!members.includes(node)) this.#samples.delete(node);
   }
 
   /** Records that a member's wall clock showed `wallMs` when this node's monotonic clock showed `nowMs`. */
   hear(node: NodeId, wallMs: number, nowMs: number): void {
     if (node === this.self || !this.#members.includes(node)) return;
-    const offsets = [...this.#offsets.get(node) ?? [], wallMs - nowMs];
-    this.#offsets.set(node, offsets.slice(-SAMPLES));
+    const samples = this.#samples.get(node) ?? [];
+    const last = samples.at(-1);
+    const next = { offsetMs: wallMs - nowMs, heardAt: nowMs };
+    if (last && nowMs - last.heardAt < BURST_MS) last.offsetMs = Math.max(last.offsetMs, next.offsetMs);
+    else if (last && next.offsetMs - last.offsetMs > MAX_DRIFT * (nowMs - last.heardAt)) {
+      Object.assign(last, next);
+    } else this.#samples.set(node, [...samples, next].slice(-SAMPLES));
   }
 
   /**
@@ -42,7 +59,7 @@ export class ClusterClock {
    * members, or if the median is earlier than 2020. `ownMs` is this node's wall clock, `nowMs` its monotonic clock.
    */
   wallMs(ownMs: number, nowMs: number): number | null {
-    const known = [...this.#offsets.values()].map((offsets) => Math.max(...offsets));
+    const known = [...this.#samples.values()].map((samples) => samples.reduce(maxOffset, -Infinity));
     known.push(ownMs - nowMs);
     if (known.length <= this.#members.length / 2) return null;
     known.sort((a, b) => a - b);
@@ -51,4 +68,8 @@ export class ClusterClock {
     const medianMs = known[(known.length - 1) >> 1]! + nowMs;
     return medianMs < EARLIEST_MS ? null : medianMs;
   }
+}
+
+function maxOffset(maxMs: number, { offsetMs }: ClockSample): number {
+  return Math.max(maxMs, offsetMs);
 }

@@ -73,3 +73,24 @@ Deno.test("cluster clock: the time is unknown if the median of the clocks is bef
   assertEquals(clockOf({ b: BOOT, c: BOOT }).wallMs(TIME, NOW), null);
   assertEquals(clockOf({ b: TIME, c: TIME }).wallMs(BOOT, NOW), TIME);
 });
+
+Deno.test("cluster clock: a backlog of old gossip does not set the time back, whether it arrives at once or slowly", () => {
+  for (const gapMs of [0, 1, 100, 400]) {
+    const clock = clockOf({ b: TIME, c: TIME });
+    for (let n = 1; n <= 60; n++) {
+      const elapsedMs = 30_000 + n * gapMs;
+      for (const node of ["b", "b", "c", "c"]) clock.hear(node, TIME + n * 500, NOW + elapsedMs);
+      assertEquals(clock.wallMs(TIME + elapsedMs, NOW + elapsedMs), TIME + elapsedMs);
+    }
+  }
+});
+
+Deno.test("cluster clock: it follows clocks that were set back within two seconds, however often members gossip", () => {
+  for (const gapMs of [10, 500]) {
+    const clock = clockOf({ b: TIME + YEARS, c: TIME + YEARS });
+    for (let ms = gapMs; ms <= 2_000; ms += gapMs) {
+      for (const node of ["b", "c"]) clock.hear(node, TIME + ms, NOW + ms);
+    }
+    assertEquals(clock.wallMs(TIME + 2_000, NOW + 2_000), TIME + 2_000);
+  }
+});
