@@ -108,6 +108,9 @@ class RingManager {
 
   async #onPrepare(request: PrepareRequest): Promise<PrepareReply> {
     if (!this.options.trust.now.mayVote) return ABSTAINS;
+    // The node may lose its vote while it waits for the fence or the disk. A second check would not make that safer:
+    // this actor takes no other message meanwhile, so `#vote` stays, and the promise is the same as one that was given
+    // at once and then delayed in the network. No check can call back such a promise.
     const holdsData = request.fence ? await this.#raiseFence() : false;
     if (holdsData === null) return UNFENCED;
     const { acceptor, reply } = onPrepare(this.#vote, this.options.node, request, holdsData);

@@ -65,6 +65,8 @@ function assertOrderKept(before: Rounds, after: Rounds): void {
 
 export class GcRounds {
   #rounds: Rounds;
+  /** How often this node has entered another cluster. */
+  #entries = 0;
   /** Each other member's last reported progress in tombstone collection. Used only while this node catches up. */
   readonly #heard = new Map<NodeId, RoundsReport>();
 
@@ -133,6 +135,7 @@ export class GcRounds {
 
   /** Forgets all rounds of tombstone collection, because the node has entered another cluster. */
   enter(): void {
+    this.#entries++;
     this.#rounds = NO_ROUNDS;
     this.forgetReports();
   }
@@ -184,11 +187,14 @@ export class GcRounds {
     if (!isNext) return false;
     const next = { ...this.#rounds, ...rounds };
     assertOrderKept(this.#rounds, next);
+    const entries = this.#entries;
     try {
       await this.options.save(next);
     } catch {
       return false;
     }
+    // The step belongs to the old cluster. So does the saved record, which names its cluster.
+    if (entries !== this.#entries) return false;
     this.#raise(rounds);
     return true;
   }

@@ -250,3 +250,10 @@ Deno.test("replica store: a tombstone is removed only if its key was not written
   assertEquals((await other.store.ask("describe", {}, ASK)).tombstones, { known: 0, collected: 1 });
   await other.stop();
 });
+
+Deno.test("tombstone collection: a step that is being saved while the node enters another cluster does not count there", async () => {
+  const one = collectionOf("sure", { announced: 5, closed: 5, sealed: 4 });
+  const sealing = one.seal(5);
+  one.enter();
+  assertEquals([await sealing, one.announced, one.sealed], [false, 0, 0]);
+});
