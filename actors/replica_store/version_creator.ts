@@ -6,6 +6,7 @@
  * one message, so that no other write comes in between.
  */
 
+import { LIMITS } from "../../storage/util/limits.ts";
 import { covers, descends, EMPTY_VECTOR } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { replacedBy, unseen } from "../dynamo/object/conflicts.ts";
@@ -119,7 +120,9 @@ export class VersionCreator {
     const known = held?.vector ?? EMPTY_VECTOR;
     const isBehind = !descends(known, context) || own !== undefined && !covers(known, own);
     // An overwrite replaces the versions that this replica lacks, and knows their latest time. It need not fetch them.
-    if (isBehind && !body.caughtUp && body.afterMs === undefined) {
+    // But only a merge may bring in a very long vector (`checkLimits`).
+    const mustFetch = body.afterMs === undefined || known.length + context.length >= LIMITS.newVectorEntries;
+    if (isBehind && !body.caughtUp && mustFetch) {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
     }
     const expiresMs = this.#expiryOf(body);

@@ -35,8 +35,10 @@ export const LIMITS = {
   /** Replaces `objectBytes` for an import. It is the size of the largest object that a store can hold. */
   importedObjectBytes: 48 * MIB - 64 * KIB,
   /** Maximum number of entries in a key's version vector. A node's first write to the key after a restart adds one. */
-  vectorEntries: 4096,
-  /** Maximum version vector entries after a write. Lower than `vectorEntries`, because merging may add more entries. */
+  vectorEntries: 32_768,
+  /** A store adds its own entry up to this length. Lower than `vectorEntries`, because merging may add more entries. */
+  ownVectorEntries: 30_000,
+  /** The context of a write adds entries only up to this length. Each replica may accept another forged context. */
   newVectorEntries: 1024,
   /** From this many version vector entries on, a re-sent write adds no retry marker, and may become two siblings. */
   markedVectorEntries: 512,
@@ -202,7 +204,9 @@ const RELATIONS = {
     LIMITS.replicas * LIMITS.objectBytes + 64 * KIB <= LIMITS.messageBytes,
   "an item must fit a stored key": 3 * LIMITS.keyBytes + 5 <= LIMITS.storedKeyBytes,
   "a value must fit an object": LIMITS.valueBytes < LIMITS.objectBytes,
-  "merged version vectors must fit vectorEntries": LIMITS.newVectorEntries * 4 <= LIMITS.vectorEntries,
+  "merged version vectors must fit vectorEntries": LIMITS.ownVectorEntries < LIMITS.vectorEntries,
+  "forged contexts must leave room for stores":
+    LIMITS.replicas * LIMITS.newVectorEntries < LIMITS.ownVectorEntries,
   "retry markers must leave room for stores": LIMITS.markedVectorEntries < LIMITS.newVectorEntries,
   "a value must fit the large writes": LIMITS.valueBytes <= LIMITS.largeWriteBytes,
   "an object must fit a batch": LIMITS.objectBytes + 64 * KIB <= LIMITS.batchBytes,

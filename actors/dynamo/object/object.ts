@@ -359,8 +359,12 @@ export function checkLimits(
   }
   const entries = after.vector.length;
   if (entries > LIMITS.newVectorEntries && entries > before.vector.length) {
-    const message = `the version vector would have ${entries} entries, over ${LIMITS.newVectorEntries}`;
-    return { ok: false, code: "too-large", message };
+    // A context may be forged. If it could use up the room for the stores' own entries, nobody could write the key.
+    const addsOnlyWriter = entries === before.vector.length + 1 &&
+      after.siblings.some(({ dot }) => counterOf(before.vector, dot.writerId) === 0);
+    const maxEntries = addsOnlyWriter ? LIMITS.ownVectorEntries : LIMITS.newVectorEntries;
+    const message = `the version vector would have ${entries} entries, over ${maxEntries}`;
+    if (entries > maxEntries) return { ok: false, code: "too-large", message };
   }
   const size = sizeBytes(after);
   if (!isDelete && size > mostBytes && size > sizeBytes(before)) {

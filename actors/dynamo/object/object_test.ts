@@ -111,7 +111,12 @@ Deno.test("limits: a write is refused if it makes the version vector of an objec
   const full = created(null, write(1, at(A, 1), { context: actors.slice(1) }));
   assertEquals(created(full, write(2, at(A, 2))).siblings.length, 2);
   const over = merge(full, created(null, write(3, at(B, 1))));
-  assertEquals(createVersion(over, write(4, at(C, 1))).ok, false);
+  assertEquals(createVersion(over, write(4, at(C, 1))).ok, true, "a store may add its own entry");
+  for (const dot of [at(B, 2), at(C, 1)]) {
+    assertEquals(createVersion(over, write(4, dot, { context: actors.slice(0, 1) })).ok, false);
+  }
+  const vector = Array.from({ length: LIMITS.ownVectorEntries }, (_, n) => at(`${n}`.padStart(32, "0"), 1));
+  assertEquals(createVersion({ vector, siblings: [] }, write(4, at(C, 1))).ok, false);
   assertEquals(created(over, write(4, at(B, 2))).siblings.length, 3);
 });
 
