@@ -72,6 +72,7 @@ export function batchRoute(kv: Pick<Kv, "getAsync" | "putAsync">): Route {
       const common = parseRequestOptions(both);
       let answerBytes = 0;
       const make = async ({ op, key, value, options }: BatchOperation): Promise<object> => {
+        request.refuseIfStale?.();
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...options };
           const outcome = await kv.putAsync(user, storedKeyOf(key), value, all);

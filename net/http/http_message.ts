@@ -23,6 +23,8 @@ export interface HttpRequest {
   hold(sizeBytes: number): boolean;
   /** Report that the client has logged in. Its connection then loses the limits for strangers. */
   onLogin?(): void;
+  /** Closes the connection and throws if the node has stalled since the request arrived. Call it between steps. */
+  refuseIfStale?(): void;
 }
 
 /** Sends a part of a stream. A promise resolves when the socket has taken the text, or is closed. */

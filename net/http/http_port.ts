@@ -12,9 +12,11 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
-import type { Log } from "../../storage/env/environment.ts";
+import type { Log, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { Stalls } from "../../actors/runtime/stalls.ts";
 import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
@@ -49,6 +51,8 @@ const IDLE_MS = 75_000;
 const SILENT_MS = 90_000;
 /** How often `node:http` looks for requests that take too long. */
 const LOOK_MS = 1_000;
+/** How often the port notes that the process runs. */
+const TICK_MS = 250;
 /** The maximum size of a request's headers. It is large because a header may carry a long version vector. */
 const HEADERS_BYTES = 128 * 1024;
 /** The maximum number of open connections. At this limit, the server closes an idle connection for each new one. */
@@ -88,6 +92,12 @@ export class HttpPort {
   /** The open connections. The first one has been unused for the longest time. */
   readonly #connections = new Map<Socket, HttpConnection>();
   readonly #streams = new Set<ServerResponse>();
+  readonly #stalls = new Stalls(
+    new RealClock(),
+    (stallMs) =>
+      this.log.warn("this node has stalled; it closes the HTTP connections with waiting input", { stallMs }),
+  );
+  #ticker: Timer | null = null;
   #heldBytes = 0;
   #unguard = () => {};
 
@@ -132,6 +142,7 @@ export class HttpPort {
       throw new Error(`http: cannot listen on ${host}:${port}: ${error.message}`);
     });
     opened.#unguard = guard(server, { host, port }, new RealNetwork(), LIMITS.connections);
+    opened.#tick();
     return opened;
   }
 
@@ -161,12 +172,19 @@ export class HttpPort {
 
   close(): void {
     this.#unguard();
+    this.#ticker?.cancel();
     this.#server.close().closeAllConnections();
     for (const socket of this.#connections.keys()) socket.destroy();
   }
 
+  #tick(): void {
+    this.#stalls.tick();
+    this.#ticker = this.#stalls.clock.after(TICK_MS, () => this.#tick());
+  }
+
   #onConnection(socket: Socket): void {
     socket.on("error", () => {}); // after an error, the socket closes by itself
+    if (this.#stalls.isStale()) return void socket.destroy();
     const isFull = this.#connections.size >= MOST_CONNECTIONS || !spareDescriptors.keepOneFree();
     if (isFull && !this.#closeUnused()) return void socket.destroy();
     const client = describeClient(socket);
@@ -205,11 +223,12 @@ export class HttpPort {
     this.#connections.delete(socket);
     this.#connections.set(socket, connection);
     connection.waiting.add(response);
+    const readAt = this.#stalls.tick();
     const serve = async () => {
       if (doubt !== null) {
         const failure = { code: "bad-request", message: doubt, definite: true };
         writeAnswer(response, failed(failure, { connection: "close" }));
-      } else if (!socket.destroyed) await this.#serve(request, response, connection, mustContinue);
+      } else if (!socket.destroyed) await this.#serve(request, response, connection, mustContinue, readAt);
       await rest(request);
       connection.waiting.delete(response);
     };
@@ -224,6 +243,7 @@ export class HttpPort {
     response: ServerResponse,
     { client, stranger }: HttpConnection,
     mustContinue: boolean,
+    readAt: number,
   ): Promise<void> {
     if (stranger?.isAnswered) return; // the connection is closing
     const ended = new Promise<void>((resolve) => {
@@ -240,9 +260,17 @@ export class HttpPort {
     const onRead = () => {
       if (mustContinue) response.writeContinue();
     };
+    const refuseIfStale = () => {
+      if (!this.#stalls.isStale(readAt)) return;
+      request.socket.destroy();
+      throw new HttpError(definitely("unavailable", "this node has stalled"));
+    };
     try {
+      const created = createRequest(request, client, hold, onRead);
       const answer = await this.#answerTo({
-        ...createRequest(request, client, hold, onRead),
+        ...created,
+        body: (name, maxBytes) => created.body(name, maxBytes).finally(refuseIfStale),
+        refuseIfStale,
         onLogin: () => stranger?.onLogin(),
       });
       if (stranger?.isLoggedIn === false) {
@@ -267,6 +295,7 @@ export class HttpPort {
     // The dashboard's links are relative, so its address must end with a slash.
     if (`${request.target}/` === root) return { status: 308, headers: { location: root } };
     try {
+      request.refuseIfStale?.();
       const answer = await this.answer({ ...request, target: withoutRoot(request.target, root) });
       const sizeBytes = answer.body?.length ?? 0;
       // If memory is short, send an error instead of a large GET result. The result of a write is always sent.

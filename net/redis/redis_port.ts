@@ -7,6 +7,7 @@ import type { Ring } from "../../actors/dynamo/ring/ring.ts";
 import type { Connection, Endpoint, Network } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
+import { Stalls } from "../../actors/runtime/stalls.ts";
 import { acceptAll } from "../sockets/accept.ts";
 import { listen } from "../native/listener.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
@@ -118,6 +119,7 @@ export class RedisServer {
   readonly subscriptions: Subscriptions;
   readonly relay: MessageRelay;
   readonly scripts: ScriptCache;
+  readonly stalls: Stalls;
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
   readonly own: Omit<RedisPort, "canServe">;
@@ -143,6 +145,11 @@ export class RedisServer {
     const { environment, log } = context;
     this.environment = environment;
     this.log = log;
+    this.stalls = new Stalls(
+      environment.clock,
+      (stallMs) =>
+        log.warn("this node has stalled; it closes the Redis connections with waiting input", { stallMs }),
+    );
     const { sealKeys, metrics } = options;
     this.kv = new Kv(context, { sealKeys, metrics, isPatient: true, isStrict: true });
     this.cursors = new Cursors({
@@ -175,6 +182,7 @@ export class RedisServer {
   }
 
   async serve(connection: Connection): Promise<void> {
+    if (this.stalls.isStale()) return connection.close();
     if (this.sessions.size >= LIMITS.connections && !this.makeRoom()) return connection.close();
     connection.takeTurns?.();
     const session = new Session(
@@ -214,6 +222,7 @@ export class RedisServer {
    * another node.
    */
   sweep(): void {
+    this.stalls.tick();
     this.kv.sweep();
     this.relay.sweep();
     this.subscriptions.sweep();

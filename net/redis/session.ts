@@ -75,6 +75,8 @@ export class Session {
   #hasPublished = false;
   /** When the client last sent something, or read a part of a reply. */
   #lastActiveAt: number;
+  /** When input last arrived while no command was under way. No unanswered command was complete earlier. */
+  #inputAt = 0;
   /** Null if the client has logged in, or need not log in. */
   #allowance: Allowance | null = null;
   readonly #order = new TaskOrder<CommandCall, RedisReply>();
@@ -150,6 +152,8 @@ export class Session {
           const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
           if (count === null) break; // the client sends no more commands, but may still read its replies
           this.#lastActiveAt = this.server.environment.clock.now();
+          if (this.#replies.length === 0) this.#inputAt = this.#lastActiveAt;
+          if (this.#closeIfStale()) break;
           if (allowance !== null) allowance.inBytes -= count;
           this.#reader.fed(count);
           continue;
@@ -164,7 +168,7 @@ export class Session {
         const room = publishes && !this.#hasPublished ? MOST_KEYS : keyCount;
         this.#hasPublished = publishes;
         if (!this.#hasRoom(room)) await this.#until(() => this.#hasRoom(room));
-        if (this.#isClosed) break;
+        if (this.#isClosed || this.#closeIfStale()) break;
         this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount);
       }
       await this.#until(() => !this.isBusy);
@@ -188,6 +192,20 @@ export class Session {
     this.#isClosed = true;
     this.connection.close();
     this.#wake();
+  }
+
+  /**
+   * Call this before each step of a command. If the node has stalled since the command arrived, its client may have
+   * gone on at another node. Then this closes the connection, and throws.
+   */
+  refuseIfStale(): void {
+    if (this.#closeIfStale()) throw new ReplyError("TIMEOUT this node has stalled");
+  }
+
+  #closeIfStale(): boolean {
+    const isStale = this.server.stalls.isStale(this.#inputAt);
+    if (isStale) this.close();
+    return isStale;
   }
 
   /**
@@ -247,6 +265,7 @@ export class Session {
   /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */
   #run({ command, parameters }: CommandCall): RedisReply | Promise<RedisReply> {
     try {
+      this.refuseIfStale();
       return command.run(this, parameters);
     } catch (error) {
       return this.#errorReplyOf(error);

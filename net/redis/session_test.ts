@@ -48,6 +48,7 @@ function served(commands: readonly string[], more: object = {}) {
     options: { hasUsers: false, wallMs: () => 0 },
     scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },
+    stalls: { isStale: () => false },
     kv: { get, getAsync, ...more },
   };
   const replies = new Session(1, connection, server as unknown as RedisServer).run().then(() => received);

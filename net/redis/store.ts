@@ -182,6 +182,7 @@ export async function change(
   const stored = storedKeyOf(key, database);
   const encoded = encodeCalls(calls);
   checkStepSize(encoded, inputs);
+  client.refuseIfStale();
   const outcome = await kv.change(user, stored, {
     kind: "commands",
     calls: encoded,
