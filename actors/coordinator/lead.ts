@@ -113,7 +113,16 @@ class Batches {
 
   add(change: RoutedChange): Promise<AtomicOutcome> {
     return new Promise((done) => {
-      const queued = { ...change, deadline: this.context.environment.clock.now() + change.timeoutMs, done };
+      const { router } = this;
+      const queuedAt = router.stalls.tick();
+      const queued = {
+        ...change,
+        deadline: queuedAt + change.timeoutMs,
+        done,
+        get createBy() {
+          return router.isStale(change, queuedAt) ? -Infinity : change.createBy;
+        },
+      };
       const name = toHex(change.key);
       const queue = this.#queues.get(name);
       if (queue !== undefined) queue.push(queued);

@@ -9,7 +9,8 @@
  * owner is then asked. If no owner leads and a disk is the reason, the owners are asked again, and may use such a disk.
  *
  * A change that is in doubt is never sent again. So a change goes only to a node that has just answered. If that node
- * then falls silent, the failure waits for the end of the lease.
+ * then falls silent, the failure waits for the end of the lease. If this node itself stalls, a client may give up
+ * without being told. So a stall ends all changes that have no version yet.
  */
 
 import { sleep, sleepUntil } from "../../storage/env/sleep.ts";
@@ -23,6 +24,7 @@ import { Questions } from "../kv/pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
 import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
 import { AskError } from "../runtime/messages.ts";
+import { Stalls } from "../runtime/stalls.ts";
 import type { LeadOptions } from "./lead.ts";
 import { changeLeaseMs } from "./resend.ts";
 
@@ -67,6 +69,7 @@ interface Remembered<T> {
 }
 
 export class LeadRouter {
+  readonly stalls: Stalls;
   readonly #questions = new Questions();
   readonly #reached = new Map<NodeId, Remembered<boolean>>();
   readonly #hops = new Map<NodeId, Remembered<NodeId | null>>();
@@ -78,15 +81,18 @@ export class LeadRouter {
     readonly options: LeadOptions,
     readonly context: NodeContext<LeadProtocol>,
     readonly make: (change: RoutedChange) => Promise<AtomicOutcome>,
-  ) {}
+  ) {
+    this.stalls = new Stalls(context.environment.clock);
+  }
 
   /** Lets the first able owner make a change. */
   async route(request: LeadProtocol["change"][0]): Promise<AtomicOutcome> {
-    const deadline = this.#now() + request.timeoutMs;
+    const begunAt = this.stalls.tick();
+    const deadline = begunAt + request.timeoutMs;
     const retryUntil = request.patient ? deadline : Math.min(deadline, this.#now() + RETRY_FOR_MS);
     let leaseMs = request.change.kind === "read" ? Infinity : changeLeaseMs(sizeOfChange(request.change));
     for (let mayUseReserve = false;;) {
-      const outcome = await this.#askOwners(request, deadline, mayUseReserve, leaseMs);
+      const outcome = await this.#askOwners(request, begunAt, mayUseReserve, leaseMs);
       if (!outcome.ok && outcome.isLate && leaseMs < Infinity && this.#now() < request.createBy) {
         leaseMs = Infinity;
         continue;
@@ -107,7 +113,7 @@ export class LeadRouter {
   /** Asks one owner after the other, until one does not decline. If all do, returns the most telling reason. */
   async #askOwners(
     request: LeadProtocol["change"][0],
-    deadline: number,
+    begunAt: number,
     mayUseReserve: boolean,
     leaseMs: number,
   ): Promise<AtomicOutcome> {
@@ -117,8 +123,8 @@ export class LeadRouter {
     for (const lead of owners) {
       const hop = lead === this.options.node ? lead : await this.#hopTo(lead, owners);
       if (hop === null) continue;
-      const timeoutMs = Math.floor(deadline - this.#now());
-      if (timeoutMs <= 0) return LATE;
+      const timeoutMs = Math.floor(begunAt + request.timeoutMs - this.#now());
+      if (timeoutMs <= 0 || this.isStale(request, begunAt)) return LATE;
       const requestId = toHex(this.context.environment.random.bytes(16));
       const createBy = Math.min(
         request.createBy,
@@ -222,8 +228,14 @@ export class LeadRouter {
     );
   }
 
+  /** Whether a change may write, and this node has stalled since `begunAt`. */
+  isStale({ change }: Pick<RoutedChange, "change">, begunAt: number): boolean {
+    return change.kind !== "read" && this.stalls.hasStalledSince(begunAt);
+  }
+
   /** Stops waiting for nodes that have hung since they got a change. */
   watch(): void {
+    this.stalls.tick();
     for (const node of this.#owed.keys()) {
       this.reaches(node).then((answers) => answers || this.onPeerLost(node), this.context.crash);
     }

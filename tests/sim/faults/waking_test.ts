@@ -1,0 +1,147 @@
+/** A node that wakes from a stall must not take old commands or old gossip for new ones. */
+
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { PORT } from "../../../net/redis/testing/simulated.ts";
+import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+
+interface WakingStage extends Stage {
+  readonly connect: (index: number) => Promise<RedisClient>;
+  /** The lead of the key `k`, and its last owner. */
+  readonly lead: number;
+  readonly other: number;
+}
+
+function play(test: (stage: WakingStage) => Promise<void>): Promise<void> {
+  return onStage({ nodes: 3, node: { resp: { port: PORT } } }, async (stage) => {
+    const { cluster, world, sleep } = stage;
+    const { network } = world.environment("redis");
+    const connect = (index: number) =>
+      RedisClient.connect(network, { host: cluster.addresses[index]!.split(":")[0]!, port: PORT });
+    await sleep(3_000);
+    const [lead, , other] = await replicasOf(await cluster.connect(), "k");
+    await (await connect(lead!)).ask("GETSET k new");
+    await test({ ...stage, connect, lead: lead!, other: other! });
+  });
+}
+
+const orClosed = <T>(reply: Promise<T>) => reply.catch(() => "closed");
+
+/** Pauses the lead for `pauseMs`. Meanwhile another node overwrites `k`, and that value must stay. */
+async function assertOverwriteStays({ world, sleep, connect, lead, other }: WakingStage, pauseMs: number) {
+  world.pauseNode(machine(lead));
+  const paused = sleep(pauseMs);
+  const client = await connect(other);
+  await sleep(2_000);
+  assertEquals(await client.ask("SET k shipped"), "OK");
+  await paused;
+  world.resumeNode(machine(lead));
+  await sleep(6_000);
+  assertEquals(await client.ask("GET k"), "shipped");
+}
+
+Deno.test("a node that wakes runs no Redis command that has waited in a socket, accepted or not", async () => {
+  for (const pauseMs of [4_000, 9_000]) {
+    await play(async (stage) => {
+      const { world, connect, lead } = stage;
+      const accepted = await connect(lead);
+      await accepted.ask("PING");
+      world.pauseNode(machine(lead));
+      const replies = [accepted, await connect(lead)].map((client) => orClosed(client.ask("SET k paid")));
+      await assertOverwriteStays(stage, pauseMs);
+      assertEquals(await Promise.all(replies), ["closed", "closed"]);
+    });
+  }
+});
+
+Deno.test("a node that wakes keeps idle connections and subscribers, and a short pause closes nothing", () =>
+  play(async ({ world, sleep, connect }) => {
+    const [idle, subscriber] = [await connect(0), await connect(0)];
+    await subscriber.ask("SUBSCRIBE news");
+    world.pauseNode(machine(0));
+    const reply = idle.ask("SET k paid");
+    await sleep(1_500);
+    world.resumeNode(machine(0));
+    assertEquals(await reply, "OK");
+    world.pauseNode(machine(0));
+    await sleep(4_000);
+    world.resumeNode(machine(0));
+    await sleep(50);
+    assertEquals(await idle.ask("PUBLISH news awake"), 1);
+    assertEquals(await subscriber.read(), ["message", "news", "awake"]);
+  }));
+
+/** Lets a change of `k` wait for slow disks at the lead, so that later commands queue behind it. */
+async function queueBehindSlowChange({ world, sleep }: Stage, send: () => Promise<unknown>): Promise<void> {
+  const setSyncs = (ms: number) =>
+    others(3).forEach((index) =>
+      Object.assign(world.disk(machine(index)).faults, { syncMinMs: ms, syncMaxMs: ms })
+    );
+  setSyncs(200);
+  void orClosed(send());
+  await sleep(100);
+  setSyncs(1);
+}
+
+Deno.test("a node that wakes runs no Redis command that it had read and queued before the stall", async () => {
+  const queued = [["GETSET k paid"], ["SELECT 0", "SET k paid"], ["DENAMO.PUT k paid"], [
+    "MULTI",
+    "DEL k",
+    "EXEC",
+  ]];
+  for (const commands of queued) {
+    await play(async (stage) => {
+      const client = await stage.connect(stage.lead);
+      await queueBehindSlowChange(stage, () => client.pipeline(["GETSET k ordered", ...commands]));
+      await assertOverwriteStays(stage, 9_000);
+    });
+  }
+});
+
+Deno.test("a lead that wakes makes no change that it had queued, although its deadline has not passed", () =>
+  play(async (stage) => {
+    const clients = [await stage.connect(stage.lead), await stage.connect(stage.lead)];
+    await queueBehindSlowChange(
+      stage,
+      () => Promise.all(clients.map((client) => client.ask("GETSET k paid"))),
+    );
+    await assertOverwriteStays(stage, 4_000);
+  }));
+
+Deno.test("a change that reaches its lead after its failure was reported does not undo a later overwrite", async () => {
+  for (const fault of ["pause", "partition"]) {
+    await play(async ({ world, sleep, connect, lead, other }) => {
+      const client = await connect(other);
+      await client.ask("GETSET k ordered");
+      if (fault === "pause") world.pauseNode(machine(lead));
+      else world.network.partition([machine(lead)], others(3, lead).map(machine));
+      assertMatch(String(await client.ask("GETSET k paid")), /^-TIMEOUT/);
+      assertEquals(await client.ask("GETSET k shipped"), "ordered");
+      if (fault === "pause") world.resumeNode(machine(lead));
+      else world.network.heal();
+      await sleep(6_000);
+      assertEquals(await client.ask("GET k"), "shipped", fault);
+    });
+  }
+});
+
+Deno.test("a value with a time to live of 15 s lives that long if its node has just woken from a pause of 30 s", () =>
+  play(async ({ world, sleep, connect, lead, other }) => {
+    const client = await connect(lead);
+    await client.ask("PING");
+    world.pauseNode(machine(lead));
+    await sleep(30_000);
+    // Slow links let the commands arrive after the old gossip, and before any new gossip.
+    for (const index of others(3, lead)) {
+      Object.assign(world.network.link(machine(index), machine(lead)), { delayMinMs: 100, delayMaxMs: 100 });
+    }
+    world.resumeNode(machine(lead));
+    await sleep(50);
+    const wallS = world.environment("redis").clock.wall() / 1_000;
+    const [time, reply] = await client.pipeline(["TIME", "SET k ann EX 15"]);
+    assertEquals(reply, "OK");
+    await sleep(2_000);
+    const leftS = Number(await (await connect(other)).ask("TTL k"));
+    assert(leftS >= 10 && leftS <= 13, `the time to live is ${leftS}`);
+    assert(Math.abs(parseInt(String(time)) - wallS) < 2, `the node's time is ${time}, not ${wallS}`);
+  }));
