@@ -1,14 +1,14 @@
 /** Sends requests to the coordinator of this node, and returns their outcomes. Any actor can use it. */
 
-import {
-  type CoordinatorProtocol,
-  type GetOutcome,
-  type GetRequest,
-  type GetRequestOptions,
-  type OriginProtocol,
-  type PutBody,
-  type PutOutcome,
-  type PutRequestOptions,
+import type {
+  CoordinatorProtocol,
+  GetOutcome,
+  GetRequest,
+  GetRequestOptions,
+  OriginProtocol,
+  PutBody,
+  PutOutcome,
+  PutRequestOptions,
 } from "../messages/coordinator_protocol.ts";
 import { newRequestPrefix, REQUEST_PREFIX_BYTES, type RequestId } from "../dynamo/object/ids.ts";
 import { ID_BYTES } from "../dynamo/object/layout.ts";

@@ -80,7 +80,7 @@ function readLatestReply(): void {
 
 /**
  * Stores create each version as if its key were new, whatever the writer has seen. So the version gets the time on the
- * node's clock. (denamo takes care that this time is later than the times of older versions.)
+ * node's clock. (denamo uses the cluster's clock, and makes this time later than the times of older versions.)
  */
 function ignoreOlderVersions(): void {
   substituteMethod(
@@ -88,6 +88,7 @@ function ignoreOlderVersions(): void {
     "create",
     (create) =>
       function (this: VersionCreator, body, storage) {
+        Object.assign(this.options, { wallMs: () => this.options.clock.wall() });
         return create.call(this, { ...body, context: null }, { ...storage, read: () => null });
       },
   );

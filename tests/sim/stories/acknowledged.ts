@@ -26,7 +26,10 @@ export async function failWrites(
   write: (key: string) => Promise<boolean>,
 ): Promise<void> {
   let left = 8 * keys.length;
-  await Promise.all(keys.map(async (key) => {
+  const client = await site.client(0);
+  await Promise.all(keys.map(async (key, n) => {
+    // Each key begins with another delay, so that the cut meets writes in all their steps.
+    for (let trips = n % 8; trips > 0; trips--) await client.ping();
     while (await write(key) || left > 0) if (--left === 0) site.isolate();
   }));
 }
@@ -53,7 +56,7 @@ export const STORIES: Record<string, (site: Site) => Promise<void>> = {
   async "a SET that has failed does not come back after a later DEL, and erases no later HSET"(site) {
     const keys = keysOf(64);
     const writers = new Map(await Promise.all(keys.map(async (key) => [key, await site.redis(0)] as const)));
-    await failWrites(site, keys, async (key) => await writers.get(key)!.ask(`SET ${key} old`) === "+OK");
+    await failWrites(site, keys, async (key) => await writers.get(key)!.ask(`SET ${key} old`) === "OK");
     const redis = await site.redis(1);
     const changes = keys.flatMap((
       key,
@@ -72,7 +75,7 @@ export const STORIES: Record<string, (site: Site) => Promise<void>> = {
   async "two SETs at once leave no hidden value, so all ports find the key absent when it has expired"(site) {
     const keys = keysOf(50);
     const [one, other, client] = [await site.redis(0), await site.redis(1), await site.client(2)];
-    await site.until(async () => await one.ask("SET first 1 EX 100") === "+OK");
+    await site.until(async () => await one.ask("SET first 1 EX 100") === "OK");
     for (const key of keys) {
       await Promise.all([one.ask(`SET ${key} 10`), other.ask(`SET ${key} 20`)]);
       await one.ask(`INCR ${key}`);

@@ -5,15 +5,7 @@ import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
 import { machine, onStage, replicasOf, type Stage, statusOf } from "../stage.ts";
-import {
-  converge,
-  deleteBesideReads,
-  failWrites,
-  keysOf,
-  restartInTurn,
-  type Site,
-  STORIES,
-} from "./acknowledged.ts";
+import { converge, deleteBesideReads, keysOf, restartInTurn, type Site, STORIES } from "./acknowledged.ts";
 
 function story(title: string, play: (site: Site, stage: Stage) => Promise<void>): void {
   Deno.test(title, () =>
@@ -42,23 +34,19 @@ async function keysOfFirstNode(client: Client): Promise<string[]> {
   return keys.filter((_, n) => owners[n]![0] === 0);
 }
 
-/** Sends a command for each key to its lead, node 0, which is cut off while the first ones end. Returns the keys in doubt. */
-async function leaveInDoubt(
-  site: Site,
-  { cluster, sleep }: Stage,
-  keys: string[],
-  command: (key: string) => string,
-) {
-  const connections = await Promise.all(keys.map(() => site.redis(0)));
-  const replies = await Promise.all(keys.map(async (key, n) => {
-    await sleep(n / 4);
-    return connections[n]!.ask(command(key)).finally(site.isolate);
-  }));
+/** Makes writes at node 0, which is cut off between their reads and their replication, and then dies. */
+async function leaveInDoubt<T>({ cluster, world, sleep }: Stage, write: () => Promise<T>): Promise<T> {
+  const others = [machine(1), machine(2)];
+  for (const other of others) {
+    Object.assign(world.network.link(other, machine(0)), { delayMinMs: 20, delayMaxMs: 20 });
+  }
+  const writing = write();
+  await sleep(10);
+  for (const other of others) world.network.cut(machine(0), other);
+  const outcome = await writing;
   cluster.kill(0);
-  await sleep(30_000); // the connections close, and drop the writes that wait in them
-  const inDoubt = keys.filter((_, n) => `${replies[n]}`.startsWith("-TIMEOUT"));
-  assert(inDoubt.length > 0, "no command is in doubt");
-  return inDoubt;
+  await sleep(30_000);
+  return outcome;
 }
 
 async function countWrites(stage: Stage): Promise<number> {
@@ -71,14 +59,13 @@ for (const [title, play] of Object.entries(STORIES)) story(title, play);
 for (const verb of ["set", "delete"] as const) {
   story(
     `a native ${verb} that has failed removes no later increment, and loses to a later SET`,
-    async (site, { sleep }) => {
-      const keys = keysOf(64);
+    async (site, stage) => {
+      const keys = keysOf(16);
       const [cutOff, client, redis] = [await site.client(0), await site.client(1), await site.redis(1)];
-      await failWrites(site, keys, async (key) =>
-        await succeeds(cutOff.set(key, 0)) &&
-        await succeeds(verb === "set" ? cutOff.set(key, 0) : cutOff.delete(key)));
-      await sleep(10_000);
-      const [counters, overwritten] = [keys.slice(0, 32), keys.slice(32)];
+      await client.setMany(keys.map((key) => [key, 0]));
+      const write = (key: string) => succeeds(verb === "set" ? cutOff.set(key, 0) : cutOff.delete(key));
+      assert(!(await leaveInDoubt(stage, () => Promise.all(keys.map(write)))).includes(true));
+      const [counters, overwritten] = [keys.slice(0, 8), keys.slice(8)];
       for (const key of counters) {
         await client.increment(key, 100);
       }
@@ -86,30 +73,26 @@ for (const verb of ["set", "delete"] as const) {
         await redis.ask(`SET ${key} new`);
       }
       site.heal();
+      await stage.cluster.start(0);
       await converge(site, keys);
       for (const key of overwritten) {
         assertEquals([await redis.ask(`GET ${key}`), (await client.get(key)).json()], ["new", "new"]);
       }
-      let beaten = 0;
       for (const key of counters) {
-        if (await client.increment(key) === 101) {
-          continue;
-        }
-        beaten++;
+        await client.increment(key);
         const found = await client.get(key);
         assertEquals(found.texts().sort(), ["1", "100"]);
         assertThrows(() => found.json(), Error, "merge");
       }
-      assert(beaten > 0, "no failed write has appeared");
     },
   );
 }
 
 story("a DEL that finds no key ends a SET that has failed before it", async (site, stage) => {
   const redis = await site.redis(1);
-  const all = await keysOfFirstNode(await site.client(1));
+  const [keys, doomed] = [await keysOfFirstNode(await site.client(1)), await site.redis(0)];
   await redis.pipeline(keysOf(200).map((key) => `INCR other-${key}`));
-  const keys = await leaveInDoubt(site, stage, all, (key) => `SET ${key} old`);
+  await leaveInDoubt(stage, () => doomed.pipeline(keys.map((key) => `SET ${key} old`)));
   assert(Number(await redis.ask(`DEL ${keys.join(" ")}`)) < keys.length);
   site.heal();
   await stage.cluster.start(0);
@@ -121,9 +104,9 @@ story(
   "a value that was read as expired does not return with a lead whose EXPIRE was in doubt",
   async (site, stage) => {
     const redis = await site.redis(1);
-    const all = await keysOfFirstNode(await site.client(1));
-    await redis.pipeline(all.map((key) => `SET ${key} ann EX 10`));
-    const keys = await leaveInDoubt(site, stage, all, (key) => `EXPIRE ${key} 10000`);
+    const [keys, doomed] = [await keysOfFirstNode(await site.client(1)), await site.redis(0)];
+    await redis.pipeline(keys.flatMap((key) => [`INCR ${key}`, `SET ${key} ann EX 10`]));
+    await leaveInDoubt(stage, () => doomed.pipeline(keys.map((key) => `EXPIRE ${key} 10000`)));
     const readAll = () => redis.pipeline(keys.map((key) => `GET ${key}`));
     const before = await readAll();
     assert(before.includes(null));
@@ -140,11 +123,11 @@ story(
     const [doomed, redis] = [await site.client(1), await site.redis(2)];
     const [key] = await keysOfFirstNode(doomed);
     await doomed.increment(key!);
-    Object.assign(stage.world.network.link(machine(1), machine(0)), { delayMs: 700 });
+    Object.assign(stage.world.network.link(machine(1), machine(0)), { delayMinMs: 700, delayMaxMs: 700 });
     const failed = succeeds(doomed.increment(key!));
     await stage.sleep(20);
     stage.cluster.kill(1);
-    assertEquals([await failed, await redis.ask(`SET ${key} 10`)], [false, "+OK"]);
+    assertEquals([await failed, await redis.ask(`SET ${key} 10`)], [false, "OK"]);
     await stage.sleep(5_000);
     assertEquals(await redis.ask(`GET ${key}`), "10");
   },
