@@ -86,21 +86,21 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substitute(readingModule, () => ({ countsForRead: ({ ok }) => ok, countsForWrite: ({ ok }) => ok }))),
   bug("an acknowledgement counts although the replica knows a later term", "rivals", 2, () =>
     substitute(readingModule, () => ({ countsForWrite: ({ ok }) => ok }))),
-  bug("the lead's read counts replicas that do not hold its term", "rivals", 144, () =>
+  bug("the lead's read counts replicas that do not hold its term", "rivals", 19, () =>
     substitute(readingModule, () => ({ countsForRead: ({ ok }) => ok }))),
-  bug("a replica that has lost its disk acknowledges before it is refilled", "wipes", 141, () =>
+  bug("a replica that has lost its disk acknowledges before it is refilled", "wipes", 326, () =>
     substituteMethod(ModelStore.prototype, "remembersTerm", () => () => true)),
   bug("a disk is set back, and nobody notices", "wipes", 1, () =>
     substituteMethod(ModelStore.prototype, "loseDisk", () => function (this: ModelStore) {
       this.restart(this.backup);
     })),
-  bug("refills and moves do not copy the term", "refills", 35, () =>
+  bug("refills and moves do not copy the term", "refills", 1020, () =>
     substituteMethod(ModelStore.prototype, "copyFrom", (honest) => function (this: ModelStore, records) {
       honest.call(this, records.with(TERM_KEY, null));
     })),
-  bug("during a move, a term goes only to the owners that serve reads", "fastMoves", 496, () =>
+  bug("during a move, a term goes only to the owners that serve reads", "fastMoves", 35, () =>
     misask(({ key, lists }) => key === TERM_KEY ? { lists: lists.slice(0, 1) } : {})),
-  bug("a store goes on with its term after a restart", "restarts", 8, () => {
+  bug("a store goes on with its term after a restart", "restarts", 0, () => {
     const creators = new Map<string, ModelStore>();
     substituteMethod(ModelStore.prototype, "ownsTerm", (honest) => function (this: ModelStore) {
       if (honest.call(this)) creators.set(this.term, this);
@@ -118,7 +118,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
         return result.ok ? result : { ...result, definite: true, otherTerm: draft.term };
       },
     }))),
-  bug("a change joins a batch whose read has begun", "slowReads", 2, () =>
+  bug("a change joins a batch whose read has begun", "slowReads", 3, () =>
     substituteMethod(ModelLead.prototype, "decide", (honest) => function* (this: ModelLead, host, queue) {
       const { term } = this.leadership;
       const early = term === null ? [] : [yield* host.read(term)];
@@ -126,29 +126,31 @@ export const MODEL_BUGS: readonly ModelBug[] = [
         return now === term && early.pop() || (yield* ModelHost.prototype.read.call(host, now));
       };
       yield* honest.call(this, host, queue);
-    })),
-  bug("the lead's read may leave out the lead's own store", "oneLead", 16, () => misask(() => ({ needsSelf: false }))),
-  bug("the lead builds on a plain value that only one replica holds", "markers", 11, () =>
+    }), VANISHES),
+  bug("the lead's read may leave out the lead's own store", "oneLead", 127, () => misask(() => ({ needsSelf: false }))),
+  bug("the lead builds on a plain value that only one replica holds", "puts", 14, () =>
     misread("lead", trustPlainValue), VANISHES),
 
   // Reads
-  bug("a change that writes nothing answers from a version of an earlier term", "reads", 201, () =>
+  bug("a change that writes nothing answers from a version of an earlier term", "reads", 141, () =>
     misread("lead", () => ({ term: NO_TERM }))),
-  bug("a reader trusts equal answers although a later term has begun", "reads", 59, () =>
+  bug("a reader trusts equal answers although a later term has begun", "reads", 44, () =>
     misread("reader", () => ({ term: NO_TERM }))),
-  bug("a replica does not remember that a change came late", "reads", 59, () =>
+  bug("a reader returns a plain value that only one replica holds", "puts", 1, () =>
+    misread("reader", trustPlainValue), VANISHES),
+  bug("a replica does not remember that a change came late", "reads", 75, () =>
     substitute(readingModule, () => ({ comesLate: () => false }))),
-  bug("a replica answers from a record that is not synced", "crashes", 30, () =>
+  bug("a replica answers from a record that is not synced", "crashes", 49, () =>
     substituteMethod(ModelStore.prototype, "whenDurable", () => function (this: ModelStore, _key, answer) {
       this.world.after(0, this.start, answer);
     })),
-  bug("during a move, equal answers count as final", "moves", 69, () =>
+  bug("during a move, equal answers count as final", "moves", 246, () =>
     substitute(readingModule, () => ({ areEqual: (haveSameObject) => haveSameObject }))),
 
   // The winner
-  bug("a change carries the present time in place of the write time of its base", "ties", 1, () =>
+  bug("a change carries the present time in place of the write time of its base", "ties", 4, () =>
     mischange(({ inherited: _, ...rest }) => rest), VANISHES),
-  bug("a set hides the changes that were made after it had failed", "failedSets", 1, () =>
+  bug("a set hides the changes that were made after it had failed", "failedSets", 21, () =>
     substitute(winnerModule, (honest) => ({
       isLosingBallot: (one, siblings) =>
         honest.isLosingBallot({ ...one, wallMs: winnerModule.writeTimeOf(one).wallMs }, siblings),
@@ -157,28 +159,28 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     mischange(({ keepsSiblings: _, ...rest }) => rest), VANISHES),
   bug("readers get losing ballots", "rivals", 1, () =>
     substitute(winnerModule, () => ({ isLosingBallot: () => false })), "the ports disagree"),
-  bug("the delete of an absent key writes nothing", "failedChanges", 1, () =>
+  bug("the delete of an absent key writes nothing", "failedChanges", 18, () =>
     substitute(changeModule, ({ decideEffect }) => ({
       decideEffect(change, input) {
         const effect = decideEffect(change, input);
         return effect.next === undefined ? { ...effect, replacesAll: false } : effect;
       },
     })), "a failed change returns"),
-  bug("a plain write leaves no rewrite markers", "rewrites", 1, () =>
+  bug("a plain write leaves no rewrite markers", "rewrites", 22, () =>
     substitute(objectModule, () => ({ withRewriteMarkers: (vector) => vector })), "a read undoes an update"),
 
   // Expiry
-  bug("a call finds a value expired, and no tombstone is written", "leases", 1, () =>
+  bug("a call finds a value expired, and no tombstone is written", "leases", 5, () =>
     substitute(readingModule, () => ({ needsTombstone: () => false }))),
 
   // Contexts
   bug("a rewrite forgets which version it repeats", "contexts", 1, () =>
     mischange(({ rewriteOf: _, ...rest }) => rest), "a valid context is refused"),
-  bug("the context of a plain read does not name the change that it has shown", "contexts", 10, () =>
+  bug("the context of a plain read does not name the change that it has shown", "contexts", 0, () =>
     substitute(conflictsModule, () => ({
       seenByReader: ({ vector }, { values }) => ({ vector, isAbsent: values.length === 0 }),
     }))),
-  bug("a context from the middle of a batch covers the whole batch", "contexts", 6, () =>
+  bug("a context from the middle of a batch covers the whole batch", "contexts", 9, () =>
     substituteMethod(batchModule.ChangeBatch.prototype, "outcome", (honest) =>
       function (this: batchModule.ChangeBatch, index, created) {
         const outcome = honest.call(this, index, created);
@@ -189,7 +191,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
 
   // WATCH
   bug("WATCH notices only that a key appears or disappears", "watches", 1, watchOnlyExistence),
-  bug("WATCH misses an earlier write of the same batch", "watches", 1, watchOnlyTheRead),
+  bug("WATCH misses an earlier write of the same batch", "watches", 0, watchOnlyTheRead),
   bug("WATCH misses that the key has expired", "lateWatches", 1, () =>
     substitute(changeModule, ({ decideEffect }) => ({
       decideEffect(change, input) {
@@ -205,7 +207,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substitute(batchModule, (honest) => ({
       hasSeenAll: (seen, read) => honest.hasSeenAll(seen, { ...read, siblings: [chooseWinner(read.siblings)!] }),
     })), VANISHES),
-  bug("a compare-and-set that has joined siblings can become a losing ballot", "markers", 1, () =>
+  bug("a compare-and-set that has joined siblings can become a losing ballot", "markers", 757, () =>
     mischange((one, { read, replacesAll }) => {
       const base = chooseWinner(read?.siblings ?? []);
       return replacesAll && base ? { ...one, inherited: winnerModule.writeTimeOf(base) } : one;

@@ -126,7 +126,12 @@ function checkNothingVanishes(calls: readonly AtomicCall[], clockError: number):
   const reads = calls.filter(({ shown }) => shown).map((read) => ({ read, names: namesIn(read.shown) }));
   const mayExpire = writes.filter(({ value }) => value.expiresAt < Infinity);
   for (const call of writes) {
-    if (call.outcome !== "ok" || isOneOf(call, "expire")) continue;
+    // A plain write also counts as acknowledged once an atomic call has found it.
+    const finders = calls.filter(({ kind, found }) =>
+      isPlain(call) && kind !== "peek" && found?.text === call.value.text
+    );
+    const acknowledgedAt = Math.min(call.endedAt, ...finders.map(({ endedAt }) => endedAt));
+    if (acknowledgedAt === Infinity || isOneOf(call, "expire")) continue;
     const heirs = new Set([call]);
     for (const heir of heirs) { // the loop also visits the calls that it adds
       for (const by of writes) {
@@ -148,7 +153,7 @@ function checkNothingVanishes(calls: readonly AtomicCall[], clockError: number):
     }
     const texts = [...heirs].map(({ value }) => value.text);
     for (const { read, names } of reads) {
-      if (read.beganAt <= call.endedAt || read.endedAt >= endsAt || texts.some((text) => names.has(text))) {
+      if (read.beganAt <= acknowledgedAt || read.endedAt >= endsAt || texts.some((text) => names.has(text))) {
         continue;
       }
       const detail = `call ${read.value.text} finds neither call ${call.value.text} nor an heir`;

@@ -75,7 +75,7 @@ export const WEATHERS = {
     repairs: 600, calm: 5, atCreate: 0.7, atAnswer: 0, patience: 8, think: 5,
   },
   slowReads: {
-    ...PLAIN, calls: ["append", "set"], rivals: 0, lostWrites: 0, slow: 0.4, think: 2, patience: 55, repairs: 600,
+    ...PLAIN, calls: ["append", "put"], rivals: 0, lostWrites: 0, slow: 0.4, think: 2, patience: 55, repairs: 600,
   },
   expirers: {
     ...RIVALS, calls: ["set", "get", "get"], ttls: 0.6, lostWrites: 0.6, slow: 0, patience: 8, repairs: 30, think: 80,
@@ -136,6 +136,7 @@ export const WEATHERS = {
     ttls: 0.3, think: 5, patience: 8,
   },
   lateWatches: { ...RIVALS, calls: ["watch"], rivals: 0, lostWrites: 0, slow: 0, ttls: 1, think: 200, repairs: 6_000 },
+  puts: { ...RIVALS, calls: ["put", "get", "get", "get", "peek"], lostWrites: 0.6, slow: 0, think: 3, repairs: 600 },
   failedSets: {
     ...RIVALS, calls: ["append", "append", "append", "append", "replace", "erase", "get", "peek"], lostWrites: 0.3, slow: 0,
     repairs: 600, think: 40, patience: 8, faults: ["cut"], atCreate: 0.4, resolution: 1,

@@ -1,4 +1,5 @@
 import { LeadRead, LeadWrite } from "../../../actors/coordinator/lead_operations.ts";
+import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { machine } from "../../sim/stage.ts";
@@ -35,25 +36,19 @@ function ignoreTerms(): void {
   );
 }
 
-/** Pauses a lead between its next read and its write. Resolves when the node is paused. */
-function pauseAfterRead(lab: Lab, lead: number): Promise<void> {
+/** Pauses a lead when it has created its next version, and sent it to nobody. Resolves when the node is paused. */
+function pauseBeforeWrite(lab: Lab, lead: number): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   let isDue = true;
-  substituteMethod(LeadRead.prototype, "start", (honest) =>
-    function (this: LeadRead) {
-      const { report, nodes } = this;
-      if (isDue) {
-        isDue = false;
-        const reportAfterPause: typeof report = (result) => {
-          lab.world.pauseNode(machine(lead));
-          nodes.context.environment.clock.after(0, () => report(result));
-          resolve();
-        };
-        Object.assign(this, { report: reportAfterPause });
-      }
-      honest.call(this);
+  substituteMethod(PeerTable.prototype, "write", (honest) =>
+    function (this: PeerTable, to, body) {
+      if (!isDue || !body.isAtomic || isTermKey(body.key)) return honest.call(this, to, body);
+      lab.world.pauseNode(machine(lead));
+      this.context.environment.clock.after(0, () => honest.call(this, to, body));
+      resolve();
+      return true;
     });
-  return promise;
+  return promise.then(() => void (isDue = false));
 }
 
 export const unique = experiment({
@@ -100,7 +95,7 @@ export const unique = experiment({
         await lab.step(
           `Ann asks for the name. The lead, ${machine(lead)}, finds it free, and then hangs.`,
           () => {
-            const paused = pauseAfterRead(lab, lead);
+            const paused = pauseBeforeWrite(lab, lead);
             annAsks = ann.create(NAME, "Ann").then((hasWon) => void (hasWon && winners.push("Ann")));
             return paused;
           },
