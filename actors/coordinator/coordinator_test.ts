@@ -844,20 +844,14 @@ Deno.test("coordinator: a large write that gets no turn is refused well before i
   await system.stop();
 });
 
-Deno.test("coordinator: it refuses a value that claims to be the expirer's delete", async () => {
-  const { put, said, outcomes, system } = await begin();
-  await put("v", { isExpiry: true });
-  assertEquals([await said(), outcomes], [[], ["bad-request"]]);
-  await system.stop();
-});
-
 Deno.test("coordinator: a linearizable read answers only with a final value of a majority, whatever R is", async () => {
   const named = (object: EncodedObject, number: number) => ({ ...held(object), term: termNumber(number) });
   const changed = encodeObject(change(null, "1"));
   const expiring = encodeObject(plain(null, "v", { expiresMs: 5 }));
   const cases: [ReadAnswer, ReadAnswer, string[]][] = [
     [named(changed, 1), named(changed, 0), ["ok"]],
-    [named(changed, 2), named(changed, 1), ["unavailable"]], // a later term has begun
+    [named(changed, 2), named(changed, 1), ["ok"]], // both copies came before the later term
+    [{ ...named(changed, 2), isLateCopy: true } as ReadAnswer, named(changed, 1), ["unavailable"]],
     [named(changed, 1), { ...NOTHING, term: termNumber(1) }, ["unavailable"]],
     [named(expiring, 1), named(expiring, 1), ["unavailable"]], // this node does not know the time
     [named(changed, 1), held(changed), []], // an answer without a term does not count

@@ -1,7 +1,7 @@
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { commands } from "../dynamo/atomic/testing/commands.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import type { AtomicOutcome, Setback } from "../dynamo/atomic/lead.ts";
+import { type AtomicOutcome, LATE, type Setback } from "../dynamo/atomic/lead.ts";
 import { leadStage, OWNERS } from "./testing/lead_stage.ts";
 
 const [A, B, C] = OWNERS;
@@ -48,7 +48,7 @@ Deno.test("router: a change goes to the next owner only if the first has decline
   }
 });
 
-Deno.test("router: if the lead hangs or its connection breaks, a change is in doubt, and only a read goes on", async () => {
+Deno.test("router: if the lead hangs or its connection breaks, a read goes on, and a change fails when its lease ends", async () => {
   for (const isBroken of [true, false]) {
     const stage = await leadStage(C, { apply: (node) => node === A ? undefined : DONE });
     const answers: string[] = [];
@@ -58,8 +58,10 @@ Deno.test("router: if the lead hangs or its connection breaks, a change is in do
     await stage.clock.advance(0);
     stage.world.cut = [A];
     if (isBroken) stage.ref.tell("peerLost", { node: A });
-    await stage.clock.advance(isBroken ? 0 : 1_000);
-    assertEquals([answers, stage.steps], [["timeout, in doubt", "done"], ["to a1", "to a1", "to b2"]]);
+    await stage.clock.advance(999);
+    assertEquals(answers, ["done"]);
+    await stage.clock.advance(2);
+    assertEquals([answers, stage.steps], [["done", "timeout, in doubt"], ["to a1", "to a1", "to b2"]]);
     await stage.system.stop();
   }
 });
@@ -100,5 +102,16 @@ Deno.test("router: if the disks of all owners are full, only a change without a 
     "to a1 with reserve",
   ]]);
   assertEquals([await change({ change: commands("DEL k") }), steps.at(-1)], ["done", "to b2 with reserve"]);
+  await system.stop();
+});
+
+Deno.test("router: a change that was too late for its first lease gets a second one, within the lease of its client", async () => {
+  const leases: number[] = [];
+  const { change, clock, system } = await leadStage(C, {
+    apply: (_, { createBy }) => (leases.push(createBy), LATE),
+  });
+  const nowMs = clock.now();
+  assertEquals(await change({ createBy: nowMs + 3_000 }), "overloaded");
+  assertEquals(leases.map((endMs) => endMs - nowMs), [1_000, 3_000]);
   await system.stop();
 });

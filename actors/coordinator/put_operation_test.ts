@@ -356,19 +356,6 @@ Deno.test("put: a second coordinator is tried if the first has not answered for 
   assertEquals(tries(isSilent, new Uint8Array(2 ** 20)), { ms: 1_150, isProbed: true });
 });
 
-Deno.test("put: a write of the Redis port that is in doubt goes to no second node, and times out", () => {
-  const { put, forwarded, world } = begin(OTHERS, { isOnce: true });
-  for (world.now = 0; world.now < 4_000; world.now += 100) put.onSweep(world.now);
-  assertEquals(forwarded.length, 1);
-  assertEquals(world.outcome?.ok === false && [world.outcome.code, world.outcome.definite], [
-    "timeout",
-    false,
-  ]);
-  const refused = begin(OTHERS, { isOnce: true });
-  refused.put.onForwarded(OTHERS[0]!, DEFINITE);
-  assertEquals(refused.forwarded.map(({ attempt }) => attempt), [0, 0], "a refused write may go elsewhere");
-});
-
 Deno.test("put: the last possible coordinator gets more time to answer, because no other one can take over", () => {
   const { put, world } = begin([OTHERS[0]!]);
   put.onSweep(world.now = LOST_MS - 1);

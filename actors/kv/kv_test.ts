@@ -71,16 +71,17 @@ Deno.test("reads that arrive while their key is being read wait, and are then co
 const KEY = encodeUtf8("k");
 const WRITTEN = { ok: true, context: Uint8Array.of(1) } as const;
 
-Deno.test("of several queued writes whose clients see no context, only the last is sent; each is counted, and none gets a seal", async () => {
+Deno.test("queued writes of a key take turns, and get no seal if their clients see no context", async () => {
   const { kv, clock, sent, metrics } = created({ sealKeys: () => [KEY] });
   const outcomes: unknown[] = [];
   const reply = { ignoresContext: true, answer: (outcome: unknown) => outcomes.push(outcome) };
   for (const value of ["1", "2", "3"]) kv.put(null, KEY, encodeUtf8(value), { replace: true }, reply);
-  for (const at of [0, 1]) {
+  for (const at of [0, 1, 2]) {
+    assertEquals(sent.length, at + 1);
     kv.onAnswer({ ticket: sent[at]!.ticket, outcome: WRITTEN });
     await clock.advance(1);
   }
-  assertEquals(sent.map(({ value }) => decodeUtf8(value!)), ["1", "3"]);
+  assertEquals(sent.map(({ value }) => decodeUtf8(value!)), ["1", "2", "3"]);
   assertEquals([outcomes, metrics.writes], [[WRITTEN, WRITTEN, WRITTEN], { ok: 3 }]);
 });
 
@@ -101,12 +102,6 @@ Deno.test("a linearizable read with r or a sloppy quorum is refused, and not sen
     await kv.getAsync(null, KEY, { isLinearizable: true, ...more });
   }
   assertEquals([sent, metrics.reads], [[], { ok: 0, "bad-request": 2 }]);
-});
-
-Deno.test("a client's write that claims to be an expiry is refused, and not sent", () => {
-  const { kv, sent, metrics } = created();
-  kv.put(null, KEY, null, { isExpiry: true }, { answer() {} });
-  assertEquals([sent, metrics.writes], [[], { ok: 0, "bad-request": 1 }]);
 });
 
 Deno.test("a context is sealed for the client and opened for the coordinator; refused writes are counted and not sent", async () => {

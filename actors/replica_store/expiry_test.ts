@@ -42,7 +42,7 @@ class Stage extends CountedRecords {
         return partition === 2 ? turn : -1;
       });
       if (step === null) return due;
-      due.push(...step.due.map(({ key }) => numberOf(key)));
+      due.push(...step.due.map(numberOf));
     }
   }
 }

@@ -49,7 +49,7 @@ Deno.test("recent records: the store of a lead looks the key of a change up once
   assert(claimed.ok);
   const counts = countLookups(stage);
   await stage.read(Infinity, 1, { isAtomic: true });
-  const draft = { term: claimed.term, read: null, next: { value: KEY }, replacesAll: false, seen: null };
+  const draft = { term: claimed.term, read: null, next: { value: KEY }, replacesAll: false, nowMs: 0 };
   const at = { partition: 0, key: KEY };
   const created = await stage.store.ask("createChange", { ...at, draft, createBy: Infinity }, ASK);
   assert(created.ok);

@@ -9,6 +9,7 @@ import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { hasLongHistory, isDeleted } from "../dynamo/object/history.ts";
+import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import { KnownKeys } from "./upkeep_index.ts";
 import { Remover, type RemoverParts } from "./remover.ts";
 import { Records } from "./records.ts";
@@ -196,4 +197,17 @@ Deno.test("tombstone remover: a reply about many keys has the hash of every key,
   const { hashes, histories } = await remover.hashes(HERE, Array(300).fill(encodeUtf8("a")), true);
   // Each history has 128 clock entries.
   assertEquals([hashes.includes(null), histories!.indexOf(null)], [false, 32_768 / 128]);
+});
+
+Deno.test("tombstone remover: the late mark changes no hash, and stays when metadata is pruned", async () => {
+  const [key, record] = [encodeUtf8("a"), encodeObject(overwritten(17))];
+  for (const isLate of [true, false]) {
+    const { remover, engine } = await open({
+      a: withLateMark(record, isLate),
+      b: withLateMark(TOMBSTONE, isLate),
+    });
+    const keys = [{ key, hash: encodeHash(objectHash(key, record)) }, removableOf("b")];
+    assertEquals(await remover.remove({ ...HERE, keys }), { removed: 2 });
+    assertEquals(hasLateMark(engine.get(0, key) as EncodedObject), isLate);
+  }
 });

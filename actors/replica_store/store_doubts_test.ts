@@ -110,7 +110,7 @@ Deno.test("replica store: a request to block client writes with `ifEmpty` takes 
 Deno.test("replica store: a store with only a term counts as empty, and a block of client writes ends the term", async () => {
   const { store, stop } = await storeStage({ others: OTHERS });
   const createUnder = (term: string) => {
-    const draft = { term, read: null, next: null, replacesAll: true, seen: null };
+    const draft = { term, read: null, next: null, replacesAll: true, nowMs: 0 };
     return store.ask("createChange", { partition: 0, key: KEY, draft, createBy: Infinity }, ASK);
   };
   const claim = async () => {

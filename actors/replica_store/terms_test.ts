@@ -2,10 +2,11 @@ import { EngineError } from "../../storage/engine/engine.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
-import type { StepResult } from "../dynamo/atomic/lead.ts";
+import { LATE, type StepResult } from "../dynamo/atomic/lead.ts";
 import { createTerm, termOf } from "../dynamo/atomic/term.ts";
-import { termNumber } from "../dynamo/atomic/testing/versions.ts";
+import { change, put, termNumber } from "../dynamo/atomic/testing/versions.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
+import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import { NO_TERM, type Term } from "../dynamo/object/winner.ts";
 import { KEY, NODE, objectOf, settled, type StageOptions, storeStage } from "./testing/store_stage.ts";
@@ -42,7 +43,7 @@ async function begin(options: StageOptions = {}) {
         read: null,
         next: { value: encodeUtf8("v") },
         replacesAll: false,
-        seen: null,
+        nowMs: 0,
         ...over,
       };
       return stage.store.ask("createChange", { partition: 0, key: KEY, draft, createBy }, ASK);
@@ -61,6 +62,13 @@ async function begin(options: StageOptions = {}) {
       });
       await settled();
       return stage.heard.splice(0);
+    },
+    /** Whether an atomic read says that the key's last change came late. */
+    async isLateCopy() {
+      await stage.read(Infinity, 2, { isAtomic: true });
+      const answer = stage.answers.at(-1)!;
+      assert(answer.ok && answer.object !== null && !hasLateMark(answer.object));
+      return answer.isLateCopy === true;
     },
     /** Returns the term that an atomic read names, or its error; undefined if it has no answer yet. */
     async readTerm() {
@@ -115,7 +123,7 @@ Deno.test("terms: a replica that has lost data stores a lead's write, but names 
 });
 
 Deno.test("terms: a replica whose term is damaged does not pretend to have none", async () => {
-  const damaged = { ...OTHERS, held: [{ partition: 0, key: TERM_KEY, record: Uint8Array.of(4, 0) }] };
+  const damaged = { ...OTHERS, held: [{ partition: 0, key: TERM_KEY, record: Uint8Array.of(5, 0) }] };
   const [reader, writer, lead] = [await begin(damaged), await begin(damaged), await begin(damaged)];
   assertEquals(await reader.readTerm(), "unavailable");
   assertEquals(await writer.send(KEY, objectOf("v")), ["1 wrote ok"]);
@@ -149,14 +157,9 @@ Deno.test("terms: after a restart, a store makes no change under its old term", 
   await stop();
 });
 
-Deno.test("terms: a store creates no change that is late, or whose context names a version that it never made", async () => {
+Deno.test("terms: a store creates no change whose lease has ended", async () => {
   const { term, create, now, engine, stop } = await begin();
-  const own = await term();
-  const seen = { vector: [{ writerId: own.slice(16), counter: 2 }] };
-  assertEquals([say(await create(own, {}, now())), say(await create(own, { seen }))], [
-    "overloaded",
-    "bad-context",
-  ]);
+  assertEquals(await create(await term(), {}, now()), LATE);
   assertEquals(engine().count(0), 1);
   await stop();
 });
@@ -179,4 +182,30 @@ Deno.test("terms: a full disk takes terms, rewrites and deletes, and leads only 
   assert(rewritten.ok);
   assertEquals(say(await create(await term(), { read: rewritten.object, next: null })), "ok");
   await stop();
+});
+
+Deno.test("terms: a replica marks a change that comes after a later term, whatever the sender's mark says", async () => {
+  const { send, isLateCopy, stop } = await begin();
+  const first = change(null, "1");
+  const second = change(first, "2");
+  const marks = [];
+  await send(KEY, withLateMark(encodeObject(first), true));
+  await send(TERM_KEY, rival(2).record);
+  const third = change(second, "3", { term: rival(2).term });
+  for (const object of [first, put(null, "a"), second, second, put(null, "b"), third]) {
+    await send(KEY, encodeObject(object));
+    marks.push(await isLateCopy());
+  }
+  assertEquals(marks, [false, false, true, true, true, false]);
+  await stop();
+});
+
+Deno.test("terms: an incomplete replica marks every change, and the mark outlives a restart", async () => {
+  const before = await begin({ ...OTHERS, lossy: true });
+  await before.send(KEY, encodeObject(change(null, "1")));
+  const record = before.engine().get(0, KEY)!;
+  await before.stop();
+  const after = await begin({ held: [{ partition: 0, key: KEY, record }] });
+  assert(await after.isLateCopy());
+  await after.stop();
 });

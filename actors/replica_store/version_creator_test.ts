@@ -187,19 +187,8 @@ Deno.test("version creator: under last-write-wins, a client's put and delete rep
   }
 });
 
-Deno.test("version creator: the expirer's delete is refused unless this copy is what the expirer has read", async () => {
-  for (const conflicts of ["siblings", "last-write-wins"] as const) {
-    const expire = (...vector: Dot[]) => {
-      const context = encodeContext({ vector }, KEY, CLUSTER);
-      const write = { value: null, crc32c: 0, context, isExpiry: true, caughtUp: true };
-      return createAt(objectOf("held"), write, { conflicts });
-    };
-    for (const { answer, written } of [await expire(), await expire({ ...DOT, counter: 2 })]) {
-      assertEquals([answer.ok || answer.code, written], ["superseded", []]);
-    }
-    const { siblings } = (await expire(DOT)).written[0]!;
-    assertEquals(siblings.map((one) => [one.tombstone, one.inherited]), [[true, { wallMs: 1, dot: DOT }]]);
-  }
+Deno.test("version creator: a write takes its time from the cluster's clock", async () => {
+  assertEquals((await createAt(null, {})).written[0]!.siblings[0]!.wallMs, 2_000);
 });
 
 Deno.test("version creator: expiry times use the common clock of the members, and tombstones never expire", async () => {

@@ -13,7 +13,14 @@ import { CONTROL } from "./registry.ts";
 const { body, reply } = CONTROL.lead.apply;
 const value = encodeUtf8("v");
 const APPLY = {
-  ...{ key: value, change: { kind: "read" }, timeoutMs: 0, patient: false, mayUseReserve: false },
+  ...{
+    key: value,
+    change: { kind: "read" },
+    timeoutMs: 0,
+    createBy: 7,
+    patient: false,
+    mayUseReserve: false,
+  },
   ...{ lead: "ab".repeat(16), requestId: "cd".repeat(16) },
 };
 
@@ -49,7 +56,13 @@ Deno.test("lead's messages: an outcome reaches the sender with its siblings, and
     kind: "read",
   }]);
   const failure = { ok: false, code: "quorum-unmet", message: "m", definite: true, answered: 1, needed: 2 };
-  for (const sent of [batch.outcome(0, null), { ...failure, declined: "unable" }]) {
+  for (
+    const sent of [{ ...batch.outcome(0, null), needsNoMerge: true }, {
+      ...failure,
+      declined: "unable",
+      isLate: true,
+    }]
+  ) {
     assertEquals(received(reply, sent), sent);
   }
 });

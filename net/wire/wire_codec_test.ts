@@ -15,6 +15,8 @@ import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
 import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "./messages/key_messages.ts";
 import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
+import { ControlCodec } from "./control_codec.ts";
+import { CONTROL as REGISTRY } from "./registry.ts";
 
 /** Encode a message as one frame. */
 function bytesOf<T>(
@@ -177,7 +179,6 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
         isImport: true,
       }, {
         contentType: "text/html",
-        isExpiry: true,
         afterMs: 5,
       }),
     ).map(([body, said, asStandIn]) => ({ ...body, ...said, ...asStandIn })),
@@ -389,4 +390,26 @@ Deno.test("FAULTS 8: NaN, extension types and integers over 2^53 are refused, no
   refusedControl(control(0xcb, 0x7f, 0xf8, 0, 0, 0, 0, 0, 0));
   refusedControl(control(0xd4, 1, 2));
   refusedControl(control(0xcf, 0, 0x20, 0, 0, 0, 0, 0, 1));
+});
+
+Deno.test("the lease of a change reaches the lead as a time on its clock, and has ended if that clock is unknown", () => {
+  const node = "ab".repeat(16);
+  const body = {
+    ...{ key: Uint8Array.of(1), change: { kind: "read" }, timeoutMs: 500, createBy: 260.5 },
+    ...{ patient: false, mayUseReserve: false, lead: node, requestId: node },
+  };
+  const [sender, codec, lead] = [new DiallingEnd(), new ControlCodec(REGISTRY, () => 100), {
+    node,
+    actor: "lead",
+  }];
+  const leaseAtLead = () => {
+    const writer = new FrameWriter(LIMITS.frameBytes);
+    writer.stampOf = (localMs) => sender.earliestStamp(localMs);
+    assert(codec.encode(writer, { to: lead, from: lead, kind: "apply", body }));
+    const frame = Object.assign(frameOf(concatBytes(...writer.take())), { sentAt: 5_000 });
+    return (codec.decode(frame, node)!.body as typeof body).createBy;
+  };
+  assertEquals(leaseAtLead(), -Infinity);
+  sender.sentAt(new ListeningEnd().stamp(5_000), 100);
+  assertEquals(leaseAtLead(), 5_160);
 });

@@ -60,7 +60,8 @@ export async function leadStage(self: NodeId, given: Partial<LeadWorld> = {}) {
       async readAsLead({ key, term }) {
         steps.push(`read ${key}`);
         const object = held.get(`${key}`) ?? null;
-        return await world.read() ?? { ok: true, object, gcRound: 0, term, isEqual: true };
+        return await world.read() ??
+          { ok: true, object, gcRound: 0, term, isEqual: true, hasLateCopy: false };
       },
       writeAsLead: () => ({ ok: true }),
       reaches: ({ node }) => !world.cut.includes(node),
@@ -90,6 +91,11 @@ export async function leadStage(self: NodeId, given: Partial<LeadWorld> = {}) {
   });
   const ref = system.ref<LeadProtocol>("lead");
   const usual = { key: Uint8Array.of(1), change: ADD, timeoutMs: 5_000, patient: false };
+  const leased = (more: Partial<RoutedChange>) => ({
+    ...usual,
+    createBy: clock.now() + (more.timeoutMs ?? usual.timeoutMs),
+    ...more,
+  });
   const patience = { timeoutMs: 60_000 };
   return {
     world,
@@ -99,10 +105,11 @@ export async function leadStage(self: NodeId, given: Partial<LeadWorld> = {}) {
     clock,
     ref,
     /** Sends a change, as a port of this node does. */
-    change: (more: Partial<typeof usual> = {}) => inWords(ref.ask("change", { ...usual, ...more }, patience)),
+    change: (more: Partial<LeadProtocol["change"][0]> = {}) =>
+      inWords(ref.ask("change", leased(more), patience)),
     /** Sends a change, as another node does. */
     apply: (requestId: string, more: Partial<RoutedChange> = {}) =>
-      inWords(ref.ask("apply", { ...usual, lead: self, mayUseReserve: false, requestId, ...more }, patience)),
+      inWords(ref.ask("apply", { lead: self, mayUseReserve: false, requestId, ...leased(more) }, patience)),
   };
 }
 

@@ -10,7 +10,7 @@ import { type BatchKey, ChangeBatch, type ChangeSuccess } from "./batch.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
 import { commands } from "./testing/commands.ts";
-import { change, expire, newDot, put, rewrite, termNumber, textsOf } from "./testing/versions.ts";
+import { change, expire, newDot, put, rewrite, set, termNumber, textsOf } from "./testing/versions.ts";
 
 const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings" };
 const READ = { kind: "read" } as const;
@@ -25,7 +25,7 @@ function swap(text: string | null, context: Uint8Array = new Uint8Array(0)): Ato
 function run(read: StoredObject | null, ...changes: AtomicChange[]) {
   const batch = new ChangeBatch(OF, read, NOW_MS, changes);
   const made = batch.write &&
-    createChange(read, { ...batch.write, read, term: termNumber(9) }, newDot(), 0);
+    createChange(read, { ...batch.write, read, nowMs: NOW_MS, term: termNumber(9) }, newDot(), 0);
   const created = made?.ok ? made : null;
   assertEquals(created, made);
   const outcomes = changes.map((_, index) => batch.outcome(index, created));
@@ -58,6 +58,8 @@ Deno.test("batch: its replies and its one version are those of the same changes 
     put(null, "7"),
     merge(put(null, "a"), put(null, "7")),
     merge(put(null, "a"), put(null, null)),
+    merge(set(null, "a"), set(null, "7")),
+    merge(set(null, "a"), set(null, null)),
   ];
   const visible = (outcome: ReturnType<typeof run>["outcomes"][number]) => {
     if (!outcome.ok) return outcome.code;

@@ -26,7 +26,8 @@ function run(
 ) {
   const changes = steps.map((step) => typeof step === "string" ? commands(step) : step);
   const batch = new ChangeBatch(OF, read, nowMs, changes);
-  const made = batch.write && createChange(read, { ...batch.write, read, term: termNumber(9) }, newDot(), 0);
+  const made = batch.write &&
+    createChange(read, { ...batch.write, read, nowMs: nowMs ?? -Infinity, term: termNumber(9) }, newDot(), 0);
   const created = made?.ok ? made : null;
   assertEquals(created, made);
   const replies = changes.map((_, index) => {
@@ -95,6 +96,14 @@ Deno.test("watched: an earlier write of the same batch stops the step, and a rea
 Deno.test("watched: a key that has expired since WATCH has changed, and one that had expired before has not", () => {
   const expired = put(null, "v", { expiresMs: NOW_MS });
   assertEquals([NOW_MS - 1, NOW_MS].map((nowMs) => runs(expired, watching(expired, nowMs))), [false, true]);
+});
+
+Deno.test("watched: a DEL of an absent key writes a tombstone, but the key has not changed", () => {
+  for (const absent of [null, after(null, "SET k v", "DEL k")]) {
+    const { object, isWritten, replies } = run(absent, ["DEL k"]);
+    assertEquals([isWritten, replies, textsOf(object!.siblings)], [true, [":0"], ["-"]]);
+    assert(runs(object, watching(absent)));
+  }
 });
 
 Deno.test("watched: an absent key that was set and deleted again has changed", () => {

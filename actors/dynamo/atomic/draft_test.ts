@@ -5,16 +5,25 @@ import { decodeObject, encodeObject } from "../object/codec.ts";
 import { shownValues } from "../object/conflicts.ts";
 import { merge } from "../object/merge.ts";
 import { hasSeen, type StoredObject } from "../object/object.ts";
-import { LEFTOVER_MS, noWriteTimeAt } from "../object/winner.ts";
 import { type ChangeDraft, createChange } from "./draft.ts";
-import { change, newDot, put, rewrite, set, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
+import {
+  change,
+  expire,
+  newDot,
+  put,
+  rewrite,
+  set,
+  termNumber,
+  textsOf,
+  winnerOf,
+} from "./testing/versions.ts";
 
 const DRAFT: ChangeDraft = {
   term: termNumber(1),
   read: null,
   next: { value: Uint8Array.of(1) },
   replacesAll: false,
-  seen: null,
+  nowMs: 0,
 };
 
 const shown = (object: StoredObject) => textsOf(shownValues("siblings", object, () => 0).values);
@@ -25,7 +34,6 @@ Deno.test("draft: a change inherits the write time of its base, and carries the 
   const [second] = change(change(value, "1"), "2", { term: termNumber(7) }).siblings;
   assertEquals(second!.inherited, { wallMs, dot });
   assertEquals(second!.ballot, { term: termNumber(7), serial: second!.dot.counter });
-  assertEquals(change(null, "1", { wallMs: 7 }).siblings[0]!.inherited, noWriteTimeAt(7));
 });
 
 Deno.test("draft: a change replaces the winner and the losing ballots, and an overwrite all that was read", () => {
@@ -35,31 +43,48 @@ Deno.test("draft: a change replaces the winner and the losing ballots, and an ov
   assertEquals(textsOf(change(read, "new", { replacesAll: true }).siblings), ["new"]);
 });
 
-Deno.test("draft: a change removes a leftover tombstone, which would beat the write time that it inherits", () => {
-  const [late, leftover] = [put(null, "late", { wallMs: 1 }), set(null, null, { wallMs: 2 })];
-  const read = [late, leftover, change(null, "1", { wallMs: 2 * LEFTOVER_MS })].reduce(merge);
-  assertEquals([winnerOf(read), winnerOf(change(read, "new"))], ["late", "new"]);
+Deno.test("draft: a change that replaces all values, or finds none, has its own time, above all that it read", () => {
+  const late = { wallMs: 9_000 };
+  const changed = [
+    change(put(null, "v", late), "1", { wallMs: 7, replacesAll: true }),
+    change(put(null, null, late), "1", { wallMs: 7 }),
+    change(put(null, "v", { ...late, expiresMs: 5 }), "1", { wallMs: 7, nowMs: 5 }),
+    change(null, "1", { wallMs: 9_001 }),
+  ];
+  for (const { siblings: [one] } of changed) assertEquals([one!.inherited, one!.wallMs], [undefined, 9_001]);
+});
+
+Deno.test("draft: a change clears the losers among concurrent sets, and a rewrite keeps them", () => {
+  const read = merge(set(null, "loser"), set(null, "v"));
+  const kept = (object: StoredObject) => [shown(object), object.siblings.some((one) => one.keepsSiblings)];
+  assertEquals(kept(change(read, "new")), [["new"], false]);
+  assertEquals(kept(rewrite(read, 2)), [["loser", "v"], true]);
+});
+
+Deno.test("draft: the tombstone of an expired value ends an extension in doubt, but hides no later set", () => {
+  const value = set(null, "v", { expiresMs: 5 });
+  const [extended, later, tombstone] = [change(value, "v"), set(value, "later"), expire(value)];
+  assertEquals([shown(merge(tombstone, extended)), winnerOf(merge(tombstone, later))], [[], "later"]);
 });
 
 Deno.test("draft: a version that has reached the lead's store since the read stays, even beside an overwrite", () => {
   const read = set(null, "v");
-  const object = change(read, "new", { replacesAll: true, held: set(read, "later") });
-  assertEquals([textsOf(object.siblings), winnerOf(object)], [["later", "new"], "later"]);
+  for (const [replacesAll, winner] of [[false, "later"], [true, "new"]] as const) {
+    const object = change(read, "new", { replacesAll, held: set(read, "later") });
+    assertEquals([shown(object), winnerOf(object)], [["later", "new"], winner]);
+  }
 });
 
-Deno.test("draft: a compare-and-set also replaces what its caller has seen and the lead has not read", () => {
-  const read = put(null, "v");
-  const unread = put(read, "unread");
-  const swap = { replacesAll: true, seen: { vector: unread.vector } };
-  assertEquals(textsOf(merge(change(read, "new", swap), unread).siblings), ["new"]);
-  assertEquals(textsOf(change(read, "new", { ...swap, held: unread }).siblings), ["new"]);
-});
-
-Deno.test("draft: a retry marker in the caller's context removes the first attempt, as a merge would", () => {
-  const request = { requestId: "0d".repeat(16) };
-  const [first, resent] = [put(null, "v", request), put(null, "v", { ...request, attempt: 256 })];
-  const object = change(null, "new", { held: first, seen: { vector: resent.vector } });
-  assertEquals([textsOf(object.siblings), merge(object, { ...object })], [["new"], object]);
+Deno.test("draft: a plain write that replaces a change also ends its rewrites, but no later change", () => {
+  const value = change(null, "old");
+  const [once, next] = [rewrite(value, 2), change(value, "next")];
+  for (const updated of [put(value, "new"), put(once, "new"), put(once, "new", { context: value.vector })]) {
+    assertEquals(shown(merge(updated, rewrite(once, 3))), ["new"]);
+    assertEquals(shown(change(once, null, { next: "same", held: updated })), ["new"]);
+    assertEquals(shown(merge(updated, rewrite(next, 3))), ["new", "next"]);
+  }
+  assertEquals(shown(merge(put(value, "blind", { context: [] }), once)), ["blind", "old"]);
+  assertEquals(put(put(null, "v"), "new").vector.length, 2, "a key without changes gets rewrite markers");
 });
 
 Deno.test("draft: a rewrite changes only the ballot, keeps the siblings of a put, and keeps contexts valid", () => {
@@ -79,10 +104,10 @@ Deno.test("draft: the limit on siblings refuses a change that adds one, but neve
   assert(createChange(held, { ...DRAFT, read: change(null, "1"), next: "same" }, newDot(), 0).ok);
 });
 
-Deno.test("draft: a store creates no change with a dot that the object or the caller's context knows", () => {
+Deno.test("draft: a store creates no change with a dot that its object or the lead's read knows", () => {
   const dot = newDot();
   const known = put(null, "v", { dot });
-  for (const [held, over] of [[known, {}], [null, { read: known }], [null, { seen: known }]] as const) {
+  for (const [held, over] of [[known, {}], [null, { read: known }]] as const) {
     const refused = createChange(held, { ...DRAFT, ...over }, dot, 0);
     assertEquals(!refused.ok && refused.code, "future-dot");
   }
@@ -102,11 +127,11 @@ Deno.test("draft: an assertion stops a lead whose read lacks its own last change
   assert(createChange(first.object, { ...DRAFT, read: first.object }, next, 0).ok);
 });
 
-Deno.test("draft: whatever a lead has read, its change wins, and takes no value but the winner from readers", () => {
+Deno.test("draft: whatever a lead has read, its change wins, and takes no value of a put but the winner from readers", () => {
   const step = fc.record({
     is: fc.constantFrom("put", "set", "change", "change", "rewrite", "merge", "merge"),
     ...{ from: fc.nat(), other: fc.nat(), isDelete: fc.boolean() },
-    wallMs: fc.constantFrom(1, 2, 2 * LEFTOVER_MS),
+    wallMs: fc.constantFrom(1, 2, 9_000),
   });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 20, size: "max" }), (steps) => {
@@ -114,7 +139,7 @@ Deno.test("draft: whatever a lead has read, its change wins, and takes no value 
         put(null, "a", { wallMs: 1 }),
         put(null, "b", { wallMs: 1 }),
         change(null, "c"),
-        change(null, "d", { wallMs: 2 * LEFTOVER_MS }),
+        change(null, "d", { wallMs: 9_000 }),
       ];
       for (const { is, from, other, isDelete, wallMs } of steps) {
         const read = objects[from % objects.length]!;
@@ -125,15 +150,16 @@ Deno.test("draft: whatever a lead has read, its change wins, and takes no value 
         } else if (is === "change") {
           const object = change(read, text, { wallMs, term: termNumber(objects.length) });
           assertEquals(winnerOf(object), text ?? "-");
-          // A change of an overwritten value hides earlier changes. Plain values always stay.
-          const plain = textsOf(read.siblings.filter(({ ballot, tombstone }) => !ballot && !tombstone));
+          const plain = textsOf(
+            read.siblings.filter((one) => !one.ballot && !one.tombstone && !one.isOverwrite),
+          );
           assert(plain.every((one) => one === winnerOf(read) || shown(object).includes(one)));
           assert(
             shown(object).every((one) => one === text || shown(read).includes(one)),
             "a hidden value returns",
           );
           objects.push(object);
-        } else if (read.siblings.every(({ ballot }) => ballot)) {
+        } else {
           objects.push(rewrite(read, objects.length));
           assertEquals([winnerOf(objects.at(-1)!), shown(objects.at(-1)!)], [winnerOf(read), shown(read)]);
         }

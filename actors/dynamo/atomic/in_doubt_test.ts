@@ -6,7 +6,7 @@ import { seenByReader, shownValues } from "../object/conflicts.ts";
 import { encodeContext } from "../object/context.ts";
 import { merge } from "../object/merge.ts";
 import { createVersion, type StoredObject } from "../object/object.ts";
-import { chooseWinner, LEFTOVER_MS } from "../object/winner.ts";
+import { chooseWinner } from "../object/winner.ts";
 import { ChangeBatch } from "./batch.ts";
 import { createChange } from "./draft.ts";
 
@@ -16,7 +16,7 @@ const dotOf = (store: number) => ({ writerId: `ff${store}`.padEnd(32, "0"), coun
 /** Returns the object after the lead with this term has changed `read`. Without a text, the lead makes a rewrite. */
 function change(read: StoredObject | null, term: number, text: string | null, wallMs = 1_000): StoredObject {
   const next = text === null ? "same" : { value: encodeUtf8(text) };
-  const draft = { term: `${term}`.padStart(48, "0"), read, next, replacesAll: false, seen: null } as const;
+  const draft = { term: `${term}`.padStart(48, "0"), read, next, replacesAll: false, nowMs: 0 } as const;
   const created = createChange(read, draft, dotOf(term), wallMs);
   assert(created.ok);
   return created.object;
@@ -48,7 +48,6 @@ Deno.test("a compare-and-set does not match a change that was hidden from its cl
 });
 
 Deno.test("a compare-and-set does not match the value before a SET that its client has read at a minority", () => {
-  // The change would inherit the older write time, so a write between the two would win after it had lost to the SET.
   const base = change(null, 1, "10");
   const set = overwrite(base, 2_000, encodeUtf8("20"));
   assertEquals([matches(set, base, false), matches(set, set, false)], [false, true]);
@@ -63,7 +62,7 @@ Deno.test("a compare-and-set that has joined siblings stays as a sibling if it l
   };
   const valuesAfter = (read: StoredObject) => {
     const draft = { term: "1".padStart(48, "0"), read, next: { value: encodeUtf8("joined") } };
-    const lost = createChange(read, { ...draft, replacesAll: true, seen: null }, dotOf(1), 1_000);
+    const lost = createChange(read, { ...draft, replacesAll: true, nowMs: 0 }, dotOf(1), 1_000);
     assert(lost.ok);
     const { values } = shownValues("siblings", merge(lost.object, change(read, 2, "eggs, flour")), () => 0);
     return values.map(({ value }) => decodeUtf8(value));
@@ -76,14 +75,14 @@ Deno.test("a delete that has long been at a minority beats all changes of its va
   const first = change(null, 1, "1");
   const tombstone = overwrite(first, 2_000);
   const second = change(first, 2, "2", 3_000);
-  const third = change(second, 3, "3", 2 * LEFTOVER_MS);
+  const third = change(second, 3, "3", 240_000);
   for (const changed of [second, third]) assert(chooseWinner(merge(changed, tombstone).siblings)!.tombstone);
 });
 
 Deno.test("a half-collected tombstone beats neither a change that found no object, nor the changes after it", () => {
   const tombstone = overwrite(null, 2_000);
-  const first = change(null, 1, "1", 2 * LEFTOVER_MS);
-  for (const changed of [first, change(first, 2, "2", 3 * LEFTOVER_MS), change(first, 2, null)]) {
+  const first = change(null, 1, "1", 240_000);
+  for (const changed of [first, change(first, 2, "2", 360_000), change(first, 2, null)]) {
     assert(!chooseWinner(merge(changed, tombstone).siblings)!.tombstone);
   }
 });

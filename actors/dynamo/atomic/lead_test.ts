@@ -11,13 +11,13 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { NOTHING, type StoredObject } from "../object/object.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
-import { decideBatch, Leadership, type LeadHost, type Setback, type Steps } from "./lead.ts";
+import { decideBatch, LATE, Leadership, type LeadHost, type Setback, type Steps } from "./lead.ts";
 import { commands, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
 
 const READ = { kind: "read" } as const;
 const ADD = { kind: "increment", amount: "1", isWhole: true } as const;
-const DEADLINE = 1_000;
+const CREATE_BY = 1_000;
 const NO_MAJORITY: Setback = {
   ok: false,
   code: "quorum-unmet",
@@ -43,6 +43,7 @@ class ScriptedHost implements LeadHost {
   nowMs = 0;
   clusterMs: number | null = 100;
   isEqual = true;
+  hasLateCopy = true;
   /** The round of tombstone collection of the last object that was sent. */
   sentRound = NaN;
   steps: Step[] = [];
@@ -61,11 +62,19 @@ class ScriptedHost implements LeadHost {
   read: LeadHost["read"] = (term) =>
     this.#step(
       "read",
-      () => ({ ok: true, object: this.held, gcRound: 3, term, isEqual: this.isEqual } as const),
+      () => ({
+        ok: true,
+        object: this.held,
+        gcRound: 3,
+        term,
+        isEqual: this.isEqual,
+        hasLateCopy: this.hasLateCopy,
+      } as const),
     );
 
-  create: LeadHost["create"] = (draft) =>
+  create: LeadHost["create"] = (draft, createBy) =>
     this.#step("create", () => {
+      if (this.nowMs >= createBy) return LATE;
       const created = createChange(this.held, draft, newDot(), 0);
       assert(created.ok);
       this.held = created.object;
@@ -91,7 +100,7 @@ class ScriptedHost implements LeadHost {
   }
 
   /** Makes one batch. Returns its steps, and the answer to each change. */
-  run(...changes: (AtomicChange & { readonly deadline?: number })[]): [steps: string, ...answers: string[]] {
+  run(...changes: (AtomicChange & { readonly createBy?: number })[]): [steps: string, ...answers: string[]] {
     const answers = changes.map((): string[] => []);
     this.steps = [];
     Array.from(decideBatch(
@@ -99,7 +108,7 @@ class ScriptedHost implements LeadHost {
       this.leadership,
       changes.map((change, index) => ({
         change,
-        deadline: change.deadline ?? DEADLINE,
+        createBy: change.createBy ?? CREATE_BY,
         done(outcome) {
           const text = outcome.ok
             ? outcome.answer
@@ -176,7 +185,7 @@ Deno.test("lead: it writes a plain value back to a majority before it builds on 
   assertEquals(unequal({ key: [SILENT] }).run(ADD), ["read key", "timeout"]);
 });
 
-Deno.test("lead: before an answer without a write, it rewrites a change of an older term or of a minority", () => {
+Deno.test("lead: before an answer without a write, it rewrites a change that came late or is at a minority", () => {
   for (const [one, old] of [[READ, "old"], [commands("SET k mine NX GET"), "$3 old"]] as const) {
     const host = new ScriptedHost(change(null, "old", { term: termNumber(0) }));
     assertEquals([host.run(one), host.run(one)], [["read create key", old], ["read claim", old]]);
@@ -215,11 +224,31 @@ Deno.test("lead: it declines a step that turns out to need the time, so that ano
   ]);
 });
 
-Deno.test("lead: it makes no change whose caller has stopped waiting, and takes no term for it", () => {
+Deno.test("lead: it makes no change whose lease has ended, and takes no term for it", () => {
   const host: ScriptedHost = new ScriptedHost(null, { read: [() => host.nowMs = 10] });
-  assertEquals(host.run({ ...ADD, deadline: 10 }, ADD), ["read create key", "overloaded", "1"]);
+  assertEquals(host.run({ ...ADD, createBy: 10 }, ADD), ["read create key", "overloaded", "1"]);
   host.leadership.term = null;
-  assertEquals(host.run({ ...ADD, deadline: 10 }), ["", "overloaded"]);
+  assertEquals(host.run({ ...ADD, createBy: 10 }), ["", "overloaded"]);
+});
+
+Deno.test("lead: if one lease ends while the store is busy, the other changes of the batch go on without it", () => {
+  const host: ScriptedHost = new ScriptedHost(null, { create: [() => host.nowMs = 10] });
+  assertEquals(host.run(ADD, { ...ADD, createBy: 10 }, ADD), [
+    "read create read create key",
+    "1",
+    "overloaded",
+    "2",
+  ]);
+});
+
+Deno.test("lead: a read writes nothing for a timely change of an older term, and one tombstone when it has expired", () => {
+  const host = new ScriptedHost(change(null, "old", { term: termNumber(0), expiresMs: 101 }));
+  host.hasLateCopy = false;
+  assertEquals(host.run(READ), ["read claim", "old"]);
+  host.clusterMs = 101;
+  assertEquals(host.run(READ), ["read create key", ""]);
+  host.clusterMs = 100;
+  assertEquals(host.run(READ), ["read claim", ""]);
 });
 
 Deno.test("lead: against a rival that always wins, it pauses between its attempts and then gives up", () => {

@@ -1,7 +1,15 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { merge } from "../object/merge.ts";
 import type { StoredObject } from "../object/object.ts";
-import { areEqual, countsForRead, countsForWrite, isFinal, majorityOf } from "./reading.ts";
+import {
+  areEqual,
+  comesLate,
+  countsForRead,
+  countsForWrite,
+  isFinal,
+  majorityOf,
+  needsTombstone,
+} from "./reading.ts";
 import { change, expire, set, termNumber } from "./testing/versions.ts";
 
 const OWN = termNumber(2);
@@ -30,15 +38,40 @@ Deno.test("reading: answers are never equal while the partition moves", () => {
   assertEquals([areEqual(true, false), areEqual(true, true), areEqual(false, false)], [true, false, false]);
 });
 
-Deno.test("reading: a value is final if the answers are equal, and a change only if no later term has begun", () => {
+Deno.test("reading: a value is final if the answers are equal, and a change only if it came before any later term", () => {
   const finality = (object: StoredObject | null) =>
-    ([[OWN, true], [termNumber(3), true], [OWN, false]] as const)
-      .map(([term, isEqual]) => isFinal({ object, gcRound: 0, term, isEqual }));
+    ([[OWN, true, true], [termNumber(3), true, false], [termNumber(3), true, true], [
+      OWN,
+      false,
+      false,
+    ]] as const)
+      .map(([term, isEqual, hasLateCopy]) => isFinal({ object, gcRound: 0, term, isEqual, hasLateCopy }));
   const changed = change(null, "1", { term: OWN });
-  assertEquals(finality(null), [true, true, true]);
-  assertEquals(finality(set(null, "v")), [true, true, false]);
-  assertEquals(finality(merge(changed, set(null, "wins"))), [true, true, false]);
-  for (const object of [changed, change(changed, null, { term: OWN }), expire(changed)]) {
-    assertEquals(finality(object), [true, false, false]);
+  assertEquals(finality(null), [true, true, true, true]);
+  assertEquals(finality(set(null, "v")), [true, true, true, false]);
+  assertEquals(finality(merge(changed, set(null, "wins"))), [true, true, true, false]);
+  for (const object of [changed, change(changed, null, { term: OWN })]) {
+    assertEquals(finality(object), [true, true, false, false]);
   }
+});
+
+Deno.test("reading: a change comes late after a later term or without a term, unless it came in time before", () => {
+  const earlier = change(null, "1", { term: OWN });
+  const changed = change(earlier, "2", { term: OWN });
+  const lateness = (object: StoredObject, timely: StoredObject | null) =>
+    [undefined, termNumber(1), OWN, termNumber(3)].map((term) => comesLate(object, timely, term));
+  for (const timely of [null, earlier, set(null, "v")]) {
+    assertEquals(lateness(changed, timely), [true, false, false, true]);
+  }
+  assertEquals(lateness(merge(changed, set(null, "v")), changed), [false, false, false, false]);
+  assertEquals(lateness(set(null, "v"), null), [false, false, false, false]);
+});
+
+Deno.test("reading: a key needs a tombstone once its winner or its last value has expired", () => {
+  const [older, value, younger] = [set(null, "a"), set(null, "v", { expiresMs: 5 }), set(null, "b")];
+  for (const object of [value, merge(older, value), merge(value, set(null, null))]) {
+    assertEquals([needsTombstone(object, 4), needsTombstone(object, 5)], [false, true]);
+    assert(!needsTombstone(expire(object), 5));
+  }
+  assert(!needsTombstone(null, 5) && !needsTombstone(merge(value, younger), 5));
 });

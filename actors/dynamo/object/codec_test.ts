@@ -114,6 +114,7 @@ Deno.test("object codec: the encoding keeps the time at which a sibling expires"
 Deno.test("object codec: every valid combination of optional fields decodes correctly, and each has a different hash", () => {
   const options: Partial<Sibling> = {
     isOverwrite: true,
+    keepsSiblings: true,
     expiresMs: 5,
     contentType: "text/plain; charset=utf-8",
     inherited: INHERITED,
@@ -128,8 +129,8 @@ Deno.test("object codec: every valid combination of optional fields decodes corr
     const one = object(Object.fromEntries(chosen), vector);
     const encoded = encodeObject(one);
     assertEquals(encoded.length, sizeBytes(one));
-    const { inherited, ballot, rewriteOf } = one.siblings[0]!;
-    if (ballot && !inherited || rewriteOf && !ballot) refused(encoded, "has no");
+    const { inherited, ballot, rewriteOf, keepsSiblings } = one.siblings[0]!;
+    if (!ballot && (inherited || rewriteOf || keepsSiblings)) refused(encoded, "no ballot");
     else assertEquals(decodeObject(encoded), one);
     const changed = encoded.slice();
     changed[encoded.length - 1]! ^= 1; // the last byte of the value
@@ -156,13 +157,13 @@ Deno.test("object codec: an optional field with a wrong value is refused", () =>
 
 Deno.test("object codec: if bytes break a rule of the layout, they are refused with the right error", () => {
   refused(new Uint8Array(0), "cut short");
-  for (const format of [1, 2, 3, 5]) refused(patched(0, [format]), `the object has format ${format}`);
+  for (const format of [1, 2, 3, 4, 6]) refused(patched(0, [format]), `the object has format ${format}`);
   refused(patched(AT.counter, [0, 0, 0, 0, 0, 0, 0, 0]), "a counter of 0");
   refused(patched(AT.counter, [0, 0x20, 0, 0, 0, 0, 0, 0]), "past 2^53-1");
   refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 0]), "a counter of 0");
   refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 3]), "missing in the version vector");
   refused(patched(AT.index, [0, 1]), "missing in the version vector");
-  refused(patched(AT.flags, [128]), "unknown flags");
+  refused(patched(AT.flags, [128]), "no ballot");
   refused(patched(AT.flags, [1]), "the object has a tombstone that contains a value");
   refused(patched(AT.wall, [0xff]), "past 2^53-1");
   refused(patched(AT.length, [0xff, 0xff, 0xff, 0xff]), "cut short");

@@ -28,19 +28,17 @@ function shown(policy: ConflictPolicy, object: StoredObject, nowMs: number): str
 }
 
 for (const policy of CONFLICT_POLICIES) {
-  Deno.test(`${policy}: the tombstone of an expired value does not hide a concurrent PERSIST or EXPIRE`, () => {
+  Deno.test(`${policy}: the tombstone of an expired value hides a PERSIST or EXPIRE only if that has a lower ballot`, () => {
     for (const value of [set(null, "v", { expiresMs: SOON }), change(null, "v", { expiresMs: SOON })]) {
       const [before, persisted, extended] = [expire(value), changeExpiry(value), changeExpiry(value, LATEST)];
-      for (const tombstone of [before, expire(value)]) {
-        for (const one of [persisted, extended]) {
-          assertEquals(shown(policy, merge(one, tombstone), LATER), ["v"]);
-        }
-        assertEquals(shown(policy, merge(extended, tombstone), LATEST), []);
-        assertEquals([persisted, extended].map((one) => expiresAt(merge(one, tombstone))), [
-          Infinity,
-          LATEST,
-        ]);
+      for (const one of [persisted, extended]) {
+        assertEquals(
+          [before, expire(value)].map((tombstone) => shown(policy, merge(one, tombstone), LATER)),
+          [["v"], []],
+        );
       }
+      assertEquals(shown(policy, merge(extended, before), LATEST), []);
+      assertEquals([persisted, extended].map((one) => expiresAt(merge(one, before))), [Infinity, LATEST]);
     }
   });
 
@@ -70,23 +68,18 @@ for (const policy of CONFLICT_POLICIES) {
     assertEquals(shown(policy, merge(change(value, "lost"), expire(winner)), LATER), []);
   });
 
-  Deno.test(`${policy}: a PERSIST is void beside a delete of the same value, whichever came first`, () => {
+  Deno.test(`${policy}: a PERSIST is void beside a later delete, and only a sibling beside an earlier one`, () => {
     const value = put(null, "v", { expiresMs: SOON });
     const [before, deleted, after] = [changeExpiry(value), set(value, null), changeExpiry(value)];
-    for (const persisted of [before, after]) {
-      assertEquals(shown(policy, merge(persisted, deleted), 0), []);
-      assertEquals(
-        shown(policy, merge(persisted, set(deleted, null)), 0),
-        [],
-        "after a second delete",
-      );
-      assertEquals(expiresAt(merge(persisted, deleted)), 0, "the expirer removes the void change");
-    }
+    for (const one of [deleted, set(deleted, null)]) assertEquals(shown(policy, merge(before, one), 0), []);
+    assertEquals(expiresAt(merge(before, deleted)), 0, "the expirer removes the void change");
+    const found = shownValues(policy, merge(after, deleted), () => 0);
+    assertEquals([winningValue(found), textsOf(found.values)], [null, policy === "siblings" ? ["v"] : []]);
   });
 
-  Deno.test(`${policy}: a PERSIST is void beside a SET with a time to live, also after that has expired`, () => {
+  Deno.test(`${policy}: a PERSIST is void beside a later set with a time to live, also after that has expired`, () => {
     const value = put(null, "v", { expiresMs: SOON });
-    const [newer, persisted] = [set(value, "newer", { expiresMs: LATER }), changeExpiry(value)];
+    const [persisted, newer] = [changeExpiry(value), set(value, "newer", { expiresMs: LATER })];
     for (const one of [newer, change(newer, "newer", { expiresMs: LATER })]) {
       assertEquals([0, LATER].map((nowMs) => shown(policy, merge(persisted, one), nowMs)), [["newer"], []]);
     }
@@ -107,13 +100,15 @@ for (const policy of CONFLICT_POLICIES) {
         for (const { is, from, other, expiresMs } of steps) {
           const [read, second] = [copies[from % copies.length]!, copies[other % copies.length]!];
           if (is === "merge") {
-            const [known] = [read, second].sort((a, b) => b.last - a.last || a.endMs - b.endMs);
+            const [known] = [read, second].sort((a, b) => b.last - a.last);
             copies.push({ ...known!, object: merge(read.object, second.object) });
           } else if (read.endMs === 0) continue;
           else if (is === "change") {
             const object = changeExpiry(read.object, expiresMs === Infinity ? undefined : expiresMs);
             copies.push({ object, last: copies.length, endMs: expiresMs });
-          } else if (read.endMs < Infinity) copies.push({ ...read, object: expire(read.object), endMs: 0 });
+          } else if (read.endMs < Infinity) {
+            copies.push({ object: expire(read.object), last: copies.length, endMs: 0 });
+          }
           const { object, endMs } = copies.at(-1)!;
           for (const nowMs of [0, SOON, LATER, LATEST]) {
             assertEquals(shown(policy, object, nowMs), nowMs < endMs ? ["v"] : []);

@@ -29,7 +29,7 @@ function objectOf(deleted = 2): StoredObject {
   return object!;
 }
 
-Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a value (values have their own checksums)", () => {
+Deno.test("object hash: a flipped bit changes the hash, unless the bit is in the byte of the late mark, or in a value (which has a checksum)", () => {
   const [first] = objectOf().siblings;
   const resent = { ...first!, dot: { writerId: first!.requestId, counter: 256 }, isOverwrite: true as const };
   const marked = merge(objectOf(), { vector: [resent.dot], siblings: [resent] });
@@ -52,14 +52,14 @@ Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a v
         record[at]! ^= bit;
       }
     }
-    assertEquals(passed, 2 * values);
+    assertEquals(passed, 2 * (1 + values));
     assert(hashOf(encodeUtf8("l")) !== hash);
   }
 });
 
 Deno.test("object hash: all releases with this object format compute the same hash for the same object", () => {
   const hash = objectHash(KEY, encodeObject(objectOf()));
-  assertEquals(hash, { low: 242069739, high: 3405298900 });
+  assertEquals(hash, { low: 2129317314, high: 2164249617 });
 });
 
 Deno.test("object hash: if two keys exchange their objects, the sum of the hashes changes", () => {
@@ -107,7 +107,7 @@ Deno.test("object hash: the hash covers the time at which a value expires, and a
     other[at]! ^= 1;
     return objectHash(KEY, other).low === low;
   });
-  assertEquals(ignored.length, 4 * 20, "only the bytes of the values are left out");
+  assertEquals(ignored.length, 1 + 4 * 20, "only the first byte and the values are left out");
 });
 
 Deno.test("object hash: all releases with this format compute the same hash for objects with expiring values", () => {
@@ -126,5 +126,5 @@ Deno.test("object hash: all releases with this format compute the same hash for 
     object = outcome.object;
   }
   // If the hash changed, replicas with different versions of denamo would find a difference in each such key.
-  assertEquals(objectHash(KEY, encodeObject(object!)), { low: 492957644, high: 4123159330 });
+  assertEquals(objectHash(KEY, encodeObject(object!)), { low: 3965420158, high: 587214830 });
 });

@@ -4,7 +4,7 @@ import { change, put, rewrite, set, termNumber, textsOf, winnerOf } from "../ato
 import { shownValues } from "./conflicts.ts";
 import { merge } from "./merge.ts";
 import type { Sibling, StoredObject } from "./object.ts";
-import { chooseWinner, isLosingBallot, LEFTOVER_MS, noWriteTimeAt } from "./winner.ts";
+import { chooseWinner, isLosingBallot } from "./winner.ts";
 
 const LATER_TERM = { term: termNumber(2) };
 
@@ -21,14 +21,15 @@ Deno.test("winner: of two changes of one value, the later term wins, and within 
   assertEquals(outcome(first, second, rival), ["rival", "rival"]);
 });
 
-Deno.test("winner: a SET beats a change that has not seen it, even if the change was made later", () => {
-  const value = set(null, "v");
-  const newer = set(value, "set");
-  assertEquals(outcome(newer, change(change(value, "1"), "2", LATER_TERM)), ["set", "set"]);
-  assertEquals(outcome(newer, change(null, "created")), ["set", "set"]);
+Deno.test("winner: a set beats the changes of an older value, and hides only those that were made before it", () => {
+  const first = change(set(null, "v"), "1");
+  const newer = set(null, "set");
+  assertEquals(outcome(newer, first), ["set", "set"]);
+  assertEquals(outcome(newer, change(first, "2", LATER_TERM)), ["set", "2", "set"]);
+  assertEquals(outcome(newer, change(first, "new", { replacesAll: true })), ["new", "new", "set"]);
 });
 
-Deno.test("winner: a change beats the SET that its base has beaten, even within one millisecond", () => {
+Deno.test("winner: a change beats the set that its base has beaten, even within one millisecond", () => {
   const [loser, base] = [set(null, "loser", { wallMs: 5 }), set(null, "base", { wallMs: 5 })];
   assertEquals([winnerOf(merge(loser, base)), winnerOf(merge(loser, change(base, "1")))], ["base", "1"]);
   assertEquals(winnerOf(merge(change(loser, "1"), base)), "base");
@@ -45,21 +46,31 @@ Deno.test("winner: a put that has not seen a change wins, but readers still get 
   assertEquals(outcome(change(merge(counted, blind), "put!")), ["put!", "1", "put!"]);
 });
 
-Deno.test("winner: a change that has lost to a SET stays hidden when that value is changed or rewritten", () => {
+Deno.test("winner: a change that has lost to a set stays hidden when that value is changed or rewritten", () => {
   const value = put(null, "v");
   const [lost, changed] = [change(value, "lost"), change(set(value, "set"), "set!")];
   for (const one of [changed, rewrite(changed, 2)]) assertEquals(outcome(lost, one), ["set!", "set!"]);
 });
 
-Deno.test("winner: a tombstone beats a change that found no object, unless it is a leftover of a collection", () => {
+Deno.test("winner: a change that found no object beats an older tombstone, and loses to a younger one", () => {
   const tombstone = set(null, null, { wallMs: 1_000 });
-  const created = (afterMs: number) => change(null, "created", { wallMs: 1_000 + afterMs });
-  assertEquals(outcome(tombstone, created(LEFTOVER_MS)), ["-"]);
-  assertEquals(outcome(tombstone, created(LEFTOVER_MS + 1)), ["created", "created"]);
-  assertEquals(winnerOf(merge(set(null, "v", { wallMs: 1_000 }), created(LEFTOVER_MS + 1))), "v");
+  assertEquals(outcome(tombstone, change(null, "created", { wallMs: 1_001 })), ["created", "created"]);
+  assertEquals(outcome(tombstone, change(null, "created", { wallMs: 999 })), ["-"]);
 });
 
-const time = fc.constantFrom(1, 2, LEFTOVER_MS + 2);
+Deno.test("winner: values need no merge if all came from set, or lost a short race against the winner", () => {
+  const [early, winner] = [{ wallMs: 1 }, set(null, "set", { wallMs: 1_000 })];
+  const changedAt = (wallMs: number) => change(set(null, "v", early), "1", { wallMs });
+  const needsMerge = (other: StoredObject) =>
+    !shownValues("siblings", merge(winner, other), () => 0).needsNoMerge;
+  assertEquals(
+    [set(null, "v", early), set(null, null, { wallMs: 2_000 }), changedAt(1_999)].filter(needsMerge),
+    [],
+  );
+  assert([put(null, "v", early), put(null, "v", { wallMs: 2_000 }), changedAt(2_000)].every(needsMerge));
+});
+
+const time = fc.constantFrom(1, 2, 3);
 const dotOf = (counter: number) => ({ writerId: "ab".repeat(16), counter });
 
 /** Siblings with few different times and terms, so that ties are frequent. */
@@ -77,9 +88,10 @@ const siblings = fc.array(
     ...(isOverwrite && { isOverwrite }),
     ...(change && {
       ballot: { term: termNumber(change.term), serial: 10 * change.serial + at },
-      inherited: change.base < 2
-        ? noWriteTimeAt(change.wallMs)
-        : { wallMs: change.wallMs, dot: dotOf(change.base - 1) },
+      ...(change.serial % 2 === 0 && { keepsSiblings: true }),
+      // A change is never older than the value on which it builds.
+      ...(change.base > 1 &&
+        { inherited: { wallMs: Math.min(wallMs, change.wallMs), dot: dotOf(change.base - 1) } }),
     }),
   }))
 );
@@ -93,10 +105,7 @@ function sortedWinner(all: readonly Sibling[]): Sibling | undefined {
     all.filter(({ ballot }) => ballot),
     ({ ballot }) => ballot!.term + pad(ballot!.serial),
   );
-  const beganMs = highest?.inherited?.wallMs === 0 ? highest.inherited.dot.counter : 0;
-  const rivals = all.filter((one) =>
-    one.ballot ? one === highest : !(one.tombstone && one.wallMs + LEFTOVER_MS < beganMs)
-  );
+  const rivals = all.filter((one) => !one.ballot || one === highest);
   return last(
     rivals,
     (one) => pad((one.inherited ?? one).wallMs, (one.inherited ?? one).dot.counter, +!!one.ballot),

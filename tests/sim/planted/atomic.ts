@@ -1,9 +1,6 @@
 /**
  * Planted bugs in atomic changes. Histories catch the coarse ones. Each subtle one has a race (`races.ts`).
  *
- * One trap has no race, because it needs a tombstone that is collected at some owners and stays at others for minutes:
- * such a leftover must not beat a change that found no object. The model in `tests/models/` plants that bug.
- *
  * @module
  */
 
@@ -42,7 +39,7 @@ export const ATOMIC_BUGS: readonly Bug[] = [
     name: "an append replaces all siblings, not only the winner",
     breaks: "the values of concurrent puts are lost",
     plan: RACING,
-    plant: () => substitute(draftModule, () => ({ chooseReplaced: ({ read }) => read?.siblings ?? [] })),
+    plant: () => substitute(draftModule, () => ({ chooseKept: () => [] })),
   },
 ];
 
@@ -76,7 +73,7 @@ function inherit(timeOf: (honest: WriteTime, wallMs: number) => WriteTime): void
       const created = createChange(held, draft, dot, wallMs);
       if (!created.ok) return created;
       const siblings = created.object.siblings.map((one) =>
-        one.dot === dot ? { ...one, inherited: timeOf(one.inherited!, one.wallMs) } : one
+        one.dot === dot && one.inherited ? { ...one, inherited: timeOf(one.inherited, one.wallMs) } : one
       );
       return { ...created, object: { ...created.object, siblings } };
     },
@@ -118,6 +115,11 @@ export const RACE_BUGS: readonly RaceBug[] = [
     name: "a read trusts equal answers although a later term has begun",
     race: races.doomedAtMajority,
     plant: () => trustEqualAnswers("coordinator/get_operation.ts"),
+  },
+  {
+    name: "a replica does not mark a late copy",
+    race: races.doomedAtMajority,
+    plant: () => substitute(readingModule, () => ({ comesLate: () => false })),
   },
   {
     name: "a read returns a plain value that only one replica holds",
@@ -203,8 +205,8 @@ export const RACE_BUGS: readonly RaceBug[] = [
     plant() {
       let first: leadModule.StepResult<readingModule.MajorityReading> | undefined;
       substitute(leadModule, ({ readBase }) => ({
-        *readBase(host, term) {
-          return first ??= yield* readBase(host, term);
+        *readBase(...given) {
+          return first ??= yield* readBase(...given);
         },
       }));
     },
@@ -225,16 +227,11 @@ export const RACE_BUGS: readonly RaceBug[] = [
     plant: () => inherit(({ wallMs }) => ({ wallMs, dot: { writerId: "f".repeat(32), counter: 1 } })),
   },
   {
-    name: "the time of a SET is raised only above the local copy",
+    name: "the time of a plain set is raised only above the local copy",
     race: races.setAfterFastClock,
     plant() {
       const { createVersion } = objectModule;
       substituteCreate((local, write) => createVersion(local, { ...write, afterMs: write.afterMs && 0 }));
     },
-  },
-  {
-    name: "the tombstone of an expired value does not copy its ballot",
-    race: races.expiredBesideChange,
-    plant: () => substitute(objectModule, () => ({ inPlaceOf: (_, tombstone) => tombstone })),
   },
 ];

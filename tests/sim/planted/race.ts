@@ -18,7 +18,8 @@ import { AtomicCaller } from "../atomic_caller.ts";
 import type { Violation } from "../checkers/checkers.ts";
 import { type AtomicVerb, describe, History } from "../checkers/history.ts";
 import { atomicCallsAreLinearizable } from "../checkers/linearizable.ts";
-import { REDIS_PORT, RedisStrings } from "../redis_strings.ts";
+import { uniqueValue } from "../plans/key_types.ts";
+import { REDIS_PORT, REDIS_TIMEOUT_MS, RedisStrings } from "../redis_strings.ts";
 import { machine, onStage, replicasOf, type Stage } from "../stage.ts";
 import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 
@@ -32,7 +33,7 @@ interface Reach {
   readonly terms?: string;
   /** The writes of a lead: changes, rewrites, and values that it writes back. */
   readonly changes?: string;
-  /** The writes of a plain SET. */
+  /** The writes of a plain `set`. */
   readonly sets?: string;
 }
 
@@ -108,7 +109,29 @@ export class Race {
 
   /** Makes a call, and waits until it has ended or is stuck. */
   async call(at: RaceRole, verb: AtomicVerb, ttlMs?: number): Promise<void> {
-    await Promise.race([this.begin(at, verb, ttlMs), this.stage.sleep(STEP_MS)]);
+    await this.#waitFor(this.begin(at, verb, ttlMs));
+  }
+
+  /**
+   * Like {@link Race.call}, for a strict `set` of the native client. A plain write is outside the atomic promise, but
+   * in these scripts it must act like a SET.
+   */
+  async set(at: RaceRole): Promise<void> {
+    const { history } = this;
+    const client = await this.stage.cluster.connect({ to: [this.owners[at]] });
+    const [value, timeoutMs] = [uniqueValue(KEY, history.operations.length), REDIS_TIMEOUT_MS];
+    const operation = history.begin({
+      ...{ client: at, kind: "atomic", verb: "SET", key: KEY, value, timeoutMs, isFinal: false, quorum: 1 },
+    });
+    const call = client.set(KEY, value, { sloppy: false, contentType: null, timeoutMs })
+      .then(() => history.succeed(operation, ["OK"]), (error) => history.fail(operation, error))
+      .finally(() => client.close());
+    this.#calls.push(call);
+    await this.#waitFor(call);
+  }
+
+  async #waitFor(call: Promise<unknown>): Promise<void> {
+    await Promise.race([call, this.stage.sleep(STEP_MS)]);
     await this.stage.sleep(LOOK_MS); // the slowest owner gets the write, too
   }
 

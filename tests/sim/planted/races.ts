@@ -5,6 +5,7 @@
  */
 
 import * as leadModule from "../../../actors/dynamo/atomic/lead.ts";
+import { ClusterClock } from "../../../actors/dynamo/gossip/cluster_clock.ts";
 import { Refill } from "../../../actors/repair/refiller.ts";
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
 import { SIMULATED_PATH } from "../../../net/cluster/machine.ts";
@@ -40,21 +41,21 @@ export async function doomedAtMajority(race: Race): Promise<void> {
   await race.call("C", "GET");
 }
 
-/** Only A has the value of a SET. One read asks A, and the next one does not. */
+/** Only A has the value of a set. One read asks A, and the next one does not. */
 export async function setAtMinority(race: Race): Promise<void> {
   race.limit("A", { sets: "A" });
-  await race.call("A", "SET");
+  await race.set("A");
   race.limit("B", "AB");
   await race.call("B", "GET");
   race.limit("C", "BC");
   await race.call("C", "GET");
 }
 
-/** A appends to the value of a SET that only A has. Then C appends to the value before it, under a later term. */
+/** A appends to the value of a set that only A has. Then C appends to the value before it, under a later term. */
 export async function buildsOnMinority(race: Race): Promise<void> {
-  await race.call("A", "SET");
+  await race.set("A");
   race.limit("A", { sets: "A", changes: "A" });
-  await race.call("A", "SET");
+  await race.set("A");
   await race.call("A", "APPEND");
   race.limit("C", "BC");
   await race.call("C", "APPEND");
@@ -63,12 +64,12 @@ export async function buildsOnMinority(race: Race): Promise<void> {
 /** A read asks two owners that have not synced a value yet. Then both lose power. */
 export async function powerCutAfterRead(race: Race): Promise<void> {
   const { cluster, world } = race.stage;
-  await race.call("A", "SET");
+  await race.set("A");
   const disks = (["A", "B"] as const).map((role) => world.disk(race.machine(role)));
   const synced = disks.map((disk) => disk.snapshot());
   for (const { faults } of disks) Object.assign(faults, { syncMinMs: 5_000, syncMaxMs: 5_000 });
   race.limit("A", { sets: "AB" });
-  await race.call("A", "SET");
+  await race.set("A");
   race.limit("C", { reads: "AB" });
   await race.call("C", "GET");
   race.limit("C", {});
@@ -83,13 +84,13 @@ async function loseDisk(race: Race, isRefilled: boolean): Promise<void> {
   const stall = Promise.withResolvers<void>();
   let isFirst = true;
   substitute(leadModule, ({ commit }) => ({
-    *commit(host, draft, round) {
+    *commit(host, ...given) {
       const stalled = Object.create(host, { create: { value: host.create.bind(host) } });
       stalled.write = function* (...sent: Parameters<typeof host.write>) {
         if (isFirst) isFirst = false, yield stall.promise;
         return yield* host.write(...sent);
       };
-      return yield* commit(stalled, draft, round);
+      return yield* commit(stalled, ...given);
     },
   }));
   await race.call("A", "APPEND");
@@ -140,7 +141,7 @@ async function move({ stage, owners }: Race, meanwhile: () => Promise<void>): Pr
 export async function readAtOldOwners(race: Race): Promise<void> {
   await move(race, async () => {
     race.limit("B", "BC");
-    await race.call("B", "SET");
+    await race.set("B");
     await race.call("B", "GET");
   });
   race.limit("A", "AD");
@@ -178,10 +179,10 @@ export async function builtUpon(race: Race): Promise<void> {
   await race.call("B", "APPEND");
 }
 
-/** A SET comes between two changes of the same lead. */
+/** A set comes between two changes of the same lead. */
 export async function setBetweenChanges(race: Race): Promise<void> {
   await race.call("A", "DEL");
-  await race.call("B", "SET");
+  await race.set("B");
   await race.call("A", "DEL");
 }
 
@@ -197,25 +198,34 @@ export async function ownChangeMissed(race: Race): Promise<void> {
   await race.call("B", "GET");
 }
 
-/** A change misses a SET that began earlier, and so must come before it. */
+/** A change misses a set that began earlier, and so must come before it. */
 export async function changeBesideSet(race: Race): Promise<void> {
-  await race.call("A", "SET");
+  await race.set("A");
   race.limit("B", { sets: "B" });
-  await race.call("B", "SET");
+  await race.set("B");
   race.limit("A", { reads: "AC" });
   await race.call("A", "APPEND");
 }
 
-/** Two SETs get the same write time. A appends to one of them, and its change arrives after a read of the other. */
+/** A's estimate of the cluster's time is a minute ahead. */
+function putClockAhead({ stage, owners }: Race): void {
+  const { id } = stage.cluster.node(owners.A);
+  substituteMethod(ClusterClock.prototype, "wallMs", (honest) =>
+    function (this: ClusterClock, ownMs, nowMs) {
+      return this.self === id ? ownMs + 60_000 : honest.call(this, ownMs, nowMs);
+    });
+}
+
+/** Two sets get the same write time. A appends to one of them, and its change arrives after a read of the other. */
 export async function tiedSets(race: Race): Promise<void> {
-  race.stage.world.clock(race.machine("A")).skewMs = 60_000;
-  // The writer ids decide which SET wins, so both get their turn.
+  putClockAhead(race);
+  // The writer ids decide which set wins, so both get their turn.
   for (const [first, second] of [["B", "C"], ["C", "B"]] as const) {
-    await race.call("A", "SET"); // the next SETs get the millisecond after this one
+    await race.set("A"); // the next sets get the millisecond after this one
     race.limit(second, { sets: second });
-    await race.call(second, "SET");
+    await race.set(second);
     race.limit(first, { reads: `A${first}`, sets: `A${first}` });
-    await race.call(first, "SET");
+    await race.set(first);
     race.limit("A", { reads: `A${first}`, changes: "A" });
     await race.call("A", "APPEND");
     await race.open(second, "BC");
@@ -226,19 +236,10 @@ export async function tiedSets(race: Race): Promise<void> {
 
 /** A's clock is ahead. C lacks A's value, and replaces it. Then A's unfinished change of that value arrives. */
 export async function setAfterFastClock(race: Race): Promise<void> {
-  race.stage.world.clock(race.machine("A")).skewMs = 60_000;
+  putClockAhead(race);
   race.limit("A", { reads: "AB", sets: "AB", changes: "A" });
-  await race.call("A", "SET");
+  await race.set("A");
   await race.call("A", "APPEND");
   race.limit("C", "BC");
-  await race.call("C", "SET");
-}
-
-/** Only A knows that a time to live was removed. The others delete the expired value before A's change arrives. */
-export async function expiredBesideChange(race: Race): Promise<void> {
-  await race.call("A", "SETNX", 700);
-  race.limit("A", { changes: "A" });
-  await race.call("A", "PERSIST");
-  for (const role of ["B", "C"] as const) race.limit(role, "BC");
-  await race.stage.sleep(2_500);
+  await race.set("C");
 }

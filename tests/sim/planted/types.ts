@@ -4,7 +4,8 @@
  * @module
  */
 
-import { encodeContext } from "../../../actors/dynamo/object/context.ts";
+import { commands } from "../../../actors/dynamo/atomic/testing/commands.ts";
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import type { PlannedCall } from "../plans/plan.ts";
@@ -92,19 +93,24 @@ export const TYPE_BUGS: readonly Bug[] = [
     },
   },
   {
-    // Readers do not notice this bug, because the tombstone of an expired value hides no later change. The checkers
-    // find the tombstone on the replicas, beside a value that has not expired.
     name: "the expirer trusts its own copy",
     breaks: "a node that was away deletes a value whose time to live was extended meanwhile",
     plan: { kind: "sessions", forMs: 10_000 },
     isUnmended: true,
     plant: () =>
-      substitute(
-        expirerModule,
-        () => ({
-          confirmExpiry: ({ key, vector }, _, clusterId) => encodeContext({ vector }, key, clusterId),
-        }),
-      ),
+      substitute(expirerModule, () => ({
+        async expire(context, key) {
+          const change = commands(`DEL ${decodeUtf8(key)}`);
+          const body = {
+            key,
+            change,
+            patient: false,
+            timeoutMs: 1_000,
+            createBy: context.environment.clock.now() + 1_000,
+          };
+          await context.ref("lead").ask("change", body, { timeoutMs: 1_000 }).catch(() => null);
+        },
+      })),
   },
   {
     name: "an item is in the partition of its own name, instead of its parent's",

@@ -102,9 +102,9 @@ Deno.test("expiry: a replica that was away while a value expired does not bring 
   }));
 
 testWithSubstitutes(
-  "planted bug: expired values are deleted without a causal context, so the replicas keep them",
+  "planted bug: the expirer tells no lead about expired values, so the replicas keep them",
   async () => {
-    substitute(expirerModule, () => ({ confirmExpiry: () => new Uint8Array(0) }));
+    substitute(expirerModule, () => ({ expire: () => Promise.resolve() }));
     await assertRejects(() =>
       onCluster(async (cluster) => {
         const client = await cluster.connect();

@@ -5,7 +5,7 @@ import { crc32c } from "../../../../storage/util/crc32c.ts";
 import { assert } from "../../../../storage/util/testing/assert.ts";
 import { createVersion, type StoredObject, type Write } from "../../object/object.ts";
 import type { Dot } from "../../object/version_vector.ts";
-import { chooseWinner, type Term } from "../../object/winner.ts";
+import { chooseWinner, findLastChange, type Term } from "../../object/winner.ts";
 import { type ChangeDraft, createChange } from "../draft.ts";
 
 let versions = 0;
@@ -38,9 +38,10 @@ export function set(read: StoredObject | null, text: string | null, over: Partia
   return put(read, text, { afterMs: 0, ...over });
 }
 
-/** Deletes the expired values, as the expirer does. */
+/** A lead reads the key after its values have expired, and writes the tombstone. */
 export function expire(read: StoredObject): StoredObject {
-  return put(read, null, { isExpiry: true });
+  const term = findLastChange(read.siblings)?.ballot?.term ?? termNumber(1);
+  return change(read, null, { next: "same", term, nowMs: Number.MAX_SAFE_INTEGER });
 }
 
 /** What a test may choose of a change. `held` is the object in the lead's store; default: the object that was read. */
@@ -57,7 +58,7 @@ export function change(read: StoredObject | null, text: string | null, over: Tes
   const next = text === null
     ? null
     : { value: encodeUtf8(text), ...(expiresMs !== undefined && { expiresMs }) };
-  const usual = { term: termNumber(1), read, next, replacesAll: false, seen: null };
+  const usual = { term: termNumber(1), read, next, replacesAll: false, nowMs: 0 };
   const outcome = createChange(held, { ...usual, ...draft }, dot, wallMs);
   assert(outcome.ok);
   return outcome.object;
