@@ -26,7 +26,7 @@ import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
 import { AskError } from "../runtime/messages.ts";
 import { Stalls } from "../runtime/stalls.ts";
 import type { LeadOptions } from "./lead.ts";
-import { changeLeaseMs } from "./resend.ts";
+import { ChangeLeases } from "./resend.ts";
 
 /** For this long, the answer to the question whether a node can be reached is used again. */
 const FRESH_MS = 100;
@@ -70,6 +70,7 @@ interface Remembered<T> {
 
 export class LeadRouter {
   readonly stalls: Stalls;
+  readonly #leases: ChangeLeases;
   readonly #questions = new Questions();
   readonly #reached = new Map<NodeId, Remembered<boolean>>();
   readonly #hops = new Map<NodeId, Remembered<NodeId | null>>();
@@ -82,6 +83,7 @@ export class LeadRouter {
     readonly context: NodeContext<LeadProtocol>,
     readonly make: (change: RoutedChange) => Promise<AtomicOutcome>,
   ) {
+    this.#leases = new ChangeLeases(context.environment.clock);
     this.stalls = new Stalls(context.environment.clock);
   }
 
@@ -90,12 +92,15 @@ export class LeadRouter {
     const begunAt = this.stalls.tick();
     const deadline = begunAt + request.timeoutMs;
     const retryUntil = request.patient ? deadline : Math.min(deadline, this.#now() + RETRY_FOR_MS);
-    let leaseMs = request.change.kind === "read" ? Infinity : changeLeaseMs(sizeOfChange(request.change));
+    let leaseMs = request.change.kind === "read"
+      ? Infinity
+      : this.#leases.leaseMs(sizeOfChange(request.change));
     for (let mayUseReserve = false;;) {
       const outcome = await this.#askOwners(request, begunAt, mayUseReserve, leaseMs);
-      if (!outcome.ok && outcome.isLate && leaseMs < Infinity && this.#now() < request.createBy) {
+      if (!outcome.ok && outcome.isLate && leaseMs < Infinity) {
+        this.#leases.onLate();
         leaseMs = Infinity;
-        continue;
+        if (this.#now() < request.createBy) continue;
       }
       if (!isDeclined(outcome)) return outcome;
       const { declined, ...failure } = outcome;

@@ -113,5 +113,13 @@ Deno.test("router: a change that was too late for its first lease gets a second 
   const nowMs = clock.now();
   assertEquals(await change({ createBy: nowMs + 3_000 }), "overloaded");
   assertEquals(leases.map((endMs) => endMs - nowMs), [1_000, 3_000]);
+  await change();
+  await clock.advance(30_000);
+  await change();
+  assertEquals(
+    leases.slice(2).map((endMs) => endMs - nowMs),
+    [5_000, 31_000, 35_000],
+    "leases stay long for a while",
+  );
   await system.stop();
 });

@@ -1,6 +1,6 @@
 import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
-import { carryMs, changeLeaseMs } from "../../actors/coordinator/resend.ts";
+import { carryMs, type ChangeLeases } from "../../actors/coordinator/resend.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -58,18 +58,16 @@ export class Retries extends Attempts {
 
 /** The attempts for an atomic change. It is never re-sent while it is in doubt, so a short lease would gain little. */
 export class ChangeRetries extends Retries {
-  #wasLate = false;
-
-  constructor(valueBytes: number) {
+  constructor(valueBytes: number, readonly leases: ChangeLeases) {
     super(valueBytes, true);
   }
 
   override leaseMs(): number {
-    return this.#wasLate ? Infinity : changeLeaseMs(this.valueBytes);
+    return this.leases.leaseMs(this.valueBytes);
   }
 
   override lengthen(): void {
-    this.#wasLate = true;
+    this.leases.onLate();
   }
 }
 

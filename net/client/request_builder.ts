@@ -20,6 +20,7 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
+import { ChangeLeases } from "../../actors/coordinator/resend.ts";
 import type { Router } from "./router.ts";
 import { onAbort } from "./on_abort.ts";
 import { adminCall, ChangeRetries, type ClientCall, Retries } from "./pending.ts";
@@ -63,9 +64,11 @@ export interface KeyWrite {
 
 export class RequestBuilder {
   readonly #idPrefix: string;
+  readonly #changeLeases: ChangeLeases;
   #ids = 0;
 
   constructor(readonly calls: Router, readonly operator: Router, readonly environment: ClientEnvironment) {
+    this.#changeLeases = new ChangeLeases(environment.clock);
     this.#idPrefix = toHex(newRequestPrefix(environment.random));
   }
 
@@ -136,7 +139,9 @@ export class RequestBuilder {
       kind: change.kind === "read" ? "read" : "change",
       key,
       ...(change.kind !== "read" &&
-        { retries: new ChangeRetries("value" in change ? change.value?.length ?? 0 : 0) }),
+        {
+          retries: new ChangeRetries("value" in change ? change.value?.length ?? 0 : 0, this.#changeLeases),
+        }),
       send: (channel, header, attempt) =>
         channel.send(CHANGE, withTrace(header, options), { key, change, createBy: attempt?.createBy }),
       read: readChanged,
