@@ -288,20 +288,21 @@ Deno.test("if the other nodes pause for longer, changes fail before the pause en
   });
 });
 
-Deno.test("if a node dies, clients of the other nodes get their replies within half a second", async () => {
+Deno.test("if a node dies, reads at the other nodes end within half a second, and changes in doubt with their leases", async () => {
   await simulated(22, async (connect, cluster) => {
     const [client, other] = [await connect(0), await connect(0)];
     const keys = Array.from({ length: 200 }, (_, i) => `k${i}`);
     const replies = client.pipeline(keys.map((key) => `INCR ${key}`));
     const found = other.pipeline(keys.map((key) => `EXISTS other:${key}`));
-    await cluster.sleep(5);
+    await cluster.sleep(3);
     cluster.kill(1);
     const killedAt = cluster.simulation!.now();
+    assertEquals(await found, keys.map(() => 0));
+    assert(cluster.simulation!.now() < killedAt + 500);
     const inDoubt = (await replies).filter((reply) => reply !== 1);
     assert(inDoubt.length > 0);
     for (const reply of inDoubt) assertMatch(reply as string, /^-TIMEOUT .* may have taken effect/);
-    assertEquals(await found, keys.map(() => 0));
-    assert(cluster.simulation!.now() < killedAt + 500);
+    assert(cluster.simulation!.now() < killedAt + 1_500);
   });
 });
 

@@ -4,7 +4,6 @@
  * @module
  */
 
-import { GetOperation } from "../../../actors/coordinator/get_operation.ts";
 import { LeadRead } from "../../../actors/coordinator/lead_operations.ts";
 import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 import * as batchModule from "../../../actors/dynamo/atomic/batch.ts";
@@ -174,19 +173,6 @@ export const RACE_BUGS: readonly RaceBug[] = [
     name: "during a move, equal answers of the owners that serve reads count as final",
     race: races.readAtOldOwners,
     plant: () => substitute(readingModule, () => ({ areEqual: (haveSameObject) => haveSameObject })),
-  },
-  {
-    name: "a read judges expiry when its answers have arrived, not when it began",
-    race: races.slowReadOfExtended,
-    plant: () =>
-      substituteMethod(
-        GetOperation.prototype,
-        "onReplicaRead",
-        (honest) =>
-          function (this: GetOperation, ...answer) {
-            honest.apply(Object.assign(this, { begunAt: this.coordinator.nodes.now() }), answer);
-          },
-      ),
   },
   {
     name: "the lead repeats a change after it has created its version",

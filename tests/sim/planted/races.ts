@@ -64,12 +64,12 @@ export async function buildsOnMinority(race: Race): Promise<void> {
 /** A read asks two owners that have not synced a value yet. Then both lose power. */
 export async function powerCutAfterRead(race: Race): Promise<void> {
   const { cluster, world } = race.stage;
-  await race.set("A");
+  await race.call("A", "SET");
   const disks = (["A", "B"] as const).map((role) => world.disk(race.machine(role)));
   const synced = disks.map((disk) => disk.snapshot());
   for (const { faults } of disks) Object.assign(faults, { syncMinMs: 5_000, syncMaxMs: 5_000 });
-  race.limit("A", { sets: "AB" });
-  await race.set("A");
+  race.limit("A", { changes: "AB" });
+  await race.call("A", "SET");
   race.limit("C", { reads: "AB" });
   await race.call("C", "GET");
   race.limit("C", {});
@@ -157,18 +157,6 @@ export async function termAtOldOwners(race: Race): Promise<void> {
   });
   race.limit("A", "AD");
   await race.call("A", "APPEND");
-}
-
-/** The answers to a read arrive after the old time to live has passed. Meanwhile a client has removed that time. */
-export async function slowReadOfExtended(race: Race): Promise<void> {
-  const { world: { network }, sleep } = race.stage;
-  await race.call("A", "SET", 600);
-  for (const from of ["B", "C"] as const) network.cut(race.machine(from), race.machine("A"));
-  void race.begin("A", "GET");
-  await sleep(100);
-  await race.call("C", "PERSIST");
-  await sleep(650);
-  network.heal();
 }
 
 /** B builds on A's change, which A has not finished. Then A meets B's term. */

@@ -208,7 +208,8 @@ Deno.test("a change that a node without a majority has refused goes to another n
     await warmUp(stage, client, "k");
     stage.world.network.partition([machine(first!)], rest.map(machine));
     const receivers = await receiversDuring(() => client.increment("k", 1, { timeoutMs: 15_000 }));
-    assertEquals([receivers, (await client.get("k", FINAL)).text()], [[first, rest[0]], "1"]);
+    // The first lease at the second node ends while that node still tries to reach the old lead.
+    assertEquals([receivers, (await client.get("k", FINAL)).text()], [[first, rest[0], rest[0]], "1"]);
   }));
 
 Deno.test("without a majority the atomic calls fail and change nothing, while set goes on", () =>

@@ -11,31 +11,19 @@ import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
 const FINAL = { linearizable: true };
 const FAR = 1_000_000;
 
-/** How to forge a vector, and the code with which its caller fails. */
-const FORGERIES: Record<string, [forge: (vector: VersionVector, lead: Dot) => VersionVector, code: string]> =
-  {
-    "a version that the lead never issued": [
-      (vector, lead) => vector.map((dot) => dot.writerId === lead.writerId ? { ...dot, counter: FAR } : dot),
-      "bad-context",
-    ],
-    "versions that the other owners never issued": [
-      (vector, lead) => vector.map((dot) => dot.writerId === lead.writerId ? dot : { ...dot, counter: FAR }),
-      "timeout",
-    ],
-    "more writers than a key may have": [
-      (vector) => [
-        ...others(LIMITS.newVectorEntries).map((n) => ({
-          writerId: `${n + 1}`.padStart(32, "0"),
-          counter: 1,
-        })),
-        ...vector,
-      ],
-      "too-large",
-    ],
-  };
+const FORGERIES: Record<string, (vector: VersionVector, lead: Dot) => VersionVector> = {
+  "a version that the lead never issued": (vector, lead) =>
+    vector.map((dot) => dot.writerId === lead.writerId ? { ...dot, counter: FAR } : dot),
+  "versions that the other owners never issued": (vector, lead) =>
+    vector.map((dot) => dot.writerId === lead.writerId ? dot : { ...dot, counter: FAR }),
+  "more writers than a key may have": (vector) => [
+    ...others(LIMITS.newVectorEntries).map((n) => ({ writerId: `${n + 1}`.padStart(32, "0"), counter: 1 })),
+    ...vector,
+  ],
+};
 
-for (const [name, [forge, code]] of Object.entries(FORGERIES)) {
-  Deno.test(`a compare-and-set whose context names ${name} fails alone`, () =>
+for (const [name, forge] of Object.entries(FORGERIES)) {
+  Deno.test(`a compare-and-set whose context names ${name} adds none of it to the key`, () =>
     onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
       for (const index of others(3)) await (await cluster.connect({ to: [index] })).set("k", "0");
       const [forger, writer, honest] = await Promise.all(others(3).map(() => cluster.connect({ to: [0] })));
@@ -54,10 +42,12 @@ for (const [name, [forge, code]] of Object.entries(FORGERIES)) {
       }
       const deleted = writer!.compareAndSet("k", null, await writer!.get("k", FINAL));
       await sleep(20);
-      const forged = failureOf(forger!.compareAndSet("k", "0", { context }));
+      const forged = forger!.compareAndSet("k", "0", { context });
       await sleep(20);
       const sums = await Promise.all(others(3).map(() => honest!.increment("k")));
-      assertEquals([sums.sort(), (await forged).code], [[1, 2, 3], code]);
+      assertEquals([sums.sort(), (await forged).isWritten], [[1, 2, 3], true]);
+      const { vector } = decodeSeen((await honest!.get("k", FINAL)).context, key, clusterId)!;
+      assertEquals(vector.map(({ counter }) => counter < FAR), [true, true, true]);
       assertEquals((await deleted).isWritten, true);
     }));
 }

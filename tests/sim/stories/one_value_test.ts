@@ -50,8 +50,10 @@ function inScene(nodes: number, play: (scene: Scene) => Promise<void>): Promise<
         return to === deaf || honest.call(this, to, write);
       });
     const missNew = async (index: number) => {
+      // Only a plain write can pass the lead by.
+      await using client = await cluster.connect({ to: [owners.find((one) => one !== index)!] });
       deaf = cluster.node(index).id;
-      assertEquals(await ask(owners.find((one) => one !== index)!, `SET k ${NEW}`), "OK");
+      await client.set("k", NEW, { sloppy: false });
       await sleep(20);
       [deaf, sent.length] = ["", 0];
     };
