@@ -176,7 +176,8 @@ for (const engine of ENGINES) {
   Deno.test(`a full disk recovers if its expired values are smaller than their tombstones (${engine})`, () =>
     onStage({ nodes: 1, node: { storage: { engine, reserveBytes: MIB / 2 } } }, async (stage) => {
       await stage.sleep(500);
-      stage.world.disk(machine(0)).faults.capacityBytes = MIB * 3 / 4;
+      // So small a store has one segment. With its tombstones, it must fit into the reserve that the deletes leave.
+      stage.world.disk(machine(0)).faults.capacityBytes = MIB * 11 / 16;
       const client = await stage.cluster.connect();
       for (let round = 0; round < 2; round++) {
         let count = 0;
