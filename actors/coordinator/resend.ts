@@ -27,9 +27,9 @@ export const LOST_MS = 1_000;
 const SLOW_MS = 30_000;
 
 /**
- * Chooses the leases of one sender's atomic changes. If a node dies, callers wait for the end of their leases, so a lease
- * is short. But on a slow network each change would then spend its time on an attempt that comes too late. So after one
- * such attempt, leases end at their deadlines for a while.
+ * Chooses the leases of one sender's atomic changes. If a node dies, callers wait for the end of their leases, so a
+ * lease is short. But on a slow network each change would then spend its time on an attempt that comes too late. So
+ * after one such attempt, leases end at their deadlines for a while.
  */
 export class ChangeLeases {
   #slowUntil = -Infinity;

@@ -71,7 +71,9 @@ export interface KvOptions extends PortOptions {
 
 /** Gets the outcome of one request. Its `deadline`, if it has one, takes the place of the option `timeoutMs`. */
 export interface Requester<T> extends Partial<Pick<Ticket, "deadline" | "trace" | "client">> {
-  /** Set this if the client never sees the context of the outcome. The context then gets no seal, which saves a hash. */
+  /**
+   * Set this if the client never sees the context of the outcome. The context then gets no seal, which saves a hash.
+   */
   readonly ignoresContext?: boolean;
   /** Called exactly once. A refusal arrives before the method that took the request has returned. */
   answer(outcome: T): void;

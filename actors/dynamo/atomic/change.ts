@@ -88,8 +88,8 @@ export interface ChangeEffect {
   /** The new value; null deletes the key. Absent if nothing is written. */
   readonly next?: KeyValue | null;
   /**
-   * Whether the change overwrites or deletes the key. Otherwise it replaces only the value that it has seen. A delete of
-   * an absent key has no `next`, but still needs a ballot: it must end the changes that have failed before it.
+   * Whether the change overwrites or deletes the key. Otherwise it replaces only the value that it has seen. A delete
+   * of an absent key has no `next`, but still needs a ballot: it must end the changes that have failed before it.
    */
   readonly replacesAll?: boolean;
   /** The client's reply: the replies for `commands`, the sum for `increment`, otherwise null. */

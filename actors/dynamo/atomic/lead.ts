@@ -21,9 +21,9 @@
  * Until the version exists, the lead may begin again. Afterwards it never does, because another lead may have built on
  * the version: the change would take effect twice. The caller gets a timeout instead.
  *
- * A caller that has got a timeout may overwrite the key, and its failed change must not come after that. So a change has
- * a lease, as a `set` has (`../quorum/attempts.ts`): no version is created for it after `createBy`, and a sender that
- * gets no answer reports the failure only after that time. The overwrite then gets the higher ballot.
+ * A caller that has got a timeout may overwrite the key, and its failed change must not come after that. So a change
+ * has a lease, as a `set` has (`../quorum/attempts.ts`): no version is created for it after `createBy`, and a sender
+ * that gets no answer reports the failure only after that time. The overwrite then gets the higher ballot.
  *
  * An answer without a write, such as "the name is taken", needs the same care. The value on which it rests may be at a
  * minority, and may lose later. So the lead first makes it final (`reading.ts`; compare CASSANDRA-12126).
@@ -227,8 +227,8 @@ export function* takeTerm(host: LeadHost, leadership: Leadership): Steps<Term | 
 }
 
 /**
- * Reads the object on which a batch builds. Its plain writes first go to a majority, unless they have expired. Otherwise
- * a change could replace them and fail, and the next lead would see neither them nor the change.
+ * Reads the object on which a batch builds. Its plain writes first go to a majority, unless they have expired.
+ * Otherwise a change could replace them and fail, and the next lead would see neither them nor the change.
  */
 export function* readBase(host: LeadHost, term: Term, nowMs: number): Result<MajorityReading> {
   const reading = yield* host.read(term);

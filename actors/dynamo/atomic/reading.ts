@@ -5,9 +5,9 @@
  * counts the answer or not. A replica whose copy may lack acknowledged writes names no term: it may have forgotten one.
  *
  * A change is chosen, in Paxos's sense, once a majority has stored it while knowing no later term: every later lead
- * then reads it. That stays true for ever, but a reader cannot tell it from the terms that the replicas hold now. Without
- * more knowledge, the first read of each key after a change of the lead would have to write the value again. So a
- * replica remembers if a change came late ({@link comesLate}).
+ * then reads it. That stays true for ever, but a reader cannot tell it from the terms that the replicas hold now.
+ * Without more knowledge, the first read of each key after a change of the lead would have to write the value again. So
+ * a replica remembers if a change came late ({@link comesLate}).
  */
 
 import { expiresAt } from "../object/conflicts.ts";

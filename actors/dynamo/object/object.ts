@@ -42,10 +42,11 @@
  * A marker is forgotten like every other vector entry (`history.ts`). The marker alone does not keep a `set` from
  * losing writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
  *
- * Rewrites: a linearizable read may make a lead write a change again, under a new dot (`actors/dynamo/atomic/draft.ts`).
- * A plain write that replaces the change at the same time does not cover that dot, so the old value would come back.
- * Therefore a plain write on a key with changes repeats its context in the vector, under ids of their own. These entries
- * are rewrite markers: a merge drops each rewrite whose original they cover. They are forgotten like retry markers.
+ * Rewrites: a linearizable read may make a lead write a change again, under a new dot
+ * (`actors/dynamo/atomic/draft.ts`). A plain write that replaces the change at the same time does not cover that dot,
+ * so the old value would come back. Therefore a plain write on a key with changes repeats its context in the vector,
+ * under ids of their own. These entries are rewrite markers: a merge drops each rewrite whose original they cover. They
+ * are forgotten like retry markers.
  */
 
 import { assert } from "../../../storage/util/assert.ts";

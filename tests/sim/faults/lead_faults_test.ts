@@ -31,7 +31,8 @@ function crashAgainAndAgain(actor: ActorName): Promise<void> {
     }
     const longestMs = Math.max(...counting.counts.map(({ begunMs, endedMs }) => endedMs - begunMs));
     assert(counting.counts.some(hasFailed) || mostTerms(stage.terms) > 1, "no crash has hit the lead");
-    // The crashed lead may have passed a change on. So the failure waits for the lease, which for Redis is the deadline.
+    // The crashed lead may have passed a change on. So the failure waits for the lease, which for Redis is the
+    // deadline.
     assert(longestMs < (actor === "lead" ? 5_100 : 2_500), `a call has taken ${longestMs} ms`);
     await counting.startAt(others(3));
     await counting.assertSucceeds(100);
