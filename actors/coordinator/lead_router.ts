@@ -70,7 +70,7 @@ interface Remembered<T> {
 
 export class LeadRouter {
   readonly stalls: Stalls;
-  readonly #leases: ChangeLeases;
+  readonly #leases = new ChangeLeases();
   readonly #questions = new Questions();
   readonly #reached = new Map<NodeId, Remembered<boolean>>();
   readonly #hops = new Map<NodeId, Remembered<NodeId | null>>();
@@ -83,7 +83,6 @@ export class LeadRouter {
     readonly context: NodeContext<LeadProtocol>,
     readonly make: (change: RoutedChange) => Promise<AtomicOutcome>,
   ) {
-    this.#leases = new ChangeLeases(context.environment.clock);
     this.stalls = new Stalls(context.environment.clock);
   }
 
@@ -97,6 +96,7 @@ export class LeadRouter {
       : this.#leases.leaseMs(sizeOfChange(request.change));
     for (let mayUseReserve = false;;) {
       const outcome = await this.#askOwners(request, begunAt, mayUseReserve, leaseMs);
+      if (outcome.ok && outcome.isWritten) this.#leases.onSuccess(this.#now() - begunAt);
       if (!outcome.ok && outcome.isLate && leaseMs < Infinity) {
         this.#leases.onLate();
         leaseMs = Infinity;

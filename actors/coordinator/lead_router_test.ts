@@ -108,18 +108,17 @@ Deno.test("router: if the disks of all owners are full, only a change without a 
 Deno.test("router: a change that was too late for its first lease gets a second one, within the lease of its client", async () => {
   const leases: number[] = [];
   const { change, clock, system } = await leadStage(C, {
-    apply: (_, { createBy }) => (leases.push(createBy), LATE),
+    apply: (_, { createBy }) => leases.push(createBy) < 3 ? LATE : DONE,
   });
   const nowMs = clock.now();
   assertEquals(await change({ createBy: nowMs + 3_000 }), "overloaded");
   assertEquals(leases.map((endMs) => endMs - nowMs), [1_000, 3_000]);
   await change();
-  await clock.advance(30_000);
   await change();
   assertEquals(
     leases.slice(2).map((endMs) => endMs - nowMs),
-    [5_000, 31_000, 35_000],
-    "leases stay long for a while",
+    [5_000, 1_000],
+    "leases stay long until a quick success",
   );
   await system.stop();
 });

@@ -23,26 +23,25 @@ export function carryMs(sizeBytes: number): number {
  */
 export const LOST_MS = 1_000;
 
-/** After a change was too late for its lease, the leases of its sender stay long for this time. */
-const SLOW_MS = 30_000;
-
 /**
  * Chooses the leases of one sender's atomic changes. If a node dies, callers wait for the end of their leases, so a
  * lease is short. But on a slow network each change would then spend its time on an attempt that comes too late. So
- * after one such attempt, leases end at their deadlines for a while.
+ * after one such attempt, leases end at their deadlines, until a change succeeds quickly again.
  */
 export class ChangeLeases {
-  #slowUntil = -Infinity;
-
-  constructor(readonly clock: { now(): number }) {}
+  #isSlow = false;
 
   /** The length of the next lease for a change of this size, in milliseconds. Infinity: until its deadline. */
   leaseMs(sizeBytes: number): number {
-    return this.clock.now() < this.#slowUntil ? Infinity : LOST_MS + carryMs(sizeBytes);
+    return this.#isSlow ? Infinity : LOST_MS + carryMs(sizeBytes);
   }
 
   onLate(): void {
-    this.#slowUntil = this.clock.now() + SLOW_MS;
+    this.#isSlow = true;
+  }
+
+  onSuccess(tookMs: number): void {
+    if (tookMs < LOST_MS / 2) this.#isSlow = false;
   }
 }
 

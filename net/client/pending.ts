@@ -54,6 +54,9 @@ export class Retries extends Attempts {
   lengthen(): void {
     this.#factor *= 2;
   }
+
+  /** Called with the time that the successful attempt has taken. */
+  onSuccess(_tookMs: number): void {}
 }
 
 /** The attempts for an atomic change. It is never re-sent while it is in doubt, so a short lease would gain little. */
@@ -68,6 +71,10 @@ export class ChangeRetries extends Retries {
 
   override lengthen(): void {
     this.leases.onLate();
+  }
+
+  override onSuccess(tookMs: number): void {
+    this.leases.onSuccess(tookMs);
   }
 }
 

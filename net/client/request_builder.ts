@@ -64,11 +64,10 @@ export interface KeyWrite {
 
 export class RequestBuilder {
   readonly #idPrefix: string;
-  readonly #changeLeases: ChangeLeases;
+  readonly #changeLeases = new ChangeLeases();
   #ids = 0;
 
   constructor(readonly calls: Router, readonly operator: Router, readonly environment: ClientEnvironment) {
-    this.#changeLeases = new ChangeLeases(environment.clock);
     this.#idPrefix = toHex(newRequestPrefix(environment.random));
   }
 

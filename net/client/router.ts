@@ -243,6 +243,7 @@ export class Router {
   #succeed(pending: Pending, link: Link, outcome: { readonly ok: true }): void {
     const now = this.#clock.now();
     this.#hedges.observe(now - pending.sentAt);
+    pending.call.retries?.onSuccess(now - pending.sentAt);
     link.onServed();
     for (const { link, afterMs } of pending.refusals) link.onFault(now, afterMs);
     // The call has succeeded. Record a fault for each node that also received it and has not answered, unless that node
