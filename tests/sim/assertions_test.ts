@@ -23,7 +23,8 @@ import { simulatedWorld } from "../../storage/testing/worlds.ts";
 import { ASSERTION_FAILED, isFailedAssertion } from "../../storage/util/assert.ts";
 import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
-import { CALM, planFor } from "./planted/bug.ts";
+import { completePlan } from "./planted/script.ts";
+import { APART } from "./planted/timetable.ts";
 import { simulate } from "./scenario.ts";
 
 const KEEP = { keepsAssertions: true };
@@ -131,7 +132,7 @@ testWithSubstitutes(
       },
     }), KEEP);
     const lines: LogLine[] = [];
-    const { violations } = await simulate(planFor({ plan: CALM }, 1), { onLog: (line) => lines.push(line) });
+    const { violations } = await simulate(completePlan(APART, 1), { onLog: (line) => lines.push(line) });
     assertEquals(violations.map(({ checker }) => checker), [ASSERTION_FAILED]);
     const crash = lines.find(({ message }) => message === CRASHED)!;
     const restart = lines.find(({ message, node }) => message === "restarted" && node === crash.node);

@@ -8,9 +8,11 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import { planOf } from "./plans/plan.ts";
 import { RACE_BUGS } from "./planted/atomic.ts";
-import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
+import { type Bug, HonestTwins, hunt, playPlanted, SEEDS } from "./planted/bug.ts";
 import { PLANTED, row } from "./planted/planted.ts";
 import { playRace } from "./planted/race.ts";
+import { completePlan } from "./planted/script.ts";
+import { TORN } from "./planted/timetable.ts";
 import { simulate } from "./scenario.ts";
 import { substituteCreate } from "./planted/versions.ts";
 
@@ -20,8 +22,17 @@ for (const bug of PLANTED) {
     const conviction = await hunt(bug);
     Deno.stdout.writeSync(new TextEncoder().encode(`${row(bug, conviction)}\n`));
     assert(conviction !== null, `${SEEDS} seeds did not catch it: ${bug.breaks}`);
-    const plan = () => JSON.stringify(planFor(bug, conviction.seed));
+    const plan = () => JSON.stringify(completePlan(bug.plan, conviction.seed));
     assertEquals(await twins.of(bug, conviction), [], `a real bug, with nothing planted: ${plan()}`);
+  });
+}
+
+// This takes minutes, so it runs only on request: after a plan was written or changed.
+for (const bug of Deno.env.has("ALL_SEEDS") ? PLANTED : []) {
+  testWithSubstitutes(`planted bug is caught by most seeds: ${bug.name}`, async () => {
+    let caught = 0;
+    for (let seed = 1; seed <= SEEDS; seed++) if (await playPlanted(bug, seed)) caught++;
+    assert(caught > SEEDS / 2, `only ${caught} of ${SEEDS} seeds catch it`);
   });
 }
 

@@ -6,7 +6,7 @@ import { FAULTS } from "../../../actors/simulated/faults.ts";
 import { callsOf, isFair, type Plan, planOf } from "./plan.ts";
 import { shrink } from "./shrink.ts";
 import { cutOff } from "./simpler.ts";
-import { ALL_WRITE } from "../planted/bug.ts";
+import { ALL_WRITE } from "../planted/timetable.ts";
 import { failsAs, judge } from "../checkers/verdict.ts";
 import { removeSubstitutes, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { changeWrites } from "../planted/quorums.ts";

@@ -18,27 +18,34 @@ import { CommitGroups } from "../../../actors/replica_store/commit_groups.ts";
 import { Merger } from "../../../actors/replica_store/merger.ts";
 import { Terms } from "../../../actors/replica_store/terms.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { type Bug, TWO_OF_THREE } from "./bug.ts";
+import type { Bug } from "./bug.ts";
+import { inRounds, type WrittenPlan } from "./script.ts";
 import type { Race } from "./race.ts";
 import * as races from "./races.ts";
 import { substituteCreate } from "./versions.ts";
 
-/** Races of clients, without faults. */
-const RACING: Bug["plan"] = { kind: "atomic", faults: [], forMs: 15_000, quorum: TWO_OF_THREE };
+/** In every round two clients put siblings, and a third one changes the key without having read them. */
+const BESIDE_SIBLINGS: WrittenPlan = {
+  types: ["shared", "shared", "shared"],
+  clients: inRounds({ rounds: 3, everyMs: 300 }, [["put"]], [["put"]], [["APPEND", 100]]),
+};
 
 /** Bugs in atomic changes that histories catch. */
 export const ATOMIC_BUGS: readonly Bug[] = [
   {
     name: "a compare-and-set does not compare",
     breaks: "it overwrites a value that its caller never saw",
-    plan: RACING,
+    plan: {
+      types: ["register"],
+      clients: inRounds({ rounds: 3, everyMs: 300, keys: 1 }, [["SET", 100]], [["compareAndSet"]]),
+    },
     plant: () => substitute(batchModule, () => ({ hasSeenAll: () => true })),
   },
   {
     name: "an append replaces all siblings, not only the winner",
     breaks: "the values of concurrent puts are lost",
-    plan: RACING,
-    plant: () => substitute(draftModule, () => ({ chooseKept: () => [] })),
+    plan: BESIDE_SIBLINGS,
+    plant: () => substitute(draftModule, () => ({ chooseReplaced: ({ read }) => read?.siblings ?? [] })),
   },
 ];
 

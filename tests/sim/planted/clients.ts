@@ -6,7 +6,8 @@
 
 import * as givingUp from "../../../net/client/giving_up.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { type Bug, TORN } from "./bug.ts";
+import type { Bug } from "./bug.ts";
+import { fault, inRounds, type WrittenPlan } from "./script.ts";
 import { ListeningEnd } from "../../../net/wire/frames/sent_at.ts";
 
 /** Plants a bug: a node treats every request as if it had just been sent. */
@@ -14,18 +15,26 @@ export function ignoreAgeOfRequests(): void {
   substituteMethod(ListeningEnd.prototype, "sentAt", () => (_stamp, nowMs) => nowMs);
 }
 
+/** All nodes store a write, and hang before their disks have synced it. */
+const UNANSWERED: WrittenPlan = {
+  clients: inRounds({ rounds: 1, everyMs: 0 }, [["put", 1_000]], [["put", 1_000]]),
+  faults: [0, 1, 2].flatMap((
+    node,
+  ) => [fault("slow-disk", node, 900, 200, 400), fault("pause", node, 1_050, 3_000)]),
+};
+
 /** Bugs of clients that get no answer. */
 export const CLIENT_BUGS: readonly Bug[] = [
   {
     name: "a client reports an unanswered write as certainly failed",
     breaks: "the write may still happen, though the client was told that it did not",
-    plan: { ...TORN, from: 6 },
+    plan: UNANSWERED,
     plant: () => substitute(givingUp, () => ({ isDefinite: () => true })),
   },
   {
     name: "a client gives up only ten seconds after the deadline",
     breaks: "the caller waits in vain",
-    plan: { ...TORN, from: 7 },
+    plan: UNANSWERED,
     plant: () =>
       substitute(givingUp, (honest) => ({
         isOverdue: (deadline, isSent, now) => honest.isOverdue(deadline + 10_000, isSent, now),

@@ -5,13 +5,8 @@
  */
 
 import type { Bug } from "./bug.ts";
-import {
-  awayThroughCollection,
-  awayThroughOverwrites,
-  hintsPutBack,
-  hintsThroughCollection,
-  putBackAfterCollection,
-} from "./timetable.ts";
+import { fault, INFORMED, inRounds, onEveryKey, type WrittenPlan } from "./script.ts";
+import { ONE_COPY } from "./timetable.ts";
 import * as gcRoundsModule from "../../../actors/dynamo/recovery/gc_rounds.ts";
 import * as gcRules from "../../../actors/dynamo/recovery/gc_rules.ts";
 import * as refillerModule from "../../../actors/repair/refiller.ts";
@@ -33,17 +28,61 @@ function collectWithoutAll(): void {
   alwaysMerge();
 }
 
-/** The default quorum. Calls of the timetables may ask for more replicas. */
-const STRICT = { n: 3, r: 2, w: 2 } as const;
-/** One acknowledgement is enough, and it may come from a stand-in. */
-const ONE_WRITES = { n: 3, r: 3, w: 1 } as const;
+const AT_ALL = { quorum: 3 } as const;
+
+/** A node is down while keys are deleted, and for longer than a collection would take without it. */
+const AWAY_THROUGH_DELETES: WrittenPlan = {
+  clients: onEveryKey([["put", 500, AT_ALL], ["get", 3_500], ["del", 4_500, INFORMED], ["get", 25_000]]),
+  faults: [fault("kill", 2, 2_500, 20_000)],
+};
+
+/** The same, but the keys are overwritten twice. */
+const AWAY_THROUGH_OVERWRITES: WrittenPlan = {
+  ...AWAY_THROUGH_DELETES,
+  clients: onEveryKey(
+    [["get", 3_500], ["put", 4_500, INFORMED]],
+    [["get", 5_500], ["put", 6_500, INFORMED]],
+    [["put", 500, AT_ALL], ["get", 25_000]],
+  ),
+};
+
+/** The disk of a node is restored to its state before keys were deleted, after the tombstones were collected. */
+const PUT_BACK: WrittenPlan = {
+  ...AWAY_THROUGH_DELETES,
+  faults: [fault("kill", 1, 2_500, 100), fault("restore", 1, 20_000, 100)],
+};
+
+/**
+ * A node keeps hints while its disk is backed up. It delivers them, and the keys are deleted and collected. Then
+ * the backup is restored, so that the node has the old hints again.
+ */
+const HINTS_PUT_BACK: WrittenPlan = {
+  nodes: 4,
+  sloppy: true,
+  clients: onEveryKey([["put", 1_500], ["get", 7_000, AT_ALL], ["del", 8_000, { ...AT_ALL, ...INFORMED }]], [[
+    "get",
+    27_000,
+  ]]),
+  faults: [fault("kill", 0, 1_000, 3_000), fault("kill", 1, 3_000, 100), fault("restore", 1, 22_000, 100)],
+};
+
+/** Two nodes are down in turn, and the others keep hints for them. Deletes of other keys make the collector work. */
+const HINTS_THROUGH_COLLECTION: WrittenPlan = {
+  ...{ nodes: 4, quorum: ONE_COPY, sloppy: true },
+  clients: inRounds({ rounds: 36, everyMs: 400 }, [["put"]], [["put", 100], ["get", 100], [
+    "del",
+    100,
+    INFORMED,
+  ]]).map((calls, client) => calls.filter(({ key }) => key % 2 === client)),
+  faults: [fault("kill", 3, 1_000, 6_000), fault("kill", 2, 8_000, 6_000)],
+};
 
 /** Bugs that collect too early, or accept data that is older than a collection. */
 export const COLLECTION_BUGS: readonly Bug[] = [
   {
     name: "writes from before a tombstone collection are accepted",
     breaks: "a late message brings back a value whose tombstone was collected (Riak's doomstone)",
-    plan: { nodes: 4, quorum: STRICT, sloppy: true, faults: [], adjust: hintsPutBack },
+    plan: HINTS_PUT_BACK,
     plant: () => {
       substitute(gcRoundsModule, () => ({ isStale: () => false }));
     },
@@ -51,19 +90,19 @@ export const COLLECTION_BUGS: readonly Bug[] = [
   {
     name: "a tombstone is collected before all owners have it",
     breaks: "an owner that was away brings back the deleted value",
-    plan: { quorum: STRICT, faults: [], adjust: awayThroughCollection },
+    plan: AWAY_THROUGH_DELETES,
     plant: collectWithoutAll,
   },
   {
     name: "the history of a value is collected before all owners agree",
     breaks: "an owner that was away brings back the replaced value",
-    plan: { quorum: STRICT, faults: [], adjust: awayThroughOverwrites },
+    plan: AWAY_THROUGH_OVERWRITES,
     plant: collectWithoutAll,
   },
   {
     name: "tombstones are collected while nodes still keep older hints",
     breaks: "the owners refuse the hints as outdated, so acknowledged writes are lost",
-    plan: { nodes: 6, quorum: ONE_WRITES, sloppy: true, faults: [], adjust: hintsThroughCollection },
+    plan: HINTS_THROUGH_COLLECTION,
     plant: () => {
       substituteIn("replica_store/hint_store.ts", gcRoundsModule, { isStale: () => false });
       // The rounds are short. Otherwise the hints would be delivered before the collection.
@@ -73,7 +112,7 @@ export const COLLECTION_BUGS: readonly Bug[] = [
   {
     name: "a restored node merges data from before a tombstone collection",
     breaks: "a directory restored from a backup brings back values that were deleted since",
-    plan: { quorum: STRICT, faults: [], adjust: putBackAfterCollection },
+    plan: PUT_BACK,
     plant: alwaysMerge,
   },
 ];

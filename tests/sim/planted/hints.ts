@@ -5,31 +5,33 @@
  */
 
 import type { Bug } from "./bug.ts";
-import { halfAway, hintsAtRisk } from "./timetable.ts";
+import { fault, onEveryKey, type WrittenPlan } from "./script.ts";
+import { ONE_COPY } from "./timetable.ts";
+import type { Fault } from "../../../actors/simulated/faults.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { substitute } from "../../../storage/util/testing/substitute.ts";
 
-/** One acknowledgement is enough, and it may come from a stand-in. Then its hint is the only copy of the write. */
-const ONE_WRITES = { n: 3, r: 3, w: 1 } as const;
-
-/** There are more nodes than replicas, and at times half of the nodes are down. */
-const PLAN: Bug["plan"] = { nodes: 6, quorum: ONE_WRITES, sloppy: true, faults: [], adjust: hintsAtRisk };
+/** Node 0 keeps hints for the two other nodes, which are down from 500 to 3,500 ms. */
+function withHints(...more: readonly Fault[]): WrittenPlan {
+  const faults = [fault("kill", 1, 500, 3_000), fault("kill", 2, 500, 3_000), ...more];
+  return { quorum: ONE_COPY, sloppy: true, clients: onEveryKey([["put", 2_000]]), faults };
+}
 
 /** Bugs that lose hints, or that create wrong versions from them. */
 export const HINT_BUGS: readonly Bug[] = [
   {
     name: "a hint is deleted before it is durable at its target",
     breaks: "an acknowledged write is lost if its hint was the only copy",
-    plan: { ...PLAN, from: 2 },
+    plan: withHints(fault("no-space", 1, 3_400, 4_000), fault("no-space", 2, 3_400, 4_000)),
     plant: () => substitute(handoffModule, () => ({ isDelivered: () => true })),
   },
   {
     name: "a hint is acknowledged before it is durable",
     breaks: "a power cut takes acknowledged writes whose only copy was a hint",
-    plan: { ...PLAN, adjust: (plan) => hintsAtRisk(plan, 3_500), from: 4 },
+    plan: withHints(fault("power", 0, 3_000, 200)),
     plant: () => ({
       internals: opening(
         "hints",
@@ -40,7 +42,10 @@ export const HINT_BUGS: readonly Bug[] = [
   {
     name: "a hint store keeps its writer id after it has deleted hints",
     breaks: "the next version that it creates claims that the deleted one was replaced (Riak's kv679)",
-    plan: { ...PLAN, adjust: halfAway, from: 4 },
+    plan: {
+      ...withHints(fault("kill", 1, 8_000, 3_000), fault("kill", 2, 8_000, 3_000)),
+      clients: onEveryKey([["put", 2_000], ["put", 9_500]]),
+    },
     plant: () => substitute(hintStoreModule, () => ({ mustRenew: () => false })),
   },
 ];

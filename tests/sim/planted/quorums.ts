@@ -19,8 +19,9 @@ import * as writeQuorum from "../../../actors/dynamo/quorum/write_quorum.ts";
 import * as preferenceList from "../../../actors/dynamo/ring/preference_list.ts";
 import { PreferenceList } from "../../../actors/dynamo/ring/preference_list.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { ALL_WRITE, APART, type Bug, CALM, ONE_OF_TWO, OPTIONS, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
-import { brittle, oneVictim, wipedAlone } from "./timetable.ts";
+import type { Bug } from "./bug.ts";
+import { fault, inRounds, onEveryKey, type ScriptCall, type WrittenPlan } from "./script.ts";
+import { ALL_WRITE, APART, CALM, MISSED, readLater, WIPED_ALONE } from "./timetable.ts";
 
 type WriteOptions = ConstructorParameters<typeof WriteQuorum>[0];
 
@@ -185,6 +186,29 @@ class MaybeCounts extends WriteQuorum {
   }
 }
 
+/** Node 2 has missed the last writes. When it is back, clients read the keys. */
+const STALE: WrittenPlan = { clients: readLater(3_000), faults: [fault("kill", 2, 0, 1_000)] };
+
+const STRICT = { sloppy: false } as const;
+
+/** Two of four nodes are cut off. Clients write and read at both sides, before anybody has noticed the cut. */
+const SPLIT: WrittenPlan = {
+  ...{ nodes: 4, sloppy: true, faults: [{ ...fault("majority", 0, 100, 6_000), nodes: [0, 1] }] },
+  clients: onEveryKey(...Array<ScriptCall[]>(4).fill([["put", 200, STRICT], ["get", 200, STRICT]])),
+};
+
+/** Each node in turn hangs, and is killed while writes wait for it. The keys are read when all nodes are back. */
+const INTERRUPTED: WrittenPlan = {
+  quorum: ALL_WRITE,
+  clients: inRounds({ rounds: 40, everyMs: 100 }, [["put"], ["get", 6_000]], [["get", 7_000]], [[
+    "get",
+    8_000,
+  ]]),
+  faults: [0, 1, 2].flatMap((
+    node,
+  ) => [fault("pause", node, 500 + 1_200 * node, 300), fault("kill", node, 700 + 1_200 * node, 200)]),
+};
+
 /** Bugs in quorums and preference lists. */
 export const QUORUM_BUGS: readonly Bug[] = [
   {
@@ -196,69 +220,72 @@ export const QUORUM_BUGS: readonly Bug[] = [
   {
     name: "in a sloppy cluster, a strict write also counts stand-ins",
     breaks: "a strict read misses the write, because the replicas do not have it yet",
-    plan: { ...OPTIONS, quorum: TWO_OF_THREE, sloppy: true },
+    plan: SPLIT,
     plant: () => changeWrites(() => ({ sloppy: true })),
   },
   {
     name: "a write counts replicas that may not have stored it",
     breaks: "a broken connection is taken for an acknowledgement",
-    plan: { faults: ["delay"], quorum: ALL_WRITE, adjust: brittle, from: 5 },
+    plan: INTERRUPTED,
+    isUnmended: true,
     plant: () => writeWith(MaybeCounts),
   },
   {
     name: "a read is answered after one reply, instead of R",
     breaks: "the replica that answered may not be among the W that have the latest write",
-    plan: APART,
+    plan: STALE,
+    isUnmended: true,
     plant: () => changeReads(() => 1),
   },
   {
     name: "a read waits for all N replicas, instead of R",
     breaks: "while one node is down, its keys cannot be read",
-    plan: { ...CALM, quorum: TWO_OF_THREE },
+    plan: CALM,
     plant: () => changeReads(({ replicas }) => replicas.length),
   },
   {
     name: "a write waits for all N replicas, instead of W",
     breaks: "while one node is down, its keys cannot be written",
-    plan: { ...CALM, quorum: TWO_OF_THREE },
+    plan: CALM,
     plant: () => changeWrites(({ replicas }) => ({ needed: replicas.length })),
   },
   {
     name: "a read returns the first reply, instead of merging R replies",
     breaks: "the latest write may be in one of the replies that are ignored",
-    plan: APART,
+    plan: STALE,
+    isUnmended: true,
     plant: () => readWith(FirstReply),
   },
   {
     name: "a read counts only identical replies",
     breaks: "if three replicas answer v2, v1 and nothing, the read fails, though v2 is there (RLDB)",
-    plan: APART,
+    plan: MISSED,
     isUnmended: true,
     plant: () => readWith(IdenticalReplies),
   },
   {
     name: "a read returns only the sibling with the latest wall time",
     breaks: "the context covers the siblings that are not shown, so the reader's next write replaces them",
-    plan: { faults: ["clock-skew", "delay", "pause"], forMs: SHORT_MS },
+    plan: CALM,
     plant: () => readWith(LatestOnly),
   },
   {
     name: "an incomplete replica counts towards R",
     breaks: "a wiped store answers that the key does not exist",
-    plan: { faults: [], quorum: ONE_OF_TWO, adjust: wipedAlone },
+    plan: { ...WIPED_ALONE, clients: readLater(3_500) },
     plant: () => readWith(IncompleteCounts),
   },
   {
     name: "a read finds outdated replicas and does not repair them",
     breaks: "the replicas stay different",
-    plan: { faults: ["no-space", "sync-error"], quorum: TWO_OF_THREE },
+    plan: MISSED,
     isUnmended: true,
     plant: () => readWith(NoRepair),
   },
   {
     name: "a write that timed out is reported as certainly failed",
     breaks: "the write may still happen, though the client was told that it did not",
-    plan: { faults: ["two-way", "majority", "slow-disk", "pause"], forMs: SHORT_MS, from: 3 },
+    plan: APART,
     plant: () =>
       substitute(
         writeQuorum,
@@ -268,7 +295,7 @@ export const QUORUM_BUGS: readonly Bug[] = [
   {
     name: "a put tries only the first node of the preference list",
     breaks: "while one node is down, a third of the keys cannot be written (RLDB)",
-    plan: { faults: ["pause", "kill"], quorum: TWO_OF_THREE, adjust: oneVictim },
+    plan: CALM,
     plant: () =>
       substitute(creation, () => ({
         nextCoordinator: ({ nodes: { self }, place: { replicas: [first] }, request: { forwarded }, tried }) =>
@@ -278,7 +305,7 @@ export const QUORUM_BUGS: readonly Bug[] = [
   {
     name: "the last replica of every preference list is left out",
     breaks: "each key has only N - 1 replicas",
-    plan: { ...CALM, from: 3 },
+    plan: CALM,
     plant: () => changeOwners((owners) => owners.slice(0, -1)),
   },
   {

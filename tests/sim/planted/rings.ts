@@ -9,8 +9,9 @@ import { Membership } from "../../../actors/dynamo/gossip/membership.ts";
 import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
 import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
 import { mayDrop } from "../../../actors/dynamo/ring/ownership.ts";
-import { type Bug, ONE_OF_TWO, SHORT_MS } from "./bug.ts";
-import { changing, founded } from "./timetable.ts";
+import type { Bug } from "./bug.ts";
+import { fault, inRounds, inTurn, onEveryKey, type WrittenPlan } from "./script.ts";
+import { ALL_WRITE, ONE_COPY, readLater } from "./timetable.ts";
 import { forgetOtherOwners } from "./quorums.ts";
 import * as ownershipModule from "../../../actors/dynamo/ring/ownership.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
@@ -32,11 +33,39 @@ function forgotten(acceptor: Acceptor): Acceptor {
   return { ...acceptor, promised: null, accepted: null };
 }
 
-/** A member joins and another one leaves while clients write. */
-const CHANGING: Bug["plan"] = { faults: ["delay"], nodes: 4, quorum: ONE_OF_TWO, adjust: changing };
+/** A member joins and another one leaves. Meanwhile a client writes new keys, and another one reads them later. */
+const CHANGING: WrittenPlan = {
+  ...{ nodes: 4, members: 3, quorum: ONE_COPY },
+  clients: inRounds({ rounds: 60, everyMs: 100 }, [["put"]], [["get", 1_000]]),
+  faults: [fault("join", 3, 1_500, 1), fault("leave", 0, 3_000, 1)],
+};
 
-/** Several operators change the members at the same time, and faults disturb the votes. */
-const OPERATORS: Bug["plan"] = { kind: "operators", faults: [] };
+/**
+ * Two nodes ask to join at the same moment, through members 0 and 2. Both members reach only member 1, and their own
+ * disks are slow. So member 1 gets both ballots before it gets a ring. Chance decides which ballot is the higher one,
+ * so this happens three times.
+ */
+const RIVALS: WrittenPlan = {
+  ...{ nodes: 12, members: 3, clients: onEveryKey([["put"]]) },
+  faults: ([[3, 1_000], [6, 12_000], [9, 23_000]] as const).flatMap(([first, atMs]) => [
+    { ...fault("bridge", 0, atMs, 2_000), nodes: [0, 3, 6, 9] },
+    ...[0, 2].flatMap((
+      via,
+    ) => [fault("slow-disk", via, atMs, 2_000, 40), fault("join", first + via, atMs + 5 * via, 1)]),
+  ]),
+};
+
+/** Node 3 is down while a member leaves. It returns with the old ring, and at once proposes a change of that ring. */
+const OUTDATED: WrittenPlan = {
+  ...{ nodes: 4, clients: onEveryKey([["put"]]) },
+  faults: [fault("kill", 3, 900, 2_000), fault("leave", 0, 1_000, 1), fault("leave", 3, 2_900, 1)],
+};
+
+/** Two of the three owners lose their stores at the same time. Later only these two answer reads. */
+const TWO_WIPED: WrittenPlan = {
+  ...{ quorum: ALL_WRITE, clients: readLater(6_500) },
+  faults: [fault("wipe", 0, 1_000, 50), fault("wipe", 1, 1_000, 50), fault("kill", 2, 6_000, 2_000)],
+};
 
 /** Lets an old owner drop its copy while the new owners are still copying the partition. */
 const dropsEarly: typeof mayDrop = (ring, partition, node) =>
@@ -57,7 +86,7 @@ export const RING_BUGS: readonly Bug[] = [
     name: "an older ring is accepted",
     breaks:
       "a node uses the ring that it received last, not the newest (riak_core merged rings by the second)",
-    plan: { ...OPERATORS, from: 4 },
+    plan: OUTDATED,
     plant() {
       substitute(rumourModule, () => ({ isBehind: (theirs, own) => theirs.epoch > own.epoch }));
       substitute(paxos, () => ({
@@ -77,7 +106,7 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "a refill copies from only one of the other owners",
     breaks: "if that owner has lost its data too, both count as complete and reads miss acknowledged writes",
-    plan: { kind: "losers", from: 6 },
+    plan: TWO_WIPED,
     isUnmended: true,
     plant: () =>
       substitute(refillerModule, (honest) => ({
@@ -87,19 +116,19 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "a put asks only the old owners of a partition that moves",
     breaks: "the new owners lack the writes that were made after the copy",
-    plan: { ...CHANGING, from: 9 },
+    plan: CHANGING,
     plant: forgetOtherOwners,
   },
   {
     name: "an old owner drops its copy when the move begins",
     breaks: "it still serves reads and is copied from, but has no data",
-    plan: { ...CHANGING, from: 6 },
+    plan: CHANGING,
     plant: dropEarly,
   },
   {
     name: "a member forgets its votes: what it has promised and accepted",
     breaks: "two rings are chosen for one epoch",
-    plan: { faults: ["join"], nodes: 5, adjust: founded },
+    plan: RIVALS,
     plant: () =>
       substitute(paxos, (honest) => ({
         onPrepare: (acceptor, ...of) => ({ ...honest.onPrepare(forgotten(acceptor), ...of), acceptor }),
@@ -109,7 +138,7 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "a member accepts a ring in a lower ballot than it has promised",
     breaks: "two operators who ask for a change at the same time are both told that it was made",
-    plan: { ...OPERATORS, from: 9 },
+    plan: RIVALS,
     plant: () =>
       substitute(paxos, (honest) => ({
         onAccept: (acceptor, ...of) => honest.onAccept({ ...acceptor, promised: null }, ...of),
@@ -118,7 +147,7 @@ export const RING_BUGS: readonly Bug[] = [
   {
     name: "a suspicion is never taken back",
     breaks: "the other nodes never consider a returned node alive again",
-    plan: { faults: ["two-way", "majority"], forMs: SHORT_MS, from: 4 },
+    plan: { clients: [], faults: inTurn("two-way", 5_000) },
     plant: () => substitute(membershipModule, () => ({ Membership: Grudge })),
   },
 ];

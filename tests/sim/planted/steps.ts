@@ -11,51 +11,25 @@ import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
 import * as storeModule from "../../../net/redis/store.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { AtomicVerb } from "../checkers/history.ts";
-import type { PlannedCall } from "../plans/plan.ts";
-import { type Bug, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
-import { fault, withFaults } from "./timetable.ts";
+import type { Bug } from "./bug.ts";
+import { fault, inRounds, onEveryKey, type ScriptCall, type WrittenPlan } from "./script.ts";
 import { watchOnlyExistence, watchOnlyTheRead } from "./watch.ts";
 
-/** Races of clients without faults, all on one key of the type `anytype`. */
-const RACING: Bug["plan"] = {
-  ...{ kind: "atomic", faults: [], quorum: TWO_OF_THREE, forMs: SHORT_MS },
-  adjust(plan) {
-    const isKept = ({ key }: PlannedCall) => plan.types![key] === "anytype";
-    const clients = plan.clients.map((calls) => calls.filter(isKept).map((call) => ({ ...call, key: 0 })));
-    return { ...plan, clients, keys: 1, types: ["anytype"] };
-  },
-};
-
-const ROUNDS = 12;
-const ROUND_MS = 500;
-
-/** For bugs that need a rare order of calls: each client makes the same calls in every round. */
-function inRounds(...verbs: readonly (readonly AtomicVerb[])[]): Bug["plan"] {
-  const call = (round: number, verb: AtomicVerb): PlannedCall => ({
-    ...{ kind: "atomic", verb, atMs: round * ROUND_MS, key: 0, informed: false, quorum: 0, sizeBytes: 0 },
-    ...(verb === "PEXPIRE" && { ttlMs: 60_000 }),
-  });
-  const clients = verbs.map((own) =>
-    Array.from({ length: ROUNDS }, (_, round) => own.map((verb) => call(round, verb))).flat()
-  );
-  return { ...RACING, adjust: (plan) => ({ ...RACING.adjust!(plan), clients, forMs: ROUNDS * ROUND_MS }) };
+/** Each client makes the same calls in every round, all on one key of the type `anytype`. */
+function racing(...verbs: readonly (readonly AtomicVerb[])[]): WrittenPlan {
+  const call = (verb: AtomicVerb): ScriptCall => [verb, 0, verb === "PEXPIRE" ? { ttlMs: 3_600_000 } : {}];
+  const scripts = verbs.map((own) => own.map(call));
+  return { types: ["anytype"], clients: inRounds({ rounds: 12, everyMs: 200, keys: 1 }, ...scripts) };
 }
 
 /** Calls that write nothing keep the lead busy, so that several transactions wait for the same batch. */
-const BUSY = inRounds(["WATCH"], ["WATCH"], ["WATCH"], Array(8).fill("SREM"));
+const BUSY = racing(...Array(6).fill(["WATCH"]), Array(8).fill("SREM"));
 
-const BACK_MS = 12_000;
-const PUSHING = inRounds(["RPUSH"], [], ["LRANGE"]);
-
-/** A node misses the last writes to a large list. When it is back, its client is the first to read the list. */
-const AWAY: Bug["plan"] = {
-  ...PUSHING,
-  adjust(drawn) {
-    const plan = PUSHING.adjust!(drawn);
-    const reads = plan.clients[2]!.slice(0, 1).map((call) => ({ ...call, atMs: BACK_MS }));
-    const later = { ...plan, clients: plan.clients.with(2, reads), forMs: BACK_MS + ROUND_MS };
-    return withFaults(later, [fault("kill", 2, 2_000, 7_000)]);
-  },
+/** A node misses the last writes to large lists. When it is back, its client is the first to read them. */
+const AWAY: WrittenPlan = {
+  types: Array(12).fill("anytype"),
+  clients: onEveryKey([["RPUSH"], ["RPUSH"], ["RPUSH", 3_000]], [], [["LRANGE", 8_000]]),
+  faults: [fault("kill", 2, 2_000, 3_000)],
 };
 
 /** Bugs in the steps of Redis clients. */
@@ -63,7 +37,7 @@ export const STEP_BUGS: readonly Bug[] = [
   {
     name: "a MULTI runs its commands one by one",
     breaks: "other clients see and change the key in between",
-    plan: RACING,
+    plan: racing(["MULTI list"], ["MULTI list"], ["MULTI list"]),
     plant: () =>
       substitute(storeModule, ({ change }) => ({
         async change(client, key, calls, options) {
@@ -77,19 +51,19 @@ export const STEP_BUGS: readonly Bug[] = [
   {
     name: "WATCH notices only that a key appears or disappears",
     breaks: "EXEC overwrites a value that its client never saw",
-    plan: RACING,
+    plan: BUSY,
     plant: watchOnlyExistence,
   },
   {
     name: "WATCH misses an earlier write of the same batch",
     breaks: "two transactions that have watched the same version both run",
-    plan: { ...BUSY, from: 2 },
+    plan: BUSY,
     plant: watchOnlyTheRead,
   },
   {
     name: "a command takes a key of another type for an absent one",
     breaks: "HSET destroys a list, instead of answering WRONGTYPE",
-    plan: RACING,
+    plan: racing(["RPUSH", "HSET"]),
     plant: () =>
       substituteMethod(KeyState.prototype, "collection", (honest) =>
         function (this: KeyState, type) {
@@ -100,7 +74,7 @@ export const STEP_BUGS: readonly Bug[] = [
   {
     name: "a write to a collection drops its time to live",
     breaks: "the collection never expires",
-    plan: inRounds(["HSET", "PEXPIRE", "HSET", "PERSIST"]),
+    plan: racing(["HSET", "PEXPIRE", "HSET", "PERSIST"]),
     plant: () =>
       substitute(changeModule, ({ decideEffect }) => ({
         decideEffect(change, input) {
@@ -114,7 +88,7 @@ export const STEP_BUGS: readonly Bug[] = [
   {
     name: "a collection that becomes empty is not written",
     breaks: "its last member returns",
-    plan: RACING,
+    plan: racing(["RPUSH", "LPOP", "LRANGE"]),
     plant: () =>
       substitute(changeModule, ({ decideEffect }) => ({
         decideEffect(change, input) {

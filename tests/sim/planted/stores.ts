@@ -17,8 +17,9 @@ import { withChanges } from "../../../storage/testing/with_changes.ts";
 import { preferenceList } from "../../../actors/dynamo/ring/ring.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { DiskFile } from "../../../storage/env/environment.ts";
-import { ALL_WRITE, type Bug, ONE_OF_TWO, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
-import { rotten, wipedAlone, wipedBesideStale } from "./timetable.ts";
+import type { Bug, Plant } from "./bug.ts";
+import { fault, inRounds, onEveryKey, type ScriptCall, traffic, type WrittenPlan } from "./script.ts";
+import { readLater, WIPED_ALONE, WIPED_PAGES } from "./timetable.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
 import * as trustModule from "../../../actors/dynamo/recovery/trust.ts";
@@ -113,19 +114,43 @@ function acknowledgingTogether(honest: Engine): Partial<Engine> {
   };
 }
 
+/** Four clients write at almost the same time to slow disks. Each acknowledgement is compared with the disks. */
+function watched(sizeBytes: number): WrittenPlan {
+  const scripts = [0, 10, 20, 30].map((atMs): ScriptCall[] => Array(3).fill(["put", atMs, { sizeBytes }]));
+  const faults = [0, 1, 2].map((node) => fault("slow-disk", node, 0, 2_000, 200));
+  return { clients: inRounds({ rounds: 3, everyMs: 300 }, ...scripts), faults, isWatched: true };
+}
+
+/** The disks of all nodes fail in this way while keys are written. */
+function failing(kind: "sync-error" | "no-space", amount: number): WrittenPlan {
+  return {
+    clients: onEveryKey([["put", 500]]),
+    faults: [0, 1, 2].map((node) => fault(kind, node, 400, 1_000, amount)),
+  };
+}
+
+/** Node 0 loses its store. Node 2 has missed the writes. Node 1 has them, but is down when they are read. */
+const WIPED_BESIDE_STALE: WrittenPlan = {
+  clients: readLater(7_500),
+  faults: [fault("kill", 2, 0, 1_000), fault("wipe", 0, 3_000, 50), fault("kill", 1, 7_000, 2_000)],
+};
+
 /** Bugs in engines, and in recovery after a loss of data. */
 export const STORE_BUGS: readonly Bug[] = [
   {
     name: "a write is acknowledged before the sync",
     breaks: "a power cut takes acknowledged writes",
-    plan: { faults: ["power", "all-power"], forMs: SHORT_MS, from: 5 },
+    plan: {
+      clients: onEveryKey([["put"], ["put", 3_000]]),
+      faults: [400, 3_400].map((atMs) => fault("all-power", "all", atMs, 100)),
+    },
     plant: () =>
       openingData((name, options) => openEngine(name, { ...options, sync: { intervalMs: 1_000 } })),
   },
   {
     name: "a large record is acknowledged before the sync",
     breaks: "a power cut within the next millisecond takes an acknowledged write",
-    plan: { kind: "large" },
+    plan: watched(2 * LARGE_BYTES),
     plant: () =>
       engine((honest) => ({
         write: (changes) => {
@@ -139,26 +164,29 @@ export const STORE_BUGS: readonly Bug[] = [
   {
     name: "a write is acknowledged although the sync failed",
     breaks: "a replica that can no longer store anything counts towards W (PostgreSQL's fsyncgate)",
-    plan: { faults: ["sync-error"], quorum: ONE_OF_TWO, forMs: SHORT_MS },
+    plan: failing("sync-error", 1),
     plant: () => acknowledging("poisoned"),
   },
   {
     name: "a write is acknowledged although the disk is full",
     breaks: "a replica that did not store the write counts towards W",
-    plan: { faults: ["no-space"], quorum: ALL_WRITE, forMs: SHORT_MS },
+    plan: failing("no-space", 0),
     hasNoReserve: true,
     plant: () => acknowledging("full"),
   },
   {
     name: "a sync also acknowledges writes that arrived after it began",
     breaks: "the second of two groups of writes is acknowledged too early; mixed histories do not show it",
-    plan: { kind: "bursts" },
+    plan: watched(200),
     plant: () => engine(acknowledgingTogether),
   },
   {
     name: "checksums are not verified when a store is opened",
     breaks: "a flipped bit becomes a value, a version or a key (bitcask)",
-    plan: { faults: [], ops: 60, adjust: rotten },
+    plan: {
+      clients: traffic(6_000),
+      faults: [2_000, 4_000, 6_000].map((atMs) => fault("bit-rot", 0, atMs, 50, 30)),
+    },
     plant: () => {
       substituteIn("replica_store/records.ts", objectModule, { verifyValues: () => true });
       return openingData(openUnverified);
@@ -167,26 +195,29 @@ export const STORE_BUGS: readonly Bug[] = [
   {
     name: "a wiped store is taken for a complete one",
     breaks: "the store answers that its keys do not exist (FAULTS 51)",
-    plan: { faults: ["wipe"], quorum: ONE_OF_TWO, forMs: SHORT_MS },
+    plan: WIPED_PAGES,
+    isUnmended: true,
     plant: () => believing({ isTheSame: true }),
   },
   {
     name: "a restarted store forgets that it has not fetched all lost data yet",
     breaks: "a store with half of its data counts as complete",
-    plan: { faults: [], quorum: ONE_OF_TWO, adjust: wipedAlone },
+    plan: WIPED_ALONE,
+    isUnmended: true,
     plant: () => believing({ wasIncomplete: false }),
   },
   {
     name: "reading through a partition ends after the first page",
     breaks: "the keys after it are neither copied nor compared",
-    plan: { kind: "pages", faults: ["wipe"], quorum: ONE_OF_TWO },
+    plan: WIPED_PAGES,
     plant: () =>
       engine((honest) => ({ scan: async (options) => ({ ...await honest.scan(options), done: true }) })),
   },
   {
     name: "a store fetches lost data from only one of the other owners",
     breaks: "an acknowledged write may be on another owner only",
-    plan: { faults: [], quorum: TWO_OF_THREE, adjust: wipedBesideStale, from: 14 },
+    plan: WIPED_BESIDE_STALE,
+    isUnmended: true,
     plant: () =>
       substitute(refillerModule, () => ({
         chooseSources: (ring, losses, node) =>

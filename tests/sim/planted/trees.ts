@@ -6,7 +6,9 @@
 
 import type { ObjectHash } from "../../../actors/dynamo/object/hash.ts";
 import type { ExchangeOptions, Side } from "../../../actors/repair/exchange.ts";
-import { APART, type Bug, ONE_OF_TWO } from "./bug.ts";
+import type { Bug } from "./bug.ts";
+import { inTurn, traffic } from "./script.ts";
+import { MISSED, WIPED_PAGES } from "./timetable.ts";
 import { substitute } from "../../../storage/util/testing/substitute.ts";
 import * as hashTreeModule from "../../../actors/dynamo/merkle/hash_tree.ts";
 import type { Cut, HashedKey } from "../../../actors/dynamo/merkle/digest.ts";
@@ -58,25 +60,25 @@ export const TREE_BUGS: readonly Bug[] = [
   {
     name: "a hash tree is not updated when a key is overwritten",
     breaks: "the replicas differ, but their trees are equal",
-    plan: APART,
+    plan: { clients: traffic(6_000), faults: inTurn("kill", 1_000) },
     plant: () => deafenTrees((before) => before === null),
   },
   {
     name: "a hash tree is not updated when a key is added",
     breaks: "nobody notices that a replica lacks the key",
-    plan: APART,
+    plan: MISSED,
     plant: () => deafenTrees((before) => before !== null),
   },
   {
     name: "the hash of an object depends on the node that computes it",
     breaks: "equal replicas have different trees, and compare their data for ever",
-    plan: APART,
+    plan: MISSED,
     plant: saltTrees,
   },
   {
     name: "a comparison of replicas that breaks off counts as successful",
     breaks: "the replicas stay different (Riak's anti-entropy counted failed exchanges as repaired)",
-    plan: { ...APART, from: 7 },
+    plan: MISSED,
     plant: () =>
       substitute(exchangeModule, (honest) => ({
         exchange: (options) => {
@@ -89,7 +91,8 @@ export const TREE_BUGS: readonly Bug[] = [
   {
     name: "the copy of a partition ends after its first page",
     breaks: "a node that has lost its disk lacks most keys, and its reads count all the same",
-    plan: { kind: "pages", faults: ["wipe"], quorum: ONE_OF_TWO },
+    plan: WIPED_PAGES,
+    isUnmended: true,
     plant: () =>
       substitute(
         exchangeModule,
@@ -99,7 +102,7 @@ export const TREE_BUGS: readonly Bug[] = [
   {
     name: "hash trees that differ are taken for equal",
     breaks: "a replica lacks the writes that it missed until a client reads the keys",
-    plan: { ...APART, from: 7 },
+    plan: MISSED,
     plant: () => substitute(exchangeModule, () => ({ isEqual: () => true })),
   },
 ];

@@ -8,9 +8,8 @@ import { commands } from "../../../actors/dynamo/atomic/testing/commands.ts";
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { KeyType } from "../plans/key_types.ts";
-import type { PlannedCall } from "../plans/plan.ts";
-import { type Bug, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
-import { brittle, fault, withFaults } from "./timetable.ts";
+import type { Bug } from "./bug.ts";
+import { fault, inRounds, onEveryKey, type ScriptCall, type WrittenPlan } from "./script.ts";
 import * as keyPages from "../../../actors/coordinator/key_pages.ts";
 import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
@@ -28,49 +27,41 @@ export function fetchOneVersion(): void {
   }));
 }
 
-/** Without faults, so that listings succeed. */
-const CALM: Bug["plan"] = { kind: "types", faults: [], forMs: SHORT_MS };
-/** Each replica lists only two keys at a time. */
-const PAGES: Bug["plan"] = { ...CALM, adjust: (plan) => ({ ...plan, pageKeys: 2 }) };
-
-/** A call in a turn: its kind, when it is made, and the time to live that it sets. */
-type Turn = readonly [kind: PlannedCall["kind"], atMs: number, ttlMs?: number];
-
-const TURNS = 20;
-const TURN_MS = 500;
 const KEYS = 4;
 
-/** Clients take turns on a few keys of one type. `turn` has the calls of each client. */
-function inTurns(type: KeyType, ...turn: readonly (readonly Turn[])[]): Bug["plan"] {
-  const call = (number: number, [kind, atMs, ttlMs]: Turn): PlannedCall => ({
-    ...{ kind, atMs: number * TURN_MS + atMs, key: number % KEYS, ...(ttlMs !== undefined && { ttlMs }) },
-    ...{ informed: false, quorum: 0, sizeBytes: 0 },
-  });
-  const clients = turn.map((calls) =>
-    Array.from({ length: TURNS }, (_, number) => calls.map((one) => call(number, one))).flat()
-  );
-  const types = Array.from({ length: KEYS }, () => type);
-  return {
-    ...CALM,
-    quorum: TWO_OF_THREE,
-    adjust: (plan) => ({ ...plan, clients, types, keys: KEYS, forMs: TURNS * TURN_MS }),
-  };
+/** Clients take turns on a few keys of one type. */
+function onKeysOf(type: KeyType, ...scripts: readonly (readonly ScriptCall[])[]): WrittenPlan {
+  const clients = inRounds({ rounds: 20, everyMs: 500, keys: KEYS }, ...scripts);
+  return { clients, types: Array(KEYS).fill(type), replaces: true, timeoutMs: 5_000 };
 }
 
-/** Three clients increment the same counters at the same time, through different nodes. One also sets them. */
-const COUNTING = inTurns(
-  "counter",
-  [["add", 0], ["get", 200]],
-  [["add", 0], ["add", 100]],
-  [["add", 0], ["put", 100], ["get", 300]],
-);
+/** Each node is killed after it has stored increments, and before it has answered. */
+const INTERRUPTED: WrittenPlan = {
+  ...onKeysOf("counter", [["add", 450]], [["add", 450]], [["add", 450]]),
+  faults: [3_000, 6_000, 9_000].flatMap((atMs) =>
+    [0, 1, 2].flatMap((
+      node,
+    ) => [fault("slow-disk", node, atMs - 100, 100, 400), fault("kill", node, atMs, 50)])
+  ),
+};
 
-/** A node is down several times. As soon as it is back, it lists items that were changed meanwhile. */
-const LISTING = inTurns("item", [["put", 0], ["range", 300]], [["range", 50], ["range", 300]]);
-const AWAY: Bug["plan"] = {
+/** One client changes items, and both list them. Each replica lists only two keys at a time. */
+const LISTING: WrittenPlan = {
+  ...onKeysOf("item", [["put", 0], ["range", 300]], [["range", 50], ["range", 300]]),
+  pageKeys: 2,
+};
+
+/** Each node is down for a while. As soon as it is back, it lists items that were changed meanwhile. */
+const AWAY: WrittenPlan = {
   ...LISTING,
-  adjust: (plan) =>
-    withFaults(LISTING.adjust!(plan), [1, 4, 7].map((atS) => fault("kill", 2, 1_000 * atS, 1_500))),
+  faults: [0, 1, 2].map((node) => fault("kill", node, 1_000 + 3_000 * node, 1_500)),
+};
+
+/** Times to live are removed while node 2 is down. It returns with copies that have expired. */
+const EXTENDED: WrittenPlan = {
+  ...{ types: Array(12).fill("counter"), replaces: true, timeoutMs: 5_000 },
+  clients: onEveryKey([["put", 0, { ttlMs: 4_000 }], ["expire", 2_000], ["get", 10_000]]),
+  faults: [fault("kill", 2, 1_000, 4_000)],
 };
 
 /** Bugs in counters, items and expiry. */
@@ -78,13 +69,13 @@ export const TYPE_BUGS: readonly Bug[] = [
   {
     name: "a client reports an unanswered increment as certainly failed",
     breaks: "its caller repeats it, so it counts twice",
-    plan: { ...COUNTING, from: 8, adjust: (plan) => brittle(COUNTING.adjust!(plan)) },
+    plan: INTERRUPTED,
     plant: () => substitute(givingUp, () => ({ isDefinite: () => true })),
   },
   {
     name: "an increment does not notice that the counter has expired",
     breaks: "the increment is acknowledged, and gone",
-    plan: inTurns("counter", [["put", 0, 100], ["add", 300], ["get", 400]]),
+    plan: onKeysOf("counter", [["put", 0, { ttlMs: 100 }], ["add", 300], ["get", 400]]),
     plant: () => {
       const { shownValues } = conflictsModule;
       substituteIn("atomic/batch.ts", conflictsModule, {
@@ -95,7 +86,7 @@ export const TYPE_BUGS: readonly Bug[] = [
   {
     name: "the expirer trusts its own copy",
     breaks: "a node that was away deletes a value whose time to live was extended meanwhile",
-    plan: { kind: "sessions", forMs: 10_000 },
+    plan: EXTENDED,
     isUnmended: true,
     plant: () =>
       substitute(expirerModule, () => ({
@@ -115,7 +106,7 @@ export const TYPE_BUGS: readonly Bug[] = [
   {
     name: "an item is in the partition of its own name, instead of its parent's",
     breaks: "listings do not find it",
-    plan: CALM,
+    plan: LISTING,
     plant: () =>
       substituteMethod(PeerTable.prototype, "placeOf", (placeOf) =>
         function (this: PeerTable, key) {
@@ -125,7 +116,7 @@ export const TYPE_BUGS: readonly Bug[] = [
   {
     name: "a listing leaves out the last item of each page",
     breaks: "an item that was there all the time is missing",
-    plan: PAGES,
+    plan: LISTING,
     plant: () =>
       substitute(keyPages, (honest) => ({
         keepExisting: (...of) => {

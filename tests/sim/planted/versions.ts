@@ -13,7 +13,9 @@ import {
 import { createVersion, type Sibling, type StoredObject } from "../../../actors/dynamo/object/object.ts";
 import { merge } from "../../../actors/dynamo/object/merge.ts";
 import { STORE_PREFIX } from "../../../actors/dynamo/object/ids.ts";
-import { APART, type Bug, OPTIONS, TORN } from "./bug.ts";
+import type { Bug } from "./bug.ts";
+import { fault, INFORMED, onEveryKey, type WrittenPlan } from "./script.ts";
+import { APART, CALM, TORN } from "./timetable.ts";
 import { Dots } from "../../../actors/dynamo/object/dots.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import * as contextModule from "../../../actors/dynamo/object/context.ts";
@@ -149,36 +151,42 @@ export function withOldActorId(): void {
   }));
 }
 
+/** Node 2 misses a delete, and a put beside it. The others have restarted, so these writes have new writer ids. */
+const DELETE_MISSED: WrittenPlan = {
+  clients: onEveryKey([["put"], ["get", 1_500], ["del", 1_500, INFORMED]], [["put", 2_000]]),
+  faults: [fault("kill", 0, 500, 50), fault("kill", 1, 600, 50), fault("kill", 2, 1_000, 3_000)],
+};
+
 /** Bugs in creating and merging versions. */
 export const VERSION_BUGS: readonly Bug[] = [
   {
     name: "a write ignores its context",
     breaks: "a value that the client has read and replaced stays as a sibling",
-    plan: APART,
+    plan: CALM,
     plant: () => substituteDecode(() => ({ vector: [] })),
   },
   {
     name: "a coordinator sends only the new version, without its siblings",
     breaks: "the clock covers the missing siblings, so the other replicas drop them (the gap rule)",
-    plan: APART,
+    plan: CALM,
     plant: () => substituteCreate(creating(alone)),
   },
   {
     name: "a damaged context, or one of another key, is treated as no context",
     breaks: "a client that mixes up two keys gets no error, and its write becomes a sibling",
-    plan: OPTIONS,
+    plan: { clients: onEveryKey([["put"], ["get"], ["put", 0, { badContext: "foreign" }]]) },
     plant: () => substituteDecode((...of) => contextModule.decodeSeen(...of) ?? { vector: EMPTY_VECTOR }),
   },
   {
     name: "a merge drops the expiry times of values",
     breaks: "a value that two replicas have exchanged never expires",
-    plan: OPTIONS,
+    plan: { clients: onEveryKey([["put", 0, { ttlMs: 500 }], ["put", 0, { ttlMs: 500 }], ["get", 2_000]]) },
     plant: () => substituteMerge(merging(everlasting)),
   },
   {
     name: "a put without a context replaces everything",
     breaks: "concurrent writes are lost on the node that creates the new version (the last write wins)",
-    plan: APART,
+    plan: CALM,
     plant: () =>
       substituteCreate((local, write) =>
         createVersion(local, write.context.length > 0 ? write : { ...write, context: local?.vector ?? [] })
@@ -187,7 +195,7 @@ export const VERSION_BUGS: readonly Bug[] = [
   {
     name: "a delete also removes values that its client has not read",
     breaks: "a concurrent write is deleted",
-    plan: APART,
+    plan: CALM,
     plant: () =>
       substituteCreate((local, write) =>
         createVersion(local, write.value !== null ? write : { ...write, context: local?.vector ?? [] })
@@ -196,7 +204,7 @@ export const VERSION_BUGS: readonly Bug[] = [
   {
     name: "a merge ignores the clocks",
     breaks: "a replaced value comes back from a replica that missed the replacement",
-    plan: APART,
+    plan: CALM,
     plant: () => substituteMerge(mergeWithoutClock),
   },
   {
@@ -208,13 +216,13 @@ export const VERSION_BUGS: readonly Bug[] = [
   {
     name: "a merge keeps only the value with the latest wall time",
     breaks: "concurrent writes are lost, and a clock that may be wrong decides which (Cassandra)",
-    plan: { ...APART, faults: ["clock-skew", "two-way", "majority", "kill"] },
+    plan: CALM,
     plant: () => substituteMerge(merging(latest)),
   },
   {
     name: "a clock is pruned to the dots of the current siblings",
     breaks: "replaced values come back (Dynamo, section 4.4, and Riak prune clocks)",
-    plan: APART,
+    plan: CALM,
     plant: () => {
       substituteCreate(creating(forgetful));
       substituteMerge(merging(forgetful));
@@ -223,19 +231,19 @@ export const VERSION_BUGS: readonly Bug[] = [
   {
     name: "a tombstone forgets what it replaced",
     breaks: "the deleted value comes back",
-    plan: APART,
+    plan: CALM,
     plant: () => substituteCreate(creating(afterDelete)),
   },
   {
     name: "a merge drops tombstones",
     breaks: "the deleted value comes back",
-    plan: { ...APART, from: 4 },
+    plan: DELETE_MISSED,
     plant: () => substituteMerge(merging(withoutTombstones)),
   },
   {
     name: "two coordinators create two versions for the same request",
     breaks: "without a retry marker, a re-sent write appears as two siblings (Riak's put forwarded twice)",
-    plan: { ...TORN, from: 3 },
+    plan: TORN,
     plant: withoutRetryMarkers,
   },
   {
@@ -247,7 +255,7 @@ export const VERSION_BUGS: readonly Bug[] = [
   {
     name: "a store that has lost its counter uses its old writer id again",
     breaks: "two writes get the same dot, and one of them vanishes (Riak's kv679)",
-    plan: { ...APART, faults: ["wipe", "kill", "majority"] },
+    plan: { clients: onEveryKey([["put"], ["put", 4_000]]), faults: [fault("wipe", 0, 1_000, 50)] },
     plant: withOldActorId,
   },
 ];
