@@ -51,7 +51,7 @@ export type FaultKind =
   | ("clock-skew" | "clock-jump" | "clock-drift")
   | ("slow-disk" | "no-space" | "no-descriptor" | "sync-error" | "write-error" | "short-write" | "read-error")
   | ("bit-flip" | "misdirected-read" | "misdirected-write" | "bit-rot" | "wipe" | "restore")
-  | ("join" | "stop" | "move" | "leave" | "force-remove" | "replace" | "cancel" | "succeed");
+  | ("join" | "stop" | "move" | "leave" | "force-remove" | "replace" | "cancel" | "succeed" | "rebalance");
 
 /** All kinds of faults, with their properties. */
 export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
@@ -156,6 +156,7 @@ export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
   "cancel": { ...MEMBERSHIP_CHANGE, what: "a membership change is cancelled" },
   // This fault can lose data: the leaving member may be down when it should hand its data to the new node.
   "succeed": { ...LOST_MEMBER, what: "a member hands its data to a new node, and leaves" },
+  "rebalance": { ...MEMBERSHIP_CHANGE, what: "a restart with another zone and weight, then a rebalance" },
 };
 
 /** All kinds of faults, as a list. */

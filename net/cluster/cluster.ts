@@ -186,7 +186,7 @@ export class Cluster implements AsyncDisposable {
     if (machine.node) throw new Error(`node ${index} runs already`);
     const path = this.simulation ? SIMULATED_PATH : `${this.#directory}/node_${index + 1}`;
     const { internals = {} } = this.#options;
-    const node = { ...this.#options.node, ...changed };
+    const node = { ...this.#options.node, ...machine.placement, ...changed };
     const own = typeof internals === "function" ? internals(index) : internals;
     const options: NodeOptions = {
       logLevel: "silent",

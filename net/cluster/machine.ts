@@ -3,7 +3,7 @@ import type { DiskSnapshot, SimulatedDisk } from "../../actors/simulated/disk.ts
 import type { Fault } from "../../actors/simulated/faults.ts";
 import { hostOf } from "../../actors/simulated/network.ts";
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
-import type { Node } from "../server/node.ts";
+import type { Node, NodeOptions } from "../server/node.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import type { Cluster } from "./cluster.ts";
 
@@ -24,6 +24,8 @@ export class Machine {
   /** The port of the node. Outside a simulation it is 0 until the first start, which takes a free port. */
   port: number;
   moves = 0;
+  /** The settings that the fault `rebalance` has changed. They hold for all later starts. */
+  placement: Pick<NodeOptions, "zone" | "weight"> = {};
   /** Whether the node ended because it is no longer a member. */
   isRemoved = false;
   /** Whether the node must be started again if it is down, for example after a fault has killed it. */

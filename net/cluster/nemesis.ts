@@ -28,20 +28,9 @@ import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
-import type { ActorName } from "../../actors/messages/directory.ts";
 
-/** The fault `crash` crashes one of these actors, chosen at random. */
-const ACTORS: readonly ActorName[] = [
-  "ring_manager",
-  "replica_store",
-  "peers",
-  "gossiper",
-  "coordinator",
-  "refiller",
-  "rebalancer",
-  "operator",
-  "listener",
-];
+/** The fault `rebalance` gives a node one of these zones, and one of these weights. */
+const ZONES = ["east", "west"], WEIGHTS = [0.5, 1, 2, 3];
 
 const RESTART_MS = 300;
 /** The pause before a refused membership change is repeated. */
@@ -161,6 +150,7 @@ export class Nemesis {
     // Add the fault to the statistics. Some kinds are left out, because the simulated network or disk counts them.
     if (unit !== "chance" && kind !== "delay" && kind !== "no-space") this.#world.countFault(kind);
     if (kind === "crash") return this.#crash(nodes[0]!, random);
+    if (kind === "rebalance") return await this.#rebalance(nodes[0]!, random);
     if (isMembership) return await this.#change(kind, nodes[0]!, nodes[1]);
     this.#active.add(fault);
     this.#refresh();
@@ -181,8 +171,8 @@ export class Nemesis {
   }
 
   #crash(node: Machine, random: SimulatedRandom): void {
-    const actor = random.pick(ACTORS);
     if (!node.isServing) return;
+    const actor = random.pick(this.cluster.node(node.index).actors);
     node.isWanted = true; // the crash may end the process, and then the node must be started again
     this.#say([node], `${actor} crashes`);
     this.cluster.node(node.index).crash(actor);
@@ -259,6 +249,15 @@ export class Nemesis {
     while (!this.isOver && !await this.#remove(node)) await sleep(this.clock, JOIN_MS);
   }
 
+  /** Restart a node with another zone and weight. Then ask it to move the data, until it accepts. */
+  async #rebalance(node: Machine, random: SimulatedRandom): Promise<void> {
+    if (!node.shouldRun) return;
+    node.placement = { zone: random.pick(ZONES), weight: random.pick(WEIGHTS) };
+    node.kill(false);
+    const ask = () => this.#ask(node, "rebalance", {});
+    if (await this.#askUntilAccepted(node, ask, () => this.#start(node))) this.#say([node], "rebalances");
+  }
+
   async #join(node: Machine, ask: () => Promise<void>): Promise<void> {
     node.isWanted = true;
     if (await this.#askUntilAccepted(node, ask, () => this.#start(node))) {
@@ -302,7 +301,7 @@ export class Nemesis {
   }
 
   /** Send a membership change to a node. Rejects if the node refuses the change. */
-  async #ask<K extends "join" | "leave" | "forceRemove" | "replace" | "cancel">(
+  async #ask<K extends "join" | "leave" | "forceRemove" | "replace" | "cancel" | "rebalance">(
     { index }: Machine,
     kind: K,
     body: Body<OperatorProtocol, K>,

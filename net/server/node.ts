@@ -157,6 +157,11 @@ export class Node implements AsyncDisposable {
     this.#redisTls?.renew(ports);
   }
 
+  /** The names of the node's actors, for {@link Node.crash}. A port that is not configured has no actor. */
+  get actors(): readonly string[] {
+    return this.#system.stats().perActor.map(({ name }) => name);
+  }
+
   /** Make an actor crash, as a bug would. For tests. Throws if the node has no actor of this name. */
   crash(actor: string): void {
     // The signature cannot use `ActorName`: that would make all protocols part of the published types.

@@ -44,7 +44,7 @@ Deno.test("an invalid command line is explained, with exit code 2", async () => 
       ["--nodes 2", /--nodes: expected an integer from 3 to 16/],
       [
         "--faults loss,flood",
-        /--faults: expected a list of one of "loss", "delay", .*"succeed", not "loss,flood"/,
+        /--faults: expected a list of one of "loss", "delay", .*"rebalance", not "loss,flood"/,
       ],
       ["--seed 1 --seeds 5", /--seed and --seeds cannot be used together/],
       ["--plan x.json --nodes 3", /--plan and --nodes cannot be used together/],

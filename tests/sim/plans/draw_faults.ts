@@ -71,6 +71,9 @@ export function drawTroubles(
       ...drawAbsence(random.fork("absence"), members),
     ]
     : [];
+  const rebalances = isChanging && changing.includes("rebalance")
+    ? drawRebalances(random.fork("rebalances"), members, asked ? 1 : 0)
+    : [];
   const faults = [
     ...others,
     ...some("stop", random.fork("stops").integer(STOP_EVERY) === 0),
@@ -78,6 +81,7 @@ export function drawTroubles(
     ...joining,
     ...changes.faults,
     ...apart,
+    ...rebalances,
   ];
   return { members, faults: faults.sort((a, b) => a.atMs - b.atMs) };
 }
@@ -161,6 +165,14 @@ function drawChanges(
     if (isCancelled) push("cancel", atMs + random.between(100, 2_000), random.pick(present));
   }
   return { members, faults };
+}
+
+/** Draw `fewest` rebalances, or one more. They come at any time, so some of them meet other changes. */
+function drawRebalances(random: SimulatedRandom, members: number, fewest: number): Fault[] {
+  return Array.from({ length: fewest + random.integer(2) }, () => ({
+    ...{ kind: "rebalance", atMs: random.integer(FOR_MS - CHANGE_MS[0]), lastsMs: 1 },
+    ...{ nodes: [random.integer(members)], amount: 0, draw: random.integer(2 ** 31) },
+  }));
 }
 
 /** Among these histories, the share in which machines die while partitions move. */

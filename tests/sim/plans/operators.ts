@@ -76,6 +76,7 @@ export function withOperators(plan: Plan, random: SimulatedRandom): Plan {
       random.next() * FAULTS[noise].amount[1] * WORSE,
     );
   }
+  push("rebalance", random.between(0, plan.forMs / 2), [random.integer(members)]);
   const clients = plan.clients.map((calls) => calls.filter((_, index) => index % CALL_EVERY === 0));
   return { ...plan, nodes, members, clients, faults: faults.sort((a, b) => a.atMs - b.atMs) };
 }

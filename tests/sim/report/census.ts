@@ -100,7 +100,7 @@ export function census(plans: Iterable<Plan>): Map<string, number> {
 }
 
 /** The nemesis's log message for a membership change that was accepted. */
-const BEGINS: ReadonlySet<string> = new Set(["is a member", "leaves", "is removed"]);
+const BEGINS: ReadonlySet<string> = new Set(["is a member", "leaves", "is removed", "rebalances"]);
 /**
  * Count the machines that died during a membership change that was completed nevertheless. `endsMs` has the times
  * at which changes were completed.

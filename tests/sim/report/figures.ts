@@ -22,6 +22,7 @@ export const FIGURES = [
   "restarts",
   "joins",
   "leaves",
+  "rebalances",
   "resumed moves",
   "tombstones collected",
   ...HINT_FIGURES,
@@ -58,6 +59,7 @@ export function figuresOf(
     joins: joinsOf(cluster),
     "tombstones collected": sum(({ status }) => status.store.tombstones.collected),
     leaves: cluster.troubles.filter(({ what }) => what === "leaves" || what === "is removed").length,
+    rebalances: cluster.troubles.filter(({ what }) => what === "rebalances").length,
     "resumed moves": resumedMoves(cluster.troubles, endsMs),
   };
 }
