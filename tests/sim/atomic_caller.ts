@@ -2,7 +2,6 @@
 
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
-import type { GetResult } from "../../net/client/found.ts";
 import { type AtomicVerb, type Call, type History, type Operation, WRITTEN } from "./checkers/history.ts";
 import { isStepVerb, LOOK, STEPS, type StepVerb, textOf } from "./checkers/redis_model.ts";
 import { typeOf, uniqueValue } from "./plans/key_types.ts";
@@ -84,17 +83,14 @@ export class AtomicCaller {
     if (verb === "increment") return [`${await this.client.increment(key, 1, options)}`];
     if (verb === "get") {
       const found = await this.client.get(key, { timeoutMs, linearizable: true });
-      const winner = winnerOf(found);
-      // If the winner expires, its siblings remain, and the context still matches.
-      const expected = found.values.length > 1 ? [...winner, null] : [winner[0] ?? null];
-      this.#seen.set(key, { id, context: found.context, expected });
-      return isShared ? found.texts() : winner;
+      this.#seen.set(key, { id, context: found.context, expected: [found.texts()[0] ?? null] });
+      return found.texts();
     }
     if (verb === "compareAndSet") {
       const context = this.#seen.get(key)?.context;
       const asked = { ...options, contentType: null, ...(context && { context }) };
       const result = await this.client.compareAndSet(key, value, asked);
-      if (!result.isWritten) return winnerOf(result.current);
+      if (!result.isWritten) return result.current.texts();
       if (!isShared) this.#seen.set(key, { id, context: result.context, expected: [value] });
       return [WRITTEN];
     }
@@ -123,12 +119,6 @@ export class AtomicCaller {
     if (verb === "WATCH") return replies === null ? [] : [WRITTEN];
     return [replies].flat().map(unpadded);
   }
-}
-
-/** The value that atomic calls see: one or none. */
-function winnerOf(found: GetResult): string[] {
-  const text = found.text();
-  return text === undefined ? [] : [text];
 }
 
 /** On a key that also gets plain writes, the checkers judge a call like the plain call with the same effect. */

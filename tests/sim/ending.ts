@@ -10,11 +10,12 @@ import type { Cluster } from "../../net/cluster/cluster.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { Ending, NodeView, ReplicaState, TreeState } from "./checkers/checkers.ts";
 import { contentOf } from "./checkers/ending_checkers.ts";
+import type { PortViews } from "./checkers/evidence.ts";
 import { untilExpired } from "./checkers/expired.ts";
 import type { History } from "./checkers/history.ts";
 import { isLinearizable, typeOf } from "./plans/key_types.ts";
 import type { Plan } from "./plans/plan.ts";
-import { stringsOf } from "./redis_strings.ts";
+import { type RedisStrings, stringsOf } from "./redis_strings.ts";
 import { Caller, keysOf } from "./workload.ts";
 
 const FINAL_TIMEOUT_MS = 10_000;
@@ -52,6 +53,7 @@ export async function endingOf(
   if (judgesTrees) await untilCollected(cluster, clients);
   // First write through each member, to all replicas. A node that answers reads may still refuse writes.
   await writeThroughAll(plan, clients, history, "final", n);
+  const ports: PortViews[] = [];
   for (const [index, client] of clients.entries()) {
     const strings = stringsOf(plan, cluster, () => [client.address], index);
     const caller = new Caller(`final${index}`, client, history, plan.quorum, strings);
@@ -59,6 +61,9 @@ export async function endingOf(
       const verb = typeOf(key) === "anytype" ? "MULTI reads" : index % 2 ? "get" : "GET";
       if (isLinearizable(key)) await caller.atomic!.call(verb, key, { isFinal: true });
       else await caller.get(key, { timeoutMs: FINAL_TIMEOUT_MS, quorum: n, isFinal: true });
+    }
+    if (strings && index === clients.length - 1) {
+      ports.push(...await readAtPorts(keysOf(plan), client, strings, n));
     }
     if (plan.types) await caller.range({ timeoutMs: FINAL_TIMEOUT_MS, isFinal: true });
     strings?.close();
@@ -72,7 +77,23 @@ export async function endingOf(
     clients.map((client) => viewOf(client, stores.get(indexOf(client.address)))),
   );
   await Promise.all(clients.map((client) => client.close()));
-  return { nodes, replicas, ...(trees && { trees }) };
+  return { nodes, replicas, ports, ...(trees && { trees }) };
+}
+
+/** Read the keys that only atomic calls write: with a plain read of `r` replicas, and at the Redis port. */
+export async function readAtPorts(
+  keys: readonly string[],
+  client: Client,
+  strings: RedisStrings,
+  r: number,
+): Promise<PortViews[]> {
+  const views: PortViews[] = [];
+  for (const key of keys.filter((key) => isLinearizable(key) || typeOf(key) === "string")) {
+    const { values } = await client.get(key, { r, timeoutMs: FINAL_TIMEOUT_MS });
+    const native = values.map((value) => new TextDecoder().decode(value)); // a collection is no valid UTF-8
+    views.push({ key, native, redis: (await strings.get(key)).texts() });
+  }
+  return views;
 }
 
 /** Write a key through each of these clients, to `w` replicas. */

@@ -7,6 +7,7 @@ import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { DeleteOptions, GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";
+import { GetResult } from "../../net/client/found.ts";
 import { AtomicCaller } from "./atomic_caller.ts";
 import type { History, Operation } from "./checkers/history.ts";
 import { amountOf, PARENT, typeOf } from "./plans/key_types.ts";
@@ -90,10 +91,19 @@ export class Caller {
     const other = typeOf(key) === "string" ? this.#client : this.#strings!;
     const store = asked.isCrossed ? other : this.#storeOf(key);
     const terms = { timeoutMs, quorum: r, isFinal, ...this.#sloppyAt(store, asked) };
-    const operation = this.#begin({ kind: "get", key, ...terms });
+    const operation = this.#begin({
+      kind: "get",
+      key,
+      ...terms,
+      ...(store === this.#strings && { showsOne: true }),
+    });
     return this.#settle(operation, async () => {
       const result = await store.get(key, { timeoutMs, ...(quorum > 0 && { r }), ...sloppyOf(asked) });
       this.#read.set(key, { id: operation.id, context: result.context });
+      if (result instanceof GetResult && typeOf(key) === "counter") {
+        const { winner, isDeleted } = result.ranking;
+        operation.losers = result.texts().filter((_, at) => isDeleted || at !== winner);
+      }
       return result.texts();
     });
   }

@@ -37,7 +37,14 @@ function byKey(operations: readonly Operation[]): Map<string, Operation[]> {
   const keys = Map.groupBy(operations.filter(({ kind }) => kind !== "range"), ({ key }) => key);
   for (const [key, some] of keys) {
     if (typeOf(key) === "counter") {
-      keys.set(key, some.map((one) => ({ ...one, values: one.values.flatMap(amountsIn) })));
+      keys.set(
+        key,
+        some.map((one) => ({
+          ...one,
+          values: one.values.flatMap(amountsIn),
+          losers: one.losers?.flatMap(amountsIn) ?? [],
+        })),
+      );
     } else if (typeOf(key) === "shared") {
       const partsOf = ({ values }: Operation) => [...new Set(values.flatMap((text) => originsOf(key, text)))];
       keys.set(key, some.map((one) => ({ ...one, values: partsOf(one) })));

@@ -13,11 +13,14 @@
  * 6. No damaged value is ever returned. Damage is found, reported and repaired from other replicas.
  * 7. No request lasts longer than its deadline. No queue, file or list of versions grows without limit.
  * 8. The atomic calls of a key are linearizable. Beside plain writes, they destroy no value that they have not seen.
+ * 9. A failed write undoes no later overwrite, and a read changes nothing that a client can see. If only atomic
+ *    calls write a key, all ports show the same value, and a value that was read as expired or deleted stays gone.
  *
  * No checker may raise a false alarm. It reports a violation only if no correct cluster could have given the
  * clients these answers. `key_history.ts` computes what follows from a history. Each checker names its assumptions.
  */
 
+import { portsAgree, refusalsHaveCauses } from "./atomic_checkers.ts";
 import { type Case, caseOf } from "./case.ts";
 import {
   acknowledgedWritesAreKept,
@@ -56,9 +59,11 @@ export const CHECKERS: readonly {
   /** Returns the violations; an empty list if everything is correct. */
   readonly check: (evidence: Case) => Violation[];
 }[] = [
-  { invariants: [1, 8], check: acknowledgedWritesAreKept },
-  { invariants: [8], check: atomicCallsAreLinearizable },
-  { invariants: [1, 2, 3], check: siblingsAreConcurrent },
+  { invariants: [1, 8, 9], check: acknowledgedWritesAreKept },
+  { invariants: [8, 9], check: atomicCallsAreLinearizable },
+  { invariants: [9], check: refusalsHaveCauses },
+  { invariants: [9], check: portsAgree },
+  { invariants: [1, 2, 3, 9], check: siblingsAreConcurrent },
   { invariants: [2, 6], check: valuesAreReal },
   { invariants: [3], check: expiredValuesGo },
   { invariants: [6], check: badContextsAreRefused },

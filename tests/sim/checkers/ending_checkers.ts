@@ -5,7 +5,7 @@
  */
 
 import { describe } from "./history.ts";
-import { isLinearizable } from "../plans/key_types.ts";
+import { isLinearizable, typeOf } from "../plans/key_types.ts";
 import type { Case } from "./case.ts";
 import type { NodeView, ReplicaState, Violation } from "./evidence.ts";
 
@@ -13,8 +13,10 @@ import type { NodeView, ReplicaState, Violation } from "./evidence.ts";
 const SERVING = "serving";
 const UNDER_REPLICATED = "under-replicated";
 
-/** The writer ids of stores begin with these digits. Every other entry of a version vector is a retry marker. */
+/** The writer ids of stores begin with these digits. Every other entry of a version vector is a marker. */
 const STORE_PREFIX = "ff";
+/** A rewrite marker has the id of a store, with these digits in front instead. */
+const REWRITE_MARKER = /^fe/;
 
 /** Up to this many waiting messages or jobs, and connected clients, are normal: the checker causes some itself. */
 const FEW = 8;
@@ -181,7 +183,8 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
  * Invariant 7: when all calls have ended, no request is under way, mailboxes are empty, and nothing has grown
  * without limit: connections, keys, and entries of version vectors. A vector has one entry for each actor
  * that wrote the key. A store takes a new writer id when it starts and, if disks may lose data, also when it
- * notices a loss. A vector also has one retry marker for each write that was re-sent.
+ * notices a loss. A vector also has one retry marker for each write that was re-sent. If plain writes meet
+ * changes on a key, it may have one rewrite marker for each actor.
  *
  * Assumes that the checker is the only client by then. All members are up, so all hints have been delivered
  * and take no space. Almost no background work is left; a little goes on for ever. How much was waiting during
@@ -207,7 +210,11 @@ export function nothingPilesUp(
     if (connections.peers >= members) say("connections pile up", `${connections.peers} peers`);
     if (store.engine.keys > keys.size) say("more keys than were ever written", `${store.engine.keys}`);
   }
-  const writers = new Set(replicas.flatMap(({ version }) => version.map((entry) => counted(entry)[0])));
+  const writers = new Set(replicas.flatMap(({ key, version }) => {
+    const ids = version.map((entry) => counted(entry)[0]);
+    const isMixed = typeOf(key) === "shared" || typeOf(key) === "counter";
+    return isMixed ? ids.map((id) => id.replace(REWRITE_MARKER, STORE_PREFIX)) : ids;
+  }));
   const stores = [...writers].filter((actor) => actor.startsWith(STORE_PREFIX)).length;
   const markers = writers.size - stores;
   if (stores > starts * (losses ? 2 : 1) || markers > resent) {

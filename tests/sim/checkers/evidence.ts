@@ -80,6 +80,15 @@ export interface TreeState {
   readonly digest: string | null;
 }
 
+/** The values of a key that only atomic calls have written, as two ports show them one after the other. */
+export interface PortViews {
+  readonly key: string;
+  /** The values of a plain `get` from all replicas. */
+  readonly native: readonly string[];
+  /** The reply to `GET`: a value, `WRONGTYPE`, or nothing. */
+  readonly redis: readonly string[];
+}
+
 /** The state of the cluster after everything has healed. */
 export interface Ending {
   /**
@@ -87,6 +96,8 @@ export interface Ending {
    * over, and before the final reads. Absent if they were not read.
    */
   readonly trees?: readonly TreeState[];
+  /** The keys that only atomic calls have written. */
+  readonly ports?: readonly PortViews[];
   /** The answers of all members. */
   readonly nodes: readonly NodeView[];
   /** All replicas of all keys. */

@@ -67,6 +67,8 @@ export interface Operation {
    * would have expired. Absent: it never expires.
    */
   readonly ttlMs?: number | "kept";
+  /** Whether a read used the Redis port, which shows no siblings. */
+  readonly showsOne?: boolean;
   /** Whether the context is damaged or belongs to another key. Such a write must be refused. */
   readonly hasBadContext?: boolean;
   /** R or W: how many replicas had to answer or acknowledge. */
@@ -81,6 +83,8 @@ export interface Operation {
   outcome: CallOutcome;
   /** The values that a read returned. A range returns `item=value` for each value of each item. */
   values: readonly string[];
+  /** For a native read of a counter: those of `values` that are not the winner, and that Redis does not show. */
+  losers?: readonly string[];
   /** The error message, for people; null if there was none. */
   error: string | null;
   /** Whether the call asked all replicas after everything had healed. */
@@ -102,6 +106,7 @@ export type Call =
       | "sloppy"
       | "ttlMs"
       | "hasBadContext"
+      | "showsOne"
       | "isFinal"
       | "startMs"
       | "verb"
@@ -182,7 +187,7 @@ function termsOf({ context, asked, sloppy, ttlMs, hasBadContext }: Operation): s
 const BRIEF_LENGTH = 24;
 
 /** Shorten a large value. Large values differ in their first characters, and appended values in their last. */
-function brief(value: string): string {
+export function brief(value: string): string {
   if (value.length > BRIEF_LENGTH && value.includes("+v")) {
     return `…${value.slice(-BRIEF_LENGTH)} (${value.length})`;
   }

@@ -15,9 +15,9 @@
  * If a read shows a value that was replaced according to `atLeast`, an old value has come back. If a read does not
  * show a write, and even `atMost` cannot explain why, the write is lost.
  *
- * On a `shared` key, atomic changes meet plain writes. A plain write may supersede a change, so no read must know a
- * change. But a change must not destroy a plain value that its caller never saw: an append keeps the value as a part of
- * its own, and a compare-and-set replaces only what its context covers.
+ * On a `shared` key, atomic changes meet plain writes. A change must not destroy a value of `put` that its caller never
+ * saw: an append keeps the value as a part of its own, and a compare-and-set replaces only what its context covers. A
+ * plain write must not remove a change that began after it had ended, even if it has failed.
  */
 
 import type { Operation } from "./history.ts";
@@ -130,9 +130,9 @@ export class KeyHistory {
       if (restores && read.quorum < 2 && !read.isFinal) return NONE;
       return this.#where((write) => {
         const { outcome, endMs, quorum } = write;
-        if (outcome !== "ok" || endMs >= read.startMs || write.verb !== undefined) return false;
+        if (outcome !== "ok" || endMs >= read.startMs) return false;
         if (this.#isSloppy(write) && !read.isFinal) return false;
-        const w = Math.min(quorum, n);
+        const w = write.verb === undefined ? Math.min(quorum, n) : (n >> 1) + 1;
         return w + read.quorum > n && !(losses && w < 2);
       });
     });
@@ -160,11 +160,9 @@ export class KeyHistory {
       return sure.some(({ startMs, endMs }) => startMs > latestMs(call) && endMs < untilMs);
     };
     const valid = [write, ...changes].filter((call) => !isReplaced(call));
-    // Later changes may have missed a change that was not acknowledged. Then the longer time to live counts.
-    const missed = changes.filter(({ outcome }) => outcome !== "ok");
     return [
       Math.min(...valid.map((call) => this.#ownExpiry(call)[0])),
-      Math.max(...[...valid, ...missed].map((call) => this.#ownExpiry(call)[1])),
+      Math.max(...valid.map((call) => this.#ownExpiry(call)[1])),
     ];
   }
 
@@ -210,12 +208,31 @@ export class KeyHistory {
 
   /** The writes that were replaced by writes that a read shows or must have known. */
   stale(read: Operation): Writes {
-    if (this.type === "shared") return NONE; // a change gives a value a new version, which older contexts do not cover
     return memoized(
       this.#stale,
       read,
-      () => this.#replaced(this.shown(read) | this.known(read), this.atLeast),
+      () => this.#replaced(this.shown(read) | this.known(read), this.atLeast) & ~this.#carried(read),
     );
+  }
+
+  /**
+   * The values that a change may have carried into a new version, which a concurrent plain write does not replace. A
+   * read is no such change. On a counter, the change must overlap with a set or delete, and must have lost to it.
+   */
+  #carried(read: Operation): Writes {
+    if (this.type !== "shared" && this.type !== "counter") return NONE;
+    const isRacing = (change: Operation) =>
+      this.writes.some(({ adds, startMs, endMs }) =>
+        !adds && startMs < latestMs(change) && change.startMs <= endMs
+      );
+    const changes = [
+      ...this.writes.filter(({ adds, outcome }) => adds && outcome !== "failed"),
+      ...this.#changes,
+    ]
+      .filter((change) => change.startMs < read.endMs && (this.type === "shared" || isRacing(change)));
+    const lastMs = Math.max(...changes.map(latestMs));
+    const carried = this.#where(({ startMs }) => startMs < lastMs);
+    return this.type === "shared" ? carried : carried & this.shown({ ...read, values: read.losers ?? [] });
   }
 
   /**
@@ -236,7 +253,7 @@ export class KeyHistory {
       );
       const gone = possible &
         this.#where((write) =>
-          write.kind === "del" || write.verb === "compareAndSet" ||
+          write.kind === "del" || write.verb === "compareAndSet" && write.outcome !== "ok" ||
           this.expires(write, read.startMs)[0] <= read.endMs
         );
       const there = this.shown(read) | gone |
@@ -245,15 +262,18 @@ export class KeyHistory {
     });
 
   /**
-   * The writes whose values a read does not show because another value may be younger. A counter or string has only one
-   * value: the youngest, or none if that one is `gone`. An earlier write can be the younger one only by a wrong clock.
+   * The values of `set` that a read does not show because another one may be younger. Redis shows only the youngest, or
+   * none if that one is `gone`, and the next change removes the others. An earlier write can be the younger one only by
+   * a wrong clock. No clock decides on a string, because only atomic calls write it.
    */
   #outshone(read: Operation, gone: Writes): Writes {
-    if (this.type !== "counter" && this.type !== "string") return NONE;
-    const sets = this.#where(({ adds }) => !adds);
-    const rivals = sets & (this.shown(read) | gone);
+    if (this.type !== "counter" && this.type !== "string" && this.type !== "shared") return NONE;
+    const sets = this.type === "shared"
+      ? this.#carried(read) & this.#where(({ asked }) => asked > 0)
+      : this.#where(({ adds }) => !adds);
+    const rivals = (sets | this.#where(({ verb }) => verb === "compareAndSet")) & (this.shown(read) | gone);
     if (rivals === NONE) return NONE;
-    const errorMs = this.#terms.wrongClocks ? Infinity : WRITE_TIME_ERROR_MS;
+    const errorMs = this.type === "string" ? 0 : this.#terms.wrongClocks ? Infinity : WRITE_TIME_ERROR_MS;
     return sets &
       this.#where((write, own) =>
         this.listed(rivals & ~own & ~this.replacedBy(write)).some((rival) =>
@@ -263,11 +283,11 @@ export class KeyHistory {
   }
 
   /**
-   * The increments that the value of a read may have superseded. A set or delete that was in doubt, sloppy or written
-   * to a minority can arrive after later increments have missed it. It then beats them all (`object/winner.ts`).
+   * The increments that a Redis client may not see. A set or delete that was in doubt, sloppy or written to a minority
+   * can arrive after later increments have missed it. It then wins, and only native reads show them as a sibling.
    */
   #superseded(read: Operation, gone: Writes): Writes {
-    if (this.type !== "counter") return NONE;
+    if (this.type !== "counter" || !read.showsOne) return NONE;
     const adds = this.#where(({ adds = false }) => adds);
     const bases = this.shown(read) & ~adds || gone & ~adds;
     const mayBeLate = (write: Operation) =>
@@ -296,10 +316,10 @@ export class KeyHistory {
 
   /**
    * All writes that a write may have replaced if its coordinator asked the replicas what there is. These are all
-   * writes that began before it ended.
+   * writes that began before it ended, even if it has failed.
    */
   #before(write: Operation): Writes {
-    const endMs = latestMs(write);
+    const { endMs } = write;
     return this.#where(({ startMs }) => startMs < endMs);
   }
 

@@ -9,24 +9,19 @@
  * - Otherwise its value does not matter, only its size. Such calls of the same verb are interchangeable, so the search
  *   tries only the earliest unused one.
  *
- * Expiry has two allowances. The members know the time only up to `clockErrorMs`. And expiry is not a call of its own:
- * a call that finds a value expired removes nothing, so a concurrent change of the time to live may still keep it.
+ * Users expect more than that, and denamo promises it. So the order must also keep two rules:
+ *
+ * - A call in doubt does not come after an overwrite or a delete that began when the call had already failed.
+ * - A value stays gone once a call has found it expired.
+ *
+ * Expiry has one allowance: the members know the time only up to `clockErrorMs`.
  */
 
 import { originsOf } from "../plans/key_types.ts";
+import { atomicCallsByKey, isOverwrite, isQuiet, isRead } from "./atomic_effects.ts";
 import type { Evidence, Violation } from "./evidence.ts";
 import { type AtomicVerb, describe, type Operation, WRITTEN } from "./history.ts";
-import {
-  hasWrittenNothing,
-  isCollection,
-  isStepVerb,
-  LOOK,
-  onlyRead,
-  runLines,
-  STEPS,
-  type StepVerb,
-  WRONG_TYPE,
-} from "./redis_model.ts";
+import { isCollection, isStepVerb, LOOK, runLines, STEPS, type StepVerb, WRONG_TYPE } from "./redis_model.ts";
 
 /** The search for one key gives up after this many steps. */
 const MOST_STEPS = 200_000;
@@ -65,7 +60,7 @@ const step: Rule = (found, given, { verb }) => {
 /** The calls on a single copy. `given` has the value and the time to live that the call has sent. */
 const RULES: Readonly<Record<AtomicVerb, Rule>> = {
   ...Object.fromEntries(Object.keys(STEPS).map((verb) => [verb, step])) as Record<StepVerb, Rule>,
-  // EXEC may be refused although the state is the same: the key may have a new version.
+  // EXEC may be refused although the state is the same. `refusalsHaveCauses` judges whether it had a reason.
   WATCH: (found, given, call) =>
     `${runLines(found?.value ?? null, LOOK).replies}` === `${call.expected}` &&
       (call.outcome !== "ok" || call.values[0] === WRITTEN)
@@ -88,7 +83,7 @@ const RULES: Readonly<Record<AtomicVerb, Rule>> = {
     found && found.expiresMs[0] < Infinity
       ? { reply: ONE, next: { ...found, expiresMs: NEVER } }
       : { reply: ZERO },
-  // The call may be refused although the value is the expected one: the key may have a new version, or siblings.
+  // The call may be refused although the value is the expected one: see `refusalsHaveCauses`.
   compareAndSet: (found, given, { expected = [], value, outcome, values }) =>
     expected.includes(found?.value ?? null) && (outcome !== "ok" || values[0] === WRITTEN)
       ? { reply: [WRITTEN], next: value === null ? null : given }
@@ -101,7 +96,24 @@ interface Step {
   readonly given: Held;
   /** The call has taken effect by this time. Infinity if it need not take effect at all. */
   readonly endMs: number;
+  /** For a call in doubt: the start of the first overwrite after its failure. Otherwise Infinity. */
+  readonly fenceMs: number;
 }
+
+/** The rules that an order must keep besides linearizability. */
+interface Promises {
+  readonly overwritesEndDoubt: boolean;
+  readonly expiryIsFinal: boolean;
+}
+
+const ALL_PROMISES: Promises = { overwritesEndDoubt: true, expiryIsFinal: true };
+
+/** The name of a finding is that of the first of these searches that fails. */
+const FINDINGS: readonly (readonly [checker: string, Promises])[] = [
+  ["atomic calls are not linearizable", { overwritesEndDoubt: false, expiryIsFinal: false }],
+  ["an expired value is back", { overwritesEndDoubt: false, expiryIsFinal: true }],
+  ["a failed write undoes a later overwrite", ALL_PROMISES],
+];
 
 /** The result of a search. `stuck` is the call that no order could get past. */
 export type Linearization = "found" | "undecided" | { readonly stuck: Operation };
@@ -111,11 +123,16 @@ export function linearize(
   calls: readonly Operation[],
   clockErrorMs = 0,
   mostSteps = MOST_STEPS,
+  { overwritesEndDoubt, expiryIsFinal } = ALL_PROMISES,
 ): Linearization {
-  const steps = stepsOf(calls, clockErrorMs);
+  const overwrites = new Set(overwritesEndDoubt ? calls.filter(isOverwrite) : []);
+  const steps = stepsOf(calls, clockErrorMs, [...overwrites]);
   const sure = steps.filter(({ endMs }) => endMs < Infinity);
   const doubtful = steps.filter(({ endMs }) => endMs === Infinity);
-  const alike = Map.groupBy(doubtful, ({ call, given }) => JSON.stringify([call.verb, call.expected, given]));
+  const alike = Map.groupBy(
+    doubtful,
+    ({ call, given, fenceMs }) => JSON.stringify([call.verb, call.expected, given, fenceMs]),
+  );
   const groups = [...alike.values()];
   const isDone = sure.map(() => false);
   /** For each state, the calls in doubt that were used up when the search was there before. */
@@ -131,8 +148,11 @@ export function linearize(
     return --left >= 0;
   }
 
-  /** Whether the remaining calls have an order. All calls before `first` are done. */
-  function search(start: Held | null, usedAtStart: Used, first: number): boolean {
+  /**
+   * Whether the remaining calls have an order. All calls before `first` are done.
+   * `overwriteMs` is the latest start of an overwrite that is done.
+   */
+  function search(start: Held | null, usedBefore: Used, first: number, overwriteMs: number): boolean {
     while (isDone[first]) first++;
     if (first === sure.length) return true;
     const ready: number[] = [];
@@ -143,13 +163,24 @@ export function linearize(
       if (sure[at]!.endMs < due.endMs) due = sure[at]!;
     }
     if (first >= furthest.first) furthest = { first, stuck: due };
+    const usedAtStart = groups.map((group, at) =>
+      group[0]!.fenceMs <= overwriteMs ? group.length : usedBefore[at]!
+    );
+    const outcomes = (step: Step, held: Held | null) =>
+      step.fenceMs <= overwriteMs ? [] : outcomesOf(step, held, due.endMs, expiryIsFinal);
     const take = (at: number, next: Held | null, used: Used) => {
+      const { call } = sure[at]!;
       isDone[at] = true;
-      return isDone[at] = search(next, used, first);
+      return isDone[at] = search(
+        next,
+        used,
+        first,
+        Math.max(overwriteMs, overwrites.has(call) ? call.startMs : -1),
+      );
     };
-    // If a call that wrote nothing fits here, a later place for it cannot be better.
+    // If a call that changes nothing fits here, a later place for it cannot be better.
     const fitting = ready.find((at) =>
-      isQuiet(sure[at]!) && outcomesOf(sure[at]!, start, due.endMs).length > 0
+      isQuiet(sure[at]!.call) && !overwrites.has(sure[at]!.call) && outcomes(sure[at]!, start).includes(start)
     );
     if (fitting !== undefined) return take(fitting, start, usedAtStart);
     // Breadth first, so that each value is first reached with the fewest calls in doubt.
@@ -157,11 +188,11 @@ export function linearize(
     for (const [held, used] of queue) {
       if (!isNew(`${ready} ${held?.value} ${held?.expiresMs}`, used)) continue;
       for (const at of ready) {
-        if (outcomesOf(sure[at]!, held, due.endMs).some((next) => take(at, next, used))) return true;
+        if (outcomes(sure[at]!, held).some((next) => take(at, next, used))) return true;
       }
       for (const [at, group] of groups.entries()) {
         const step = group[used[at]!];
-        for (const next of step ? outcomesOf(step, held, due.endMs) : []) {
+        for (const next of step ? outcomes(step, held) : []) {
           if (next !== held) queue.push([blurred(next), used.with(at, used[at]! + 1)]);
         }
       }
@@ -169,22 +200,12 @@ export function linearize(
     return false;
   }
 
-  if (search(null, groups.map(() => 0), 0)) return "found";
+  if (search(null, groups.map(() => 0), 0, -1)) return "found";
   return left < 0 ? "undecided" : { stuck: furthest.stuck!.call };
 }
 
 /** For each group of interchangeable calls in doubt, how many of them have taken effect. */
 type Used = readonly number[];
-
-/** Whether the reply of a call proves that the call wrote nothing. */
-function isQuiet({ call: { verb, outcome, values } }: Step): boolean {
-  if (outcome !== "ok") return false;
-  if (isStepVerb(verb)) return hasWrittenNothing(verb, values);
-  const [reply] = values;
-  if (verb === "compareAndSet") return reply !== WRITTEN;
-  if (verb === "SETNX") return reply === undefined;
-  return RULES[verb!] === read || reply === "0";
-}
 
 /** If no reply has shown a part of a string, none has shown the whole. So only its size matters. */
 function blurred(held: Held | null): Held | null {
@@ -194,12 +215,21 @@ function blurred(held: Held | null): Held | null {
 }
 
 /** The values that a call may leave if it takes effect by `limitMs`. Empty if the call cannot come next. */
-function outcomesOf({ call, given }: Step, held: Held | null, limitMs: number): (Held | null)[] {
+function outcomesOf(
+  { call, given }: Step,
+  held: Held | null,
+  limitMs: number,
+  expiryIsFinal: boolean,
+): (Held | null)[] {
   if (call.startMs > limitMs) return [];
   const [earliestMs, latestMs] = held?.expiresMs ?? [-Infinity, -Infinity];
   const findings = [...latestMs >= call.startMs ? [held] : [], ...earliestMs <= limitMs ? [null] : []];
   return findings.flatMap((found) => {
-    const { reply, next = held } = RULES[call.verb!](found, given, call);
+    const { reply, next = expiryIsFinal && call.outcome === "ok" ? found : held } = RULES[call.verb!](
+      found,
+      given,
+      call,
+    );
     return call.outcome !== "ok" || `${reply}` === `${call.values}` ? [next] : [];
   });
 }
@@ -215,7 +245,11 @@ const SHOWING: ReadonlySet<AtomicVerb> = new Set([
 ]);
 
 /** The calls that may have had an effect or have got a reply, in the order of their starts. */
-function stepsOf(calls: readonly Operation[], clockErrorMs: number): Step[] {
+function stepsOf(
+  calls: readonly Operation[],
+  clockErrorMs: number,
+  overwrites: readonly Operation[],
+): Step[] {
   /** When a reply first showed each value. */
   const seenMs = new Map<string, number>();
   for (const { key, verb, values, endMs, outcome, expected = [] } of calls) {
@@ -226,24 +260,18 @@ function stepsOf(calls: readonly Operation[], clockErrorMs: number): Step[] {
     }
   }
   return calls.toSorted((a, b) => a.startMs - b.startMs).flatMap((call): Step[] => {
-    const { key, verb, outcome, value, startMs, ttlMs } = call;
-    const isRead = isStepVerb(verb) ? onlyRead(STEPS[verb]) : RULES[verb!] === read;
-    if (outcome === "failed" || outcome !== "ok" && isRead) return [];
+    const { key, outcome, value, startMs, ttlMs } = call;
+    if (outcome === "failed" || outcome !== "ok" && isRead(call)) return [];
     const lastMs = outcome === "ok" ? call.endMs : Infinity;
     const expiresMs = typeof ttlMs === "number"
       ? [startMs + ttlMs - clockErrorMs, lastMs + ttlMs + clockErrorMs] as const
       : NEVER;
     const endMs = outcome === "ok" ? lastMs : seenMs.get(originsOf(key, value ?? "")[0] ?? "") ?? Infinity;
     const text = endMs < Infinity ? value ?? "" : "?".repeat(value?.length ?? 0);
-    return [{ call, given: { value: text, expiresMs }, endMs }];
+    const later = outcome === "ok" ? [] : overwrites.filter(({ startMs }) => startMs >= call.endMs);
+    const fenceMs = Math.min(...later.map(({ startMs }) => startMs));
+    return [{ call, given: { value: text, expiresMs }, endMs, fenceMs }];
   });
-}
-
-function linearizeAll(
-  { operations, clockErrorMs }: Pick<Evidence, "operations" | "clockErrorMs">,
-): Linearization[] {
-  const keys = Map.groupBy(operations.filter(({ kind }) => kind === "atomic"), ({ key }) => key);
-  return Array.from(keys.values(), (calls) => linearize(calls, clockErrorMs));
 }
 
 /**
@@ -254,16 +282,24 @@ function linearizeAll(
 export function atomicCallsAreLinearizable(
   evidence: Pick<Evidence, "operations" | "clockErrorMs">,
 ): Violation[] {
-  return linearizeAll(evidence).flatMap((result) =>
-    typeof result === "string" ? [] : [{
-      checker: "atomic calls are not linearizable",
-      key: result.stuck.key,
-      detail: `no order of the calls gets past ${describe(result.stuck)}`,
-    }]
-  );
+  return atomicCallsByKey(evidence.operations).flatMap((calls) => {
+    if (linearize(calls, evidence.clockErrorMs) === "found") return [];
+    for (const [checker, promises] of FINDINGS) {
+      const result = linearize(calls, evidence.clockErrorMs, MOST_STEPS, promises);
+      if (typeof result === "string") continue;
+      return [{
+        checker,
+        key: result.stuck.key,
+        detail: `no order of the calls gets past ${describe(result.stuck)}`,
+      }];
+    }
+    return [];
+  });
 }
 
 /** Counts the keys for which the search gave up. They are neither convicted nor cleared. */
 export function countUndecided(evidence: Pick<Evidence, "operations" | "clockErrorMs">): number {
-  return linearizeAll(evidence).filter((result) => result === "undecided").length;
+  return atomicCallsByKey(evidence.operations).filter((calls) =>
+    linearize(calls, evidence.clockErrorMs) === "undecided"
+  ).length;
 }

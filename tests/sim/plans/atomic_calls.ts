@@ -19,7 +19,11 @@ const TYPES: readonly KeyType[] = [
   "anytype",
   "anytype",
   "anytype",
+  "shared",
 ];
+
+/** This shared key gets no atomic changes. So only a linearizable read can bring a replaced value back. */
+const ONLY_READ = TYPES.length - 1;
 
 /** The verbs to draw from for each type of key. A verb appears several times so that it is drawn more often. */
 const COMMON = ["GET", "GET", "GET", "get", "SET", "DEL", "SETNX", "GETSET", "compareAndSet"] as const;
@@ -74,7 +78,7 @@ export function withAtomicCalls(plan: Plan, random: SimulatedRandom): Plan {
       const family = type === "anytype"
         ? FAMILIES[(firstFamily + key + Math.floor(atMs / FAMILY_MS)) % FAMILIES.length]!
         : [];
-      const verbs = [
+      const verbs = key === ONLY_READ ? ["get"] as const : [
         ...family,
         ...family,
         ...family,

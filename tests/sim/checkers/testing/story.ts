@@ -10,9 +10,13 @@ import { PARENT } from "../../plans/key_types.ts";
 import type { Ending, Evidence, NodeView, ReplicaState } from "../evidence.ts";
 
 /** Properties of a call. All others have usual values. */
-export interface Told
-  extends
-    Partial<Pick<Operation, "adds" | "verb" | "sloppy" | "ttlMs" | "hasBadContext" | "error" | "isTwice">> {
+export interface Told extends
+  Partial<
+    Pick<
+      Operation,
+      "adds" | "verb" | "sloppy" | "ttlMs" | "hasBadContext" | "error" | "isTwice" | "showsOne" | "losers"
+    >
+  > {
   /** Default: `k`. */
   readonly key?: string;
   /** The read whose context the write uses. Default: none. */
