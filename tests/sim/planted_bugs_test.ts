@@ -10,6 +10,7 @@ import { planOf } from "./plans/plan.ts";
 import { RACE_BUGS } from "./planted/atomic.ts";
 import { type Bug, HonestTwins, hunt, playPlanted, SEEDS } from "./planted/bug.ts";
 import { PLANTED, row } from "./planted/planted.ts";
+import { PROMISE_BUGS } from "./planted/promises.ts";
 import { playRace } from "./planted/race.ts";
 import { completePlan } from "./planted/script.ts";
 import { TORN } from "./planted/timetable.ts";
@@ -41,6 +42,14 @@ for (const { name, race, plant } of RACE_BUGS) {
     assertEquals(await playRace(race).finally(removeSubstitutes), [], "a real bug, with nothing planted");
     plant();
     assertEquals((await playRace(race)).map(({ checker }) => checker), ["atomic calls are not linearizable"]);
+  });
+}
+
+for (const { name, finding, play, plant } of PROMISE_BUGS) {
+  testWithSubstitutes(`planted bug breaks a promise: ${name}`, async () => {
+    assertEquals(await play().finally(removeSubstitutes), [], "a real bug, with nothing planted");
+    plant();
+    assertEquals([...new Set((await play()).map(({ checker }) => checker))], [finding]);
   });
 }
 

@@ -203,7 +203,10 @@ export class Caller {
     const terms = { timeoutMs, quorum: (this.#defaults.n >> 1) + 1, sloppy: false };
     const operation = this.#begin({ kind: "put", key, value: amount, adds: true, ...terms });
     return this.#settle(operation, async () => {
-      await this.#client.increment(key, Number(amount), { timeoutMs });
+      await this.#client.increment(key, Number(amount), { timeoutMs }).catch((error: Error) => {
+        // Most sums here are too large for a JavaScript number. The client says so after the increment has succeeded.
+        if (!error.message.startsWith("too-large: the sum is now")) throw error;
+      });
       return [];
     });
   }

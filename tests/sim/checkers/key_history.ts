@@ -217,13 +217,13 @@ export class KeyHistory {
 
   /**
    * The values that a change may have carried into a new version, which a concurrent plain write does not replace. A
-   * read is no such change. On a counter, the change must overlap with a set or delete, and must have lost to it.
+   * read is no such change. On a counter, the change must have missed a set or delete, and must have lost to it.
    */
   #carried(read: Operation): Writes {
     if (this.type !== "shared" && this.type !== "counter") return NONE;
     const isRacing = (change: Operation) =>
-      this.writes.some(({ adds, startMs, endMs }) =>
-        !adds && startMs < latestMs(change) && change.startMs <= endMs
+      this.writes.some((set) =>
+        !set.adds && set.startMs < latestMs(change) && (change.startMs <= set.endMs || this.#mayBeLate(set))
       );
     const changes = [
       ...this.writes.filter(({ adds, outcome }) => adds && outcome !== "failed"),
@@ -290,9 +290,13 @@ export class KeyHistory {
     if (this.type !== "counter" || !read.showsOne) return NONE;
     const adds = this.#where(({ adds = false }) => adds);
     const bases = this.shown(read) & ~adds || gone & ~adds;
-    const mayBeLate = (write: Operation) =>
-      write.outcome !== "ok" || this.#isSloppy(write) || 2 * write.quorum <= this.#terms.n;
-    return this.listed(bases).some(mayBeLate) ? adds : NONE;
+    return this.listed(bases).some((write) => this.#mayBeLate(write)) ? adds : NONE;
+  }
+
+  /** Whether a majority of the owners may lack a write when its call has ended. */
+  #mayBeLate(write: Operation): boolean {
+    if (write.outcome !== "ok") return write.outcome !== "failed";
+    return this.#isSloppy(write) || 2 * write.quorum <= this.#terms.n;
   }
 
   /** The writes that a write certainly replaced. */

@@ -63,15 +63,32 @@ Deno.test("the checkers expect a set or delete of a counter to discard earlier i
   verdict([BACK], story("1001", true));
 });
 
-Deno.test("the checkers let a set supersede later increments only if it may have missed a majority", () => {
-  const story = (told: object) =>
+Deno.test("a set that may have missed a majority can hide later increments from Redis, but they stay as a sibling", () => {
+  const story = (told: object, ...last: string[]) =>
     counting((add, k) => {
       k.put("1", { ...BLIND, ...told });
-      add("10", { atMs: [9_000, 9_010] });
-      k.final(["1"], COUNTER);
+      add("10");
+      k.get(["1"], { ...COUNTER, showsOne: true });
+      k.final(last, COUNTER);
     });
-  verdict([LOST], story({}));
-  for (const told of [{ outcome: "unknown" }, { sloppy: true }, { quorum: 1 }]) verdict([], story(told));
+  verdict([LOST], story({}, "1", "10"));
+  for (const told of [{ outcome: "unknown" }, { sloppy: true }, { quorum: 1 }]) {
+    verdict([], story(told, "1", "10"));
+    verdict([LOST], story(told, "1"));
+  }
+});
+
+Deno.test("an increment that races with a set may stay as a sibling, but it must not win", () => {
+  const story = (addMs: number, loser: string) =>
+    counting((add, k) => {
+      k.put("1", { ...BLIND, atMs: [0, 10] });
+      add("10", { atMs: [addMs, addMs + 10] });
+      k.put("100", { ...BLIND, atMs: [50, 60] });
+      k.final(["11", "100"], { ...COUNTER, losers: [loser] });
+    });
+  verdict([], story(50, "11"));
+  verdict([STALE], story(50, "100"));
+  verdict([STALE], story(20, "11"));
 });
 
 Deno.test("after two concurrent writes to a counter, the checkers accept either value; they accept 0 only if there was also a delete", () => {
@@ -185,23 +202,23 @@ Deno.test("the checkers expect a value to outlive its old time after PERSIST, ev
   verdict([], story([], 900), paused); // a may have expired, and PERSIST may have found b
 });
 
-Deno.test("the checkers let an earlier delete explain a missing string only if a clock was wrong", () => {
+Deno.test("the checkers let no earlier delete explain a missing string, even if a clock was wrong", () => {
   const story = (k: Story) => {
     k.del({ ...STRING, asked: 2, outcome: "unknown", atMs: [0, 10] });
     k.put("a", { ...STRING, asked: 2, atMs: [5_000, 5_010] });
     k.final([], STRING);
   };
   verdict([LOST], story);
-  verdict([], story, { wrongClocks: true });
+  verdict([LOST], story, { wrongClocks: true });
 });
 
-Deno.test("a change of the time to live that was not acknowledged may outlast a later, shorter one", () => {
+Deno.test("a change of the time to live that was not acknowledged does not outlast a later, shorter one", () => {
   const story = (outcome: "ok" | "unknown") => (k: Story) => {
     k.put("a", { ...STRING, asked: 2, ttlMs: 60_000 });
     k.expire({ ...STRING, outcome });
     k.expire({ ...STRING, ttlMs: 100, atMs: [5_000, 5_010] });
     k.final(["a"], { ...STRING, atMs: [9_000, 9_010] });
   };
-  verdict([], story("unknown"));
+  verdict([SHOWN], story("unknown"));
   verdict([SHOWN], story("ok"));
 });

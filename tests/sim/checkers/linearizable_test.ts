@@ -1,6 +1,7 @@
-/** Tests of the checkers for invariant 8, with histories that are written by hand. */
+/** Tests of the checkers for invariants 8 and 9, with histories that are written by hand. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import { portsAgree, refusalsHaveCauses } from "./atomic_checkers.ts";
 import { type AtomicVerb, History, type Operation, WRITTEN } from "./history.ts";
 import { atomicCallsAreLinearizable, linearize } from "./linearizable.ts";
 import { type Story, verdict } from "./testing/story.ts";
@@ -158,7 +159,7 @@ Deno.test("a violation of linearizability names its key, and the call that no or
   }]);
 });
 
-Deno.test("beside plain writes a change may be superseded, but must not destroy a sibling that it has not seen", () => {
+Deno.test("beside plain writes a change stays, and must not destroy a sibling that it has not seen", () => {
   const key = "shared";
   const story = (...last: string[]) => (k: Story) => {
     k.put("a", { key });
@@ -169,7 +170,85 @@ Deno.test("beside plain writes a change may be superseded, but must not destroy 
     k.final(last, { key });
   };
   verdict([], story("b+x", "+y"));
-  verdict([], story("b"));
+  verdict(["an acknowledged write is lost"], story("b"));
   verdict(["an acknowledged write is lost"], story("+y"));
   verdict(["an acknowledged write is lost"], story("a+x"));
+});
+
+function findingsOf(...lines: readonly Line[]): string[] {
+  const evidence = { operations: callsOf(lines), clockErrorMs: 100 };
+  return [...atomicCallsAreLinearizable(evidence), ...refusalsHaveCauses(evidence)].map(({ checker }) =>
+    checker
+  );
+}
+
+Deno.test("an overwrite or a delete ends the writes that failed before it, and no others", () => {
+  const undone = ["a failed write undoes a later overwrite"];
+  const failed: Line = [0, 5, "SET", "+a", "?"], back: Line = [20, 21, "GET", null, "+a"];
+  assertEquals(findingsOf(failed, [6, 7, "SET", "+b", "OK"], back), undone);
+  assertEquals(findingsOf(failed, [6, 7, "DEL", null, "0"], back), undone);
+  assertEquals(
+    findingsOf([0, 5, "DEL", null, "?"], [6, 7, "SET", "+b", "OK"], [8, 9, "GET", null, null]),
+    undone,
+  );
+  assertEquals(findingsOf(failed, [4, 7, "SET", "+b", "OK"], back), []);
+  assertEquals(findingsOf(failed, [6, 7, "SET", "+b", "?"], back), []);
+  assertEquals(findingsOf(failed, [6, 30, "DEL", null, "0"], back, [22, 23, "DEL", null, "1"]), []);
+});
+
+Deno.test("a value that was read as expired returns neither by a slow clock nor by a PERSIST in doubt", () => {
+  const set: Line = [0, 10, "SET", "+a", "OK", { ttlMs: 1_000 }],
+    gone: Line = [990, 1_000, "GET", null, null];
+  const back = ["an expired value is back"];
+  assertEquals(findingsOf(set, gone, [1_010, 1_020, "GET", null, "+a"]), back);
+  assertEquals(
+    findingsOf(set, [20, 30, "PERSIST", null, "?"], gone, [5_000, 5_001, "GET", null, "+a"]),
+    back,
+  );
+  assertEquals(findingsOf(set, gone, [995, 1_020, "GET", null, "+a"]), []);
+});
+
+Deno.test("a compare-and-set may be refused after a write, but not after a read", () => {
+  const seen: Line = [0, 1, "compareAndSet", "+a", WRITTEN, { expected: [null] }];
+  const refused: Line = [8, 9, "compareAndSet", "+b", "+a", { context: 0, expected: ["+a"] }];
+  assertEquals(findingsOf(seen, [2, 3, "GET", null, "+a"], refused), [
+    "a call is refused although nobody wrote",
+  ]);
+  assertEquals(findingsOf(seen, [2, 3, "PEXPIRE", 9_000, "1"], refused), []);
+  assertEquals(findingsOf(seen, [2, 3, "SET", "+c", "?"], refused), []);
+});
+
+Deno.test("a concurrent change may keep a value from a plain delete, but a linearizable read may not", () => {
+  const key = "shared";
+  const story = (between: (k: Story) => unknown) => (k: Story) => {
+    k.put("+a", { key, verb: "compareAndSet" });
+    const after = k.get(["+a"], { key });
+    between(k);
+    k.del({ key, after });
+    k.final(["+a"], { key });
+  };
+  verdict([], story((k) => k.expire({ key, ttlMs: 9_000 })));
+  verdict(["a deleted value is back"], story((k) => k.get(["+a"], { key, verb: "get" })));
+});
+
+Deno.test("a change may remove the loser of two concurrent sets, but nothing else may", () => {
+  const set = { key: "shared", asked: 2, sloppy: true };
+  const story = (hasChange: boolean) => (k: Story) => {
+    k.put("a", set);
+    k.put("b", set);
+    if (hasChange) k.expire({ key: set.key });
+    k.final(["a"], { key: set.key });
+  };
+  verdict([], story(true));
+  verdict(["an acknowledged write is lost"], story(false));
+});
+
+Deno.test("a plain read shows exactly the one value that Redis sees, or none", () => {
+  const agree = (redis: string[], native: string[]) =>
+    portsAgree({ ending: { ports: [{ key: "register", redis, native }] } }).length === 0;
+  assertEquals([agree([], []), agree(["a"], ["a"]), agree(["WRONGTYPE"], ["a hash"])], [true, true, true]);
+  assertEquals([agree([], ["a"]), agree(["a"], ["a", "b"]), agree(["a"], ["b"])], [false, false, false]);
+  expect(false, [[0, 1, "SET", "+a", "OK"], [0, 1, "SET", "+b", "OK"], [2, 3, "get", null, null, {
+    values: ["+a", "+b"],
+  }]]);
 });

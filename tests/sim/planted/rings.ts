@@ -41,19 +41,26 @@ const CHANGING: WrittenPlan = {
 };
 
 /**
- * Two nodes ask to join at the same moment, through members 0 and 2. Both members reach only member 1, and their own
- * disks are slow. So member 1 gets both ballots before it gets a ring. Chance decides which ballot is the higher one,
- * so this happens three times.
+ * Two nodes ask to join, through member 0 and a moment later through member 2. The second ballot arrives while member 0
+ * syncs its own promise. Member 2 has so slow a disk that it refuses nothing in time.
  */
 const RIVALS: WrittenPlan = {
-  ...{ nodes: 12, members: 3, clients: onEveryKey([["put"]]) },
-  faults: ([[3, 1_000], [6, 12_000], [9, 23_000]] as const).flatMap(([first, atMs]) => [
-    { ...fault("bridge", 0, atMs, 2_000), nodes: [0, 3, 6, 9] },
-    ...[0, 2].flatMap((
-      via,
-    ) => [fault("slow-disk", via, atMs, 2_000, 40), fault("join", first + via, atMs + 5 * via, 1)]),
-  ]),
+  ...{ nodes: 6, members: 3, clients: onEveryKey([["put"]]) },
+  faults: [
+    fault("slow-disk", 0, 1_000, 2_000, 80),
+    fault("slow-disk", 2, 1_000, 2_000, 1_000),
+    fault("join", 3, 1_000, 1),
+    fault("join", 5, 1_015, 1),
+  ],
 };
+
+/** Lets the later of two ballots of one round be the higher one. Otherwise chance decides that. */
+function orderBallots(): void {
+  let count = 0;
+  substitute(paxos, ({ ballotAbove }) => ({
+    ballotAbove: (...given) => ({ ...ballotAbove(...given), proposal: `${++count}`.padStart(32, "0") }),
+  }));
+}
 
 /** Node 3 is down while a member leaves. It returns with the old ring, and at once proposes a change of that ring. */
 const OUTDATED: WrittenPlan = {
@@ -139,10 +146,12 @@ export const RING_BUGS: readonly Bug[] = [
     name: "a member accepts a ring in a lower ballot than it has promised",
     breaks: "two operators who ask for a change at the same time are both told that it was made",
     plan: RIVALS,
-    plant: () =>
+    plant() {
+      orderBallots();
       substitute(paxos, (honest) => ({
         onAccept: (acceptor, ...of) => honest.onAccept({ ...acceptor, promised: null }, ...of),
-      })),
+      }));
+    },
   },
   {
     name: "a suspicion is never taken back",
