@@ -41,16 +41,16 @@ const CHANGING: WrittenPlan = {
 };
 
 /**
- * Two nodes ask to join, through member 0 and a moment later through member 2. The second ballot arrives while member 0
- * syncs its own promise. Member 2 has so slow a disk that it refuses nothing in time.
+ * Members 0 and 2 ask to leave almost at once. They cannot reach each other, and their own disks are slow. So
+ * the two other members get both ballots before they get a ring.
  */
 const RIVALS: WrittenPlan = {
-  ...{ nodes: 6, members: 3, clients: onEveryKey([["put"]]) },
+  ...{ nodes: 4, clients: onEveryKey([["put"]]) },
   faults: [
-    fault("slow-disk", 0, 1_000, 2_000, 80),
-    fault("slow-disk", 2, 1_000, 2_000, 1_000),
-    fault("join", 3, 1_000, 1),
-    fault("join", 5, 1_015, 1),
+    fault("ring", "all", 1_000, 3_000),
+    ...[0, 2].flatMap((
+      node,
+    ) => [fault("slow-disk", node, 1_000, 1_000, 80), fault("leave", node, 1_000 + 5 * node, 1)]),
   ],
 };
 
