@@ -211,7 +211,9 @@ export class KeyHistory {
     return memoized(
       this.#stale,
       read,
-      () => this.#replaced(this.shown(read) | this.known(read), this.atLeast) & ~this.#carried(read),
+      () =>
+        this.#replaced(this.shown(read) | this.known(read), this.atLeast) & ~this.#carried(read) &
+        ~this.#leftBeside(read),
     );
   }
 
@@ -233,6 +235,19 @@ export class KeyHistory {
     const lastMs = Math.max(...changes.map(latestMs));
     const carried = this.#where(({ startMs }) => startMs < lastMs);
     return this.type === "shared" ? carried : carried & this.shown({ ...read, values: read.losers ?? [] });
+  }
+
+  /**
+   * The values of a shared key that may stay although a context has covered them. A compare-and-set leaves a value that
+   * no majority has. A sloppy write leaves the value of a compare-and-set that a linearizable read has written again.
+   */
+  #leftBeside(read: Operation): Writes {
+    if (this.type !== "shared") return NONE;
+    const begun = this.#where(({ outcome, startMs }) => outcome !== "failed" && startMs < read.endMs);
+    const swaps = begun & this.#where(({ verb }) => verb === "compareAndSet");
+    if (swaps === NONE) return NONE;
+    const late = begun & this.#where((write) => write.verb === undefined && this.#mayBeLate(write));
+    return this.listed(late).some((write) => this.#isSloppy(write)) ? late | swaps : late;
   }
 
   /**
@@ -320,11 +335,14 @@ export class KeyHistory {
 
   /**
    * All writes that a write may have replaced if its coordinator asked the replicas what there is. These are all
-   * writes that began before it ended, even if it has failed.
+   * writes that began before it ended, even if it has failed. If a change can miss the write, the cluster's clock
+   * says which of them came first.
    */
   #before(write: Operation): Writes {
-    const { endMs } = write;
-    return this.#where(({ startMs }) => startMs < endMs);
+    const { wrongClocks, clockErrorMs = 0 } = this.#terms;
+    const isLate = this.#mayBeLate(this.writes.find(({ id }) => id === write.id)!);
+    const errorMs = !isLate ? 0 : wrongClocks ? Infinity : clockErrorMs;
+    return this.#where(({ startMs, adds, verb }) => startMs < write.endMs + (adds || verb ? errorMs : 0));
   }
 
   /** The writes that the writes of a set replaced. `coverage` returns what the context of a read covers. */

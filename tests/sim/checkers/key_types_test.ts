@@ -75,6 +75,7 @@ Deno.test("a set that may have missed a majority can hide later increments from 
   for (const told of [{ outcome: "unknown" }, { sloppy: true }, { quorum: 1 }]) {
     verdict([], story(told, "1", "10"));
     verdict([LOST], story(told, "1"));
+    verdict([], story(told, "1"), { clockErrorMs: 50 }); // by the cluster's clock, the set may be the later one
   }
 });
 

@@ -252,3 +252,14 @@ Deno.test("a plain read shows exactly the one value that Redis sees, or none", (
     values: ["+a", "+b"],
   }]]);
 });
+
+Deno.test("a compare-and-set may leave a value that it has seen only if a majority may lack that value", () => {
+  const key = "shared";
+  const story = (sloppy: boolean) => (k: Story) => {
+    k.put("a", { key, sloppy });
+    k.put("+b", { key, verb: "compareAndSet", after: k.get(["a"], { key }) });
+    k.final(["a", "+b"], { key });
+  };
+  verdict([], story(true));
+  verdict(["a replaced value is a sibling"], story(false));
+});

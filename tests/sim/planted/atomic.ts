@@ -45,7 +45,7 @@ export const ATOMIC_BUGS: readonly Bug[] = [
     name: "an append replaces all siblings, not only the winner",
     breaks: "the values of concurrent puts are lost",
     plan: BESIDE_SIBLINGS,
-    plant: () => substitute(draftModule, () => ({ chooseReplaced: ({ read }) => read?.siblings ?? [] })),
+    plant: () => substitute(draftModule, () => ({ chooseKept: () => [] })),
   },
 ];
 

@@ -46,9 +46,20 @@ const AWAY_THROUGH_OVERWRITES: WrittenPlan = {
   ),
 };
 
+/** Repeats a plan with new keys and another absent node, because nothing is collected while the leader is away. */
+function againWithNode1({ clients, faults = [] }: WrittenPlan): WrittenPlan {
+  const laterMs = 40_000, keys = 12;
+  return {
+    clients: clients.map((
+      calls,
+    ) => [...calls, ...calls.map((call) => ({ ...call, atMs: call.atMs + laterMs, key: call.key + keys }))]),
+    faults: [...faults, ...faults.map((one) => ({ ...one, atMs: one.atMs + laterMs, nodes: [1] }))],
+  };
+}
+
 /** The disk of a node is restored to its state before keys were deleted, after the tombstones were collected. */
 const PUT_BACK: WrittenPlan = {
-  ...AWAY_THROUGH_DELETES,
+  clients: AWAY_THROUGH_DELETES.clients,
   faults: [fault("kill", 1, 2_500, 100), fault("restore", 1, 20_000, 100)],
 };
 
@@ -61,9 +72,9 @@ const HINTS_PUT_BACK: WrittenPlan = {
   sloppy: true,
   clients: onEveryKey([["put", 1_500], ["get", 7_000, AT_ALL], ["del", 8_000, { ...AT_ALL, ...INFORMED }]], [[
     "get",
-    27_000,
+    39_000,
   ]]),
-  faults: [fault("kill", 0, 1_000, 3_000), fault("kill", 1, 3_000, 100), fault("restore", 1, 22_000, 100)],
+  faults: [fault("kill", 0, 1_000, 3_000), fault("kill", 1, 3_000, 100), fault("restore", 1, 34_000, 100)],
 };
 
 /** Two nodes are down in turn, and the others keep hints for them. Deletes of other keys make the collector work. */
@@ -90,13 +101,13 @@ export const COLLECTION_BUGS: readonly Bug[] = [
   {
     name: "a tombstone is collected before all owners have it",
     breaks: "an owner that was away brings back the deleted value",
-    plan: AWAY_THROUGH_DELETES,
+    plan: againWithNode1(AWAY_THROUGH_DELETES),
     plant: collectWithoutAll,
   },
   {
     name: "the history of a value is collected before all owners agree",
     breaks: "an owner that was away brings back the replaced value",
-    plan: AWAY_THROUGH_OVERWRITES,
+    plan: againWithNode1(AWAY_THROUGH_OVERWRITES),
     plant: collectWithoutAll,
   },
   {

@@ -14,7 +14,7 @@ import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { substitute } from "../../../storage/util/testing/substitute.ts";
 
-/** Node 0 keeps hints for the two other nodes, which are down from 500 to 3,500 ms. */
+/** Nodes 1 and 2 are down from 500 to 3,500 ms, and the others keep hints for them. */
 function withHints(...more: readonly Fault[]): WrittenPlan {
   const faults = [fault("kill", 1, 500, 3_000), fault("kill", 2, 500, 3_000), ...more];
   return { quorum: ONE_COPY, sloppy: true, clients: onEveryKey([["put", 2_000]]), faults };
@@ -31,7 +31,14 @@ export const HINT_BUGS: readonly Bug[] = [
   {
     name: "a hint is acknowledged before it is durable",
     breaks: "a power cut takes acknowledged writes whose only copy was a hint",
-    plan: withHints(fault("power", 0, 3_000, 200)),
+    plan: {
+      ...withHints(
+        fault("power", 0, 3_000, 200),
+        fault("power", 3, 3_000, 200),
+        fault("power", 4, 3_000, 200),
+      ),
+      nodes: 5,
+    },
     plant: () => ({
       internals: opening(
         "hints",

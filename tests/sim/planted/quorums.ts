@@ -295,7 +295,7 @@ export const QUORUM_BUGS: readonly Bug[] = [
   {
     name: "a put tries only the first node of the preference list",
     breaks: "while one node is down, a third of the keys cannot be written (RLDB)",
-    plan: CALM,
+    plan: { clients: onEveryKey([["put"]]) },
     plant: () =>
       substitute(creation, () => ({
         nextCoordinator: ({ nodes: { self }, place: { replicas: [first] }, request: { forwarded }, tried }) =>

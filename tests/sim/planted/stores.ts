@@ -19,7 +19,7 @@ import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { DiskFile } from "../../../storage/env/environment.ts";
 import type { Bug, Plant } from "./bug.ts";
 import { fault, inRounds, onEveryKey, type ScriptCall, traffic, type WrittenPlan } from "./script.ts";
-import { readLater, WIPED_ALONE, WIPED_PAGES } from "./timetable.ts";
+import { ONE_COPY, readLater, WIPED_ALONE, WIPED_PAGES } from "./timetable.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
 import * as trustModule from "../../../actors/dynamo/recovery/trust.ts";
@@ -141,6 +141,7 @@ export const STORE_BUGS: readonly Bug[] = [
     name: "a write is acknowledged before the sync",
     breaks: "a power cut takes acknowledged writes",
     plan: {
+      quorum: ONE_COPY,
       clients: onEveryKey([["put"], ["put", 3_000]]),
       faults: [400, 3_400].map((atMs) => fault("all-power", "all", atMs, 100)),
     },

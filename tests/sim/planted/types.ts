@@ -4,8 +4,7 @@
  * @module
  */
 
-import { commands } from "../../../actors/dynamo/atomic/testing/commands.ts";
-import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
 import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import type { Bug } from "./bug.ts";
@@ -90,16 +89,12 @@ export const TYPE_BUGS: readonly Bug[] = [
     isUnmended: true,
     plant: () =>
       substitute(expirerModule, () => ({
-        async expire(context, key) {
-          const change = commands(`DEL ${decodeUtf8(key)}`);
-          const body = {
-            key,
-            change,
-            patient: false,
-            timeoutMs: 1_000,
-            createBy: context.environment.clock.now() + 1_000,
-          };
-          await context.ref("lead").ask("change", body, { timeoutMs: 1_000 }).catch(() => null);
+        async expire({ ref, environment }, key) {
+          const terms = { key, patient: false, createBy: environment.clock.now() + 5_000, timeoutMs: 5_000 };
+          const ask = (change: AtomicChange) =>
+            ref("lead").ask("change", { ...terms, change }, terms).catch(() => null);
+          const found = await ask({ kind: "read" });
+          if (found?.ok) await ask({ kind: "compareAndSet", context: found.context, value: null });
         },
       })),
   },
