@@ -17,7 +17,7 @@ import { RedisStrings } from "../redis_strings.ts";
 import { simulate } from "../scenario.ts";
 import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 import { playRace, type Race } from "./race.ts";
-import { completePlan, fault, INFORMED, onEveryKey, type ScriptCall, type WrittenPlan } from "./script.ts";
+import { completePlan, fault, INFORMED, onEveryKey, type TimedCall, type WrittenPlan } from "./script.ts";
 
 /** A known mistake, and the story in which one checker must find it. */
 export interface PromiseBug {
@@ -75,7 +75,7 @@ async function playUnmended(type: KeyType, plan: WrittenPlan): Promise<readonly 
 const LINEARIZABLE = { verb: "get" } as const;
 
 /** The only writer creates keys while node 2 is down. Before its next write, a reader makes the lead rewrite them. */
-function besideRewrites(...writer: readonly ScriptCall[]): WrittenPlan {
+function besideRewrites(...writer: readonly TimedCall[]): WrittenPlan {
   return {
     clients: onEveryKey([["compareAndSet", 1_000], ...writer], [["atomic", 6_000, LINEARIZABLE]]),
     faults: [fault("kill", 2, 0, 3_000), fault("kill", 1, 5_000, 4_000)],

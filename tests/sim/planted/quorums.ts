@@ -20,7 +20,7 @@ import * as preferenceList from "../../../actors/dynamo/ring/preference_list.ts"
 import { PreferenceList } from "../../../actors/dynamo/ring/preference_list.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Bug } from "./bug.ts";
-import { fault, inRounds, onEveryKey, type ScriptCall, type WrittenPlan } from "./script.ts";
+import { fault, inRounds, onEveryKey, type TimedCall, type WrittenPlan } from "./script.ts";
 import { ALL_WRITE, APART, CALM, MISSED, readLater, WIPED_ALONE } from "./timetable.ts";
 
 type WriteOptions = ConstructorParameters<typeof WriteQuorum>[0];
@@ -194,7 +194,7 @@ const STRICT = { sloppy: false } as const;
 /** Two of four nodes are cut off. Clients write and read at both sides, before anybody has noticed the cut. */
 const SPLIT: WrittenPlan = {
   ...{ nodes: 4, sloppy: true, faults: [{ ...fault("majority", 0, 100, 6_000), nodes: [0, 1] }] },
-  clients: onEveryKey(...Array<ScriptCall[]>(4).fill([["put", 200, STRICT], ["get", 200, STRICT]])),
+  clients: onEveryKey(...Array<TimedCall[]>(4).fill([["put", 200, STRICT], ["get", 200, STRICT]])),
 };
 
 /** Each node in turn hangs, and is killed while writes wait for it. The keys are read when all nodes are back. */

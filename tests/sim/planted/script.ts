@@ -48,7 +48,7 @@ export function inTurn(kind: FaultKind, lastsMs: number, amount = 0): Fault[] {
 }
 
 /** A call of a script: its kind or its atomic verb, its time within the round, and its options. */
-export type ScriptCall = readonly [
+export type TimedCall = readonly [
   what: PlannedCall["kind"] | AtomicVerb,
   atMs?: number,
   options?: Partial<PlannedCall>,
@@ -57,7 +57,7 @@ export type ScriptCall = readonly [
 /** The option of a write that uses the context of its client's last read. */
 export const INFORMED = { informed: true } as const;
 
-function planCall([what, atMs = 0, options]: ScriptCall, fromMs: number, key: number): PlannedCall {
+function planCall([what, atMs = 0, options]: TimedCall, fromMs: number, key: number): PlannedCall {
   const verb = ATOMIC_VERBS.find((verb) => verb === what && verb !== "get");
   const call = verb ? { kind: "atomic" as const, verb } : { kind: what as PlannedCall["kind"] };
   return { ...call, atMs: fromMs + atMs, key, informed: false, quorum: 0, sizeBytes: 0, ...options };
@@ -66,7 +66,7 @@ function planCall([what, atMs = 0, options]: ScriptCall, fromMs: number, key: nu
 /** Each client repeats its script in every round. A round uses one key: by default a new one. */
 export function inRounds(
   { rounds, everyMs, keys = rounds }: Readonly<{ rounds: number; everyMs: number; keys?: number }>,
-  ...scripts: readonly (readonly ScriptCall[])[]
+  ...scripts: readonly (readonly TimedCall[])[]
 ): Plan["clients"] {
   return scripts.map((script) =>
     Array.from(
@@ -78,12 +78,12 @@ export function inRounds(
 }
 
 /** Each client runs its script on twelve keys at almost the same time. So every node is the first owner of some. */
-export function onEveryKey(...scripts: readonly (readonly ScriptCall[])[]): Plan["clients"] {
+export function onEveryKey(...scripts: readonly (readonly TimedCall[])[]): Plan["clients"] {
   return inRounds({ rounds: 12, everyMs: 30 }, ...scripts);
 }
 
 /** The clients of {@link traffic} go through this list, each from another place. */
-const HABITS: readonly (readonly ScriptCall[])[] = [
+const HABITS: readonly (readonly TimedCall[])[] = [
   [["get"], ["put", 0, INFORMED], ["get"]],
   [["put"]],
   [["get"], ["del", 0, INFORMED]],

@@ -12,12 +12,12 @@ import * as storeModule from "../../../net/redis/store.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { AtomicVerb } from "../checkers/history.ts";
 import type { Bug } from "./bug.ts";
-import { fault, inRounds, onEveryKey, type ScriptCall, type WrittenPlan } from "./script.ts";
+import { fault, inRounds, onEveryKey, type TimedCall, type WrittenPlan } from "./script.ts";
 import { watchOnlyExistence, watchOnlyTheRead } from "./watch.ts";
 
 /** Each client makes the same calls in every round, all on one key of the type `anytype`. */
 function racing(...verbs: readonly (readonly AtomicVerb[])[]): WrittenPlan {
-  const call = (verb: AtomicVerb): ScriptCall => [verb, 0, verb === "PEXPIRE" ? { ttlMs: 3_600_000 } : {}];
+  const call = (verb: AtomicVerb): TimedCall => [verb, 0, verb === "PEXPIRE" ? { ttlMs: 3_600_000 } : {}];
   const scripts = verbs.map((own) => own.map(call));
   return { types: ["anytype"], clients: inRounds({ rounds: 12, everyMs: 200, keys: 1 }, ...scripts) };
 }

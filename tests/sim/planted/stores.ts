@@ -18,7 +18,7 @@ import { preferenceList } from "../../../actors/dynamo/ring/ring.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { DiskFile } from "../../../storage/env/environment.ts";
 import type { Bug, Plant } from "./bug.ts";
-import { fault, inRounds, onEveryKey, type ScriptCall, traffic, type WrittenPlan } from "./script.ts";
+import { fault, inRounds, onEveryKey, type TimedCall, traffic, type WrittenPlan } from "./script.ts";
 import { ONE_COPY, readLater, WIPED_ALONE, WIPED_PAGES } from "./timetable.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
@@ -116,7 +116,7 @@ function acknowledgingTogether(honest: Engine): Partial<Engine> {
 
 /** Four clients write at almost the same time to slow disks. Each acknowledgement is compared with the disks. */
 function watched(sizeBytes: number): WrittenPlan {
-  const scripts = [0, 10, 20, 30].map((atMs): ScriptCall[] => Array(3).fill(["put", atMs, { sizeBytes }]));
+  const scripts = [0, 10, 20, 30].map((atMs): TimedCall[] => Array(3).fill(["put", atMs, { sizeBytes }]));
   const faults = [0, 1, 2].map((node) => fault("slow-disk", node, 0, 2_000, 200));
   return { clients: inRounds({ rounds: 3, everyMs: 300 }, ...scripts), faults, isWatched: true };
 }

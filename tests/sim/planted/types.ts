@@ -8,7 +8,7 @@ import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
 import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import type { Bug } from "./bug.ts";
-import { fault, inRounds, onEveryKey, type ScriptCall, type WrittenPlan } from "./script.ts";
+import { fault, inRounds, onEveryKey, type TimedCall, type WrittenPlan } from "./script.ts";
 import * as keyPages from "../../../actors/coordinator/key_pages.ts";
 import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
@@ -29,7 +29,7 @@ export function fetchOneVersion(): void {
 const KEYS = 4;
 
 /** Clients take turns on a few keys of one type. */
-function onKeysOf(type: KeyType, ...scripts: readonly (readonly ScriptCall[])[]): WrittenPlan {
+function onKeysOf(type: KeyType, ...scripts: readonly (readonly TimedCall[])[]): WrittenPlan {
   const clients = inRounds({ rounds: 20, everyMs: 500, keys: KEYS }, ...scripts);
   return { clients, types: Array(KEYS).fill(type), replaces: true, timeoutMs: 5_000 };
 }
