@@ -115,8 +115,8 @@ function checkMerges({ nodes, world: { random } }: AtomicCluster): void {
 
 /**
  * Every read shows each value that was acknowledged before it, or an heir of that value. An heir is a call whose client
- * has seen the value, or an overwrite that had not returned when the value's call began, or an heir of these. So a write
- * that has failed removes no later one. A line of heirs may also end in a delete or in an expiry.
+ * has seen the value, or an overwrite that had not returned when the value's call began, or an heir of these. So a
+ * write that has failed removes no later one. A line of heirs may also end in a delete or in an expiry.
  *
  * Beside plain writes, clocks order an overwrite that has failed. So it counts as running for `clockError` more ticks.
  */
@@ -178,8 +178,8 @@ function checkNothingReturns(calls: readonly AtomicCall[]): void {
 }
 
 /**
- * An overwrite ends the changes that have failed before it. `put` and `update` may replace that overwrite, and then such a
- * change may appear as a sibling.
+ * An overwrite ends the changes that have failed before it. `put` and `update` may replace that overwrite, and then
+ * such a change may appear as a sibling.
  */
 function checkFailedChangesEnd(calls: readonly AtomicCall[], clockError: number): void {
   if (calls.some((call) => isOneOf(call, "put", "update"))) return;

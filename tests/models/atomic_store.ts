@@ -70,7 +70,9 @@ export class ModelStore {
   /** How far the node's clocks are from the true time, in ticks. */
   readonly skew: number;
   readonly #dots: Dots;
-  /** The records whose last change came late. Each record is an object of its own, so the mark follows it to the disk. */
+  /**
+   * The records whose last change came late. Each record is an object of its own, so the mark follows it to the disk.
+   */
   readonly #late = new WeakSet<StoredObject>();
   #syncedAt = 0;
 

@@ -8,8 +8,8 @@ import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 /** `get` is linearizable, and `peek` is a plain read of a majority. The others are atomic changes; `set` is Redis's. */
 const ATOMIC_CALLS = ["get", "peek", "set", "nx", "cas", "append", "del", "expire"] as const;
 /**
- * Plain writes, which may be re-sent. `put` has no context, and `update` has the client's last one. `replace` and `erase`
- * read one: they are the native `set` and `delete`.
+ * Plain writes, which may be re-sent. `put` has no context, and `update` has the client's last one. `replace` and
+ * `erase` read one: they are the native `set` and `delete`.
  */
 export const PLAIN_WRITES = ["put", "update", "replace", "erase"] as const;
 /** `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. */
@@ -87,7 +87,8 @@ export const WEATHERS = {
   },
   sets: { ...PLAIN, calls: ["append", "set", "set", "get", "get", "peek"], lostWrites: 0.4, think: 10, resolution: 16 },
   ties: {
-    ...PLAIN, calls: ["append", "replace", "replace", "get"], rivals: 0, lostWrites: 0.3, slow: 0.1, think: 3, patience: 8,
+    ...PLAIN, calls: ["append", "replace", "replace", "get"], rivals: 0, lostWrites: 0.3, slow: 0.1, think: 3,
+    patience: 8,
     repairs: 600, resolution: 64,
   },
   leases: {
@@ -138,14 +139,17 @@ export const WEATHERS = {
   lateWatches: { ...RIVALS, calls: ["watch"], rivals: 0, lostWrites: 0, slow: 0, ttls: 1, think: 200, repairs: 6_000 },
   puts: { ...RIVALS, calls: ["put", "get", "get", "get", "peek"], lostWrites: 0.6, slow: 0, think: 3, repairs: 600 },
   failedSets: {
-    ...RIVALS, calls: ["append", "append", "append", "append", "replace", "erase", "get", "peek"], lostWrites: 0.3, slow: 0,
+    ...RIVALS, calls: ["append", "append", "append", "append", "replace", "erase", "get", "peek"], lostWrites: 0.3,
+    slow: 0,
     repairs: 600, think: 40, patience: 8, faults: ["cut"], atCreate: 0.4, resolution: 1,
   },
   failedChanges: {
-    ...RIVALS, calls: ["set", "del", "del", "del", "get"], lostWrites: 0.6, slow: 0, repairs: 600, think: 60, patience: 8,
+    ...RIVALS, calls: ["set", "del", "del", "del", "get"], lostWrites: 0.6, slow: 0, repairs: 600, think: 60,
+    patience: 8,
   },
   rewrites: {
-    ...RIVALS, calls: ["cas", "update", "get", "get", "get", "peek"], lostWrites: 0.4, slow: 0.1, think: 10, patience: 8,
+    ...RIVALS, calls: ["cas", "update", "get", "get", "get", "peek"], lostWrites: 0.4, slow: 0.1, think: 10,
+    patience: 8,
   },
   everything: { calls: [...ATOMIC_CALLS, ...PLAIN_WRITES, "watch", "append", "peek", "peek"] },
 } satisfies Record<string, Partial<ModelWeather>>;

@@ -77,7 +77,11 @@ export function* returned({ keys }: Case): Generator<Readonly<Record<"read" | "w
 export function valuesAreReal({ keys }: Case): Violation[] {
   return eachRead(keys, (read, history) => {
     const wrong: string[] = [];
-    if (new Set(read.values).size < read.values.length) wrong.push("a write shows as two siblings");
+    // A re-sent `set` may take effect twice. An increment of its first version may race with the second one, and lose.
+    const once = read.values.filter((value) =>
+      !(history.writeOf(value)?.isTwice && read.losers?.includes(value))
+    );
+    if (new Set(once).size < once.length) wrong.push("a write shows as two siblings");
     for (const value of read.values) {
       const write = history.writeOf(value);
       if (write === undefined) wrong.push("a value that nobody wrote");
