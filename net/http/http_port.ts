@@ -261,9 +261,11 @@ export class HttpPort {
       if (mustContinue) response.writeContinue();
     };
     const refuseIfStale = () => {
-      if (!this.#stalls.isStale(readAt)) return;
+      // A long batch may outlast its client, which then goes on at another node.
+      const hasGivenUp = request.socket.destroyed && this.#stalls.tick() - readAt > LIMITS.defaultDeadlineMs;
+      if (!hasGivenUp && !this.#stalls.isStale(readAt)) return;
       request.socket.destroy();
-      throw new HttpError(definitely("unavailable", "this node has stalled"));
+      throw new HttpError(definitely("unavailable", "the client may have given up this request"));
     };
     try {
       const created = createRequest(request, client, hold, onRead);

@@ -71,6 +71,8 @@ export class Session {
   /** Whether there are replies that the client has not read. */
   isFlushing = false;
   #isClosed = false;
+  /** Whether the client sends no more commands. It has left, or only waits for its replies. */
+  #hasInputEnded = false;
   /** Whether the last command was a PUBLISH. */
   #hasPublished = false;
   /** When the client last sent something, or read a part of a reply. */
@@ -150,7 +152,8 @@ export class Session {
         if (words === null) {
           const space = this.#reader.space();
           const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
-          if (count === null) break; // the client sends no more commands, but may still read its replies
+          this.#hasInputEnded = count === null;
+          if (count === null) break;
           this.#lastActiveAt = this.server.environment.clock.now();
           if (this.#replies.length === 0) this.#inputAt = this.#lastActiveAt;
           if (this.#closeIfStale()) break;
@@ -196,14 +199,17 @@ export class Session {
 
   /**
    * Call this before each step of a command. If the node has stalled since the command arrived, its client may have
-   * gone on at another node. Then this closes the connection, and throws.
+   * gone on at another node. So may a client that has left after a long wait for the reply to a command of many steps.
+   * Then this closes the connection, and throws.
    */
   refuseIfStale(): void {
-    if (this.#closeIfStale()) throw new ReplyError("TIMEOUT this node has stalled");
+    if (this.#closeIfStale()) throw new ReplyError("TIMEOUT the client may have given up this command");
   }
 
   #closeIfStale(): boolean {
-    const isStale = this.server.stalls.isStale(this.#inputAt);
+    const hasGivenUp = (this.#hasInputEnded || this.#isClosed) &&
+      this.server.environment.clock.now() - this.#lastActiveAt > LIMITS.defaultDeadlineMs;
+    const isStale = hasGivenUp || this.server.stalls.isStale(this.#inputAt);
     if (isStale) this.close();
     return isStale;
   }

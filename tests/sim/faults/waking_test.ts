@@ -145,3 +145,18 @@ Deno.test("a value with a time to live of 15 s lives that long if its node has j
     assert(leftS >= 10 && leftS <= 13, `the time to live is ${leftS}`);
     assert(Math.abs(parseInt(String(time)) - wallS) < 2, `the node's time is ${time}, not ${wallS}`);
   }));
+
+Deno.test("a long MULTI whose client has given up does not go on to undo a later SET", () =>
+  play(async ({ world, sleep, connect }) => {
+    const [leaver, client] = [await connect(0), await connect(1)];
+    for (const to of [1, 2]) {
+      Object.assign(world.network.link(machine(0), machine(to)), { delayMinMs: 50, delayMaxMs: 50 });
+    }
+    const sets = Array.from({ length: 200 }, (_, n) => `SET k${n} old`);
+    const replies = orClosed(leaver.pipeline(["MULTI", ...sets, "SET k paid", "EXEC"]));
+    await sleep(10_000);
+    leaver.close();
+    assertEquals([await replies, await client.ask("SET k shipped")], ["closed", "OK"]);
+    await sleep(30_000);
+    assertEquals(await client.ask("MGET k0 k"), ["old", "shipped"]);
+  }));
