@@ -79,14 +79,14 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
       const { name, found } of inOrder(listEntries(client, prefix), MOST_AT_ONCE, read, () => weight)
     ) {
       if (terminal.abandoned) break;
-      if (found.values.length === 0) continue; // the key was deleted meanwhile
+      if (found.value === undefined) continue; // the key was deleted meanwhile
       const { key } = name;
       const line = `${formatLine(name, found)}\n`;
       out(line);
       weight = Math.max(requestsFor(line), weight >> 1);
       if (!isSameKey(last, name)) sum.keys++;
       last = name;
-      sum.values += found.values.length;
+      sum.values += found.ranking.needsNoMerge ? 1 : found.values.length;
       sum.sizeBytes += new TextEncoder().encode(line).length;
       // The keys are listed partition by partition, so the partition of this key shows the progress.
       // It begins again for the databases 1 to 15, which are listed together, and for the locks.

@@ -80,7 +80,8 @@ export class GetResult<T = unknown> {
   /** The bytes of the value, or of the winner of several: usually the youngest. Undefined if the key is missing. */
   get value(): Uint8Array | undefined {
     // For atomic calls, a sibling that has lost never becomes the value again, not even when the winner expires.
-    return this.#isAtomic && this.#isDeleted ? undefined : this.values[this.#winner];
+    // Neither does a value of `set`, for any call.
+    return (this.#isAtomic || this.#needsNoMerge) && this.#isDeleted ? undefined : this.values[this.#winner];
   }
 
   /** {@link GetResult.value} as text. A collection of the Redis port is JSON, such as `{"set":["a","b"]}`. */

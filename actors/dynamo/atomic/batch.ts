@@ -172,7 +172,7 @@ export class ChangeBatch {
 
   #matches(seen: CausalContext): boolean {
     const { current, others, writes } = this.#state;
-    if (seen.isAbsent) return current === null && this.#keptValues().length === 0;
+    if (seen.isAbsent) return current === null && (others.length === 0 || this.#shown.needsNoMerge === true);
     return (current !== null || others.length > 0) && writes === 0 && hasSeenAll(seen, this.#read);
   }
 

@@ -211,3 +211,37 @@ story("a set that races with increments needs no merge, and a put does", async (
     assertThrows(() => found.json(), Error, "merge");
   }
 });
+
+story("a set that has failed is not the value again after a later delete", async (site, stage) => {
+  const [cutOff, client] = [await site.client(0), await site.client(1)];
+  assert(!await leaveInDoubt(stage, () => succeeds(cutOff.set("k", "old"))));
+  await client.delete("k");
+  site.heal();
+  await stage.cluster.start(0);
+  await converge(site, ["k"]);
+  const found = await client.get("k", { r: 3 });
+  assertEquals([found.json(), found.text(), found.texts()], [undefined, undefined, ["old"]]);
+});
+
+story(
+  "a set or an increment that has lost to a set is not the value again when that one expires",
+  async (site, { sleep }) => {
+    const [ann, bob, redis] = [await site.client(0), await site.client(1), await site.redis(2)];
+    const losers = new Set<string>();
+    for (const [n, key] of keysOf(40).entries()) {
+      await ann.set(key, 41);
+      await Promise.all([
+        bob.set(key, 0, { ttlMs: 100 }),
+        n % 2 === 0 ? ann.set(key, 10) : ann.increment(key),
+      ]);
+      await sleep(200);
+      const [found, reply] = [await ann.get(key), await redis.ask(`GET ${key}`)];
+      assertEquals([found.text() ?? null, (await ann.compareAndSet(key, 1)).isWritten], [
+        reply,
+        reply === null,
+      ]);
+      if (reply === null) found.texts().forEach((text) => losers.add(text));
+    }
+    assertEquals([...losers].sort(), ["10", "42"]);
+  },
+);
