@@ -306,17 +306,17 @@ Deno.test("leave, cancel and force-remove send their request, and --wait waits u
 });
 
 Deno.test("background: --pause and --resume keep the rate limit, and contradictory flags are refused", async () => {
-  const before = { mostBytesPerS: 8 * 1024 * 1024, isPaused: true };
+  const before = { maxBytesPerS: 8 * 1024 * 1024, isPaused: true };
   const sets = async (line: string) => (await denamo(line, { admin: { background: before } })).asked;
   const MIB = 1024 * 1024;
   const asked = (set: unknown) => [["background", { set: null }], ["background", { set }]];
   assertEquals(await sets("background --json"), [["background", { set: null }]]);
-  assertEquals(await sets("background --pause --json"), asked({ mostBytesPerS: 8 * MIB, isPaused: true }));
-  assertEquals(await sets("background --resume --json"), asked({ mostBytesPerS: 8 * MIB, isPaused: false }));
-  assertEquals(await sets("background --most 2 --json"), asked({ mostBytesPerS: 2 * MIB, isPaused: true }));
+  assertEquals(await sets("background --pause --json"), asked({ maxBytesPerS: 8 * MIB, isPaused: true }));
+  assertEquals(await sets("background --resume --json"), asked({ maxBytesPerS: 8 * MIB, isPaused: false }));
+  assertEquals(await sets("background --most 2 --json"), asked({ maxBytesPerS: 2 * MIB, isPaused: true }));
   assertEquals(
     await sets("background --most 0 --resume --json"),
-    asked({ mostBytesPerS: null, isPaused: false }),
+    asked({ maxBytesPerS: null, isPaused: false }),
   );
   for (const line of ["background --pause --resume", "put -k a -v b --strict --sloppy"]) {
     const { code, asked, stderr } = await denamo(line);

@@ -189,7 +189,7 @@ const PEER_FILES = /^net\/native\/(peer|peers|peer_checks|peer_session)\.ts$/;
 /** The names of the actors behind `Kv`, and the modules with which a port could do the work of `Kv` itself. */
 const BEHIND_KV = new RegExp(
   [
-    /["'](coordinator|lead|key_lister|replica_store|hint_store)["']|\bref\(`|\bstoreOf\b/.source,
+    /["'](coordinator|leader|key_lister|replica_store|hint_store)["']|\bref\(`|\bstoreOf\b/.source,
     /\/(coordinator\/\w+|kv\/(coordinator_client|context_seal|rights|validate))\.ts"/.source,
   ].join("|"),
   "g",

@@ -243,18 +243,18 @@ Deno.test("an exported type name is declared once", () => {
 
 Deno.test("the directory gives every ref of the product its type", () => {
   none(SOURCES.flatMap((path) => tidy.uncheckedRefs(path, read(path))));
-  const planted = 'context.ref("lead");\ncontext.ref<LeadProtocol>("laed");';
+  const planted = 'context.ref("leader");\ncontext.ref<LeaderProtocol>("laed");';
   assertEquals(tidy.uncheckedRefs("net/a.ts", planted), [
     "net/a.ts:2: ref< bypasses actors/messages/directory.ts",
   ]);
   assertEquals(tidy.uncheckedRefs("net/a_test.ts", planted), []);
 });
 
-Deno.test("the ports reach the coordinator, the lead and the key lister only through Kv; a planted bypass is caught", () => {
+Deno.test("the ports reach the coordinator, the leader and the key lister only through Kv; a planted bypass is caught", () => {
   none(SOURCES.flatMap((path) => tidy.entryPointProblems(path, read(path))));
   const planted = [
     'context.ref("coordinator").tell("put", request);',
-    'context.ref({ node, actor: "lead" });',
+    'context.ref({ node, actor: "leader" });',
     'context.ref("key_lister");',
     "context.ref(`coordinator`);",
     'context.ref("replica_store");',

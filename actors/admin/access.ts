@@ -12,14 +12,7 @@ import { toHex } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { AccessProtocol, AccessStatus, UserChange, UserOutcome } from "../messages/access_protocol.ts";
-import {
-  decodeUsers,
-  encodeUsers,
-  mergeUsers,
-  MOST_USERS,
-  type User,
-  type Users,
-} from "../messages/users.ts";
+import { decodeUsers, encodeUsers, MAX_USERS, mergeUsers, type User, type Users } from "../messages/users.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
 export interface Passwords {
@@ -133,8 +126,8 @@ class UserExchange {
     if (rights?.role === "admin" && rights.prefixes.length > 0) {
       return refused("bad-request", "an admin may use every key, and so cannot have prefixes");
     }
-    if (old === undefined && users.size >= MOST_USERS) {
-      return refused("too-many", `a cluster has at most ${MOST_USERS} users, including removed ones`);
+    if (old === undefined && users.size >= MAX_USERS) {
+      return refused("too-many", `a cluster has at most ${MAX_USERS} users, including removed ones`);
     }
     const isRemoved = rights === null && password === null;
     const stamp = toHex(this.context.environment.random.bytes(8));

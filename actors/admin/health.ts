@@ -18,7 +18,7 @@ export const LOOK_MS = 5_000;
 /** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
 const REPORT = { timeoutMs: 300 };
 /** The maximum number of members that one health check asks for their problems, unless this node has lost its vote. */
-const MOST_ASKED = 10;
+const MAX_ASKED = 10;
 
 export interface HealthCheck {
   readonly current: CurrentRing;
@@ -111,7 +111,7 @@ export class Health {
     if (runtime.status.uptimeMs < LOOK_MS && !runtime.hasLostVote) return [];
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
     return news.filter(({ node, liveness }) => liveness === "alive" && connected.has(node))
-      .map(({ node }) => node).sort().slice(0, runtime.hasLostVote ? Infinity : MOST_ASKED);
+      .map(({ node }) => node).sort().slice(0, runtime.hasLostVote ? Infinity : MAX_ASKED);
   }
 
   async #reports(asked: readonly NodeId[]): Promise<HealthFacts["reports"]> {

@@ -28,7 +28,7 @@ export const CHANGE_MS = 20_000;
 /** How long a new membership change waits for the current one to end. After this time, the new change is refused. */
 const LATER_MS = 3_000;
 const REBALLOT_MS = 300;
-const UNDER_WAY = "change-under-way";
+const IN_FLIGHT = "change-under-way";
 /** The estimated time for the votes on all steps of a membership change. Copying the data takes extra time. */
 const STEPS_MS = 3_000;
 const WEIGH = { timeoutMs: 1_000 };
@@ -80,7 +80,7 @@ export async function agree(
     const wished = wish(ring);
     if (wished === "later") {
       if (clock.now() >= laterUntil) {
-        return refusal(UNDER_WAY, "another membership change is under way; wait for its end, or cancel it");
+        return refusal(IN_FLIGHT, "another membership change is under way; wait for its end, or cancel it");
       }
       await sleep(clock, REBALLOT_MS + random.integer(REBALLOT_MS));
       continue;
@@ -169,11 +169,11 @@ export async function forceRemove(self: Operator, id: NodeId, alive: boolean, pl
     return next === null ? wishFor(self, ring, { kind: "force-remove", id }) : { next, fence: false };
   });
   const agreed = await agree(self, isDone, wish);
-  if (agreed.ok || agreed.code !== UNDER_WAY) return outcomeOf(agreed);
+  if (agreed.ok || agreed.code !== IN_FLIGHT) return outcomeOf(agreed);
   const message =
     "another membership change is under way, and no longer waits for this member; remove the member when " +
     "that change is over or cancelled";
-  return refusal(UNDER_WAY, message);
+  return refusal(IN_FLIGHT, message);
 }
 
 export function ownSettings(
@@ -255,7 +255,7 @@ export async function cancel(self: Operator): Promise<ChangeOutcome> {
 export function wishFor({ options }: Operator, ring: Ring, change: MembershipChange, isEmpty = false): Wish {
   const planned = plan(ring, change, (member) => options.addresses.of(member));
   if (planned.ok) return { next: isEmpty ? planned.next : planned.begun, fence: isEmpty };
-  return planned.code === UNDER_WAY ? "later" : planned;
+  return planned.code === IN_FLIGHT ? "later" : planned;
 }
 
 export async function isAway(self: Operator, id: NodeId): Promise<boolean> {
@@ -285,11 +285,11 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
     ? { kind, id, member, isGone: await isAway(self, id) }
     : { kind, id };
   const planned = plan(ring, change, (member) => addresses.of(member));
-  if (!planned.ok && planned.code === UNDER_WAY && change.kind === "force-remove") {
+  if (!planned.ok && planned.code === IN_FLIGHT && change.kind === "force-remove") {
     const message =
       "another membership change is under way, so nothing can be planned now: force-remove lets that " +
       "change continue without the member";
-    return refusal(UNDER_WAY, message);
+    return refusal(IN_FLIGHT, message);
   }
   if (!planned.ok) return planned;
   const weights = await weigh(self, ring);

@@ -12,7 +12,7 @@ export interface News {
   readonly text: string;
 }
 
-const MOST_NEWS = 500;
+const MAX_NEWS = 500;
 
 /** A cluster's recent measurements (such as request rates) and events (such as a join): two lists, oldest first. */
 export class RecentHistory {
@@ -20,12 +20,12 @@ export class RecentHistory {
   readonly news: News[] = [];
   #last: Overview | null = null;
 
-  constructor(readonly mostSamples: number) {}
+  constructor(readonly maxSamples: number) {}
 
   add(overview: Overview): readonly News[] {
     const news = this.#last === null ? [] : changesBetween(this.#last, overview);
-    append(this.samples, [overview.sample], this.mostSamples);
-    append(this.news, news, MOST_NEWS);
+    append(this.samples, [overview.sample], this.maxSamples);
+    append(this.news, news, MAX_NEWS);
     this.#last = overview;
     return news;
   }

@@ -4,9 +4,9 @@
  *
  * `get_operation.ts` and `put_operation.ts` define what a request does. `actors/dynamo/quorum/read_quorum.ts` and
  * `actors/dynamo/quorum/write_quorum.ts` define when it has succeeded. The actor here keeps the table of requests under
- * way, gives each request a number (its ticket), passes messages between requests and replicas, and ends requests whose
- * deadline has passed. It never waits: answers arrive as messages, and each request is a state machine (as in Dynamo,
- * section 6.4).
+ * way, gives each request a number (its correlation id), passes messages between requests and replicas, and ends
+ * requests whose deadline has passed. It never waits: answers arrive as messages, and each request is a state machine
+ * (as in Dynamo, section 6.4).
  */
 
 import { crc32c } from "../../storage/util/crc32c.ts";
@@ -37,7 +37,7 @@ import {
 } from "../messages/coordinator_protocol.ts";
 import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
-import { LeadRead, LeadWrite, Probe } from "./lead_operations.ts";
+import { LeaderRead, LeaderWrite, Probe } from "./leader_operations.ts";
 import { majorityOf } from "../dynamo/atomic/reading.ts";
 import { isTermKey } from "../dynamo/object/stored_key.ts";
 
@@ -89,30 +89,30 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
   };
 }
 
-type UnderWay = GetOperation | PutOperation | DeliveryOperation | LeadRead | LeadWrite | Probe;
+type InFlight = GetOperation | PutOperation | DeliveryOperation | LeaderRead | LeaderWrite | Probe;
 
 /** The part of the coordinator that a get or put under way uses. */
 export interface OperationHost {
-  readonly nodes: PeerTable;
+  readonly peers: PeerTable;
   /** Sends the outcome of a request to its sender. Called once for each request. */
   answer(request: GetOperation | PutOperation, outcome: GetOutcome | PutOutcome): void;
-  /** Gives a request a new number (`ticket`). Late answers of replicas carry the old number, and are ignored. */
+  /** Gives a request a new number (`correlationId`). Late answers of replicas carry the old number, and are ignored. */
   renew(request: GetOperation | PutOperation): void;
 }
 
 /** The state of the actor `coordinator`. */
 class Coordinator implements OperationHost {
-  readonly nodes: PeerTable;
+  readonly peers: PeerTable;
   readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
   /** A cached reference to the actor that sent the last answered request. Most requests come from the same actor. */
   #receiver: Ref<OriginProtocol> | null = null;
-  readonly #underWay = new NumberMap<UnderWay>();
+  readonly #inFlight = new NumberMap<InFlight>();
   /** Reads that have already answered their clients, oldest first. They wait for slow replicas to do read repair. */
   readonly #lingering = new Set<GetOperation>();
   /** Maps the sender's number of each recently forwarded attempt to its request id, to detect duplicate messages. */
   readonly #forwarded = new Recent<number, RequestId>(LIMITS.recentRequests);
-  readonly #large = new LargeWrites<UnderWay>();
-  #nextTicket: number;
+  readonly #large = new LargeWrites<InFlight>();
+  #nextCorrelationId: number;
   /** N, R and W, each limited to the number of members. */
   #quorum: Quorum;
   /** When the deadlines are checked next; infinite if no check is planned. */
@@ -124,36 +124,37 @@ class Coordinator implements OperationHost {
     readonly context: NodeContext<CoordinatorProtocol>,
     ring: Ring,
   ) {
-    this.nodes = new PeerTable(options, context, ring, () => this.#wasHeldUp || this.#isSweepLate());
+    this.peers = new PeerTable(options, context, ring, () => this.#wasHeldUp || this.#isSweepLate());
     this.#quorum = this.#quorumIn(ring);
     this.#tellReach();
     // Start the request numbers at a random value, so that a late answer from before a restart matches no new request.
-    this.#nextTicket = 1 + context.environment.random.integer(2 ** 20) * 2 ** 32;
+    this.#nextCorrelationId = 1 + context.environment.random.integer(2 ** 20) * 2 ** 32;
   }
 
   handlers(): Handlers<CoordinatorProtocol> {
     return {
       get: (request) => this.#onGet(request),
       put: (request) => this.#onPut(request),
-      replicaRead: ({ ticket, replica, answer }) => {
-        const request = this.#requestOf(ticket, replica, answer, true);
+      replicaRead: ({ correlationId, replica, answer }) => {
+        const request = this.#requestOf(correlationId, replica, answer, true);
         if (request instanceof Probe) request.onAnswer();
         else if (request === undefined || !("onReplicaRead" in request)) return;
         else request.onReplicaRead(replica, this.#fresh(answer));
         this.#settle(request);
       },
-      stored: ({ tickets, replica }) => {
-        for (const ticket of tickets) this.#onReplicaWrote(ticket, replica, STORED);
+      stored: ({ correlationIds, replica }) => {
+        for (const correlationId of correlationIds) this.#onReplicaWrote(correlationId, replica, STORED);
       },
-      replicaWrote: ({ ticket, replica, answer }) => this.#onReplicaWrote(ticket, replica, answer),
-      created: ({ ticket, answer }) => {
-        const request = this.#underWay.get(ticket);
+      replicaWrote: ({ correlationId, replica, answer }) =>
+        this.#onReplicaWrote(correlationId, replica, answer),
+      created: ({ correlationId, answer }) => {
+        const request = this.#inFlight.get(correlationId);
         if (!(request instanceof PutOperation)) return;
         request.onCreated(answer);
         this.#settle(request);
       },
-      answer: ({ ticket, outcome }, from) => {
-        const request = this.#underWay.get(ticket);
+      answer: ({ correlationId, outcome }, from) => {
+        const request = this.#inFlight.get(correlationId);
         if (!(request instanceof PutOperation) || from === undefined) return;
         request.onForwarded(from.node, outcome as PutOutcome);
         this.#settle(request);
@@ -161,35 +162,35 @@ class Coordinator implements OperationHost {
       ring: ({ ring }) => this.#onRing(ring),
       deliver: (delivery) =>
         new Promise((report) =>
-          this.#begin(new DeliveryOperation(delivery, this.#nextTicket++, this.nodes, report))
+          this.#begin(new DeliveryOperation(delivery, this.#nextCorrelationId++, this.peers, report))
         ),
-      readAsLead: (received) =>
+      readAsLeader: (received) =>
         new Promise((report) => {
           this.#counts.gets++;
           const request = this.context.tracer.follow("read", received);
-          this.#begin(new LeadRead(request, this.#nextTicket++, this.nodes, report));
+          this.#begin(new LeaderRead(request, this.#nextCorrelationId++, this.peers, report));
         }),
-      writeAsLead: (received) =>
+      writeAsLeader: (received) =>
         new Promise((report) => {
           const isTerm = isTermKey(received.key);
           if (!isTerm) this.#counts.puts++;
           const request = this.context.tracer.follow(isTerm ? "take the term" : "write", received);
-          this.#begin(new LeadWrite(request, this.#nextTicket++, this.nodes, report));
+          this.#begin(new LeaderWrite(request, this.#nextCorrelationId++, this.peers, report));
         }),
       reaches: ({ node }) =>
-        new Promise((report) => this.#begin(new Probe(node, this.#nextTicket++, this.nodes, report))),
+        new Promise((report) => this.#begin(new Probe(node, this.#nextCorrelationId++, this.peers, report))),
       liveness: ({ node, liveness }) => {
         this.onLiveness(node, liveness);
         if (liveness === "down") this.#onPeerLost(node);
       },
-      peerBusy: ({ node }) => this.nodes.onBusy(node, true),
+      peerBusy: ({ node }) => this.peers.onBusy(node, true),
       peerLost: ({ node }) => this.#onPeerLost(node),
       sweep: () => this.#onSweep(),
       describe: () => ({
-        inFlight: this.#underWay.size,
+        inFlight: this.#inFlight.size,
         ...this.#counts,
         failures: { ...this.#counts.failures },
-        ...this.nodes.counts,
+        ...this.peers.counts,
       }),
     };
   }
@@ -206,23 +207,23 @@ class Coordinator implements OperationHost {
     );
     if (requestOptions !== null) {
       if (request.isWatched) this.#askForNotices(request);
-      this.#begin(new GetOperation(request, requestOptions, this.#nextTicket++, this, this.options));
+      this.#begin(new GetOperation(request, requestOptions, this.#nextCorrelationId++, this, this.options));
     }
   }
 
   /** Comes before the read, so that each owner either shows a write in its answer, or sends a notice of it. */
   #askForNotices({ key, origin: { actor: port } }: GetRequest): void {
     if (port !== "listener" && port !== "http") return;
-    for (const node of this.nodes.placeOf(key).recipients) {
-      if (!this.nodes.isDown(node)) storeOf(this.context, node).tell("watch", { key, port });
+    for (const node of this.peers.preferenceListOf(key).recipients) {
+      if (!this.peers.isDown(node)) storeOf(this.context, node).tell("watch", { key, port });
     }
   }
 
   #onPut(received: PutRequest): void {
-    const { requestId, forwarded, ticket, value } = received;
+    const { requestId, forwarded, correlationId, value } = received;
     if (forwarded) {
-      if (this.#forwarded.get(ticket) === requestId) return;
-      this.#forwarded.set(ticket, requestId);
+      if (this.#forwarded.get(correlationId) === requestId) return;
+      this.#forwarded.set(correlationId, requestId);
       // Check the value that another node has sent. `Kv` has checked the values that come from clients.
       if (value !== null && crc32c(value) !== received.crc32c) {
         return this.#send(received, refused("bad-request", "the value does not match its CRC-32C"));
@@ -235,7 +236,7 @@ class Coordinator implements OperationHost {
     if (request.attempt) request.span?.set({ retry: true });
     const requestOptions = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
     if (requestOptions === null) return;
-    const put = new PutOperation(request, requestOptions, this.#nextTicket++, this);
+    const put = new PutOperation(request, requestOptions, this.#nextCorrelationId++, this);
     this.#begin(put, this.#large.admit(put, value?.length ?? 0, forwarded));
   }
 
@@ -266,16 +267,16 @@ class Coordinator implements OperationHost {
 
   #refusal(deadline: number, name: string, needed: number): Failure | null {
     const { n } = this.#quorum;
-    if (this.nodes.now() >= deadline) {
+    if (this.peers.now() >= deadline) {
       return refused("timeout", "the deadline passed before anything was done");
     }
     if (!(needed >= 1)) return refused("bad-request", `${name} must be at least 1`);
     if (needed > n) {
-      const { ring } = this.nodes;
+      const { ring } = this.peers;
       const size = n < ring.n ? ` (the cluster has ${ring.members.length} members)` : "";
       return refused("bad-request", `${name} = ${needed} is more than the ${n} replicas of a key${size}`);
     }
-    if (this.#underWay.size >= LIMITS.requestsInFlight) {
+    if (this.#inFlight.size >= LIMITS.requestsInFlight) {
       const [oldest] = this.#lingering;
       if (oldest === undefined) {
         const limit = `its limit of ${LIMITS.requestsInFlight} requests under way`;
@@ -286,21 +287,21 @@ class Coordinator implements OperationHost {
     return null;
   }
 
-  #begin(request: UnderWay, isItsTurn = true): void {
-    this.#underWay.set(request.ticket, request);
+  #begin(request: InFlight, isItsTurn = true): void {
+    this.#inFlight.set(request.correlationId, request);
     if (isItsTurn) request.start();
     this.#settle(request);
     this.#armSweep();
   }
 
   /** Called after each event of a request. Removes an ended request. Restarts a request if its ring is outdated. */
-  #settle(request: UnderWay): void {
+  #settle(request: InFlight): void {
     if (request.settled) {
       if (request instanceof GetOperation) request.repair();
       this.#forget(request);
     } else if (request instanceof GetOperation && request.answered) this.#lingering.add(request);
-    else if (request.outdated && this.nodes.ring.epoch > request.place.epoch) {
-      request.request.span?.note("restarts", `ring ${this.nodes.ring.epoch}`);
+    else if (request.outdated && this.peers.ring.epoch > request.preferenceList.epoch) {
+      request.request.span?.note("restarts", `ring ${this.peers.ring.epoch}`);
       this.renew(request);
       request.start();
       this.#settle(request);
@@ -308,7 +309,7 @@ class Coordinator implements OperationHost {
   }
 
   answer(request: GetOperation | PutOperation, outcome: GetOutcome | PutOutcome): void {
-    this.options.budget.observe(this.nodes.now() - request.begunAt);
+    this.options.budget.observe(this.peers.now() - request.begunAt);
     this.#send(request.request, outcome);
   }
 
@@ -322,27 +323,27 @@ class Coordinator implements OperationHost {
       if (outcome.ok && "values" in outcome) request.span.set({ siblings: outcome.values.length });
       request.span.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
     }
-    const { origin, ticket } = request;
+    const { origin, correlationId } = request;
     if (this.#receiver?.address !== origin) this.#receiver = this.context.ref(origin);
-    this.#receiver.tell("answer", { ticket, outcome });
+    this.#receiver.tell("answer", { correlationId, outcome });
   }
 
-  renew(request: GetOperation | PutOperation | LeadRead | LeadWrite): void {
-    this.#underWay.delete(request.ticket);
-    request.ticket = this.#nextTicket++;
-    this.#underWay.set(request.ticket, request);
+  renew(request: GetOperation | PutOperation | LeaderRead | LeaderWrite): void {
+    this.#inFlight.delete(request.correlationId);
+    request.correlationId = this.#nextCorrelationId++;
+    this.#inFlight.set(request.correlationId, request);
   }
 
-  #forget(request: UnderWay): void {
-    this.#underWay.delete(request.ticket);
+  #forget(request: InFlight): void {
+    this.#inFlight.delete(request.correlationId);
     if (this.#lingering.size > 0) this.#lingering.delete(request as GetOperation);
     for (const next of this.#large.end(request)) this.#begin(next);
   }
 
   // --- answers of replicas ---------------------------------------------------------------------------------
 
-  #onReplicaWrote(ticket: number, replica: NodeId, answer: WriteAnswer): void {
-    const request = this.#requestOf(ticket, replica, answer);
+  #onReplicaWrote(correlationId: number, replica: NodeId, answer: WriteAnswer): void {
+    const request = this.#requestOf(correlationId, replica, answer);
     if (request === undefined || !("onReplicaWrote" in request)) return;
     request.onReplicaWrote(replica, answer);
     this.#settle(request);
@@ -350,27 +351,27 @@ class Coordinator implements OperationHost {
 
   /** Finds the request to which a replica's answer belongs; undefined if no request needs the answer. */
   #requestOf(
-    ticket: number,
+    correlationId: number,
     replica: NodeId,
     answer: ReadAnswer | WriteAnswer,
     isRead = false,
-  ): UnderWay | undefined {
-    const request = this.#underWay.get(ticket);
+  ): InFlight | undefined {
+    const request = this.#inFlight.get(correlationId);
     const isForClient = request !== undefined && "begunAt" in request;
-    this.nodes.onAnswer(replica, isForClient ? request.begunAt : null);
+    this.peers.onAnswer(replica, isForClient ? request.begunAt : null);
     if (!isForClient) return request;
     request.request.span?.note(
       isRead && request instanceof PutOperation ? "read_answers" : "answers",
-      `${this.nodes.nameOf(replica)} ${answer.ok ? "ok" : answer.code}`,
+      `${this.peers.nameOf(replica)} ${answer.ok ? "ok" : answer.code}`,
     );
     if (answer.ok || answer.code !== "wrong-epoch") return request;
-    const { epoch = request.place.epoch } = answer;
-    if (epoch === request.place.epoch) return request;
+    const { epoch = request.preferenceList.epoch } = answer;
+    if (epoch === request.preferenceList.epoch) return request;
     if (request instanceof PutOperation && request.isCreating) return undefined; // a late answer to an earlier read
-    if (epoch > request.place.epoch) {
+    if (epoch > request.preferenceList.epoch) {
       request.outdated = true;
       this.#settle(request);
-    } else this.nodes.sendRing(replica); // the replica's ring is older; ask it again later
+    } else this.peers.sendRing(replica); // the replica's ring is older; ask it again later
     return undefined;
   }
 
@@ -384,12 +385,12 @@ class Coordinator implements OperationHost {
   // --- the cluster -----------------------------------------------------------------------------------------
 
   #onRing(ring: Ring): void {
-    const { clusterId, epoch } = this.nodes.ring;
+    const { clusterId, epoch } = this.peers.ring;
     if (ring.clusterId === clusterId && ring.epoch <= epoch) return;
-    this.nodes.setRing(ring);
+    this.peers.setRing(ring);
     this.#quorum = this.#quorumIn(ring);
     this.#tellReach();
-    for (const request of this.#underWay.values()) this.#settle(request);
+    for (const request of this.#inFlight.values()) this.#settle(request);
   }
 
   #quorumIn(ring: Ring): Quorum {
@@ -398,13 +399,13 @@ class Coordinator implements OperationHost {
   }
 
   onLiveness(node: NodeId, liveness: Liveness): void {
-    this.nodes.onLiveness(node, liveness);
+    this.peers.onLiveness(node, liveness);
     this.#tellReach();
   }
 
   #onPeerLost(node: NodeId): void {
-    this.nodes.onBusy(node, false);
-    for (const request of this.#underWay.values()) {
+    this.peers.onBusy(node, false);
+    for (const request of this.#inFlight.values()) {
       request.onPeerLost(node);
       this.#settle(request);
     }
@@ -412,27 +413,27 @@ class Coordinator implements OperationHost {
 
   #tellReach(): void {
     const { r, w } = this.#quorum;
-    this.options.onReach(this.nodes.reachable, Math.min(r, w));
+    this.options.onReach(this.peers.reachable, Math.min(r, w));
   }
 
   // --- time ------------------------------------------------------------------------------------------------
 
   #armSweep(): void {
-    if (this.#sweepDueAt < Infinity || this.#underWay.size === 0 && this.nodes.toProbe().length === 0) return;
-    this.#sweepDueAt = this.nodes.now() + SWEEP_MS;
+    if (this.#sweepDueAt < Infinity || this.#inFlight.size === 0 && this.peers.toProbe().length === 0) return;
+    this.#sweepDueAt = this.peers.now() + SWEEP_MS;
     this.context.after(SWEEP_MS, "sweep", {});
   }
 
   #isSweepLate(): boolean {
-    return this.nodes.now() - this.#sweepDueAt > HELD_UP_MS;
+    return this.peers.now() - this.#sweepDueAt > HELD_UP_MS;
   }
 
   #onSweep(): void {
-    const now = this.nodes.now();
+    const now = this.peers.now();
     this.#wasHeldUp = this.#isSweepLate();
     this.#sweepDueAt = Infinity;
-    for (const node of this.nodes.toProbe()) this.nodes.probe(node);
-    for (const request of this.#underWay.values()) {
+    for (const node of this.peers.toProbe()) this.peers.probe(node);
+    for (const request of this.#inFlight.values()) {
       request.onSweep(now);
       this.#settle(request);
       if (now < request.request.deadline) continue;

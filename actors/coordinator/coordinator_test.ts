@@ -47,10 +47,10 @@ const held = (object: EncodedObject): ReadAnswer => ({ ok: true, object, gcRound
 
 /** The messages that the coordinator sends to other actors. */
 type Listener = {
-  answer: [{ ticket: number; outcome: GetOutcome | PutOutcome }, void];
+  answer: [{ correlationId: number; outcome: GetOutcome | PutOutcome }, void];
   abandoned: [unknown, void];
 };
-type Store = Record<"read" | "write" | "createVersion" | "keep", [{ ticket: number }, void]>;
+type Store = Record<"read" | "write" | "createVersion" | "keep", [{ correlationId: number }, void]>;
 type RingManager = { current: [unknown, { ring: Ring }]; sendRing: [{ node: NodeId }, void] };
 type Gossiper = { describe: [unknown, { node: NodeId; liveness: Liveness }[]] };
 
@@ -58,8 +58,8 @@ type Gossiper = { describe: [unknown, { node: NodeId; liveness: Liveness }[]] };
 interface Sent {
   /** The kind of the message, and the beginning of the node's id. `hints of`: it went to the hint store. */
   readonly what: string;
-  /** The ticket that the answer must name. */
-  readonly ticket: number;
+  /** The correlation id that the answer must name. */
+  readonly correlationId: number;
   readonly body: unknown;
 }
 
@@ -73,7 +73,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
   const note = (kind: string, actor: string, node: NodeId) => (body: unknown) =>
     sent.push({
       what: `${kind} ${actor === "hint_store" ? "hints of " : ""}${node.slice(0, 2)}`,
-      ticket: (body as { ticket: number }).ticket,
+      correlationId: (body as { correlationId: number }).correlationId,
       body,
     }) > 0;
   const storeNamed = (name: string): ActorSpec<Store> => {
@@ -133,8 +133,8 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
   const ref = system.ref<CoordinatorProtocol>("coordinator");
   const describe = () => ref.ask("describe", {}, ASK);
   const origin = { node: SELF, actor: "listener" as const };
-  const asked = { key: KEY, ticket: 1, origin };
-  const last = (what: string) => sent.findLast((one) => one.what.startsWith(what))!.ticket;
+  const asked = { key: KEY, correlationId: 1, origin };
+  const last = (what: string) => sent.findLast((one) => one.what.startsWith(what))!.correlationId;
   return {
     ref,
     sent,
@@ -173,29 +173,31 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
       await describe();
     },
     /** Sends a replica's answer to a read. By default, this is the last read that the replica has received. */
-    async read(replica: NodeId, answer: ReadAnswer, ticket = last(`read ${replica.slice(0, 2)}`)) {
-      ref.tell("replicaRead", { ticket, replica, answer });
+    async read(replica: NodeId, answer: ReadAnswer, correlationId = last(`read ${replica.slice(0, 2)}`)) {
+      ref.tell("replicaRead", { correlationId, replica, answer });
       await describe();
     },
     /** The coordinator of another node answers a write that was forwarded to it. */
-    async answer(node: NodeId, ticket: number) {
+    async answer(node: NodeId, correlationId: number) {
       const [to, from] = [SELF, node].map((id) => ({ node: id, actor: "coordinator" }));
       system.deliver({
         to: to!,
         from: from!,
         kind: "answer",
-        body: { ticket, outcome: { ok: true, context: KEY } },
+        body: { correlationId, outcome: { ok: true, context: KEY } },
       });
       await describe();
     },
     /** This node's store creates the version, and these replicas acknowledge it. */
     async write(...replicas: readonly NodeId[]) {
-      const ticket = last("createVersion");
+      const correlationId = last("createVersion");
       ref.tell("created", {
-        ticket,
+        correlationId,
         answer: { ok: true, object: objectOf(1, 1), gcRound: 0, seen: { vector: [] } },
       });
-      for (const replica of replicas) ref.tell("replicaWrote", { ticket, replica, answer: { ok: true } });
+      for (const replica of replicas) {
+        ref.tell("replicaWrote", { correlationId, replica, answer: { ok: true } });
+      }
       await describe();
     },
   };
@@ -262,17 +264,17 @@ Deno.test("coordinator: if R exceeds the number of replicas, the error says how 
 
 Deno.test("coordinator: a forwarded write that arrives twice is handled once", async () => {
   const { put, said, system } = await begin();
-  await put("v", { forwarded: true, ticket: 7 });
-  await put("v", { forwarded: true, ticket: 7 });
+  await put("v", { forwarded: true, correlationId: 7 });
+  await put("v", { forwarded: true, correlationId: 7 });
   assertEquals(await said(), ["createVersion a1"]);
-  await put("v", { forwarded: true, ticket: 8 });
+  await put("v", { forwarded: true, correlationId: 8 });
   assertEquals(await said(), ["createVersion a1"], "the sender has begun anew");
   await system.stop();
 });
 
 Deno.test("coordinator: a value that was damaged on its way from another node is refused", async () => {
   const { put, said, outcomes, system } = await begin();
-  await put("v", { forwarded: true, ticket: 7, crc32c: 1 });
+  await put("v", { forwarded: true, correlationId: 7, crc32c: 1 });
   assertEquals([await said(), outcomes], [[], ["bad-request"]]);
   await system.stop();
 });
@@ -298,7 +300,7 @@ Deno.test("coordinator: a replica that is silent for 1 s counts as failed, and i
     "each lost replica is probed five times per second",
   );
   await read(B, NOTHING, 0);
-  ref.tell("replicaWrote", { ticket: 0, replica: C, answer: { ok: true } });
+  ref.tell("replicaWrote", { correlationId: 0, replica: C, answer: { ok: true } });
   await clock.advance(1_000);
   assertEquals([await said(), clock.pending], [[], 0]);
   await system.stop();
@@ -309,7 +311,7 @@ Deno.test("coordinator: a replica counts as failed 1 s after its last answer to 
   await get({ r: 3 });
   for (const replica of [SELF, C]) await read(replica, NOTHING);
   await clock.advance(200);
-  const probes = sent.filter(({ ticket }) => ticket === 0).map(({ what }) => what);
+  const probes = sent.filter(({ correlationId }) => correlationId === 0).map(({ what }) => what);
   assertEquals(probes, ["read b2"], "it is asked something else");
   await clock.advance(700);
   await read(B, NOTHING, 0);
@@ -386,19 +388,23 @@ Deno.test("coordinator: if replicas have a newer ring, requests wait for that ri
   for (const epoch of [0, RING.epoch]) ref.tell("ring", { ring: { ...RING, epoch, owners: [[0]] } });
   for (let n = 0; n < 2; n++) await get();
   assertEquals((await said()).length, 4, "an older ring, and another ring of the same epoch, are ignored");
-  const tickets = () => new Set(sent.slice(-4).map(({ ticket }) => ticket));
-  const before = tickets();
+  const correlationIds = () => new Set(sent.slice(-4).map(({ correlationId }) => correlationId));
+  const before = correlationIds();
   const epoch = RING.epoch + 1;
-  for (const ticket of before) {
-    for (const replica of [B, C]) await read(replica, { ok: false, code: "wrong-epoch", epoch }, ticket);
+  for (const correlationId of before) {
+    for (const replica of [B, C]) {
+      await read(replica, { ok: false, code: "wrong-epoch", epoch }, correlationId);
+    }
   }
   await clock.advance(500);
   assertEquals(await said(), [], "no replica is asked before the new ring arrives");
   ref.tell("ring", { ring: { ...RING, epoch } });
   assertEquals((await said()).length, 4);
-  for (const ticket of before) for (const replica of IDS) await read(replica, NOTHING, ticket);
+  for (const correlationId of before) for (const replica of IDS) await read(replica, NOTHING, correlationId);
   assertEquals(outcomes, [], "answers to the first attempt do not count");
-  for (const ticket of tickets()) for (const replica of [SELF, B]) await read(replica, NOTHING, ticket);
+  for (const correlationId of correlationIds()) {
+    for (const replica of [SELF, B]) await read(replica, NOTHING, correlationId);
+  }
   assertEquals(outcomes, ["ok", "ok"]);
   await system.stop();
 });
@@ -510,7 +516,7 @@ Deno.test("coordinator: a node that does not own the key forwards a write, and p
   const forward = sent.at(-1)!.body as PutRequest;
   const { forwarded, ttlMs, w, origin } = forward;
   assertEquals([forwarded, ttlMs, w, origin.actor], [true, 5, 2, "coordinator"]);
-  await answer(B, forward.ticket);
+  await answer(B, forward.correlationId);
   const status = await describe();
   assertEquals([status.forwarded, status.inFlight, outcomes], [1, 0, ["ok"]]);
   await put("w", { forwarded: true });
@@ -527,10 +533,10 @@ Deno.test("coordinator: writes are forwarded to the replica that has been answer
   const sentTo: string[] = [];
   for (const [text, node, tookMs] of [["1", B, 50], ["2", C, 20], ["3", C, 20]] as const) {
     await put(text);
-    const { what, ticket } = sent.at(-1)!;
+    const { what, correlationId } = sent.at(-1)!;
     sentTo.push(what);
     await clock.advance(tookMs);
-    await answer(node, ticket);
+    await answer(node, correlationId);
   }
   assertEquals(sentTo, ["put b2", "put c3", "put c3"]);
   await system.stop();
@@ -538,8 +544,8 @@ Deno.test("coordinator: writes are forwarded to the replica that has been answer
 
 Deno.test("coordinator: the answer to a forwarded write goes to the node that forwarded it", async () => {
   const { put, write, said, system } = await begin();
-  for (const [ticket, node] of [B, C].entries()) {
-    await put(node, { forwarded: true, ticket, origin: { node, actor: "coordinator" as const } });
+  for (const [correlationId, node] of [B, C].entries()) {
+    await put(node, { forwarded: true, correlationId, origin: { node, actor: "coordinator" as const } });
     await write(SELF, B);
   }
   assertEquals((await said()).filter((what) => what.startsWith("answer")), ["answer b2", "answer c3"]);
@@ -559,8 +565,10 @@ Deno.test("coordinator: a replica may acknowledge several writes with one messag
     await put(text);
     await write(SELF);
   }
-  const tickets = sent.filter(({ what }) => what === "write b2").map(({ ticket }) => ticket);
-  ref.tell("stored", { tickets: [...tickets, 0], replica: B });
+  const correlationIds = sent.filter(({ what }) => what === "write b2").map(({ correlationId }) =>
+    correlationId
+  );
+  ref.tell("stored", { correlationIds: [...correlationIds, 0], replica: B });
   await describe();
   assertEquals(outcomes, ["ok", "ok"]);
   await system.stop();
@@ -570,7 +578,7 @@ Deno.test("coordinator: a write fails at once when the store refuses it as `too-
   const { ref, put, sent, outcomes, describe, system } = await begin();
   await put("v");
   const answer = { ok: false, code: "too-large", message: "", definite: true } as const;
-  ref.tell("created", { ticket: sent.at(-1)!.ticket, answer });
+  ref.tell("created", { correlationId: sent.at(-1)!.correlationId, answer });
   assertEquals([(await describe()).inFlight, outcomes], [0, ["too-large"]]);
   await system.stop();
 });
@@ -578,11 +586,11 @@ Deno.test("coordinator: a write fails at once when the store refuses it as `too-
 Deno.test("coordinator: it ignores an answer that does not fit its request or has no sender", async () => {
   const { ref, get, put, answer, write, sent, outcomes, describe, system } = await begin();
   await get();
-  const { ticket } = sent[0]!;
-  ref.tell("replicaWrote", { ticket, replica: B, answer: { ok: true } });
-  await answer(B, ticket);
+  const { correlationId } = sent[0]!;
+  ref.tell("replicaWrote", { correlationId, replica: B, answer: { ok: true } });
+  await answer(B, correlationId);
   await put("v");
-  ref.tell("answer", { ticket: sent.at(-1)!.ticket, outcome: { ok: true, context: KEY } });
+  ref.tell("answer", { correlationId: sent.at(-1)!.correlationId, outcome: { ok: true, context: KEY } });
   assertEquals([(await describe()).inFlight, outcomes], [2, []]);
   await write(SELF, B);
   assertEquals(outcomes, ["ok"]);
@@ -644,9 +652,9 @@ Deno.test("coordinator: a replica with an older ring is sent the current ring, a
   assertEquals(outcomes, ["ok"], "its second answer counts");
   await put("v");
   await write(SELF);
-  const { ticket } = sent.findLast(({ what }) => what === "write b2")!;
+  const { correlationId } = sent.findLast(({ what }) => what === "write b2")!;
   const answer = { ok: false, code: "wrong-epoch", epoch: 4, definite: true } as const;
-  ref.tell("replicaWrote", { ticket, replica: B, answer });
+  ref.tell("replicaWrote", { correlationId, replica: B, answer });
   await describe();
   assertEquals([taught, outcomes], [[B, B], ["ok"]]);
   await said();
@@ -671,10 +679,10 @@ Deno.test("coordinator: a write that used an outdated ring starts again when the
   const { ref, put, write, sent, said, outcomes, describe, clock, system } = await begin();
   await put("v");
   await write(SELF);
-  const { ticket } = sent.findLast(({ what }) => what === "write b2")!;
+  const { correlationId } = sent.findLast(({ what }) => what === "write b2")!;
   const epoch = RING.epoch + 1;
   const answer = { ok: false, code: "wrong-epoch", epoch, definite: true } as const;
-  for (const replica of [B, C]) ref.tell("replicaWrote", { ticket, replica, answer });
+  for (const replica of [B, C]) ref.tell("replicaWrote", { correlationId, replica, answer });
   await said();
   await clock.advance(500);
   assertEquals([await said(), outcomes], [[], []]);
@@ -737,7 +745,7 @@ Deno.test("coordinator: a stand-in keeps writes for a replica that is down, and 
   assertEquals([hinted, sloppyPuts], [1, 1]);
   await get();
   assertEquals(await said(), ["read a1", "read b2", "read hints of c3"]);
-  for (const node of [SELF, C]) await read(node, held(objectOf(1, 1)), sent.at(-1)!.ticket);
+  for (const node of [SELF, C]) await read(node, held(objectOf(1, 1)), sent.at(-1)!.correlationId);
   assertEquals(outcomes, ["ok", "ok"]);
   await system.stop();
 });
@@ -746,10 +754,10 @@ Deno.test("coordinator: if all nodes are slow, the substitute for a silent repli
   const { ref, get, put, read, write, sent, outcomes, clock, system } = await begin(SLOPPY, [], TWO_REPLICAS);
   for (let n = 0; n < 8; n++) {
     await get();
-    const { ticket } = sent.at(-1)!;
-    await read(SELF, NOTHING, ticket);
+    const { correlationId } = sent.at(-1)!;
+    await read(SELF, NOTHING, correlationId);
     await clock.advance(600);
-    await read(B, NOTHING, ticket);
+    await read(B, NOTHING, correlationId);
   }
   assertEquals(outcomes.splice(0), Array(8).fill("ok"));
   await put("v");
@@ -758,7 +766,7 @@ Deno.test("coordinator: if all nodes are slow, the substitute for a silent repli
   const hint = sent.find(({ what }) => what === "keep hints of c3");
   assert(hint !== undefined, "the stand-in was not asked");
   await clock.advance(300);
-  ref.tell("replicaWrote", { ticket: hint.ticket, replica: C, answer: { ok: true } });
+  ref.tell("replicaWrote", { correlationId: hint.correlationId, replica: C, answer: { ok: true } });
   await clock.advance(200);
   assertEquals(outcomes, ["ok"]);
   await system.stop();
@@ -782,7 +790,11 @@ Deno.test("coordinator: it delivers hints to replicas and to stand-ins, and repo
     const hint = { ...HINT, recipients: [to], keepFor, deadline: now() + 5_000 };
     const fate = ref.ask("deliver", hint, { timeoutMs: 5_000 });
     await describe();
-    ref.tell("replicaWrote", { ticket: sent.at(-1)!.ticket, replica: to, answer: { ok: true } });
+    ref.tell("replicaWrote", {
+      correlationId: sent.at(-1)!.correlationId,
+      replica: to,
+      answer: { ok: true },
+    });
     assertEquals(await fate, "arrived");
   }
   assertEquals(await said(), ["keep hints of c3", "write b2"]);

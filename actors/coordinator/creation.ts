@@ -10,7 +10,7 @@ import { carryMs, LOST_MS } from "./resend.ts";
 /** A client's write for which no node has created a version of the object yet. */
 export type NewWrite = Pick<
   PutOperation,
-  "nodes" | "place" | "request" | "requestOptions" | "tried" | "heard"
+  "peers" | "preferenceList" | "request" | "requestOptions" | "tried" | "heard"
 >;
 
 /**
@@ -20,22 +20,28 @@ export type NewWrite = Pick<
  * because the belief may be wrong. A forwarded write is not forwarded again.
  */
 export function nextCoordinator(write: NewWrite): NodeId | undefined {
-  const { nodes, nodes: { self }, place: { replicas }, request: { forwarded, asStandIn }, tried, heard } =
-    write;
+  const {
+    peers,
+    peers: { self },
+    preferenceList: { replicas },
+    request: { forwarded, asStandIn },
+    tried,
+    heard,
+  } = write;
   if (replicas.includes(self) && !tried.includes(self)) return self;
-  const fastestOf = (ids: NodeId[]) => nodes.latencies.fastest(ids, nodes.now());
+  const fastestOf = (ids: NodeId[]) => peers.latencies.fastest(ids, peers.now());
   const isLeft = (id: NodeId) => !tried.includes(id);
   const standIns = healthyStandIns(write).filter(isLeft);
   if (forwarded) return asStandIn && standIns.includes(self) ? self : undefined;
   const owners = replicas.filter((id) => id !== self && isLeft(id));
   const isHeard = (id: NodeId) => heard.includes(id);
   const answering = replicas.some(isHeard) ? fastestOf(owners.filter(isHeard)) : standIns.find(isHeard);
-  return answering ?? fastestOf(owners.filter((id) => !nodes.isDown(id))) ?? standIns[0] ?? fastestOf(owners);
+  return answering ?? fastestOf(owners.filter((id) => !peers.isDown(id))) ?? standIns[0] ?? fastestOf(owners);
 }
 
 /** Whether this node can reach fewer nodes than the write needs. */
 export function isCutOff(write: NewWrite): boolean {
-  const { nodes: { lost }, place: { replicas }, requestOptions: { needed } } = write;
+  const { peers: { lost }, preferenceList: { replicas }, requestOptions: { needed } } = write;
   if (lost.size === 0) return false;
   const reached = [...replicas, ...healthyStandIns(write)].filter((node) => !lost.has(node)).length;
   return reached < Math.min(needed, replicas.length);
@@ -43,9 +49,9 @@ export function isCutOff(write: NewWrite): boolean {
 
 /** The stand-ins that may create the version, in the order in which they are tried. */
 function healthyStandIns(
-  { nodes, place: { others, standIns }, requestOptions: { sloppy } }: NewWrite,
+  { peers, preferenceList: { others, standIns }, requestOptions: { sloppy } }: NewWrite,
 ): NodeId[] {
-  return sloppy && others.length === 0 ? standIns.filter((id) => !nodes.isDown(id)) : [];
+  return sloppy && others.length === 0 ? standIns.filter((id) => !peers.isDown(id)) : [];
 }
 
 /** How long another node may take to create the version of a write, not counting the time to transfer the value. */
@@ -65,12 +71,12 @@ export class Creation {
   readonly #askedAt: number;
 
   constructor(readonly write: NewWrite, readonly coordinator: NodeId) {
-    this.#askedAt = write.nodes.now();
+    this.#askedAt = write.peers.now();
   }
 
   onAnswer(): void {
-    const nowMs = this.write.nodes.now();
-    this.write.nodes.latencies.observe(this.coordinator, nowMs - this.#askedAt, nowMs);
+    const nowMs = this.write.peers.now();
+    this.write.peers.latencies.observe(this.coordinator, nowMs - this.#askedAt, nowMs);
   }
 
   onPeerLost(node: NodeId): void {
@@ -79,19 +85,19 @@ export class Creation {
 
   /** Gives up on the asked node if it takes too long. The time limit is shorter if another node can be asked next. */
   onSweep(nowMs: number): void {
-    const { nodes, requestOptions, request: { value } } = this.write;
+    const { peers, requestOptions, request: { value } } = this.write;
     const triedMs = nowMs - this.#askedAt;
     const carriedMs = carryMs(value?.length ?? 0);
     if (this.isAbandoned) return;
     if (this.write.request.forwarded || nextCoordinator(this.write) === undefined) {
-      const isLost = nodes.isLost(this.coordinator, this.#askedAt, LOST_MS + carriedMs);
+      const isLost = peers.isLost(this.coordinator, this.#askedAt, LOST_MS + carriedMs);
       this.isAbandoned = isLost && !requestOptions.patient;
     } else {
       // The node is silent if it has answered no message at all since it was asked to create the version.
-      const isSilent = nodes.silentMs(this.coordinator, this.#askedAt) >= triedMs;
-      if (isSilent) nodes.probe(this.coordinator);
+      const isSilent = peers.silentMs(this.coordinator, this.#askedAt) >= triedMs;
+      if (isSilent) peers.probe(this.coordinator);
       this.isAbandoned = triedMs >= (isSilent ? SILENT_ATTEMPT_MS : ATTEMPT_MS) + carriedMs;
     }
-    if (this.isAbandoned) nodes.latencies.observe(this.coordinator, triedMs, nowMs);
+    if (this.isAbandoned) peers.latencies.observe(this.coordinator, triedMs, nowMs);
   }
 }

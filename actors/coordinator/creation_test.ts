@@ -19,10 +19,10 @@ function next(
 ) {
   const isDown = (id: string) => id === IDS[1];
   const latencies = { fastest: ([first]: readonly string[]) => first };
-  const nodes = { self, isDown, latencies, now: () => 0 };
-  const place = { replicas: IDS.slice(0, 2), others: [], standIns };
+  const peers = { self, isDown, latencies, now: () => 0 };
+  const preferenceList = { replicas: IDS.slice(0, 2), others: [], standIns };
   const request = { forwarded, asStandIn, value: null };
-  const write = { nodes, place, request, tried, heard, requestOptions: { needed: 1, sloppy: true } };
+  const write = { peers, preferenceList, request, tried, heard, requestOptions: { needed: 1, sloppy: true } };
   return nextCoordinator(write as unknown as NewWrite);
 }
 

@@ -24,16 +24,16 @@ export class DeliveryOperation {
   /** Whether a recipient refused the object as too old: it could bring back a value whose tombstone was collected. */
   #isCollected = false;
 
-  /** @param ticket the coordinator's number for this delivery @param report gets the result */
+  /** @param correlationId the coordinator's number for this delivery @param report gets the result */
   constructor(
     readonly request: Delivery,
-    readonly ticket: number,
-    readonly nodes: PeerTable,
+    readonly correlationId: number,
+    readonly peers: PeerTable,
     readonly report: (fate: HintFate) => void,
   ) {
     const { partition, epoch, key, object, gcRound, recipients } = request;
-    this.#write = { partition, key, object, gcRound, epoch, ticket, from: nodes.self };
-    this.#resend = new Resend(nodes.now(), object.length);
+    this.#write = { partition, key, object, gcRound, epoch, correlationId, from: peers.self };
+    this.#resend = new Resend(peers.now(), object.length);
     this.#silent = new Set(recipients);
   }
 
@@ -44,8 +44,8 @@ export class DeliveryOperation {
   #send(recipient: NodeId): boolean {
     const { keepFor } = this.request;
     return keepFor === null
-      ? this.nodes.write(recipient, this.#write)
-      : this.nodes.keepHint(recipient, keepFor, this.#write);
+      ? this.peers.write(recipient, this.#write)
+      : this.peers.keepHint(recipient, keepFor, this.#write);
   }
 
   onReplicaWrote(replica: NodeId, answer: WriteAnswer): void {

@@ -25,13 +25,13 @@ function begin(unsent: NodeId | null = null) {
     keepFor: null,
     deadline: 5_000,
   };
-  const nodes = {
+  const peers = {
     self: SELF,
     write: (replica: NodeId) => replica !== unsent && sent.push(replica) > 0,
     keepHint: () => false,
     now: () => 0,
   } as unknown as PeerTable;
-  const delivery = new DeliveryOperation(request, 7, nodes, (fate) => fates.push(fate));
+  const delivery = new DeliveryOperation(request, 7, peers, (fate) => fates.push(fate));
   delivery.start();
   return { delivery, fates, sent };
 }

@@ -14,7 +14,7 @@ import { type GetOutcome, type GetRequest, NOT_FINAL } from "../messages/coordin
 import { countsForRead, isFinal, needsTombstone } from "../dynamo/atomic/reading.ts";
 import { laterTerm } from "../dynamo/atomic/term.ts";
 import { NO_TERM } from "../dynamo/object/winner.ts";
-import { summarizeRead, uncounted } from "./lead_operations.ts";
+import { summarizeRead, uncounted } from "./leader_operations.ts";
 
 /** How long a read still waits for slow replicas after the client has its answer, to repair them. */
 const LINGER_MS = 250;
@@ -44,11 +44,11 @@ export class GetOperation {
   constructor(
     readonly request: GetRequest,
     readonly requestOptions: KeyReadOptions,
-    public ticket: number,
+    public correlationId: number,
     readonly coordinator: OperationHost,
     readonly options: Pick<CoordinatorOptions, "budget" | "conflicts" | "wallMs">,
   ) {
-    this.begunAt = coordinator.nodes.now();
+    this.begunAt = coordinator.peers.now();
   }
 
   /** Asks the replicas. Called again if the read must start again under a newer ring. */
@@ -56,16 +56,16 @@ export class GetOperation {
     const { key, deadline, span, isLinearizable: isAtomic } = this.request;
     this.outdated = false;
     this.#read = new KeyRead(
-      this.coordinator.nodes,
-      { key, ticket: this.ticket, deadline, isAtomic },
+      this.coordinator.peers,
+      { key, correlationId: this.correlationId, deadline, isAtomic },
       this.requestOptions,
       span,
     );
     this.#conclude();
   }
 
-  get place(): PreferenceList {
-    return this.#read.place;
+  get preferenceList(): PreferenceList {
+    return this.#read.preferenceList;
   }
 
   get answered(): boolean {
@@ -105,15 +105,15 @@ export class GetOperation {
 
   /** Sends the merged object to the stale replicas. */
   repair(): void {
-    const { quorum, quorum: { gcRound }, place: { partition, epoch } } = this.#read;
-    const { coordinator: { nodes }, options: { budget } } = this;
+    const { quorum, quorum: { gcRound }, preferenceList: { partition, epoch } } = this.#read;
+    const { coordinator: { peers }, options: { budget } } = this;
     for (const { replica, object } of quorum.repairs()) {
       // Skip the repair if the budget for background work is spent: the next read or anti-entropy will do it.
       if (budget.trySpend(object.length)) {
-        nodes.counts.readRepairs++;
+        peers.counts.readRepairs++;
         const { key } = this.request;
-        nodes.write(replica, { key, object, gcRound, partition, epoch, ticket: 0, from: nodes.self });
-      } else nodes.counts.repairsLeft++;
+        peers.write(replica, { key, object, gcRound, partition, epoch, correlationId: 0, from: peers.self });
+      } else peers.counts.repairsLeft++;
     }
   }
 
@@ -130,7 +130,7 @@ export class GetOperation {
     const shown = shownValues(this.options.conflicts, object, () => nowMs);
     const { values } = shown;
     const seen = seenByReader(object, shown, this.#read.quorum.isUnanimous);
-    const context = encodeContext(seen, this.request.key, this.#read.place.ring.clusterId);
+    const context = encodeContext(seen, this.request.key, this.#read.preferenceList.ring.clusterId);
     this.#answer(
       object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context },
     );
@@ -148,7 +148,7 @@ export class GetOperation {
    */
   #begunWallMs(): number | null {
     const wallMs = this.options.wallMs();
-    return wallMs === null ? null : wallMs - (this.coordinator.nodes.now() - this.begunAt);
+    return wallMs === null ? null : wallMs - (this.coordinator.peers.now() - this.begunAt);
   }
 
   #fail(code: "quorum-unmet" | "timeout"): void {
@@ -169,7 +169,7 @@ export class GetOperation {
   }
 
   #answer(outcome: GetOutcome): void {
-    this.#phase = { name: "lingering", endsAt: this.coordinator.nodes.now() + LINGER_MS };
+    this.#phase = { name: "lingering", endsAt: this.coordinator.peers.now() + LINGER_MS };
     this.coordinator.answer(this, outcome);
   }
 }

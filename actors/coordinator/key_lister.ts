@@ -51,7 +51,7 @@ import {
   type Listed,
   type ListedItems,
   type ListedKey,
-  MOST_LISTED,
+  MAX_LISTED,
   type NarrowedRequest,
 } from "../messages/listing_protocol.ts";
 import { isOfItems, itemRange, type KeyRange, rangesAfter, reversed, startingAt } from "./range.ts";
@@ -65,13 +65,13 @@ export interface KeyListerOptions {
 }
 
 /** The maximum number of requests that are handled at the same time. Further requests wait. */
-const MOST_REQUESTS = 64;
-const MOST_WAITING = 16_384;
-const MOST_PARTITIONS = TREE_ITEMS;
+const MAX_REQUESTS = 64;
+const MAX_WAITING = 16_384;
+const MAX_PARTITIONS = TREE_ITEMS;
 /** If an owner has not answered after this time, another one is asked. */
 const ASK_MS = 1_000;
 /** If too few owners of a partition can answer, the lister keeps retrying for this long: they may be restarting. */
-const PATIENCE_MS = 2_000;
+const TIMEOUT_MS = 2_000;
 const PAUSE_MS = 100;
 /** An owner that has not answered is avoided for this long. */
 const AVOID_MS = 10_000;
@@ -122,11 +122,11 @@ class KeyLister {
   constructor(readonly options: KeyListerOptions, readonly context: NodeContext<KeyListerProtocol>) {}
 
   async limited<T>(handle: () => Promise<T | Failure>): Promise<T | Failure> {
-    if (this.#waiting.length >= MOST_WAITING) {
+    if (this.#waiting.length >= MAX_WAITING) {
       const message = "this node lists keys for too many clients; try again";
       return { ok: false, code: "overloaded", message, definite: true };
     }
-    if (this.#requests < MOST_REQUESTS) this.#requests++;
+    if (this.#requests < MAX_REQUESTS) this.#requests++;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
       return await handle();
@@ -142,7 +142,7 @@ class KeyLister {
     const ascending = itemRange(key, from, to);
     const range = reverse ? reversed(ascending) : ascending;
     const deadline = this.#now() + timeoutMs;
-    const task = { partition, range, most: Math.min(most, MOST_LISTED), deadline, withValues: true };
+    const task = { partition, range, most: Math.min(most, MAX_LISTED), deadline, withValues: true };
     const part = await this.#readExisting(task);
     if ("ok" in part) return part;
     const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!;
@@ -172,8 +172,8 @@ class KeyLister {
     let empty: ReadonlySet<number> | null = within === undefined ? null : new Set();
     while (next.partition < ring().partitions) {
       const looked = next.partition - begin.partition;
-      const missing = Math.min(most, MOST_LISTED) - keys.length;
-      const isOver = missing === 0 || looked >= MOST_PARTITIONS || this.#now() >= deadline;
+      const missing = Math.min(most, MAX_LISTED) - keys.length;
+      const isOver = missing === 0 || looked >= MAX_PARTITIONS || this.#now() >= deadline;
       if (next !== begin && (isOver || failure !== null)) return { ok: true, keys: keys.map(listed), next };
       if (failure !== null) return failure;
       const { partition: from, after } = next;
@@ -198,7 +198,7 @@ class KeyLister {
       const found = joined(from, parts, missing);
       keys.push(...found.keys);
       next = found.next;
-      if (next.after !== null) least = Math.min(4 * perRead, MOST_LISTED);
+      if (next.after !== null) least = Math.min(4 * perRead, MAX_LISTED);
       if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition);
     }
     return { ok: true, keys: keys.map(listed), next: null };
@@ -208,7 +208,7 @@ class KeyLister {
   async #emptyPartitions(from: number): Promise<ReadonlySet<number>> {
     const ring = this.options.ring();
     const partitions = Array.from({ length: ring.partitions }, (_, partition) => partition)
-      .slice(from, from + MOST_PARTITIONS);
+      .slice(from, from + MAX_PARTITIONS);
     const owned = Map.groupBy(
       partitions.flatMap((partition) => preferenceList(ring, partition).map(({ id }) => ({ id, partition }))),
       ({ id }) => id,
@@ -260,7 +260,7 @@ class KeyLister {
   /** Reads a range of keys from a quorum of its owners. If this fails, tries again for a while. */
   async #read(task: ReadTask): Promise<Fetched | Failure> {
     const { clock } = this.context.environment;
-    const until = Math.min(task.deadline, clock.now() + PATIENCE_MS);
+    const until = Math.min(task.deadline, clock.now() + TIMEOUT_MS);
     for (;;) {
       const begunMs = this.options.wallMs();
       const part = await this.#tryToRead(task);
@@ -282,7 +282,7 @@ class KeyLister {
     // Otherwise, no owner has a value before the first key that was named, so the tombstones there do not matter.
     const rest = { ...task, range: isStrict ? range : startingAt(range, part.keys[0]!.key) };
     const hasSkipped = pages.some((page) => page.hasSkipped);
-    const all = await this.#askOwners(ring, { ...rest, most: hasSkipped ? MOST_LISTED : most }, true);
+    const all = await this.#askOwners(ring, { ...rest, most: hasSkipped ? MAX_LISTED : most }, true);
     return "ok" in all ? all : mergePages(all, range.reverse);
   }
 

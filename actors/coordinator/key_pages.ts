@@ -43,7 +43,7 @@ export interface KeyBatch<K> {
   readonly next: Uint8Array | null;
 }
 
-const MOST_AT_ONCE = 16;
+const MAX_AT_ONCE = 16;
 
 /** Whether a replica's copy of a partition was complete both before and after the replica answered a listing. */
 export function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
@@ -175,7 +175,7 @@ export function joined<K extends { readonly key: Uint8Array }>(
  */
 export function lookahead(looked: number, found: number, missing: number): number {
   const expected = found === 0 ? Infinity : Math.ceil(missing * looked / found);
-  return Math.max(1, Math.min(expected, 2 * looked, MOST_AT_ONCE));
+  return Math.max(1, Math.min(expected, 2 * looked, MAX_AT_ONCE));
 }
 
 /** Whether all owners say that the partition has no keys. A digest is null if its owner has not answered. */

@@ -6,7 +6,7 @@
  * is one of them if it is a replica, and the choice of the others rotates from read to read. The remaining replicas are
  * asked if an answer is late or missing. They are also asked if the answers differ, because then they may be stale,
  * too. If any member seems to be away, all replicas are asked at once. An answer is late if it takes much longer than
- * usual: see `PeerTable.patienceMs`.
+ * usual: see `PeerTable.timeoutMs`.
  *
  * An atomic read fetches the values from one replica, its source, and asks the others only for their versions. The
  * source is this node if it is a replica. If the source fails or is late, the next replica that is asked becomes a
@@ -54,7 +54,7 @@ const LATEST_MS = LOST_MS / 4;
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
 export class KeyRead {
-  readonly place: PreferenceList;
+  readonly preferenceList: PreferenceList;
   readonly quorum: ReadQuorum;
   readonly askedAt: number;
   /** The nodes that have answered this read. A node that is unavailable or overloaded does not count. */
@@ -79,22 +79,31 @@ export class KeyRead {
 
   /** Starts the read. Asks R replicas, or all replicas if any member of the cluster seems to be down. */
   constructor(
-    readonly nodes: PeerTable,
-    question: Pick<ReplicaRead, "key" | "ticket" | "deadline" | "withoutValues" | "isAtomic">,
+    readonly peers: PeerTable,
+    question: Pick<ReplicaRead, "key" | "correlationId" | "deadline" | "withoutValues" | "isAtomic">,
     readonly requestOptions: KeyReadOptions,
     readonly span?: OpenSpan,
   ) {
-    const { partition, epoch, replicas } = this.place = nodes.placeOf(question.key);
+    const { partition, epoch, replicas } = this.preferenceList = peers.preferenceListOf(question.key);
     const needed = quorumSize(requestOptions, replicas);
-    const { key, ticket, deadline, withoutValues, isAtomic } = question;
+    const { key, correlationId, deadline, withoutValues, isAtomic } = question;
     this.quorum = new ReadQuorum({ needed, replicas, ignoresValues: withoutValues });
     this.#sources = isAtomic ? [] : null;
-    const read = { key, ticket, deadline, partition, epoch, from: nodes.self, withoutValues, isAtomic };
+    const read = {
+      key,
+      correlationId,
+      deadline,
+      partition,
+      epoch,
+      from: peers.self,
+      withoutValues,
+      isAtomic,
+    };
     this.#read = span === undefined ? read : { ...read, trace: span.trace };
-    this.askedAt = nodes.now();
-    this.#order = nodes.inTurn(this.place);
+    this.askedAt = peers.now();
+    this.#order = peers.inTurn(this.preferenceList);
     this.#ask(needed);
-    if (!nodes.areAllThere) this.#askOthers();
+    if (!peers.areAllThere) this.#askOthers();
   }
 
   /** Asks more replicas, until `count` of them were asked. */
@@ -105,7 +114,7 @@ export class KeyRead {
         this.#sources.push(replica);
       }
       if (this.#send(replica)) {
-        if (!this.nodes.isDown(replica)) continue;
+        if (!this.peers.isDown(replica)) continue;
         this.quorum.doubt(replica);
       }
       this.#widen();
@@ -115,8 +124,8 @@ export class KeyRead {
 
   /** Asks a replica. If the request cannot be sent, counts the replica as failed and returns false. */
   #send(replica: NodeId): boolean {
-    if (this.nodes.read(replica, this.#questionFor(replica))) return true;
-    this.#add(replica, { ok: false, code: this.nodes.whyUnsent(replica) });
+    if (this.peers.read(replica, this.#questionFor(replica))) return true;
+    this.#add(replica, { ok: false, code: this.peers.whyUnsent(replica) });
     return false;
   }
 
@@ -127,8 +136,8 @@ export class KeyRead {
 
   /** Whether the answer of a replica is still missing, and will probably come soon. */
   #isExpected(replica: NodeId): boolean {
-    return !this.#isLate && this.quorum.silent().includes(replica) && !this.nodes.isDown(replica) &&
-      !this.nodes.lost.has(replica);
+    return !this.#isLate && this.quorum.silent().includes(replica) && !this.peers.isDown(replica) &&
+      !this.peers.lost.has(replica);
   }
 
   /**
@@ -143,16 +152,16 @@ export class KeyRead {
       const awaited = this.#hasEnoughVersions() ? this.quorum.lackingValues() : sources;
       if (awaited.some((one) => sources.includes(one) && this.#isExpected(one))) return;
       sources.push(replica);
-      this.span?.note("values_from", this.nodes.nameOf(replica));
+      this.span?.note("values_from", this.peers.nameOf(replica));
       if (!this.#send(replica)) this.#askOthers();
     }
   }
 
   /** Whether the answers so far would be enough if the read held their values. */
   #hasEnoughVersions(): boolean {
-    const { quorum, requestOptions, place } = this;
+    const { quorum, requestOptions, preferenceList } = this;
     return quorum.enough() ||
-      quorum.answered + quorum.lackingValues().length >= quorumSize(requestOptions, place.replicas);
+      quorum.answered + quorum.lackingValues().length >= quorumSize(requestOptions, preferenceList.replicas);
   }
 
   /** Called when an answer is missing or may never come. Asks the replicas that were not asked yet. */
@@ -185,7 +194,7 @@ export class KeyRead {
     if (this.#sources?.includes(node) || !this.quorum.lackingValues().includes(node)) {
       this.quorum.add(node, SILENT);
     }
-    if (!this.place.replicas.includes(node)) return;
+    if (!this.preferenceList.replicas.includes(node)) return;
     this.#askOthers();
     this.#fetchValues();
     this.#widen();
@@ -206,21 +215,21 @@ export class KeyRead {
     const waitedMs = nowMs - this.askedAt;
     if (waitedMs < LATE_MS) return;
     this.#isHopeful = false;
-    const patienceMs = this.nodes.patienceMs(this.#order);
-    if (waitedMs >= Math.min(patienceMs, LATEST_MS)) {
+    const timeoutMs = this.peers.timeoutMs(this.#order);
+    if (waitedMs >= Math.min(timeoutMs, LATEST_MS)) {
       this.#isLate = true;
       this.#askOthers();
       this.#fetchValues();
     }
-    this.#resend ??= new Resend(this.askedAt, 0, patienceMs);
+    this.#resend ??= new Resend(this.askedAt, 0, timeoutMs);
     this.#resend.expect(this.#answerBytes);
     if (!this.#resend.isDue(nowMs)) return;
     for (const replica of this.quorum.silent()) {
       this.quorum.doubt(replica);
-      this.span?.note("sent_again", this.nodes.nameOf(replica));
-      this.nodes.read(replica, this.#questionFor(replica));
+      this.span?.note("sent_again", this.peers.nameOf(replica));
+      this.peers.read(replica, this.#questionFor(replica));
     }
-    for (const standIn of this.quorum.silentStandIns()) this.nodes.readHints(standIn, this.#read);
+    for (const standIn of this.quorum.silentStandIns()) this.peers.readHints(standIn, this.#read);
     this.#widen();
   }
 
@@ -234,9 +243,9 @@ export class KeyRead {
 
   /** Whether a node has not answered for so long that this read no longer waits for it. */
   isLost(node: NodeId): boolean {
-    const patienceMs = LOST_MS + carryMs(this.requestOptions.valueBytes ?? 0);
+    const timeoutMs = LOST_MS + carryMs(this.requestOptions.valueBytes ?? 0);
     const { patient, isMajority } = this.requestOptions;
-    return this.nodes.isLost(node, this.askedAt, patienceMs) && (!patient || isMajority === true);
+    return this.peers.isLost(node, this.askedAt, timeoutMs) && (!patient || isMajority === true);
   }
 
   /** Whether at least one more node may still answer. */
@@ -253,7 +262,7 @@ export class KeyRead {
   /** The error message for a read that fails because fewer than R replicas can answer. */
   get shortage(): string {
     const possible = this.quorum.possible((node) => this.isLost(node));
-    const { replicas: { length } } = this.place;
+    const { replicas: { length } } = this.preferenceList;
     return `only ${possible} of ${length} replicas can answer a read, and ${this.requestOptions.needed} must`;
   }
 
@@ -261,11 +270,11 @@ export class KeyRead {
   #widen(): boolean {
     if (!this.requestOptions.sloppy || this.#isWide || this.quorum.enough()) return false;
     this.#isWide = true;
-    const asked = this.place.nearestHintHolders((id) => this.nodes.isDown(id));
+    const asked = this.preferenceList.nearestHintHolders((id) => this.peers.isDown(id));
     this.quorum.widen(asked);
     for (const node of asked) {
-      this.span?.note("stand_ins", this.nodes.nameOf(node));
-      if (!this.nodes.readHints(node, this.#read)) this.quorum.add(node, SILENT);
+      this.span?.note("stand_ins", this.peers.nameOf(node));
+      if (!this.peers.readHints(node, this.#read)) this.quorum.add(node, SILENT);
     }
     return asked.length > 0;
   }

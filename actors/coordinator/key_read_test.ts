@@ -31,17 +31,23 @@ function begin(
 ) {
   const said: string[] = [];
   const { nearestHintHolders } = PreferenceList.prototype;
-  const place = { partition: 0, epoch: 5, replicas: ["a", "b", "c"], hintHolders, nearestHintHolders };
-  const nodes = {
+  const preferenceList = {
+    partition: 0,
+    epoch: 5,
+    replicas: ["a", "b", "c"],
+    hintHolders,
+    nearestHintHolders,
+  };
+  const peers = {
     self: "a",
-    placeOf: () => place,
-    inTurn: () => place.replicas,
+    preferenceListOf: () => preferenceList,
+    inTurn: () => preferenceList.replicas,
     areAllThere: true,
     now: () => 0,
     nameOf: (node: string) => node,
     isDown: () => false,
     silentMs: () => 0,
-    patienceMs: () => 0,
+    timeoutMs: () => 0,
     isLost: () => false,
     whyUnsent: () => "unavailable",
     lost: new Set(),
@@ -50,7 +56,7 @@ function begin(
     readHints: (node: string) => said.push(`hints of ${node}`) > 0,
     ...known,
   } as unknown as PeerTable;
-  const read = new KeyRead(nodes, { key: Uint8Array.of(1), ticket: 1, deadline: 5_000, isAtomic }, {
+  const read = new KeyRead(peers, { key: Uint8Array.of(1), correlationId: 1, deadline: 5_000, isAtomic }, {
     needed,
     sloppy,
   });
@@ -59,8 +65,8 @@ function begin(
     /** The nodes that were asked since the last call. */
     said: () => said.splice(0),
     /** Give the read the same answer from each of these nodes. Returns the state of the read. */
-    after(answer: ReadAnswer, ...nodes: string[]) {
-      for (const node of nodes) read.onAnswer(node, answer);
+    after(answer: ReadAnswer, ...peers: string[]) {
+      for (const node of peers) read.onAnswer(node, answer);
       return read.state();
     },
   };

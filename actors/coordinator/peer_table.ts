@@ -58,7 +58,7 @@ export class PeerTable {
   /** Counters for the node's status report (`CoordinatorStatus`). */
   readonly counts = { forwarded: 0, failovers: 0, readRepairs: 0, repairsLeft: 0, hinted: 0, sloppyPuts: 0 };
   /** The owners and stand-ins of each partition. An entry is computed when it is first used. */
-  #places: (PreferenceList | undefined)[] = [];
+  #preferenceLists: (PreferenceList | undefined)[] = [];
   readonly #peers = new Map<NodeId, PeerEntry>();
   /** The nodes that the gossiper believes to be down. */
   readonly #down = new Set<NodeId>();
@@ -86,7 +86,7 @@ export class PeerTable {
   /** Replaces the ring, and forgets everything about nodes that are not in it. */
   setRing(ring: Ring): void {
     this.ring = ring;
-    this.#places = new Array(ring.partitions);
+    this.#preferenceLists = new Array(ring.partitions);
     const members = new Set(ring.members.map(({ id }) => id));
     for (const known of [this.#peers, this.#down, this.lost, this.latencies.measured]) {
       for (const node of known.keys()) if (!members.has(node)) known.delete(node);
@@ -94,9 +94,9 @@ export class PeerTable {
   }
 
   /** The partition of a key and its owners, in the newest ring. */
-  placeOf(key: Uint8Array): PreferenceList {
+  preferenceListOf(key: Uint8Array): PreferenceList {
     const partition = partitionOf(key, this.ring.partitions);
-    return this.#places[partition] ??= new PreferenceList(this.ring, partition, this.self);
+    return this.#preferenceLists[partition] ??= new PreferenceList(this.ring, partition, this.self);
   }
 
   /** The replicas in the order in which the next read asks them. Successive reads begin with different replicas. */
@@ -195,18 +195,18 @@ export class PeerTable {
   }
 
   /**
-   * Whether a node counts as lost: it has answered nothing for `patienceMs` since it was asked. The node stays lost
-   * until its next answer. A request with a large value has much more patience. It does not rely on the verdict of
+   * Whether a node counts as lost: it has answered nothing for `timeoutMs` since it was asked. The node stays lost
+   * until its next answer. A request with a large value has a much longer timeout. It does not rely on the verdict of
    * other requests, because large values can keep a node from answering for a second.
    */
-  isLost(node: NodeId, askedAt: number, patienceMs: number = LOST_MS): boolean {
-    if (this.lost.has(node) && (patienceMs < 2 * LOST_MS || this.#down.has(node))) return true;
+  isLost(node: NodeId, askedAt: number, timeoutMs: number = LOST_MS): boolean {
+    if (this.lost.has(node) && (timeoutMs < 2 * LOST_MS || this.#down.has(node))) return true;
     if (node === this.self) return false;
     const silentMs = this.silentMs(node, askedAt);
     // Ping a silent node. If only this request was lost, the node answers the ping, and so does not count as failed.
     if (silentMs >= PROBE_MS) this.probe(node);
-    if (silentMs >= patienceMs) this.lost.add(node);
-    return silentMs >= patienceMs;
+    if (silentMs >= timeoutMs) this.lost.add(node);
+    return silentMs >= timeoutMs;
   }
 
   /** How long a node has answered nothing: the time since its last answer, or since `askedAt` if that was later. */
@@ -241,7 +241,7 @@ export class PeerTable {
    * How long to wait for these nodes before a request is retried or sent to other nodes. The wait is a multiple of the
    * fastest node's usual response time, but at most half of the failure timeout `LOST_MS`.
    */
-  patienceMs(nodes: readonly NodeId[]): number {
+  timeoutMs(nodes: readonly NodeId[]): number {
     let usualMs = Infinity;
     for (const node of nodes) if (node !== this.self) usualMs = Math.min(usualMs, this.#peer(node).usualMs);
     return usualMs === Infinity ? 0 : Math.min(LOST_MS / 2, TIMEOUT_PER_LATENCY * usualMs);
@@ -256,10 +256,10 @@ export class PeerTable {
     this.ping(node, 0);
   }
 
-  /** Sends a node a small read whose answer has the number `ticket`. */
-  ping(node: NodeId, ticket: number): boolean {
-    const { partition, epoch } = this.placeOf(ANY_KEY);
-    const question = { key: ANY_KEY, partition, epoch, from: this.self, ticket, withoutValues: true };
+  /** Sends a node a small read whose answer has the number `correlationId`. */
+  ping(node: NodeId, correlationId: number): boolean {
+    const { partition, epoch } = this.preferenceListOf(ANY_KEY);
+    const question = { key: ANY_KEY, partition, epoch, from: this.self, correlationId, withoutValues: true };
     return this.read(node, { ...question, deadline: this.now() + LOST_MS });
   }
 

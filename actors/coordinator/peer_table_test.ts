@@ -12,35 +12,35 @@ function firstOfThree() {
   const seed = { clusterId: "00".repeat(16), cluster: "c", n: 1, partitions: 1, member: members[0]! };
   const ring = { ...createRing(seed), members };
   const context = { environment: { clock: { now: () => 0 } }, ref: () => ({}) };
-  const nodes = new PeerTable(
+  const peers = new PeerTable(
     { node: ids[0]! } as CoordinatorOptions,
     context as unknown as NodeContext<CoordinatorProtocol>,
     ring,
     () => false,
   );
-  return { nodes, ids, members, ring };
+  return { peers, ids, members, ring };
 }
 
 Deno.test("nodes: a request is repeated after four times the usual latency of the fastest remote replica, but after 500 ms at the latest", () => {
-  const { nodes, ids } = firstOfThree();
+  const { peers, ids } = firstOfThree();
   const [self, fast, slow] = ids as [string, string, string];
   for (let i = 0; i < 200; i++) {
-    nodes.onAnswer(fast, -10);
-    nodes.onAnswer(slow, -300);
+    peers.onAnswer(fast, -10);
+    peers.onAnswer(slow, -300);
   }
-  assertEquals([ids, [self, slow], [self]].map((some) => Math.round(nodes.patienceMs(some))), [40, 500, 0]);
+  assertEquals([ids, [self, slow], [self]].map((some) => Math.round(peers.timeoutMs(some))), [40, 500, 0]);
 });
 
 Deno.test("nodes: a new ring makes the coordinator forget everything about nodes that are not in it", () => {
-  const { nodes, ids, members, ring } = firstOfThree();
+  const { peers, ids, members, ring } = firstOfThree();
   for (const id of ids) {
-    nodes.latencies.observe(id, 8, 0);
-    nodes.lost.add(id);
-    nodes.onLiveness(id, "down");
+    peers.latencies.observe(id, 8, 0);
+    peers.lost.add(id);
+    peers.onLiveness(id, "down");
   }
-  nodes.setRing({ ...ring, members: members.slice(0, 2) });
-  assertEquals(ids.map((id) => nodes.latencies.of(id, 0)), [8, 8, 0]);
-  assertEquals(ids.map((id) => nodes.isLost(id, 0)), [true, true, false]);
-  assertEquals(ids.map((id) => nodes.isDown(id)), [false, true, false]);
-  assertEquals(nodes.nameOf(ids[1]!), "b:1");
+  peers.setRing({ ...ring, members: members.slice(0, 2) });
+  assertEquals(ids.map((id) => peers.latencies.of(id, 0)), [8, 8, 0]);
+  assertEquals(ids.map((id) => peers.isLost(id, 0)), [true, true, false]);
+  assertEquals(ids.map((id) => peers.isDown(id)), [false, true, false]);
+  assertEquals(peers.nameOf(ids[1]!), "b:1");
 });

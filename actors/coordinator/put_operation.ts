@@ -50,7 +50,7 @@ export interface PutOperationOptions extends KeyReadOptions {
 const CATCH_UP_MS = 100;
 
 /** A large write stops waiting for its turn when it has only this much time left. */
-const LEAST_LEFT_MS = 2_000;
+const MIN_LEFT_MS = 2_000;
 
 /** After these failures, no other node is tried: it would fail in the same way, or no time is left. */
 const FINAL = ["bad-context", "too-many-siblings", "too-large", "bad-request", "timeout"];
@@ -80,7 +80,7 @@ export class PutOperation {
   /** Whether a replica has a newer ring than this node. The write starts again when that ring arrives here. */
   outdated = false;
   #phase = WAITING;
-  place!: PreferenceList;
+  preferenceList!: PreferenceList;
   /** The nodes that were asked, in this order, to create the new version of the key. */
   tried: NodeId[] = [];
   /** The nodes that have answered this write's read; none if it has not read. */
@@ -96,17 +96,17 @@ export class PutOperation {
   #isUninformed = false;
   #created: Created | null = null;
   #lastFailure: Failure | null = null;
-  readonly nodes: PeerTable;
+  readonly peers: PeerTable;
 
   /** @param request the client's request. If `replace` is set, the write later reads its context from the replicas */
   constructor(
     public request: PutRequest,
     readonly requestOptions: PutOperationOptions,
-    public ticket: number,
+    public correlationId: number,
     readonly coordinator: OperationHost,
   ) {
-    this.nodes = coordinator.nodes;
-    this.begunAt = this.nodes.now();
+    this.peers = coordinator.peers;
+    this.begunAt = this.peers.now();
     this.#attempts = new Attempts(request.attempt ?? 0, NODE_STEP);
     this.#isBlind = request.replace === true || requestOptions.conflicts === "last-write-wins";
   }
@@ -115,7 +115,7 @@ export class PutOperation {
   start(): void {
     this.outdated = false;
     this.tried = [];
-    this.place = this.nodes.placeOf(this.request.key);
+    this.preferenceList = this.peers.preferenceListOf(this.request.key);
     if (this.#created === null) this.#tryNext();
     else this.#replicate(this.#created, false);
   }
@@ -137,13 +137,13 @@ export class PutOperation {
   }
 
   #tryNext(): void {
-    const { nodes, nodes: { self }, place: { recipients } } = this;
+    const { peers, peers: { self }, preferenceList: { recipients } } = this;
     const coordinator = nextCoordinator(this);
     if (coordinator === undefined) return this.#giveUp();
     const isAlone = recipients.length === 1 && recipients[0] === self;
     const asksForContext = this.request.replace && !isAlone;
     if (asksForContext || coordinator === self && this.heard === NOBODY && isCutOff(this)) return this.#ask();
-    if (this.tried.push(coordinator) > 1) nodes.counts.failovers++;
+    if (this.tried.push(coordinator) > 1) peers.counts.failovers++;
     this.#createAt(coordinator);
   }
 
@@ -159,29 +159,29 @@ export class PutOperation {
    * client has seen.
    */
   #createAt(coordinator: NodeId, caughtUp = false): void {
-    const { nodes, requestOptions: { needed: w, sloppy }, place: { replicas } } = this;
+    const { peers, requestOptions: { needed: w, sloppy }, preferenceList: { replicas } } = this;
     const attempts = this.#attempts;
     // The numbers from the next multiple of `CLIENT_STEP` on belong to the client.
     if (attempts.isInDoubt && (this.request.forwarded || attempts.next % CLIENT_STEP < NODE_STEP)) {
       return this.#failInDoubt();
     }
-    if (nodes.now() >= this.#createBy) return this.#failLate();
+    if (peers.now() >= this.#createBy) return this.#failLate();
     // Only the answer to the newest attempt counts. A new request number keeps the earlier answers away.
     if (this.tried.length > 1 || this.#late > 0) this.coordinator.renew(this);
     this.outdated = false; // try this ring again; if it is too old, the node answers `wrong-epoch`
     this.#phase = { name: "creating", work: new Creation(this, coordinator) };
-    this.request.span?.note("coordinators", nodes.nameOf(coordinator));
-    const isSelf = coordinator === nodes.self;
+    this.request.span?.note("coordinators", peers.nameOf(coordinator));
+    const isSelf = coordinator === peers.self;
     this.#standsInFor = isSelf && !replicas.includes(coordinator)
-      ? replicas.find((id) => nodes.isDown(id) || nodes.lost.has(id)) ?? replicas[0]!
+      ? replicas.find((id) => peers.isDown(id) || peers.lost.has(id)) ?? replicas[0]!
       : null;
     const createBy = this.#isBlind && !this.request.forwarded
-      ? Math.min(this.#createBy, nodes.now() + leaseMs(this.request.value?.length ?? 0, this.#late))
+      ? Math.min(this.#createBy, peers.now() + leaseMs(this.request.value?.length ?? 0, this.#late))
       : this.#createBy;
     const attempt = attempts.begin(this.#isBlind ? createBy : -Infinity);
     const isSent = isSelf
-      ? nodes.create(this.#createVersion(attempt, createBy, caughtUp), this.#standsInFor)
-      : nodes.forward(coordinator, {
+      ? peers.create(this.#createVersion(attempt, createBy, caughtUp), this.#standsInFor)
+      : peers.forward(coordinator, {
         ...this.request,
         w,
         sloppy,
@@ -189,8 +189,8 @@ export class PutOperation {
         asStandIn: !replicas.includes(coordinator),
         attempt,
         createBy: this.#isBlind ? createBy : undefined,
-        origin: { node: nodes.self, actor: "coordinator" },
-        ticket: this.ticket,
+        origin: { node: peers.self, actor: "coordinator" },
+        correlationId: this.correlationId,
       });
     if (isSent) return;
     attempts.end(true);
@@ -225,26 +225,26 @@ export class PutOperation {
 
   /** Builds the request to create a version. Fields are copied one by one, because a spread is much slower. */
   #createVersion(attempt: number, createBy: number, caughtUp: boolean): VersionRequest {
-    const { request, ticket, place: { partition, epoch } } = this;
+    const { request, correlationId, preferenceList: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, trace } = request;
     const { replace, ttlMs, expiresMs, contentType, afterMs, isImport } = request;
     // deno-fmt-ignore
     return {
       key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType,
-      afterMs, isImport, ticket, partition, epoch, attempt, createBy, caughtUp,
+      afterMs, isImport, correlationId, partition, epoch, attempt, createBy, caughtUp,
     };
   }
 
   /** Called when this node's store has created the version, or has refused to. */
   onCreated(answer: VersionAnswer): void {
     const phase = this.#phase;
-    if (phase.name !== "creating" || phase.work.coordinator !== this.nodes.self) return;
+    if (phase.name !== "creating" || phase.work.coordinator !== this.peers.self) return;
     this.#attempts.end(!answer.ok && answer.definite);
     if (answer.ok) return this.#replicate(this.#created = answer, true);
     const { code, message, definite } = answer;
     if (code === "wrong-epoch") this.outdated = true;
     else if (code === "behind") this.#catchUp();
-    else if (code === "late") this.#onLate(this.nodes.self);
+    else if (code === "late") this.#onLate(this.peers.self);
     else if (code === "superseded") this.#fail({ code: "timeout", message, definite });
     else if (FINAL.includes(code)) this.#fail({ code: code as FailureCode, message, definite });
     else {
@@ -270,13 +270,13 @@ export class PutOperation {
 
   /** Sends the merged object to all replicas. `isStored` is true if this node's store already has the object. */
   #replicate({ object, gcRound, seen }: Created, isStored: boolean): void {
-    const { ticket, requestOptions, request: { key, span } } = this;
+    const { correlationId, requestOptions, request: { key, span } } = this;
     span?.set({ siblings: decodeObject(object).siblings.length });
-    const version = { key, object, gcRound, ticket };
+    const version = { key, object, gcRound, correlationId };
     const standsInFor = isStored ? this.#standsInFor : null;
-    const work = new Replication(this.nodes, version, requestOptions, { isStored, standsInFor, span });
-    this.place = work.place; // the ring may have changed
-    const context = encodeContext(seen, key, this.place.ring.clusterId);
+    const work = new Replication(this.peers, version, requestOptions, { isStored, standsInFor, span });
+    this.preferenceList = work.preferenceList; // the ring may have changed
+    const context = encodeContext(seen, key, this.preferenceList.ring.clusterId);
     this.#phase = { name: "replicating", work, success: { ok: true, context } };
     this.#conclude();
   }
@@ -284,7 +284,7 @@ export class PutOperation {
   #endReplication(work: Replication, success: PutSuccess): void {
     const outcome = work.outcome();
     if (outcome === "enough") {
-      if (work.quorum.isSloppy) this.nodes.counts.sloppyPuts++;
+      if (work.quorum.isSloppy) this.peers.counts.sloppyPuts++;
       this.#succeed(success, work.quorum.isSloppy);
     } else if (outcome !== null && !this.outdated) this.#fail(outcome);
   }
@@ -325,7 +325,7 @@ export class PutOperation {
   onSweep(now: number): void {
     if (this.outdated) return;
     // Refuse a waiting write while that is still certain to reach the client. Begun so late, it would end in doubt.
-    if (this.#phase === WAITING && now + LEAST_LEFT_MS >= this.request.deadline) return this.#failBusy();
+    if (this.#phase === WAITING && now + MIN_LEFT_MS >= this.request.deadline) return this.#failBusy();
     this.#phase.work?.onSweep(now);
     this.#conclude();
   }
@@ -337,7 +337,7 @@ export class PutOperation {
     else if (phase.name === "catching-up") this.#endCatchUp(phase.work);
     else if (phase.name === "replicating") this.#endReplication(phase.work, phase.success);
     else if (phase.name === "creating" && phase.work.isAbandoned) {
-      if (!this.#attempts.isLeased(this.nodes.now())) this.#tryNext();
+      if (!this.#attempts.isLeased(this.peers.now())) this.#tryNext();
     }
   }
 
@@ -360,12 +360,12 @@ export class PutOperation {
     const { request: { key, value, deadline, span }, requestOptions: { sloppy, patient = false } } = this;
     const requestOptions = { needed, sloppy, patient, valueBytes: value?.length ?? 0 };
     const read = new KeyRead(
-      this.nodes,
-      { key, deadline, ticket: this.ticket, withoutValues },
+      this.peers,
+      { key, deadline, correlationId: this.correlationId, withoutValues },
       requestOptions,
       span,
     );
-    this.place = read.place; // the ring may have changed
+    this.preferenceList = read.preferenceList; // the ring may have changed
     return read;
   }
 
@@ -384,11 +384,14 @@ export class PutOperation {
       this.#lastFailure = { ok: false, code, message, definite: true, answered, needed: r };
       if (request.replace) return this.#giveUp();
       // Skip the replicas that did not answer the read: they would not answer a request to create the version either.
-      this.tried.push(this.nodes.self, ...this.place.replicas.filter((node) => question.isLost(node)));
+      this.tried.push(
+        this.peers.self,
+        ...this.preferenceList.replicas.filter((node) => question.isLost(node)),
+      );
     } else if (request.replace) {
       const found = question.quorum.response();
       const context = found &&
-        encodeContext({ vector: found.vector }, request.key, this.place.ring.clusterId);
+        encodeContext({ vector: found.vector }, request.key, this.preferenceList.ring.clusterId);
       this.#isUninformed = question.quorum.isSloppy;
       const afterMs = Math.max(0, newestWriteMs(found?.siblings ?? []));
       this.request = { ...request, context: context ?? request.context, afterMs, replace: false };
@@ -402,7 +405,7 @@ export class PutOperation {
    */
   #catchUp(): void {
     this.coordinator.renew(this); // a new request number: late answers without values are ignored
-    const work = this.#read(this.place.replicas.length, false);
+    const work = this.#read(this.preferenceList.replicas.length, false);
     this.#phase = { name: "catching-up", work };
     this.#endCatchUp(work);
   }
@@ -412,14 +415,15 @@ export class PutOperation {
    * fetched objects, and then creates the new version.
    */
   #endCatchUp(read: KeyRead): void {
-    const { self } = this.nodes;
+    const { self } = this.peers;
     // If no other replica answers, this node may be cut off and unable to get W acknowledgements. Then another node
     // should try the write.
     const isHeard = read.heard.some((node) => node !== self);
-    const isAnswerMissing = !isHeard && this.requestOptions.needed > 1 && this.place.replicas.length > 1;
-    const patienceMs = CATCH_UP_MS +
+    const isAnswerMissing = !isHeard && this.requestOptions.needed > 1 &&
+      this.preferenceList.replicas.length > 1;
+    const timeoutMs = CATCH_UP_MS +
       (isAnswerMissing ? LOST_MS + carryMs(this.request.value?.length ?? 0) : 0);
-    if (read.isAwaited && this.nodes.now() < read.askedAt + patienceMs && !this.#hasCaughtUp(read)) return;
+    if (read.isAwaited && this.peers.now() < read.askedAt + timeoutMs && !this.#hasCaughtUp(read)) return;
     if (isAnswerMissing) {
       const message = "no other replica of the key answers";
       this.#lastFailure = { ok: false, code: "quorum-unmet", message, definite: true };
@@ -427,11 +431,11 @@ export class PutOperation {
     }
     const found = read.quorum.response();
     if (found !== null) {
-      const { partition, epoch } = this.place;
+      const { partition, epoch } = this.preferenceList;
       const merged = { object: encodeObject(found), gcRound: read.quorum.gcRound };
-      const write = { ...merged, key: this.request.key, partition, epoch, ticket: 0, from: self };
-      if (this.#standsInFor === null) this.nodes.write(self, write);
-      else this.nodes.keepHint(self, this.#standsInFor, write);
+      const write = { ...merged, key: this.request.key, partition, epoch, correlationId: 0, from: self };
+      if (this.#standsInFor === null) this.peers.write(self, write);
+      else this.peers.keepHint(self, this.#standsInFor, write);
     }
     this.#createAt(self, true);
   }
@@ -440,7 +444,7 @@ export class PutOperation {
   #hasCaughtUp({ quorum }: KeyRead): boolean {
     const { key, context } = this.request;
     const vector = quorum.response()?.vector ?? [];
-    const seen = context && decodeSeen(context, key, this.place.ring.clusterId);
+    const seen = context && decodeSeen(context, key, this.preferenceList.ring.clusterId);
     return seen !== null && descends(vector, seen.vector) &&
       (seen.own === undefined || covers(vector, seen.own));
   }

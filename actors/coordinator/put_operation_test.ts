@@ -52,7 +52,7 @@ function begin(
   const ring = createRing({ clusterId: CLUSTER, cluster: "c", n: 1, partitions: 4, member });
   const { others = [], standIns = [], hintHolders = [] } = known;
   const recipients = [...new Set([...replicas, ...others])];
-  const place = {
+  const preferenceList = {
     ring,
     epoch: ring.epoch,
     partition: 1,
@@ -64,22 +64,22 @@ function begin(
     nearestHintHolders: PreferenceList.prototype.nearestHintHolders,
     nextStandIn: PreferenceList.prototype.nextStandIn,
   };
-  const nodes = {
+  const peers = {
     self: SELF,
     counts: world.counts,
-    placeOf: () => place,
+    preferenceListOf: () => preferenceList,
     inTurn: () => replicas,
     areAllThere: lost.size === 0,
     now: () => world.now,
     lost,
     nameOf: (node: NodeId) => node,
     isDown: () => false,
-    patienceMs: () => 0,
+    timeoutMs: () => 0,
     whyUnsent: () => "unavailable",
     silentMs: (_: NodeId, askedAt: number) => world.now - askedAt,
     probe: (node: NodeId) => void world.probed.push(node),
-    isLost: (node: NodeId, askedAt: number, patienceMs = LOST_MS) =>
-      lost.has(node) || node !== SELF && world.now - askedAt >= patienceMs,
+    isLost: (node: NodeId, askedAt: number, timeoutMs = LOST_MS) =>
+      lost.has(node) || node !== SELF && world.now - askedAt >= timeoutMs,
     readHints: (keeper: NodeId) => said.push(`read hints of ${keeper.slice(0, 2)}`) > 0,
     keepHint: (keeper: NodeId, target: NodeId) =>
       said.push(`hint ${keeper.slice(0, 2)} for ${target.slice(0, 2)}`) > 0,
@@ -94,16 +94,16 @@ function begin(
     },
     read: (replica: NodeId, { withoutValues: isShort }: ReplicaRead) =>
       said.push(`${isShort ? "ask" : "read"} ${replica.slice(0, 2)}`) > 0,
-    write(replica: NodeId, { object, ticket }: ReplicaWrite) {
+    write(replica: NodeId, { object, correlationId }: ReplicaWrite) {
       if (replica === SELF) stored.push(object);
-      return said.push(`write ${replica.slice(0, 2)}${ticket === 0 ? ", no answer wanted" : ""}`) > 0;
+      return said.push(`write ${replica.slice(0, 2)}${correlationId === 0 ? ", no answer wanted" : ""}`) > 0;
     },
     forward: (_: NodeId, request: PutRequest) => forwarded.push(request) > 0,
     ...known,
   } as unknown as PeerTable;
   const coordinator: ConstructorParameters<typeof PutOperation>[3] = {
-    nodes,
-    renew: (request) => void request.ticket++,
+    peers,
+    renew: (request) => void request.correlationId++,
     answer: (_, given) => {
       world.answers++;
       world.outcome = given;
@@ -570,7 +570,12 @@ Deno.test("put: no hint is stored on a substitute node for a replica that is ove
   const { put, said, world } = begin(ALL, { w: 3 }, [], known);
   put.onReplicaWrote(SELF, KEPT); // a late answer to an earlier attempt
   made(put);
-  put.onReplicaWrote(OTHERS[0]!, { ok: false, code: "wrong-epoch", epoch: put.place.epoch, definite: true });
+  put.onReplicaWrote(OTHERS[0]!, {
+    ok: false,
+    code: "wrong-epoch",
+    epoch: put.preferenceList.epoch,
+    definite: true,
+  });
   assertEquals(said.length, 3);
   assertEquals(world.outcome?.ok, false);
   const busy = begin(ALL, { w: 2 }, [], known);
@@ -636,13 +641,13 @@ Deno.test("put: a set whose read ends after its lease creates no version, and sa
 
 Deno.test("put: a forwarded set goes to the next owner, or fails, only after its lease has ended", () => {
   const { put, forwarded, world } = beginSet(OTHERS);
-  const { ticket } = put;
+  const { correlationId } = put;
   put.onPeerLost(OTHERS[0]!);
   put.onSweep(world.now = forwarded[0]!.createBy! - 1);
   assertEquals(forwarded.length, 1);
   put.onSweep(++world.now);
   assertEquals(forwarded.map(({ attempt }) => attempt), [0, 2]);
-  assert(put.ticket !== ticket, "the answer to the first attempt no longer finds the write");
+  assert(put.correlationId !== correlationId, "the answer to the first attempt no longer finds the write");
   put.onForwarded(OTHERS[0]!, { ok: true, context: KEY });
   put.onPeerLost(OTHERS[1]!);
   put.onSweep(world.now = forwarded[1]!.createBy! - 1);

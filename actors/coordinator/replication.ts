@@ -4,7 +4,7 @@
  *
  * If an owner seems to be down or does not answer, the next healthy node keeps the object for it as a hint
  * (`actors/repair/handoff.ts`). A sloppy write can count this stand-in in place of the owner. A strict write also
- * leaves hints, but never counts them. A term leaves no hints: its lead sends it again to an owner that it needs.
+ * leaves hints, but never counts them. A term leaves no hints: its leader sends it again to an owner that it needs.
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -18,8 +18,11 @@ import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
 import { type WriteFailure, WriteQuorum } from "../dynamo/quorum/write_quorum.ts";
 
-/** The object to replicate. `ticket` is a request id, which the replicas repeat in their answers. */
-export type ReplicatedVersion = Pick<ReplicaWrite, "key" | "object" | "gcRound" | "ticket" | "isAtomic">;
+/** The object to replicate. `correlationId` is a request id, which the replicas repeat in their answers. */
+export type ReplicatedVersion = Pick<
+  ReplicaWrite,
+  "key" | "object" | "gcRound" | "correlationId" | "isAtomic"
+>;
 
 /** The state of a write when its replication begins. */
 interface ReplicationOptions {
@@ -36,7 +39,7 @@ const UNSENT = { ok: false, code: "unavailable", definite: true } as const;
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
 
 export class Replication {
-  readonly place: PreferenceList;
+  readonly preferenceList: PreferenceList;
   readonly quorum: WriteQuorum;
   readonly #write: ReplicaWrite;
   /** Decides when to resend the object to nodes that have not answered. Null until the write has taken `LATE_MS`. */
@@ -46,16 +49,18 @@ export class Replication {
   #isHopeful: boolean;
 
   constructor(
-    readonly nodes: PeerTable,
+    readonly peers: PeerTable,
     version: ReplicatedVersion,
     readonly requestOptions: KeyReadOptions,
     readonly options: ReplicationOptions,
   ) {
     const { sloppy } = requestOptions;
     const { isStored, standsInFor, span } = options;
-    const { partition, epoch, replicas, others, recipients } = this.place = nodes.placeOf(version.key);
-    const { key, object, gcRound, ticket, isAtomic } = version;
-    const write = { key, object, gcRound, ticket, partition, epoch, from: nodes.self, isAtomic };
+    const { partition, epoch, replicas, others, recipients } = this.preferenceList = peers.preferenceListOf(
+      version.key,
+    );
+    const { key, object, gcRound, correlationId, isAtomic } = version;
+    const write = { key, object, gcRound, correlationId, partition, epoch, from: peers.self, isAtomic };
     this.#write = span === undefined ? write : { ...write, trace: span.trace };
     const quorum = { needed: quorumSize(requestOptions, replicas), replicas, sloppy };
     this.quorum = new WriteQuorum(
@@ -63,15 +68,15 @@ export class Replication {
         ? quorum
         : { ...quorum, others: { needed: quorumSize(requestOptions, others), replicas: others } },
     );
-    if (standsInFor !== null) this.quorum.standIn(nodes.self, standsInFor);
-    this.#sentAt = nodes.now();
-    this.#isHopeful = nodes.areAllThere;
+    if (standsInFor !== null) this.quorum.standIn(peers.self, standsInFor);
+    this.#sentAt = peers.now();
+    this.#isHopeful = peers.areAllThere;
     for (const replica of recipients) {
       if (this.#isAway(replica)) this.quorum.doubt(replica);
-      if (isStored && replica === nodes.self || nodes.write(replica, this.#write)) continue;
+      if (isStored && replica === peers.self || peers.write(replica, this.#write)) continue;
       this.#isHopeful = false;
       this.quorum.doubt(replica);
-      this.quorum.add(replica, { ...UNSENT, code: nodes.whyUnsent(replica) });
+      this.quorum.add(replica, { ...UNSENT, code: peers.whyUnsent(replica) });
     }
     this.#findStandIns();
   }
@@ -97,7 +102,7 @@ export class Replication {
    * its store has lost data, and its earlier acknowledgement of this write no longer counts.
    */
   onPeerLost(node: NodeId): void {
-    if (node === this.nodes.self) this.quorum.forget(node);
+    if (node === this.peers.self) this.quorum.forget(node);
     this.onAnswer(node, LOST);
   }
 
@@ -106,28 +111,28 @@ export class Replication {
     if (nowMs < this.#sentAt + LATE_MS) return;
     this.#isHopeful = false;
     const { length } = this.#write.object;
-    this.#resend ??= new Resend(this.#sentAt, length, this.nodes.patienceMs(this.place.recipients));
+    this.#resend ??= new Resend(this.#sentAt, length, this.peers.timeoutMs(this.preferenceList.recipients));
     if (!this.#resend.isDue(nowMs)) return;
     for (const replica of this.quorum.silent()) {
       this.quorum.doubt(replica);
-      this.options.span?.note("sent_again", this.nodes.nameOf(replica));
-      this.nodes.write(replica, this.#write);
+      this.options.span?.note("sent_again", this.peers.nameOf(replica));
+      this.peers.write(replica, this.#write);
     }
     for (const [standIn, replica] of this.quorum.silentStandIns()) {
-      this.nodes.keepHint(standIn, replica, this.#write);
+      this.peers.keepHint(standIn, replica, this.#write);
     }
     this.#findStandIns(true);
   }
 
   /** Whether a node has not answered for so long that this write no longer waits for it. */
   #isLost(node: NodeId): boolean {
-    const patienceMs = LOST_MS + carryMs(this.#write.object.length);
-    return this.nodes.isLost(node, this.#sentAt, patienceMs) && !this.requestOptions.patient;
+    const timeoutMs = LOST_MS + carryMs(this.#write.object.length);
+    return this.peers.isLost(node, this.#sentAt, timeoutMs) && !this.requestOptions.patient;
   }
 
   /** Whether a node is down, or has stopped answering although the gossiper has not noticed that yet. */
   #isAway(node: NodeId): boolean {
-    return this.nodes.isDown(node) || this.nodes.lost.has(node) && this.#isLost(node);
+    return this.peers.isDown(node) || this.peers.lost.has(node) && this.#isLost(node);
   }
 
   /**
@@ -135,15 +140,19 @@ export class Replication {
    * replica gets another stand-in if its first one has not answered.
    */
   #findStandIns(impatient = false): void {
-    const { nodes } = this;
+    const { peers } = this;
     for (const replica of this.quorum.wanting(impatient)) {
       if (isTermKey(this.#write.key)) return;
       while (true) {
-        const standIn = this.place.nextStandIn((id) => this.#isAway(id), replica, this.quorum.standIns());
+        const standIn = this.preferenceList.nextStandIn(
+          (id) => this.#isAway(id),
+          replica,
+          this.quorum.standIns(),
+        );
         if (standIn === undefined) return;
         this.quorum.standIn(standIn, replica);
-        this.options.span?.note("stand_ins", `${nodes.nameOf(standIn)} for ${nodes.nameOf(replica)}`);
-        if (nodes.keepHint(standIn, replica, this.#write)) break;
+        this.options.span?.note("stand_ins", `${peers.nameOf(standIn)} for ${peers.nameOf(replica)}`);
+        if (peers.keepHint(standIn, replica, this.#write)) break;
         this.quorum.add(standIn, UNSENT);
       }
     }

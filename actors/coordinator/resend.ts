@@ -51,9 +51,9 @@ export class Resend {
   #at: number;
   #sizeBytes = 0;
 
-  /** `nowMs` is the time when the request was first sent. `patienceMs` is the minimum delay before the first retry. */
-  constructor(nowMs: number, sizeBytes = 0, patienceMs = 0) {
-    this.#at = nowMs + Math.max(RESEND_BACKOFF.minMs, patienceMs);
+  /** `nowMs` is the time when the request was first sent. `timeoutMs` is the minimum delay before the first retry. */
+  constructor(nowMs: number, sizeBytes = 0, timeoutMs = 0) {
+    this.#at = nowMs + Math.max(RESEND_BACKOFF.minMs, timeoutMs);
     this.expect(sizeBytes);
   }
 

@@ -39,9 +39,9 @@ function setBit(key: KeyState, [at, given]: Arguments): RedisReply {
     throw new ReplyError("ERR bit is not an integer or out of range");
   }
   const [old, bit] = [bitAt(key.string() ?? NO_BYTES, offset), Number(word(given))];
-  const leastBytes = (offset >>> 3) + 1;
-  if (old !== bit || leastBytes > (key.string()?.length ?? 0)) {
-    putBit(key.mutableString(leastBytes), offset, bit);
+  const minBytes = (offset >>> 3) + 1;
+  if (old !== bit || minBytes > (key.string()?.length ?? 0)) {
+    putBit(key.mutableString(minBytes), offset, bit);
   }
   return old;
 }

@@ -15,7 +15,7 @@ import type { Entries } from "./entries.ts";
 
 /** Fields with values, in the order of the fields' bytes. */
 export class RedisHash {
-  static readonly leastBytes = 1;
+  static readonly minBytes = 1;
 
   constructor(readonly entries: Entries) {}
 
@@ -68,7 +68,7 @@ function valueOf(entry: Uint8Array): Uint8Array {
 
 /** Members in the order of their bytes. */
 export class RedisSet {
-  static readonly leastBytes = 0;
+  static readonly minBytes = 0;
 
   constructor(readonly entries: Entries) {}
 
@@ -132,7 +132,7 @@ const SCANS = 32;
  * pays for that size. A scan of the members costs less than the checksum of the value.
  */
 export class RedisSortedSet {
-  static readonly leastBytes = SCORE_BYTES;
+  static readonly minBytes = SCORE_BYTES;
   #scans = 0;
   #scores: Map<string, number> | null = null;
 
@@ -227,7 +227,7 @@ export function compareScored(a: ScoredMember, b: ScoredMember): number {
 
 /** Elements from the head to the tail. */
 export class RedisList {
-  static readonly leastBytes = 0;
+  static readonly minBytes = 0;
 
   constructor(readonly entries: Entries) {}
 }

@@ -69,15 +69,15 @@ export class Entries {
     return new Entries(NO_ENTRIES, meter);
   }
 
-  /** Returns null if the bytes are no valid encoding, or if an entry is shorter than `leastBytes`. */
-  static decode(bytes: Uint8Array, meter: WorkMeter = UNMETERED, leastBytes = 0): Entries | null {
+  /** Returns null if the bytes are no valid encoding, or if an entry is shorter than `minBytes`. */
+  static decode(bytes: Uint8Array, meter: WorkMeter = UNMETERED, minBytes = 0): Entries | null {
     if (bytes.length < HEADER_BYTES || bytes[0] !== FORMAT) return null;
     const dataAt = HEADER_BYTES + OFFSET_BYTES * u32At(bytes, 1);
     if (dataAt > bytes.length) return null;
     let end = 0;
     for (let at = HEADER_BYTES; at < dataAt; at += OFFSET_BYTES) {
       const next = u32At(bytes, at);
-      if (next - end < leastBytes) return null;
+      if (next - end < minBytes) return null;
       end = next;
     }
     return dataAt + end === bytes.length ? new Entries(bytes, meter) : null;

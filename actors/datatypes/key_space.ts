@@ -172,7 +172,7 @@ export class KeyState {
       this.#held = { value: NO_BYTES, contentType: COLLECTION_CONTENT_TYPES[type] };
       this.#opened = new COLLECTIONS[type](Entries.empty(this.space));
     } else if (this.#opened === null) {
-      const entries = Entries.decode(this.#held!.value, this.space, COLLECTIONS[type].leastBytes);
+      const entries = Entries.decode(this.#held!.value, this.space, COLLECTIONS[type].minBytes);
       if (!entries?.length) {
         throw new ReplyError(`ERR the key has the content type of a ${type}, but holds none`);
       }
@@ -198,10 +198,10 @@ export class KeyState {
     this.isChanged = true;
   }
 
-  /** Returns the string for changes in place. It is first padded with zeros to `leastBytes`. @throws {ReplyError} */
-  mutableString(leastBytes: number): Uint8Array {
+  /** Returns the string for changes in place. It is first padded with zeros to `minBytes`. @throws {ReplyError} */
+  mutableString(minBytes: number): Uint8Array {
     const old = this.string() ?? NO_BYTES;
-    const sizeBytes = Math.max(old.length, leastBytes);
+    const sizeBytes = Math.max(old.length, minBytes);
     checkStringSize(sizeBytes);
     let buffer = this.#buffer;
     if (buffer === null || buffer.length < sizeBytes) {

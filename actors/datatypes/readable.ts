@@ -169,7 +169,7 @@ function sortedEntries({ type, members }: CollectionContent): readonly Uint8Arra
  * order, and do not check it. So they would give wrong answers if a flawed collection were ever stored.
  */
 export function findFlaw(type: CollectionType, value: Uint8Array): string | null {
-  const entries = Entries.decode(value, undefined, COLLECTIONS[type].leastBytes);
+  const entries = Entries.decode(value, undefined, COLLECTIONS[type].minBytes);
   if (entries === null) return "its bytes do not have the layout of a collection";
   if (entries.length === 0) return "it is empty";
   if (type === "list") return null;

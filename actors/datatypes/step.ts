@@ -9,8 +9,8 @@
  *
  * The idea: store the collection as one value, as Aerospike stores a record and DynamoDB an item. Each command is then
  * a function of that value. A step is one command, or all commands of a `MULTI` or a script. A step that may write runs
- * at the key's lead, as one atomic change (`actors/dynamo/atomic/lead.ts`). A step that only reads runs at the Redis
- * port, on the result of a linearizable read. Both use the same functions, and no function knows of replicas.
+ * at the key's leader, as one atomic change (`actors/dynamo/atomic/leader.ts`). A step that only reads runs at the
+ * Redis port, on the result of a linearizable read. Both use the same functions, and no function knows of replicas.
  *
  * The price: a write stores the whole value, so a collection has at most 8 MiB.
  */
@@ -112,7 +112,7 @@ export class StepWriter extends ReplyWriter {
   }
 }
 
-/** Encodes commands for the message to a lead. */
+/** Encodes commands for the message to a leader. */
 export function encodeCalls(calls: readonly Arguments[]): Uint8Array {
   return encodeEntries(calls.map(encodeEntries));
 }

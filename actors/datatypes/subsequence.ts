@@ -47,10 +47,10 @@ function run(space: KeySpace, words: Arguments): RedisReply {
     return key.string() ?? new Uint8Array(0);
   });
   const flags = new Set<string>();
-  let leastLength = 0;
+  let minLength = 0;
   for (let at = 2; at < words.length; at++) {
     const option = word(words[at]);
-    if (option === "minmatchlen" && at + 1 < words.length) leastLength = parseInteger(words[++at]);
+    if (option === "minmatchlen" && at + 1 < words.length) minLength = parseInteger(words[++at]);
     else if (["len", "idx", "withmatchlen"].includes(option)) flags.add(option);
     else throw new ReplyError(SYNTAX_ERROR);
   }
@@ -62,7 +62,7 @@ function run(space: KeySpace, words: Arguments): RedisReply {
     { inFirst, length },
   ) => [...first!.subarray(inFirst, inFirst + length)]);
   if (!flags.has("idx")) return flags.has("len") ? common.length : Uint8Array.from(common);
-  const matches = runs.filter(({ length }) => length >= leastLength).map(({ inFirst, inSecond, length }) => [
+  const matches = runs.filter(({ length }) => length >= minLength).map(({ inFirst, inSecond, length }) => [
     [inFirst, inFirst + length - 1],
     [inSecond, inSecond + length - 1],
     ...(flags.has("withmatchlen") ? [length] : []),

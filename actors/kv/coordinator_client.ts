@@ -16,7 +16,7 @@ import { putU16, putU32, toHex } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Ref } from "../runtime/messages.ts";
-import { PendingRequests, type Ticket } from "./pending_requests.ts";
+import { type PendingRequest, PendingRequests } from "./pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
 
 /** The options of a read. Only `Kv.watch` sets `isWatched`. */
@@ -47,7 +47,7 @@ export type ClientContext = Pick<NodeContext<OriginProtocol>, "self" | "environm
 /** Sends requests to the coordinator. Its actor must pass on `answer` messages, and call `sweep` to detect timeouts. */
 export class CoordinatorClient {
   readonly #coordinator: Ref<CoordinatorProtocol>;
-  readonly #tickets: PendingRequests;
+  readonly #pending: PendingRequests;
   /** The most recent request id: a random prefix, followed by a counter. */
   readonly #id = new Uint8Array(ID_BYTES);
   #ids = 0;
@@ -55,15 +55,15 @@ export class CoordinatorClient {
   constructor(readonly context: ClientContext, readonly manner: PortOptions = {}) {
     const { random } = context.environment;
     this.#coordinator = context.ref("coordinator");
-    this.#tickets = new PendingRequests(random);
+    this.#pending = new PendingRequests(random);
     if (!manner.clientsManageWrites) this.#id.set(newRequestPrefix(random));
   }
 
-  /** Read a key. The ticket has the deadline, and gets the outcome. */
-  submitGet(key: Uint8Array, options: SubmitGetOptions, ticket: Ticket<GetOutcome>): void {
+  /** Read a key. The pending has the deadline, and gets the outcome. */
+  submitGet(key: Uint8Array, options: SubmitGetOptions, pending: PendingRequest<GetOutcome>): void {
     const { isPatient = false, isStrict } = this.manner;
-    const trace = ticket.trace ?? options.trace ?? this.context.tracer.begin();
-    const number = this.#tickets.open(ticket);
+    const trace = pending.trace ?? options.trace ?? this.context.tracer.begin();
+    const number = this.#pending.open(pending);
     const result = this.#coordinator.tell("get", {
       key,
       r: options.r ?? 0,
@@ -72,12 +72,12 @@ export class CoordinatorClient {
       sloppy: isStrict ? false : options.sloppy,
       patient: options.patient ?? isPatient,
       origin: this.context.self.address,
-      ticket: number,
-      deadline: ticket.deadline,
+      correlationId: number,
+      deadline: pending.deadline,
       trace,
-      client: trace && ticket.client,
+      client: trace && pending.client,
     });
-    if (result !== "sent") this.#tickets.refuse(number, result);
+    if (result !== "sent") this.#pending.refuse(number, result);
   }
 
   /** Write a key, or delete it if `value` is null. `context` has no seal, and takes the place of `options.context`. */
@@ -86,11 +86,11 @@ export class CoordinatorClient {
     value: Uint8Array | null,
     context: Uint8Array | null,
     options: SubmitPutOptions,
-    ticket: Ticket,
+    pending: PendingRequest,
   ): void {
     const { isPatient = false, isStrict = false } = this.manner;
-    const trace = ticket.trace ?? options.trace ?? this.context.tracer.begin();
-    const number = this.#tickets.open(ticket);
+    const trace = pending.trace ?? options.trace ?? this.context.tracer.begin();
+    const number = this.#pending.open(pending);
     // The fields are listed one by one, because `...options` takes several times as long.
     const result = this.#coordinator.tell("put", {
       key,
@@ -110,12 +110,12 @@ export class CoordinatorClient {
       isImport: options.isImport,
       forwarded: false, // only coordinators forward writes, whatever a client has sent
       origin: this.context.self.address,
-      ticket: number,
-      deadline: ticket.deadline,
+      correlationId: number,
+      deadline: pending.deadline,
       trace,
-      client: trace && ticket.client,
+      client: trace && pending.client,
     });
-    if (result !== "sent") this.#tickets.refuse(number, result);
+    if (result !== "sent") this.#pending.refuse(number, result);
   }
 
   /** The deadline of a request that begins now, on the local monotonic clock. */
@@ -129,15 +129,17 @@ export class CoordinatorClient {
     return toHex(this.#id);
   }
 
-  answer({ ticket, outcome }: { readonly ticket: number; readonly outcome: GetOutcome | PutOutcome }): void {
-    this.#tickets.answer(ticket, outcome);
+  answer(
+    { correlationId, outcome }: { readonly correlationId: number; readonly outcome: GetOutcome | PutOutcome },
+  ): void {
+    this.#pending.answer(correlationId, outcome);
   }
 
   abandon(): void {
-    this.#tickets.abandon();
+    this.#pending.abandon();
   }
 
   sweep(): void {
-    this.#tickets.sweep(this.context.environment.clock.now());
+    this.#pending.sweep(this.context.environment.clock.now());
   }
 }

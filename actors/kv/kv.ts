@@ -2,7 +2,7 @@
  * The entry point of all three ports: native, Redis and HTTP. A port parses its protocol, calls {@link Kv}, and formats
  * the outcome. Everything else happens here, once: Kv refuses requests while the node stops, validates them, checks the
  * user's rights, opens and seals contexts, begins traces, and counts the outcomes. Only Kv sends the requests of
- * clients to the coordinator, the lead and the key lister; `tests/tidy_test.ts` checks that no port does.
+ * clients to the coordinator, the leader and the key lister; `tests/tidy_test.ts` checks that no port does.
  *
  * A client's key can have items. Each item is stored under a key of its own. So {@link Kv.get} and the methods for
  * writes take a stored key: `storedKeyOf(key)` stands for the client's key itself, and `itemKeyOf(key, name)` for one
@@ -28,8 +28,8 @@ import {
   type SubmitPutOptions,
 } from "./coordinator_client.ts";
 import type { AtomicChange } from "../dynamo/atomic/change.ts";
-import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
-import type { LeadProtocol } from "../messages/lead_protocol.ts";
+import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
+import type { LeaderProtocol } from "../messages/leader_protocol.ts";
 import { Coalescer, type Done } from "./coalescer.ts";
 import type {
   ItemsRequest,
@@ -48,7 +48,7 @@ import type { RequestMetrics } from "./request_metrics.ts";
 import { validateChecksum, validateCollection, validateKey, validateValue } from "./validate.ts";
 import { ContextSeal } from "./context_seal.ts";
 import { WatchTable } from "./watch_table.ts";
-import type { Ticket } from "./pending_requests.ts";
+import type { PendingRequest } from "./pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
 
 export type { PutRequestOptions };
@@ -70,7 +70,7 @@ export interface KvOptions extends PortOptions {
 }
 
 /** Gets the outcome of one request. Its `deadline`, if it has one, takes the place of the option `timeoutMs`. */
-export interface Requester<T> extends Partial<Pick<Ticket, "deadline" | "trace" | "client">> {
+export interface Requester<T> extends Partial<Pick<PendingRequest, "deadline" | "trace" | "client">> {
   /**
    * Set this if the client never sees the context of the outcome. The context then gets no seal, which saves a hash.
    */
@@ -92,13 +92,13 @@ const NO_OPTIONS = {};
 const LINEARIZABLE = { isLinearizable: true };
 const WATCHED = { isLinearizable: true, isWatched: true };
 /** How long after the deadline of a change its answer may still arrive. */
-const LEAD_GRACE_MS = 750;
+const LEADER_GRACE_MS = 750;
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
 const NO_QUORUM_OPTIONS = definitely("bad-request", "a linearizable read takes neither r nor sloppy");
 const STOPPING = definitely("stopping", "this node is stopping");
 const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or does not come from this cluster");
 
-/** Turns the lead's answer into that of a read. The native port tells the two apart by their fields. */
+/** Turns the leader's answer into that of a read. The native port tells the two apart by their fields. */
 function asRead(outcome: AtomicOutcome): GetOutcome {
   if (!outcome.ok) return { ...outcome, definite: true };
   const { isWritten: _isWritten, answer: _answer, nowMs: _nowMs, ...read } = outcome;
@@ -106,7 +106,7 @@ function asRead(outcome: AtomicOutcome): GetOutcome {
 }
 
 /** A read or write under way. It counts its outcome, seals the context, and answers the requester. */
-class KvRequest implements Ticket {
+class KvRequest implements PendingRequest {
   constructor(
     readonly seal: ContextSeal,
     readonly metrics: RequestMetrics,
@@ -139,7 +139,7 @@ export class Kv {
   isDraining = false;
   readonly #coordinator: CoordinatorClient;
   readonly #lister: Ref<KeyListerProtocol>;
-  readonly #lead: Ref<LeadProtocol>;
+  readonly #leader: Ref<LeaderProtocol>;
   readonly #seal: ContextSeal;
   readonly #reads = new Coalescer<GetOutcome>();
   readonly #watchedReads = new Coalescer<GetOutcome>();
@@ -149,7 +149,7 @@ export class Kv {
   constructor(readonly context: KvContext, readonly options: KvOptions) {
     this.#coordinator = new CoordinatorClient(context, options);
     this.#lister = context.ref("key_lister");
-    this.#lead = context.ref("lead");
+    this.#leader = context.ref("leader");
     this.#seal = new ContextSeal(options.sealKeys);
   }
 
@@ -248,7 +248,7 @@ export class Kv {
       ("value" in change
         ? validateValue(change.value) ?? validateCollection(change.value, change.contentType)
         : null) ??
-      (opened === null ? BAD_CONTEXT : await this.#askLead(
+      (opened === null ? BAD_CONTEXT : await this.#askLeader(
         key,
         opened,
         options.deadline ?? this.#coordinator.deadlineOf(options),
@@ -310,20 +310,20 @@ export class Kv {
   #queueGet(key: Uint8Array, request: KvRequest): void {
     const send = (answer: Done<GetOutcome>) => {
       const deadline = this.#coordinator.deadlineOf(NO_OPTIONS);
-      const ticket = { deadline, isWrite: false, answer };
-      if (this.options.isStrict) this.#readFinal(key, LINEARIZABLE, ticket);
-      else this.#coordinator.submitGet(key, NO_OPTIONS, ticket);
+      const pending = { deadline, isWrite: false, answer };
+      if (this.options.isStrict) this.#readFinal(key, LINEARIZABLE, pending);
+      else this.#coordinator.submitGet(key, NO_OPTIONS, pending);
     };
     this.#reads.run(key, send, true, (outcome) => request.answer(outcome));
   }
 
-  /** A linearizable read. Usually the owners agree, and the coordinator answers. Otherwise the lead does. */
-  #readFinal(key: Uint8Array, options: SubmitGetOptions, ticket: Ticket<GetOutcome>): void {
-    const { deadline, trace, client } = ticket;
+  /** A linearizable read. Usually the owners agree, and the coordinator answers. Otherwise the leader does. */
+  #readFinal(key: Uint8Array, options: SubmitGetOptions, pending: PendingRequest<GetOutcome>): void {
+    const { deadline, trace, client } = pending;
     const answer = (outcome: GetOutcome) => {
-      if (outcome !== NOT_FINAL) return ticket.answer(outcome);
-      this.#askLead(key, { kind: "read" }, deadline, ticket)
-        .then((final) => ticket.answer(asRead(final)), this.context.crash);
+      if (outcome !== NOT_FINAL) return pending.answer(outcome);
+      this.#askLeader(key, { kind: "read" }, deadline, pending)
+        .then((final) => pending.answer(asRead(final)), this.context.crash);
     };
     this.#coordinator.submitGet(key, options, { deadline, trace, client, isWrite: false, answer });
   }
@@ -338,12 +338,12 @@ export class Kv {
     this.#writes.run(key, send, false, (outcome) => request.answer(outcome));
   }
 
-  /** Send an atomic change to the actor `lead`. */
-  async #askLead(
+  /** Send an atomic change to the actor `leader`. */
+  async #askLeader(
     key: Uint8Array,
     change: AtomicChange,
     deadline: number,
-    from: Pick<Ticket, "trace" | "client"> = NO_OPTIONS,
+    from: Pick<PendingRequest, "trace" | "client"> = NO_OPTIONS,
     leaseEnd = Infinity,
   ): Promise<AtomicOutcome> {
     const { tracer, self, environment: { clock } } = this.context;
@@ -356,7 +356,7 @@ export class Kv {
     try {
       // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
       const traced = span ? { ...body, trace: span.trace } : body;
-      outcome = await this.#lead.ask("change", traced, { timeoutMs: timeoutMs + LEAD_GRACE_MS });
+      outcome = await this.#leader.ask("change", traced, { timeoutMs: timeoutMs + LEADER_GRACE_MS });
     } catch (error) {
       if (!(error instanceof AskError)) throw error;
       const { definite } = error;

@@ -27,10 +27,10 @@ Deno.test("writes that replace all values of a key run one after the other; a wr
   const outcomes = [put("1"), put("2"), put("3")];
   await clock.advance(60);
   assertEquals(sent.length, 1);
-  kv.onAnswer({ ticket: sent[0]!.ticket, outcome: { ok: true, context: Uint8Array.of(1) } });
+  kv.onAnswer({ correlationId: sent[0]!.correlationId, outcome: { ok: true, context: Uint8Array.of(1) } });
   await clock.advance(60);
   assertEquals(sent.map(({ value }) => value), [encodeUtf8("1"), encodeUtf8("2")]);
-  kv.onAnswer({ ticket: sent[1]!.ticket, outcome: { ok: true, context: Uint8Array.of(2) } });
+  kv.onAnswer({ correlationId: sent[1]!.correlationId, outcome: { ok: true, context: Uint8Array.of(2) } });
   assertEquals(await Promise.all(outcomes), [
     { ok: true, context: Uint8Array.of(1) },
     { ok: true, context: Uint8Array.of(2) },
@@ -54,7 +54,7 @@ Deno.test("reads that arrive while their key is being read wait, and are then co
   const answerWith = async (text: string) => {
     const values = [{ value: encodeUtf8(text), writtenMs: 1, crc32c: 0 }];
     kv.onAnswer({
-      ticket: sent.at(-1)!.ticket,
+      correlationId: sent.at(-1)!.correlationId,
       outcome: { ok: true, values, context: new Uint8Array(0) },
     });
     await clock.advance(1);
@@ -78,7 +78,7 @@ Deno.test("queued writes of a key take turns, and get no seal if their clients s
   for (const value of ["1", "2", "3"]) kv.put(null, KEY, encodeUtf8(value), { replace: true }, reply);
   for (const at of [0, 1, 2]) {
     assertEquals(sent.length, at + 1);
-    kv.onAnswer({ ticket: sent[at]!.ticket, outcome: WRITTEN });
+    kv.onAnswer({ correlationId: sent[at]!.correlationId, outcome: WRITTEN });
     await clock.advance(1);
   }
   assertEquals(sent.map(({ value }) => decodeUtf8(value!)), ["1", "2", "3"]);
@@ -107,7 +107,7 @@ Deno.test("a linearizable read with r or a sloppy quorum is refused, and not sen
 Deno.test("a context is sealed for the client and opened for the coordinator; refused writes are counted and not sent", async () => {
   const { kv, sent, metrics } = created({ sealKeys: () => [KEY] });
   const first = kv.putAsync(null, KEY, KEY);
-  kv.onAnswer({ ticket: sent[0]!.ticket, outcome: WRITTEN });
+  kv.onAnswer({ correlationId: sent[0]!.correlationId, outcome: WRITTEN });
   const { context } = await first as typeof WRITTEN;
   void kv.putAsync(null, KEY, KEY, { context });
   assertEquals(sent[1]!.context, WRITTEN.context);

@@ -11,7 +11,7 @@ import { NumberMap } from "../../storage/util/number_map.ts";
 import type { TellResult } from "../runtime/messages.ts";
 
 /** A request that was passed to the coordinator. */
-export interface Ticket<T = GetOutcome | PutOutcome> {
+export interface PendingRequest<T = GetOutcome | PutOutcome> {
   /** The time at which the request fails, on the local monotonic clock. */
   readonly deadline: number;
   /** Whether the request is a write. A write that is reported as failed may still have taken effect. */
@@ -28,7 +28,7 @@ export interface Ticket<T = GetOutcome | PutOutcome> {
 const GRACE_MS = 250;
 
 export class PendingRequests {
-  readonly #open = new NumberMap<Ticket>();
+  readonly #open = new NumberMap<PendingRequest>();
   #last: number;
 
   /** Request numbers begin at a random value, so that a late answer from before a restart matches no new request. */
@@ -37,12 +37,12 @@ export class PendingRequests {
   }
 
   /** Add a request. Returns its number, which the coordinator's answer will contain. */
-  open(ticket: Ticket): number {
-    this.#open.set(++this.#last, ticket);
+  open(pending: PendingRequest): number {
+    this.#open.set(++this.#last, pending);
     return this.#last;
   }
 
-  /** Pass the outcome of a request to its ticket. */
+  /** Pass the outcome of a request to its pending. */
   answer(number: number, outcome: GetOutcome | PutOutcome): void {
     this.#open.delete(number)?.answer(outcome);
   }
@@ -68,9 +68,9 @@ export class PendingRequests {
   /** Fail the requests whose deadline is `latest` or earlier. */
   #failUntil(latest: number, code: FailureCode, message: string): void {
     for (const number of this.#open.keys()) {
-      const ticket = this.#open.get(number);
-      if (ticket === undefined || ticket.deadline > latest) continue;
-      this.answer(number, { ok: false, code, message, definite: !ticket.isWrite });
+      const pending = this.#open.get(number);
+      if (pending === undefined || pending.deadline > latest) continue;
+      this.answer(number, { ok: false, code, message, definite: !pending.isWrite });
     }
   }
 }

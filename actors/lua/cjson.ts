@@ -4,7 +4,7 @@ import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { HostLibrary, LuaStack } from "./stack.ts";
 
-const MOST_LEVELS = 1_000;
+const MAX_LEVELS = 1_000;
 /** An array with holes is refused if it is longer than this, and more than half of it is holes. */
 const SHORT_ARRAY = 10;
 const ESCAPED: Readonly<Record<string, string>> = {
@@ -52,7 +52,7 @@ class JsonEncoder {
     else if (type === "boolean") this.#write(String(lua.boolean(index)));
     else if (type === "nil" || type === "userdata") this.#write("null"); // cjson.null is the only userdata
     else if (type !== "table") lua.fail(`Cannot serialise ${type}: type not supported`);
-    else if (level > MOST_LEVELS) lua.fail(`Cannot serialise, excessive nesting (${level})`);
+    else if (level > MAX_LEVELS) lua.fail(`Cannot serialise, excessive nesting (${level})`);
     else {
       const length = this.#arrayLength(index);
       if (length > 0) this.#array(index, length, level);
@@ -168,7 +168,7 @@ class JsonDecoder {
     if (token === "T_STRING" || token === "T_NUMBER" || token === "T_BOOLEAN") return lua.push(this.#value);
     const isObject = token === "T_OBJ_BEGIN";
     this.#expect(isObject || token === "T_ARR_BEGIN", "value");
-    if (level > MOST_LEVELS) {
+    if (level > MAX_LEVELS) {
       lua.fail(`Found too many nested data structures (${level}) at character ${this.#at}`);
     }
     lua.pushTable();

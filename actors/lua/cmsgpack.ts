@@ -8,7 +8,7 @@ import { intArgument } from "./numbers.ts";
 import type { HostLibrary, LuaStack } from "./stack.ts";
 
 /** Redis packs a table at this depth as nil. */
-const MOST_LEVELS = 16;
+const MAX_LEVELS = 16;
 const NIL = 0xc0, FALSE = 0xc2, TRUE = 0xc3, FLOAT32 = 0xca, FLOAT64 = 0xcb, UINT8 = 0xcc, INT8 = 0xd0;
 const STRING8 = 0xd9, ARRAY16 = 0xdc, MAP16 = 0xde;
 const SHORT_MAP = 0x80, SHORT_ARRAY = 0x90, SHORT_STRING = 0xa0;
@@ -36,7 +36,7 @@ class Packer {
     const type = lua.type(index);
     if (type === "number") this.#number(lua.number(index));
     else if (type === "boolean") output.u8(lua.boolean(index) ? TRUE : FALSE);
-    else if (type === "table" && level < MOST_LEVELS) this.#table(index, level);
+    else if (type === "table" && level < MAX_LEVELS) this.#table(index, level);
     else if (type !== "string") output.u8(NIL);
     else {
       const bytes = lua.bytes(index);

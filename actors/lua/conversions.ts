@@ -11,7 +11,7 @@ import { toInt64 } from "./numbers.ts";
 import { type LuaStack, REGISTRY } from "./stack.ts";
 
 /** The most levels of tables in the result of a script. A table that contains itself has more. */
-const MOST_LEVELS = 200;
+const MAX_LEVELS = 200;
 /** The fuel for writing and reading one element of a reply. */
 const ELEMENT_FUEL = 100;
 const CR = 13;
@@ -91,8 +91,8 @@ export function popReply(lua: LuaStack, protocol: 2 | 3, level = 1): RedisReply 
 
 /** Returns the reply for the table on top. It may leave further values on the stack. */
 function tableReply(lua: LuaStack, protocol: 2 | 3, level: number): RedisReply {
-  if (level > MOST_LEVELS) {
-    const message = `the result of the script has more than ${MOST_LEVELS} levels; nothing was changed`;
+  if (level > MAX_LEVELS) {
+    const message = `the result of the script has more than ${MAX_LEVELS} levels; nothing was changed`;
     throw new StepAborted("too-large", message);
   }
   const table = lua.top;

@@ -81,7 +81,7 @@ export class ScriptEngine {
   /** Calls `use` with the script on top of the stack, and with the flags of its first line, if it has such a line. */
   #withCompiled<T>(
     source: Uint8Array,
-    mostFuel: number,
+    maxFuel: number,
     use: (lua: LuaStack, flags: readonly string[] | null) => T,
   ): { readonly result: T | ReplyError; readonly usedFuel: number } {
     const { machine, state } = sandbox ??= load();
@@ -96,11 +96,11 @@ export class ScriptEngine {
     };
     const refill = (this.clock.now() - this.#lastEndAt) * REFILL_FUEL_PER_MS;
     this.#reserve = Math.min(RESERVE_FUEL, this.#reserve + refill);
-    const fuel = Math.floor(Math.min(mostFuel, SHORT_FUEL + this.#reserve));
+    const fuel = Math.floor(Math.min(maxFuel, SHORT_FUEL + this.#reserve));
     try {
       return { result: machine.run(fuel, task), usedFuel: fuel - machine.fuelLeft };
     } catch (error) {
-      if (machine.fuelLeft > 0 || fuel + 1 > mostFuel) throw error;
+      if (machine.fuelLeft > 0 || fuel + 1 > maxFuel) throw error;
       const message =
         "long scripts have kept this node busy, so it has stopped this one; nothing was changed";
       throw new StepAborted("too-large", message);

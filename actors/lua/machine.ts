@@ -182,9 +182,9 @@ export class LuaMachine {
     }
   }
 
-  #grow(leastBytes: number): number {
-    if (leastBytes > LIMITS.scriptMemoryBytes) throw tooMuchMemory();
-    const sizeBytes = Math.min(Math.max(leastBytes, 1.5 * this.memory.length), LIMITS.scriptMemoryBytes);
+  #grow(minBytes: number): number {
+    if (minBytes > LIMITS.scriptMemoryBytes) throw tooMuchMemory();
+    const sizeBytes = Math.min(Math.max(minBytes, 1.5 * this.memory.length), LIMITS.scriptMemoryBytes);
     this.burn((sizeBytes - this.memory.length) / 32);
     this.c.memory.grow(Math.ceil((sizeBytes - this.memory.length) / PAGE_BYTES));
     this.memory = Buffer.from(this.c.memory.buffer);

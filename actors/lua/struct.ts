@@ -9,7 +9,7 @@ const SIZES: Readonly<Record<string, number>> = {
   ...{ b: 1, B: 1, h: 2, H: 2, i: 4, I: 4, l: 8, L: 8, T: 8 },
   ...{ f: 4, d: 8, x: 1, c: 1, s: 0 },
 };
-const MOST_INTEGER_BYTES = 32;
+const MAX_INTEGER_BYTES = 32;
 
 /** One value of a format. `padding` is the number of bytes that align it. */
 interface Field {
@@ -32,8 +32,8 @@ function* fieldsOf(lua: LuaStack, offset: () => number): Generator<Field> {
       if (!Number.isInteger(Math.log2(alignment))) lua.fail(`alignment ${alignment} is not a power of 2`);
     } else if (option in SIZES) {
       const size = given ?? SIZES[option]!;
-      if (option !== "c" && size > MOST_INTEGER_BYTES) {
-        lua.fail(`integral size ${size} is larger than limit of ${MOST_INTEGER_BYTES}`);
+      if (option !== "c" && size > MAX_INTEGER_BYTES) {
+        lua.fail(`integral size ${size} is larger than limit of ${MAX_INTEGER_BYTES}`);
       }
       const unit = option === "c" || size === 0 ? 1 : Math.min(size, alignment);
       yield { option, size, isLittleEndian, padding: unit - (offset() & unit - 1) & unit - 1 };

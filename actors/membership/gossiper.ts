@@ -21,7 +21,7 @@ import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { publish } from "../messages/subscribers.ts";
 
 /** When the ring changes, this node gossips at once to at most this many new members. The others get gossip later. */
-const MOST_GREETED = 64;
+const MAX_GREETED = 64;
 
 /** Logged if two nodes have different rings with the same epoch. The simulator treats this message as a failure. */
 export const TWO_RINGS = "two rings have the same epoch";
@@ -99,7 +99,7 @@ class Gossiper {
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
     // Gossip to new members at once: they need this node's wall-clock time to decide when values expire.
     if (this.membership.isDuplicate) return;
-    for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
+    for (const id of newcomers.slice(0, MAX_GREETED)) this.#send(id, this.membership.greet(id));
   }
 
   /**

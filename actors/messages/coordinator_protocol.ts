@@ -39,7 +39,7 @@ import {
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type Failure, FAILURE_CODES } from "../dynamo/quorum/failure.ts";
 import type { ReplyAddress } from "./directory.ts";
-import type { StepResult } from "../dynamo/atomic/lead.ts";
+import type { StepResult } from "../dynamo/atomic/leader.ts";
 import type { MajorityReading } from "../dynamo/atomic/reading.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 
@@ -76,7 +76,7 @@ export interface Origin {
   /** The actor that sent the request, for example the listener of this node or the coordinator of another node. */
   readonly origin: ReplyAddress;
   /** A number that the sender chooses. It is sent back with the outcome, so that the sender can find its request. */
-  readonly ticket: number;
+  readonly correlationId: number;
 }
 
 /** The fields that the coordinator gets with every request, in addition to the request's body. */
@@ -91,7 +91,7 @@ interface Received extends Origin, Traced {
 
 export type GetRequest = Received & LaidOut<typeof getBody>;
 
-/** The outcome of a linearizable read whose value is not final yet. The sender must ask the lead. */
+/** The outcome of a linearizable read whose value is not final yet. The sender must ask the leader. */
 export const NOT_FINAL: Failure = definitely("unavailable", "the value of the key is not final yet");
 
 export type PutBody = LaidOut<typeof putBody>;
@@ -215,7 +215,7 @@ export const failure = published<Failure>()(struct({
 }));
 
 export type OriginProtocol = {
-  answer: [{ ticket: number; outcome: GetOutcome | PutOutcome }, void];
+  answer: [{ correlationId: number; outcome: GetOutcome | PutOutcome }, void];
 };
 
 /** The messages that every actor accepts that listens for clients on a network port. */
@@ -226,11 +226,11 @@ export type PortProtocol = OriginProtocol & {
   abandoned: [Record<never, never>, void];
 };
 
-/** A step of the lead that needs a majority of the key's owners. */
-export interface LeadRequest extends Traced {
+/** A step of the leader that needs a majority of the key's owners. */
+export interface LeaderRequest extends Traced {
   readonly key: Uint8Array;
   readonly term: Term;
-  /** When the lead stops waiting, on the local monotonic clock. */
+  /** When the leader stops waiting, on the local monotonic clock. */
   readonly deadline: number;
   /** Whether to wait until the deadline for nodes that do not answer. */
   readonly patient: boolean;
@@ -242,13 +242,15 @@ export type CoordinatorProtocol = OriginProtocol & {
   /** Write or delete a key. The coordinator sends the outcome with the message `answer`. */
   put: [PutRequest, void];
   /** A replica's answer to `replica_store.read`. */
-  replicaRead: [{ ticket: number; replica: NodeId; answer: ReadAnswer }, void];
-  /** A replica has made some writes durable. `tickets` are the numbers that the coordinator gave these writes. */
-  stored: [{ tickets: readonly number[]; replica: NodeId }, void];
+  replicaRead: [{ correlationId: number; replica: NodeId; answer: ReadAnswer }, void];
+  /**
+   * A replica has made some writes durable. `correlationIds` are the numbers that the coordinator gave these writes.
+   */
+  stored: [{ correlationIds: readonly number[]; replica: NodeId }, void];
   /** A replica's answer to `replica_store.write`. A success usually arrives as the message `stored` instead. */
-  replicaWrote: [{ ticket: number; replica: NodeId; answer: WriteAnswer }, void];
+  replicaWrote: [{ correlationId: number; replica: NodeId; answer: WriteAnswer }, void];
   /** This node's replica store or hint store has created a version, or refused to. Never sent to a peer. */
-  created: [{ ticket: number; answer: VersionAnswer }, void];
+  created: [{ correlationId: number; answer: VersionAnswer }, void];
   /** The ring has changed. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
   /**
@@ -260,10 +262,10 @@ export type CoordinatorProtocol = OriginProtocol & {
   peerBusy: [{ node: NodeId }, void];
   /** The gossiper's view of a member has changed. A member that is down also counts as lost. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
-  /** See `LeadHost.read`. Never sent to a peer. */
-  readAsLead: [LeadRequest, StepResult<MajorityReading>];
-  /** See `LeadHost.write`. Never sent to a peer. */
-  writeAsLead: [LeadRequest & Pick<ReplicaWrite, "object" | "gcRound">, StepResult<object>];
+  /** See `LeaderHost.read`. Never sent to a peer. */
+  readAsLeader: [LeaderRequest, StepResult<MajorityReading>];
+  /** See `LeaderHost.write`. Never sent to a peer. */
+  writeAsLeader: [LeaderRequest & Pick<ReplicaWrite, "object" | "gcRound">, StepResult<object>];
   /** Find out whether a node answers. This takes about a second at most. Never sent to a peer. */
   reaches: [{ node: NodeId }, boolean];
   /** Send a hint to its recipients, and return the result. Never sent to a peer. */
@@ -298,7 +300,7 @@ export interface CoordinatorStatus {
 }
 
 /** A hint to deliver. The recipients were chosen from the ring with this `epoch`. */
-export interface Delivery extends Omit<ReplicaWrite, "from" | "ticket"> {
+export interface Delivery extends Omit<ReplicaWrite, "from" | "correlationId"> {
   readonly recipients: readonly NodeId[];
   /** The node for which the recipients keep the object as a hint. Null if they are replicas and merge the object. */
   readonly keepFor: NodeId | null;

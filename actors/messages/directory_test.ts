@@ -31,8 +31,8 @@ Deno.test("the directory refuses a wrong name, a wrong message and a wrong proto
   ({ ...actor, name: "gossiper" }) satisfies NodeActor<RebalancerProtocol>;
   // @ts-expect-error: the gossiper cannot receive an answer
   ({ node, actor: "gossiper" }) satisfies ReplyAddress;
-  // @ts-expect-error: the actor `lead` serves no clients
-  "lead" satisfies PortName;
+  // @ts-expect-error: the actor `leader` serves no clients
+  "leader" satisfies PortName;
 
   assertEquals(system.ref("rebalancer").tell("drive", {}), "sent");
   assertEquals(system.ref({ node, actor: "rebalancer" }).tell("drive", {}), "sent");

@@ -1,6 +1,6 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
-import { announcement, MOST_ANNOUNCED } from "../dynamo/gossip/addresses.ts";
+import { announcement, MAX_ANNOUNCED } from "../dynamo/gossip/addresses.ts";
 import { GOSSIP_BYTES } from "../dynamo/gossip/gossip_codec.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
 import { bytes, flag, integer, list, optional, type ProtocolOf, record } from "../../storage/util/schema.ts";
@@ -14,7 +14,7 @@ export const GOSSIPER_MESSAGES = {
       wallMs: integer(0),
       /** The sender's progress in the garbage collection of tombstones, which runs in numbered rounds. */
       gcRounds: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
-      addresses: optional(list(announcement, MOST_ANNOUNCED)),
+      addresses: optional(list(announcement, MAX_ANNOUNCED)),
     }),
   },
 };

@@ -24,7 +24,7 @@ import { gcRound } from "../dynamo/quorum/answers.ts";
 
 const request = {
   /** The number by which the coordinator finds its request when the answer arrives. 0 means "do not answer". */
-  ticket: inHeader(({ number }) => number),
+  correlationId: inHeader(({ number }) => number),
   from: inHeader(({ sender }) => sender),
   partition: u16,
   /** The epoch of the ring in which the sender found the owners of the partition. */
@@ -49,7 +49,7 @@ export const replicaWrite = struct({
   ...request,
   gcRound,
   flags: u8,
-  /** Whether the write comes from a lead. The replica then names its term in its acknowledgement. */
+  /** Whether the write comes from a leader. The replica then names its term in its acknowledgement. */
   isAtomic: option(1),
   key: sized(u16),
   object: rest,

@@ -25,7 +25,7 @@ export type ListRequest = {
   readonly prefix: Uint8Array;
   /** The Redis database whose keys are listed, or -1 for the databases 1 to 15 together. Default 0. */
   readonly database?: number;
-  /** The maximum number of keys in the answer. A number above {@link MOST_LISTED} counts as that limit. */
+  /** The maximum number of keys in the answer. A number above {@link MAX_LISTED} counts as that limit. */
   readonly most: number;
   /** When this time is over, the node stops searching and answers with the keys that it has found so far. */
   readonly timeoutMs: number;
@@ -65,7 +65,7 @@ export type Listed = {
   readonly next: ListPosition | null;
 };
 
-export const MOST_LISTED = 1000;
+export const MAX_LISTED = 1000;
 
 /** Asks for the next items of a key (`actors/dynamo/object/stored_key.ts`). */
 export type ItemsRequest = {

@@ -20,11 +20,11 @@ import {
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** The maximum number of members that are asked for a report at one time. In a larger cluster, they take turns. */
-const MOST_ASKED = 10;
-/** How long a member's report stays valid. This time is multiplied by ceil(number of members / `MOST_ASKED`). */
+const MAX_ASKED = 10;
+/** How long a member's report stays valid. This time is multiplied by ceil(number of members / `MAX_ASKED`). */
 const STALE_MS = 20_000;
 /** Samples have the figures of each member only up to this many members. A chart cannot show more lines clearly. */
-const MOST_SAMPLED = 8;
+const MAX_SAMPLED = 8;
 
 /** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
 export type NodeSummary = {
@@ -154,7 +154,7 @@ export class Reports {
   choose(members: readonly MemberState[], nowMs: number): readonly NodeId[] {
     const askedAt = (id: NodeId) => this.#askedAt.get(id) ?? -Infinity;
     const chosen = members.filter(({ liveness }) => liveness !== "down").map(({ id }) => id)
-      .sort((a, b) => askedAt(a) - askedAt(b)).slice(0, MOST_ASKED);
+      .sort((a, b) => askedAt(a) - askedAt(b)).slice(0, MAX_ASKED);
     for (const id of chosen) this.#askedAt.set(id, nowMs);
     return chosen;
   }
@@ -169,7 +169,7 @@ export class Reports {
 
   /** Builds the overview of the cluster from the members' reports. `nowMs` is monotonic time, `wallMs` wall time. */
   overview(known: KnownCluster, nowMs: number, wallMs: number): Overview {
-    const staleMs = STALE_MS * Math.ceil(known.members.length / MOST_ASKED);
+    const staleMs = STALE_MS * Math.ceil(known.members.length / MAX_ASKED);
     const ids = new Set(known.members.map(({ id }) => id));
     for (const [id, { atMs }] of this.#last) {
       if (!ids.has(id) || nowMs - atMs > staleMs) this.#last.delete(id);
@@ -222,7 +222,7 @@ function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {
 function takeSample(members: readonly MemberOverview[], atMs: number): Sample {
   // A member and its replacement have the same ordinal, so that one line of a chart shows both.
   const byOrdinal = Map.groupBy(members, ({ ordinal = 0 }) => ordinal);
-  if (byOrdinal.size > MOST_SAMPLED) return addUp(members, atMs);
+  if (byOrdinal.size > MAX_SAMPLED) return addUp(members, atMs);
   const reporting = [...byOrdinal].filter(([, some]) => some.some(({ summary }) => summary !== null));
   const each = reporting.map(([ordinal, some]) => {
     const { reads, writes, failures, p99Ms, hints, repairs } = addUp(some, atMs);

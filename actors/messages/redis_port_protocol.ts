@@ -15,12 +15,12 @@ import {
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { PortProtocol } from "./coordinator_protocol.ts";
-import { MOST_PREFIXES } from "./users.ts";
+import { MAX_PREFIXES } from "./users.ts";
 
 /** The most messages in one batch of `published`. */
-export const MOST_PUBLICATIONS = 256;
+export const MAX_PUBLICATIONS = 256;
 /** The most channels that one query of `subscriptions` may name. */
-export const MOST_COUNTED = 4_096;
+export const MAX_COUNTED = 4_096;
 
 const channel = bytes(LIMITS.keyBytes);
 const script = bytes(LIMITS.valueBytes);
@@ -34,7 +34,7 @@ const batch = record({
   sender: integer(0),
   /** Counts the batches of this queue, from 1. */
   serial: integer(1),
-  messages: list(publication, MOST_PUBLICATIONS),
+  messages: list(publication, MAX_PUBLICATIONS),
 });
 /** Published messages on their way to another node. */
 export type PublishedBatch = Infer<typeof batch>;
@@ -42,11 +42,11 @@ export type PublishedBatch = Infer<typeof batch>;
 const query = record({
   kind: oneOf("channel", "pattern", "shard"),
   /** Only these names are wanted; null for all. */
-  names: nullable(list(channel, MOST_COUNTED)),
+  names: nullable(list(channel, MAX_COUNTED)),
   /** Only names that match this pattern are wanted; null for all. */
   pattern: nullable(channel),
   /** The prefixes of the user who asks. Only names with one of them are wanted; empty for all. */
-  prefixes: list(text(LIMITS.keyBytes), MOST_PREFIXES),
+  prefixes: list(text(LIMITS.keyBytes), MAX_PREFIXES),
 });
 /** Asks a node to which channels or patterns its clients have subscribed. */
 export type SubscriptionQuery = Infer<typeof query>;
@@ -66,7 +66,7 @@ export const REDIS_PORT_MESSAGES = {
     reply: record({ after: nullable(bytes(LIMITS.storedKeyBytes)) }),
   },
   /** Pass messages to this node's subscribers. Return how many got each message (`net/redis/relay.ts`). */
-  published: { body: batch, reply: record({ receivers: list(integer(0), MOST_PUBLICATIONS) }) },
+  published: { body: batch, reply: record({ receivers: list(integer(0), MAX_PUBLICATIONS) }) },
   /** Return subscriptions of this node's clients, for the command PUBSUB. */
   subscriptions: { body: query, reply: report },
   /** Return the Lua script with this SHA-1 digest, if this node has it (`net/redis/script_cache.ts`). */

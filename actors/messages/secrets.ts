@@ -5,7 +5,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { exact, oneOf, type Schema, SchemaError, text } from "../../storage/util/schema.ts";
 
 /** A step does not give a member more secrets than this. */
-export const MOST_SECRETS = 8;
+export const MAX_SECRETS = 8;
 
 const secret: Schema<string> = (value, path) => {
   const given = text(LIMITS.nameBytes, LIMITS.secretChars)(value, path);

@@ -30,7 +30,7 @@ import type { ReplicaRead, ReplicaWrite } from "./key_requests.ts";
 import type { ReadAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
 import type { Loss } from "../dynamo/recovery/incomplete.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
-import type { Replicable, StepResult } from "../dynamo/atomic/lead.ts";
+import type { Replicable, StepResult } from "../dynamo/atomic/leader.ts";
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
 import type { Term } from "../dynamo/object/winner.ts";
@@ -110,7 +110,7 @@ export interface VersionRequest extends Placement, Traced {
   readonly requestId: RequestId;
   /** The number of this attempt; 0 unless an earlier attempt may have created a version. */
   readonly attempt: number;
-  readonly ticket: number;
+  readonly correlationId: number;
   /** The end of the attempt's lease, on the monotonic clock. From then on, the store refuses the request as `late`. */
   readonly createBy: number;
   /**
@@ -202,12 +202,14 @@ export type ReplicaStoreProtocol = ControlProtocol & WatchProtocol & {
   write: [ReplicaWrite, void];
   /** Create a version. Answered with `coordinator.created`, then with `stored` when durable. Never sent to a peer. */
   createVersion: [VersionRequest, void];
-  /** See `LeadHost.claimTerm`. With `mayUseReserve`, a full or slow disk takes the term, too. Never sent to a peer. */
+  /**
+   * See `LeaderHost.claimTerm`. With `mayUseReserve`, a full or slow disk takes the term, too. Never sent to a peer.
+   */
   claimTerm: [
     { partition: number; least: Term; mayUseReserve: boolean },
     StepResult<Replicable & { term: Term }>,
   ];
-  /** See `LeadHost.create`. From `createBy` on (monotonic clock), the store refuses. Never sent to a peer. */
+  /** See `LeaderHost.create`. From `createBy` on (monotonic clock), the store refuses. Never sent to a peer. */
   createChange: [
     { partition: number; key: Uint8Array; draft: ChangeDraft; createBy: number },
     StepResult<Replicable & CreatedChange>,

@@ -38,7 +38,7 @@ const SUBSCRIBERS: { readonly [T in keyof Topics]: readonly Subscriber<T>[] } = 
   ring: ["peers", "replica_store", "gossiper", "coordinator"],
   liveness: ["coordinator", "handoff"],
   peerConnected: ["gossiper"],
-  peerLost: ["coordinator", "lead", "key_lister"],
+  peerLost: ["coordinator", "leader", "key_lister"],
 };
 
 /** Sends a change to all subscribers of its topic. */

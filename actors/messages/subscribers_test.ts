@@ -18,18 +18,18 @@ Deno.test("subscribers get each change in order, even with a full mailbox and af
       lose: (nodes) => nodes.forEach((node) => publish(context, "peerLost", { node })),
     }),
   };
-  const subscribers = ["key_lister", "lead", "coordinator"].map(subscriber);
+  const subscribers = ["key_lister", "leader", "coordinator"].map(subscriber);
   const { system, clock } = await stage(oneForOne(publisher, ...subscribers));
   const lose = async (...nodes: string[]) => {
     system.ref("peers").tell("lose", nodes);
     await clock.advance(1_000);
     return heard.splice(0);
   };
-  assertEquals(await lose("a"), ["coordinator a", "lead a", "key_lister a"]);
-  system.crash("lead");
-  assertEquals((await lose("b", "c")).filter((line) => line.startsWith("lead")), ["lead b", "lead c"]);
+  assertEquals(await lose("a"), ["coordinator a", "leader a", "key_lister a"]);
+  system.crash("leader");
+  assertEquals((await lose("b", "c")).filter((line) => line.startsWith("leader")), ["leader b", "leader c"]);
   system.crash("peers");
-  assertEquals(await lose("d"), ["coordinator d", "lead d", "key_lister d"]);
+  assertEquals(await lose("d"), ["coordinator d", "leader d", "key_lister d"]);
   await system.stop();
 
   // @ts-expect-error: an actor can subscribe only if its protocol has the message

@@ -47,19 +47,19 @@ export type User = {
 export type Users = ReadonlyMap<string, User>;
 
 /** The maximum number of users in a cluster, including removed users. */
-export const MOST_USERS = 10_000;
-export const MOST_PREFIXES = 16;
+export const MAX_USERS = 10_000;
+export const MAX_PREFIXES = 16;
 
 const USER = record({
   name: text(LIMITS.nameBytes, 1),
   role: nullable(oneOf(...ROLES)),
-  prefixes: list(text(LIMITS.keyBytes), MOST_PREFIXES),
+  prefixes: list(text(LIMITS.keyBytes), MAX_PREFIXES),
   verifier: text(LIMITS.nameBytes),
   version: integer(1),
   stamp: hexId(8),
   ofVerifier: optional(record({ version: integer(1), stamp: hexId(8) })),
 });
-const TABLE = list(USER, 2 * MOST_USERS); // two members may add users at the same time, and the merged table must fit
+const TABLE = list(USER, 2 * MAX_USERS); // two members may add users at the same time, and the merged table must fit
 
 /** Merges two tables of users. Returns `known` itself if `more` has no newer record. */
 export function mergeUsers(known: Users, more: Users): Users {

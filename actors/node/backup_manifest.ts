@@ -24,7 +24,7 @@ import { filesBelow, writeFile } from "./directories.ts";
 
 export const MANIFEST = "backup.json";
 const FORMAT = 1;
-const MOST_FILES = 10_000_000;
+const MAX_FILES = 10_000_000;
 const SHORT = 4096;
 
 const manifest = record({
@@ -38,7 +38,7 @@ const manifest = record({
   flags: optional(list(record({ name: text(SHORT, 1), value: text(16 * SHORT) }), SHORT)),
   engine: oneOf(...ENGINES),
   keys: integer(0),
-  files: list(record({ path: text(SHORT, 1), sizeBytes: integer(0) }), MOST_FILES),
+  files: list(record({ path: text(SHORT, 1), sizeBytes: integer(0) }), MAX_FILES),
 });
 
 export type BackupManifest = Infer<typeof manifest>;

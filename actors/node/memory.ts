@@ -29,7 +29,7 @@ export type StoreMemory = Pick<LsmSettings, "memtableBytes" | "waitingBytes" | "
  */
 export function defaultMemoryBytes(machineBytes: number | null, nodes = 1): number {
   const shareBytes = (machineBytes === null ? DEFAULT_MAX_BYTES : machineBytes / 4) / nodes;
-  return Math.max(LIMITS.leastMemoryBytes, Math.min(DEFAULT_MAX_BYTES, Math.floor(shareBytes / MIB) * MIB));
+  return Math.max(LIMITS.minMemoryBytes, Math.min(DEFAULT_MAX_BYTES, Math.floor(shareBytes / MIB) * MIB));
 }
 
 /**

@@ -43,7 +43,7 @@ const OWN = new Set([IDENTITY, START_NUMBER, BOOTS, BIRTH, OUTLIVED]);
 const BOOT_BYTES = 8;
 const savedBoots = array(null, hex(BOOT_BYTES));
 /** The maximum number of boot ids in the journal. A boot id is a random id for one start of the node's process. */
-const MOST_BOOTS = 200;
+const MAX_BOOTS = 200;
 /** The journal is compacted when it reaches both this size and four times the size of its live values. */
 const REWRITE_BYTES = 1024 * 1024;
 /** A rewritten journal contains every value this many times, so that damage in one place cannot destroy it. */
@@ -308,7 +308,7 @@ function encodeFact([name, bytes]: Fact): Uint8Array[] {
 
 /** Encode boot ids, the latest first. */
 function encodeBoots(bootIds: readonly string[]): Uint8Array {
-  return encodeWhole(savedBoots, bootIds.slice(0, MOST_BOOTS));
+  return encodeWhole(savedBoots, bootIds.slice(0, MAX_BOOTS));
 }
 
 function decodeBoots(bytes: Uint8Array = new Uint8Array(0)): readonly string[] {

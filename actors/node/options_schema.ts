@@ -58,7 +58,7 @@ const OPTIONS = group<NodeOptions>({
     sync,
     persist: flag,
     reserveBytes: integer(0),
-    memoryBytes: integer(LIMITS.leastMemoryBytes, LIMITS.mostMemoryBytes),
+    memoryBytes: integer(LIMITS.minMemoryBytes, LIMITS.maxMemoryBytes),
   }),
   resp: group<NodeOptions["resp"]>({
     port,

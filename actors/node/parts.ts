@@ -109,17 +109,17 @@ export function createServices(
   return services;
 }
 
-export function createParts(materials: NodeServices, outside: NetworkActors): NodeParts {
-  const { settings, access, budget, gcRounds, state, reserve, env, tuning } = materials;
+export function createParts(services: NodeServices, networkActors: NetworkActors): NodeParts {
+  const { settings, access, budget, gcRounds, state, reserve, env, tuning } = services;
   const { wallMs, facts: { nodeId: node } } = state;
   const { conflicts, quorum } = settings;
   const ring = () => state.ring;
   return {
-    ...storeOptions(materials),
-    peers: outside.peers,
-    listeners: outside.listeners,
-    lead: { node, ring, conflicts, wallMs, onExpired: outside.onExpired },
-    gossiper: gossiperOptions(materials),
+    ...storeOptions(services),
+    peers: networkActors.peers,
+    listeners: networkActors.listeners,
+    leader: { node, ring, conflicts, wallMs, onExpired: networkActors.onExpired },
+    gossiper: gossiperOptions(services),
     expirer: { wallMs, budget: expiryBudget(budget, reserve, env.clock) },
     refiller: { node, budget, exchangeSteps: tuning.exchangeSteps },
     antiEntropy: { node, ring, budget, exchangeSteps: tuning.exchangeSteps },
@@ -134,7 +134,7 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
       budget: {
         observe(elapsedMs) {
           budget.observe(elapsedMs);
-          outside.onRequest(elapsedMs);
+          networkActors.onRequest(elapsedMs);
         },
         trySpend: (sizeBytes) => budget.trySpend(sizeBytes),
       },
@@ -143,14 +143,14 @@ export function createParts(materials: NodeServices, outside: NetworkActors): No
       onReach: (reached, needed) => state.isCutOff = reached < needed,
     },
     keyLister: { node, ring, r: quorum.r, conflicts, wallMs },
-    operator: operatorOptions(materials, outside),
+    operator: operatorOptions(services, networkActors),
   };
 }
 
 function storeOptions(
-  materials: NodeServices,
+  services: NodeServices,
 ): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
-  const { settings: { conflicts }, journal, gcRounds, state } = materials;
+  const { settings: { conflicts }, journal, gcRounds, state } = services;
   const { trust, wallMs, facts: { nodeId: node } } = state;
   const common = { node, conflicts, wallMs, gcRounds, current: () => state.current, trust };
   let reclaimer: Reclaimer | null = null;
@@ -166,33 +166,33 @@ function storeOptions(
         if (isOtherCluster) gcRounds.enter();
         void trust.note({ kind: "ring", ...state.placeInRing(), isOtherCluster });
       },
-      onRemoved: (wasLeaving) => onRemoved(materials, wasLeaving),
+      onRemoved: (wasLeaving) => onRemoved(services, wasLeaving),
     },
     replicaStore: {
       ...common,
-      leafKeys: materials.tuning.leafKeys,
-      longHistory: materials.tuning.longHistory,
+      leafKeys: services.tuning.leafKeys,
+      longHistory: services.tuning.longHistory,
       async open() {
-        const opened = await openStore(materials);
+        const opened = await openStore(services);
         reclaimer = opened.reclaimer;
         return opened.engine;
       },
       onHandedOver: () => reclaimer?.onHandedOver(),
-      budget: materials.budget,
-      space: materials.reserve,
+      budget: services.budget,
+      space: services.reserve,
       refusing: () => state.whyRefusingWrites(),
     },
     hintStore: {
       ...common,
-      hintBytes: materials.tuning.hintBytes,
-      open: () => openHintStore(materials),
-      space: materials.reserve,
+      hintBytes: services.tuning.hintBytes,
+      open: () => openHintStore(services),
+      space: services.reserve,
     },
   };
 }
 
-function gossiperOptions(materials: NodeServices): NodeParts["gossiper"] {
-  const { settings: { heartbeat }, journal, gcRounds, state, system } = materials;
+function gossiperOptions(services: NodeServices): NodeParts["gossiper"] {
+  const { settings: { heartbeat }, journal, gcRounds, state, system } = services;
   const { addresses, clocks, trust, facts: { nodeId: node, bootId } } = state;
   return {
     node,
@@ -207,16 +207,16 @@ function gossiperOptions(materials: NodeServices): NodeParts["gossiper"] {
     onStart: (member, seen) => {
       if (member !== node && state.facts.isMember(member)) state.starts.onHeard(member, seen);
     },
-    onForgotten: (known) => void onForgotten(materials, known),
+    onForgotten: (known) => void onForgotten(services, known),
     onDuplicate: () => end(state, system, duplicate(state)),
   };
 }
 
 function operatorOptions(
-  materials: NodeServices,
+  services: NodeServices,
   { dashboard, others, secrets, status }: NetworkActors,
 ): NodeParts["operator"] {
-  const { settings, env, isSimulated, access, journal, budget, gcRounds, state, system } = materials;
+  const { settings, env, isSimulated, access, journal, budget, gcRounds, state, system } = services;
   const { conflicts, quorum, seeds, path: directory } = settings;
   const { addresses, member, facts: { nodeId: node } } = state;
   const secretFile = new SecretFile(env.disk, settings.secretPath);
@@ -240,7 +240,7 @@ function operatorOptions(
     budget,
     asked: joinRequestStore(journal),
     others,
-    backups: new Backups(backupFiles(createBackupSource(materials)), env),
+    backups: new Backups(backupFiles(createBackupSource(services)), env),
     secrets: { ...secrets, save: (step) => secretFile.save(step) },
     runtime: () => state.metrics(system, { clockAheadMs: clockAheadMs(), ...status() }),
     process: () => isSimulated ? null : processMetrics(),

@@ -4,7 +4,7 @@ import { type Disk, DiskError } from "../../storage/env/environment.ts";
 import { parentOf } from "../../storage/env/tree_disk.ts";
 import { writeAll } from "../../storage/engine/files.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { afterStep, hasTaken, MOST_SECRETS, type SecretStep, stepBefore } from "../messages/secrets.ts";
+import { afterStep, hasTaken, MAX_SECRETS, type SecretStep, stepBefore } from "../messages/secrets.ts";
 import { writeFile } from "./directories.ts";
 import { secretProblem } from "./options.ts";
 
@@ -44,7 +44,7 @@ export class SecretFile {
     const before = stepBefore(step);
     if (before !== null && !hasTaken(secrets, before)) return `another change has altered ${path}`;
     const next = afterStep(secrets, step);
-    if (step.step === "add" && next.length > MOST_SECRETS) {
+    if (step.step === "add" && next.length > MAX_SECRETS) {
       return `${path} has ${secrets.length} secrets already, so finish the change to one of them first`;
     }
     // A file that somebody has left there may be readable by others, and a node refuses to start with such a secret.

@@ -25,7 +25,7 @@ import { type Introduction, type ProcessStart, processStart } from "../dynamo/go
 
 const savedStarts = array(null, processStart);
 /** The maximum number of process starts remembered per node. Further starts that gossip reports are ignored. */
-const MOST_STARTS = 64;
+const MAX_STARTS = 64;
 
 export class Starts {
   /** Maps each node to its known process starts: the one from its last handshake, and later ones learned by gossip. */
@@ -54,7 +54,7 @@ export class Starts {
   onHeard(nodeId: NodeId, { startNumber, bootId }: ProcessStart): void {
     const known = this.#of(nodeId);
     const isNews = known.every((one) => one.startNumber < startNumber && one.bootId !== bootId);
-    if (isNews && known.length < MOST_STARTS) {
+    if (isNews && known.length < MAX_STARTS) {
       void this.#remember(nodeId, [...known, { startNumber, bootId }]);
     }
   }

@@ -62,11 +62,11 @@ export type EngineOpener = (
  *
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
-export async function openStore(materials: NodeServices): Promise<{ engine: Engine; reclaimer: Reclaimer }> {
-  const { settings: { path, engine: name, memoryBytes }, journal, reserve, state: { trust } } = materials;
+export async function openStore(services: NodeServices): Promise<{ engine: Engine; reclaimer: Reclaimer }> {
+  const { settings: { path, engine: name, memoryBytes }, journal, reserve, state: { trust } } = services;
   const memory = dataMemory(memoryBytes, journal.identity);
   const sizes = { ...memory, ...fileSizes(reserve.wantedBytes, memory.memtableBytes) };
-  const opened = await openAndReport(materials, "data", sizes, async (engine) => {
+  const opened = await openAndReport(services, "data", sizes, async (engine) => {
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
       const [data, own] = [storeDirectory(path, name), journalDirectory(path)];
@@ -92,10 +92,10 @@ export async function openStore(materials: NodeServices): Promise<{ engine: Engi
  *
  * @throws {Error} when the directory has hints of another engine
  */
-export function openHintStore(materials: NodeServices): Promise<{ engine: Engine; lossy: boolean }> {
-  const { journal, settings } = materials;
+export function openHintStore(services: NodeServices): Promise<{ engine: Engine; lossy: boolean }> {
+  const { journal, settings } = services;
   const sizes = { ...hintsMemory(settings.memoryBytes), segmentBytes: HINT_SEGMENT_BYTES };
-  return openAndReport(materials, "hints", sizes, async (engine) => {
+  return openAndReport(services, "hints", sizes, async (engine) => {
     const { facts, hadStore, isTheSame } = compareId(journal, HINTS, engine);
     await journal.setAll(facts);
     const isDamaged = engine.damageAtOpen.some(({ kind }) => kind === "corrupt");

@@ -13,7 +13,7 @@ import { gossiper, type GossiperOptions } from "../membership/gossiper.ts";
 import { handoff, type HandoffOptions } from "../repair/handoff.ts";
 import { hintStore, type HintStoreOptions } from "../replica_store/hint_store.ts";
 import { keyLister, type KeyListerOptions } from "../coordinator/key_lister.ts";
-import { lead, type LeadOptions } from "../coordinator/lead.ts";
+import { leader, type LeaderOptions } from "../coordinator/leader.ts";
 import { operator } from "../admin/operator.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { collector, type CollectorOptions } from "../repair/collector.ts";
@@ -45,7 +45,7 @@ export interface NodeParts {
   readonly access: Access;
   readonly coordinator: CoordinatorOptions;
   readonly keyLister: KeyListerOptions;
-  readonly lead: LeadOptions;
+  readonly leader: LeaderOptions;
   readonly operator: OperatorOptions;
   readonly listeners: readonly AnyActorSpec<NodeDirectory>[];
 }
@@ -70,7 +70,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
       access(parts.access), // the users of the cluster and their rights
       coordinator(parts.coordinator), // handles client requests
       keyLister(parts.keyLister), // lists the keys of the whole cluster
-      lead(parts.lead), // makes changes that depend on the present value of a key
+      leader(parts.leader), // makes changes that depend on the present value of a key
       operator(parts.operator), // status, explain, membership changes
       ...parts.listeners, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/redis/redis_port.ts
     ],

@@ -71,7 +71,7 @@ export interface CollectorOptions {
 const ASK = { timeoutMs: 5_000 };
 /** The timeout for those steps of tombstone collection in which a member must ask other members before it answers. */
 const LONG = { timeoutMs: 20_000 };
-const MOST_LISTED = 16_384;
+const MAX_LISTED = 16_384;
 
 export function collector(options: CollectorOptions): NodeActor<CollectorProtocol> {
   return {
@@ -177,12 +177,12 @@ export class Collector {
     ring: Ring,
     kind: K,
     bodyOf: (id: NodeId) => CollectorProtocol[K][0],
-    patience: { readonly timeoutMs: number },
+    timeout: { readonly timeoutMs: number },
   ): Promise<Map<NodeId, CollectorProtocol[K][1]>> {
     const answers = new Map<NodeId, CollectorProtocol[K][1]>();
     await Promise.all(ring.members.map(async ({ id }) => {
       const other = this.context.ref({ node: id, actor: "collector" });
-      const answer = await other.ask(kind, bodyOf(id) as never, patience).catch(() => null);
+      const answer = await other.ask(kind, bodyOf(id) as never, timeout).catch(() => null);
       if (answer !== null) answers.set(id, answer as CollectorProtocol[K][1]);
     }));
     return answers;
@@ -197,7 +197,7 @@ export class Collector {
     const canTakePart = isWell && ring.change === null && ring.epoch === asked;
     this.#listed = new Map();
     let listed = 0;
-    const removable = canTakePart ? await store.ask("listRemovable", { most: MOST_LISTED }, ASK) : [];
+    const removable = canTakePart ? await store.ask("listRemovable", { most: MAX_LISTED }, ASK) : [];
     for (const { partition, keys } of removable) {
       const agreed = selectAgreedKeys(keys, await this.askOwners(ring, partition, keys));
       if (agreed.length > 0) this.#listed.set(partition, agreed);

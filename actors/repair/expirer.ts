@@ -2,9 +2,9 @@
  * The expirer deletes values that have expired (`actors/replica_store/expiry.ts` finds them).
  *
  * This node's copy may be stale: a client may have extended the time to live while the node was away. So the expirer
- * decides nothing. It only asks the key's lead to read the key. The lead judges the object of a majority, and writes a
- * tombstone if the value has expired (`needsTombstone` in `actors/dynamo/atomic/reading.ts`). The tombstone is ordered
- * with the atomic changes of the key, and inherits the write time of the value, so it hides no later write.
+ * decides nothing. It only asks the key's leader to read the key. The leader judges the object of a majority, and
+ * writes a tombstone if the value has expired (`needsTombstone` in `actors/dynamo/atomic/reading.ts`). The tombstone is
+ * ordered with the atomic changes of the key, and inherits the write time of the value, so it hides no later write.
  */
 
 import { periodic } from "../runtime/periodic.ts";
@@ -42,9 +42,9 @@ async function lookAll(
   }
 }
 
-/** Lets the lead read one key. If the key stays, a later search finds it again. */
+/** Lets the leader read one key. If the key stays, a later search finds it again. */
 export async function expire(context: NodeContext<ExpirerProtocol>, key: Uint8Array): Promise<void> {
   const createBy = context.environment.clock.now() + ASK.timeoutMs;
   const read = { key, change: { kind: "read" }, patient: false, createBy, ...ASK } as const;
-  await context.ref("lead").ask("change", read, ASK).catch(() => null);
+  await context.ref("leader").ask("change", read, ASK).catch(() => null);
 }

@@ -1,12 +1,12 @@
 /**
- * Tests the expirer alone. The test plays the store, which reports expired keys, and the lead.
+ * Tests the expirer alone. The test plays the store, which reports expired keys, and the leader.
  *
  * @module
  */
 
 import type { ExpiryStep } from "../messages/store_protocol.ts";
-import { type AtomicOutcome, LATE } from "../dynamo/atomic/lead.ts";
-import type { LeadProtocol } from "../messages/lead_protocol.ts";
+import { type AtomicOutcome, LATE } from "../dynamo/atomic/leader.ts";
+import type { LeaderProtocol } from "../messages/leader_protocol.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
@@ -26,7 +26,7 @@ const stepOf = (...keys: string[]): ExpiryStep => ({
 interface World {
   wallMs: number | null;
   isPaid: boolean;
-  /** The lead's answer. */
+  /** The leader's answer. */
   read: () => AtomicOutcome | Promise<AtomicOutcome>;
 }
 
@@ -46,8 +46,8 @@ async function begin(
       },
     }),
   };
-  const lead: ActorSpec<Pick<LeadProtocol, "change">> = {
-    name: "lead",
+  const leader: ActorSpec<Pick<LeaderProtocol, "change">> = {
+    name: "leader",
     reentrant: true,
     start: () => ({
       change({ key, change, createBy }) {
@@ -63,7 +63,7 @@ async function begin(
     },
   };
   const actor = expirer({ wallMs: () => world.wallMs, budget });
-  const { system, clock } = await stage(oneForOne(store, lead, actor), NODE);
+  const { system, clock } = await stage(oneForOne(store, leader, actor), NODE);
   return {
     world,
     system,
@@ -75,7 +75,7 @@ async function begin(
   };
 }
 
-Deno.test("expirer: every second it lets the lead read all expired keys, if the budget for background work allows it", async () => {
+Deno.test("expirer: every second it lets the leader read all expired keys, if the budget for background work allows it", async () => {
   const { look, system } = await begin([stepOf("a", "b"), stepOf(), stepOf("c")]);
   assertEquals(await look(), [
     ...["look at 7", "pay 30", "read a", "read b"],
@@ -96,13 +96,13 @@ Deno.test("expirer: nothing expires while the time of the cluster is unknown", a
   await system.stop();
 });
 
-Deno.test("expirer: it asks no lead before the budget for background work allows it", async () => {
+Deno.test("expirer: it asks no leader before the budget for background work allows it", async () => {
   const { look, system } = await begin([stepOf("a")], { isPaid: false });
   assertEquals([await look(), await look()], [["look at 7", "pay 20"], []]);
   await system.stop();
 });
 
-Deno.test("expirer: if the lead gives no answer, it goes on with the other keys", async () => {
+Deno.test("expirer: if the leader gives no answer, it goes on with the other keys", async () => {
   const silence = Promise.withResolvers<AtomicOutcome>();
   const { look, system } = await begin([stepOf("a"), stepOf("b")], { read: () => silence.promise });
   const done: string[] = [];

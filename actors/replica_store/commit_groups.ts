@@ -16,12 +16,15 @@ import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 
-/** A coordinator that waits for a write to become durable. `ticket` is its request number; 0 means "do not answer". */
+/**
+ * A coordinator that waits for a write to become durable. `correlationId` is its request number; 0 means "do not
+ * answer".
+ */
 export interface Waiter {
-  readonly ticket: number;
+  readonly correlationId: number;
   readonly from: NodeId;
   readonly span?: OpenSpan | undefined;
-  /** For a write of a lead: the term to name in the acknowledgement. */
+  /** For a write of a leader: the term to name in the acknowledgement. */
   readonly term?: Term | undefined;
 }
 
@@ -138,7 +141,7 @@ export class CommitGroups {
   }
 
   #wait(waiter: Waiter, { waiting }: CommitGroup): void {
-    if (waiter.ticket === 0) return;
+    if (waiter.correlationId === 0) return;
     waiter.span?.beginLastStep("sync the journal");
     waiting.push(waiter);
   }

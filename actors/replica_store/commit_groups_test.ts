@@ -13,13 +13,13 @@ function open() {
   const engine = { write: () => group.promise };
   const groups = new CommitGroups(engine, fake().environment.log, (waiters, answer) => {
     const outcome = answer.ok ? "ok" : answer.definite ? "refused" : "in doubt";
-    heard.push(...waiters.map(({ ticket }) => `${ticket} ${outcome}`));
+    heard.push(...waiters.map(({ correlationId }) => `${correlationId} ${outcome}`));
   }, () => heard.push("crash"));
   return {
     heard,
     groups,
-    write: (ticket: number) => groups.write(0, KEY, RECORD, { ticket, from: "n" }),
-    join: (ticket: number) => groups.join({ ticket, from: "n" }),
+    write: (correlationId: number) => groups.write(0, KEY, RECORD, { correlationId, from: "n" }),
+    join: (correlationId: number) => groups.join({ correlationId, from: "n" }),
     async settle(error?: EngineError) {
       const settling = group;
       group = Promise.withResolvers();
@@ -32,7 +32,7 @@ function open() {
 
 Deno.test("commit groups: all writes of a group are acknowledged together, when the group is durable", async () => {
   const { heard, groups, write, join, settle } = open();
-  for (const ticket of [1, 0, 2]) assertEquals(write(ticket), null);
+  for (const correlationId of [1, 0, 2]) assertEquals(write(correlationId), null);
   assert(join(3));
   const first = groups.newest!;
   await settle();
@@ -104,7 +104,7 @@ Deno.test("group commit: if the storage engine refuses a write, that is logged, 
     };
     const { environment: { log }, lines } = fake();
     const groups = new CommitGroups({ write }, log, () => {}, () => {});
-    return [groups.write(0, KEY, RECORD, { ticket: 1, from: "n" }), lines.length];
+    return [groups.write(0, KEY, RECORD, { correlationId: 1, from: "n" }), lines.length];
   };
   assertEquals([refusing("overloaded"), refusing("full")], [["overloaded", 0], ["unavailable", 1]]);
 });
@@ -123,5 +123,5 @@ Deno.test("commit groups: an assertion that has failed in the engine crashes the
     throw refusal;
   };
   const groups = new CommitGroups({ write: refuse }, fake().environment.log, () => {}, () => {});
-  assertThrows(() => groups.write(0, KEY, RECORD, { ticket: 3, from: "n" }), EngineError);
+  assertThrows(() => groups.write(0, KEY, RECORD, { correlationId: 3, from: "n" }), EngineError);
 });

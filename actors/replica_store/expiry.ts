@@ -33,7 +33,7 @@ const DELETE_RETRY_MS = 30_000;
 const STEP_KEYS = 256;
 const STEP_BYTES = 512 * 1024;
 /** The memory of all queues together. It holds some 200,000 keys of 16 bytes. */
-const MOST_BYTES = 32 * 1024 * 1024;
+const MAX_BYTES = 32 * 1024 * 1024;
 
 class ExpiringKeys {
   readonly queue = new TimeQueue();
@@ -47,8 +47,8 @@ export class ExpiryIndex {
   readonly #partitions = new Map<number, ExpiringKeys>();
   #sizeBytes = 0;
 
-  /** @param mostBytes the memory that the index may take */
-  constructor(readonly records: Records, readonly mostBytes: number = MOST_BYTES) {}
+  /** @param maxBytes the memory that the index may take */
+  constructor(readonly records: Records, readonly maxBytes: number = MAX_BYTES) {}
 
   /** Remembers when an object expires. Called for each object that is written, or read to build a hash tree. */
   note(partition: number, key: Uint8Array, object: StoredObject): void {
@@ -144,7 +144,7 @@ export class ExpiryIndex {
     if (atMs < keys.horizonMs) queue.set(toHex(key), atMs);
     else if (queue.sizeBytes > 0) queue.delete(toHex(key));
     this.#sizeBytes += queue.sizeBytes;
-    while (this.#sizeBytes > this.mostBytes) this.#makeRoom();
+    while (this.#sizeBytes > this.maxBytes) this.#makeRoom();
   }
 
   #makeRoom(): void {

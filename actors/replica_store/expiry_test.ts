@@ -12,10 +12,10 @@ const AGAIN_MS = 30_000;
 class Stage extends CountedRecords {
   readonly expiry: ExpiryIndex;
 
-  /** @param mostKeys how many keys fit into the index */
-  constructor(mostKeys = Infinity) {
+  /** @param maxKeys how many keys fit into the index */
+  constructor(maxKeys = Infinity) {
     super();
-    this.expiry = new ExpiryIndex(this.records, mostKeys * 132);
+    this.expiry = new ExpiryIndex(this.records, maxKeys * 132);
   }
 
   /** Writes one value for each of these expiry times. A value with the time `Infinity` never expires. */
@@ -138,8 +138,8 @@ Deno.test("expiry: a value that is written behind a scan is still found", async 
 Deno.test("expiry: however small the index is, exactly the expired keys are due", async () => {
   const write = fc.tuple(fc.nat(20), fc.oneof(fc.nat(8), fc.constant(Infinity)));
   const rounds = fc.array(fc.array(write), { maxLength: 15 });
-  await fc.assert(fc.asyncProperty(fc.integer({ min: 1, max: 12 }), rounds, async (mostKeys, rounds) => {
-    const [stage, twin] = [new Stage(mostKeys), new Map<number, number>()];
+  await fc.assert(fc.asyncProperty(fc.integer({ min: 1, max: 12 }), rounds, async (maxKeys, rounds) => {
+    const [stage, twin] = [new Stage(maxKeys), new Map<number, number>()];
     for (const [nowMs, writes] of rounds.entries()) {
       for (const [key, ttlMs] of writes) stage.put(key, nowMs + ttlMs), twin.set(key, nowMs + ttlMs);
       const expired = [...twin.keys()].filter((key) => twin.get(key)! <= nowMs);

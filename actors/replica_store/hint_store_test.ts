@@ -31,7 +31,7 @@ const RING = createRing({ clusterId: "ef".repeat(16), cluster: "c", n: 1, partit
 
 /** The messages that the hint store sends to the coordinator. */
 type Ears = {
-  stored: [{ tickets: readonly number[] }, void];
+  stored: [{ correlationIds: readonly number[] }, void];
   replicaWrote: [{ answer: WriteAnswer }, void];
   replicaRead: [{ answer: ReadAnswer }, void];
   created: [{ answer: VersionAnswer }, void];
@@ -76,7 +76,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
   const ears: ActorSpec<Ears> = {
     name: "coordinator",
     start: () => ({
-      stored: ({ tickets }) => void heard.push(...tickets.map(() => "ok")),
+      stored: ({ correlationIds }) => void heard.push(...correlationIds.map(() => "ok")),
       replicaWrote: ({ answer }) => void heard.push(answer.ok ? "ok" : answer.code),
       replicaRead: ({ answer }) => void read.push(answer),
       created: ({ answer }) =>
@@ -98,11 +98,11 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     lines,
     page,
     keep: (object: EncodedObject, gcRound = 0, more: Partial<Keep> = {}) =>
-      void ref.tell("keep", { ...placed, ticket: 1, object, gcRound, ...more }),
+      void ref.tell("keep", { ...placed, correlationId: 1, object, gcRound, ...more }),
     /** Read the key. Returns the answer; undefined when there is none. */
     async read(more: Partial<ReplicaRead> = {}) {
       const { target: _, gcRound: _stamp, ...question } = placed;
-      ref.tell("read", { ...question, ticket: 1, deadline: 1e9, ...more });
+      ref.tell("read", { ...question, correlationId: 1, deadline: 1e9, ...more });
       await ref.ask("describe", {}, ASK);
       const answer = read.pop();
       if (answer === undefined || !answer.ok) return answer?.code;
@@ -115,7 +115,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     createVersion(requestId: string) {
       const value = encodeUtf8("created here");
       const write = { value, crc32c: crc32c(value), context: null, requestId, attempt: 0, createBy: 1e9 };
-      ref.tell("createVersion", { ...placed, ...write, ticket: 1, caughtUp: false });
+      ref.tell("createVersion", { ...placed, ...write, correlationId: 1, caughtUp: false });
     },
     discard: (hints: readonly Hint[], isOutdated = false) =>
       void ref.tell("discard", { target: AWAY, hints, isOutdated }),
@@ -273,7 +273,7 @@ Deno.test("hint store: while the disk cannot be read, hints are neither returned
     return engine.get(partition, key);
   };
   const { heard, keep, createVersion, read, texts, stop } = await begin(on(withChanges(engine, { get })));
-  keep(objectOf(1, 1, "kept"), 0, { target: "12".repeat(16), ticket: 0 });
+  keep(objectOf(1, 1, "kept"), 0, { target: "12".repeat(16), correlationId: 0 });
   keep(objectOf(1, 1, "kept"));
   assertEquals(await texts(), ["kept"]);
   isFull = true;
@@ -427,7 +427,7 @@ Deno.test("hint store: a request with an older ring is refused, and its sender i
 
 Deno.test("hint store: it sends no answer to a write if nobody waits for the answer", async () => {
   const { heard, keep, describe, stop } = await begin();
-  for (const epoch of [RING.epoch, RING.epoch - 1]) keep(objectOf(1, 1), 0, { ticket: 0, epoch });
+  for (const epoch of [RING.epoch, RING.epoch - 1]) keep(objectOf(1, 1), 0, { correlationId: 0, epoch });
   assertEquals([(await describe()).count, heard], [1, []]);
   await stop();
 });

@@ -66,7 +66,7 @@ export class Merger {
       if (!isWanted()) return "refused";
       const incoming = objects.decode(object);
       if (incoming === null || objects.renewIfAhead(incoming.vector)) return "refused";
-      const body = { partition, key, object, ticket: 0, from: "" };
+      const body = { partition, key, object, correlationId: 0, from: "" };
       const local = objects.read(partition, key);
       const stored = typeof local !== "string" && this.one(body, local, incoming);
       if (!(stored instanceof Promise ? await stored : stored)) return "refused";

@@ -82,15 +82,15 @@ export class ObjectStore extends Records {
     return null;
   }
 
-  answerRead({ ticket, from, span }: ReplicaRead, answer: ReadAnswer): void {
+  answerRead({ correlationId, from, span }: ReplicaRead, answer: ReadAnswer): void {
     span?.end(answer.ok ? null : answer.code);
-    this.#coordinator(from).tell("replicaRead", { ticket, replica: this.node, answer });
+    this.#coordinator(from).tell("replicaRead", { correlationId, replica: this.node, answer });
   }
 
-  answerWrite({ ticket, from, span }: Waiter, answer: WriteAnswer): void {
+  answerWrite({ correlationId, from, span }: Waiter, answer: WriteAnswer): void {
     span?.end(answer.ok ? null : answer.code);
-    if (ticket === 0) return;
-    this.#coordinator(from).tell("replicaWrote", { ticket, replica: this.node, answer });
+    if (correlationId === 0) return;
+    this.#coordinator(from).tell("replicaWrote", { correlationId, replica: this.node, answer });
   }
 
   /** Answers all writes of one group commit. These writes have either become durable together or failed together. */
@@ -98,24 +98,24 @@ export class ObjectStore extends Records {
     if (!answer.ok) return waiters.forEach((waiter) => this.answerWrite(waiter, answer));
     const stored = new Map<NodeId, number[]>();
     for (const waiter of waiters) {
-      const { ticket, from, span, term } = waiter;
+      const { correlationId, from, span, term } = waiter;
       if (term !== undefined) {
         this.answerWrite(waiter, { ok: true, term });
         continue;
       }
       span?.end();
-      const tickets = stored.get(from);
-      if (tickets !== undefined) tickets.push(ticket);
-      else if (ticket !== 0) stored.set(from, [ticket]);
+      const correlationIds = stored.get(from);
+      if (correlationIds !== undefined) correlationIds.push(correlationId);
+      else if (correlationId !== 0) stored.set(from, [correlationId]);
     }
-    for (const [node, tickets] of stored) {
-      this.#coordinator(node).tell("stored", { tickets, replica: this.node });
+    for (const [node, correlationIds] of stored) {
+      this.#coordinator(node).tell("stored", { correlationIds, replica: this.node });
     }
   }
 
   /** Tells this node's coordinator that a version was created, or why no version was created. */
-  answerCreated(ticket: number, answer: VersionAnswer): void {
-    this.#coordinator(this.node).tell("created", { ticket, answer });
+  answerCreated(correlationId: number, answer: VersionAnswer): void {
+    this.#coordinator(this.node).tell("created", { correlationId, answer });
   }
 
   #coordinator(node: NodeId): Ref<CoordinatorProtocol> {

@@ -157,7 +157,7 @@ export class Partitions implements CopyStates {
     const holdsData = await this.holdsData();
     if (!ifEmpty || holdsData) return { holdsData };
     this.writesBlocked = raised;
-    // An empty cluster gives its partitions to new owners without a move, so the terms stay behind. A lead that has
+    // An empty cluster gives its partitions to new owners without a move, so the terms stay behind. A leader that has
     // read under such a term must not write afterwards. A new writer id ends all terms of this store.
     const { engine, dots, isClosed } = this.objects;
     if (!isClosed && engine.partitions().length > 0) dots.renew();

@@ -39,7 +39,7 @@ Deno.test("recent records: an overwrite looks its key up once, at its creator an
   await stage.stop();
 });
 
-Deno.test("recent records: the store of a lead looks the key of a change up once, and its term not again", async () => {
+Deno.test("recent records: the store of a leader looks the key of a change up once, and its term not again", async () => {
   const stage = await storeStage();
   const claimed = await stage.store.ask(
     "claimTerm",
@@ -58,7 +58,7 @@ Deno.test("recent records: the store of a lead looks the key of a change up once
     object: created.record!,
     epoch: 1,
     gcRound: 0,
-    ticket: 2,
+    correlationId: 2,
     from: NODE,
     isAtomic: true,
   };

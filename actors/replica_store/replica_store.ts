@@ -65,9 +65,9 @@ export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaSto
 const SHORT_BYTES = 1_024;
 
 /**
- * A lead gets no acknowledgement when it creates a version. It sends the object to its own store, like to all others.
+ * A leader gets no acknowledgement when it creates a version. It sends the object to its own store, like to all others.
  */
-const NOBODY_WAITS: Waiter = { ticket: 0, from: "" };
+const NOBODY_WAITS: Waiter = { correlationId: 0, from: "" };
 
 class ReplicaStore {
   readonly #objects: ObjectStore;
@@ -276,7 +276,7 @@ class ReplicaStore {
     const { partition, key } = read;
     const misplaced = this.#misplaced(read);
     if (misplaced !== null) return this.#objects.answerRead(read, { ok: false, ...misplaced });
-    // An overwrite asks only for the versions. Its write will follow, and so will that of a lead.
+    // An overwrite asks only for the versions. Its write will follow, and so will that of a leader.
     const record = this.#objects.read(partition, key, read.withoutValues || read.isAtomic);
     const answer: ReadAnswer = typeof record === "string"
       ? { ok: false, code: record }
@@ -346,7 +346,7 @@ class ReplicaStore {
       readCounter(body.object, objects.dots.writerId) <= objects.dots.issued;
     const incoming = isFastPath ? null : objects.accept(body, refusal);
     if (incoming === null && !isFastPath) return;
-    const isRepair = body.ticket === 0;
+    const isRepair = body.correlationId === 0;
     const local = isRepair
       ? objects.read(body.partition, body.key)
       : objects.recall(body.partition, body.key);
@@ -409,7 +409,7 @@ class ReplicaStore {
 
   /**
    * Whether a full disk takes a record: it has only tombstones, or is a term, or lacks some values of the record
-   * `before` and has no new ones, or is a lead's rewrite. Deletes and atomic reads need these records.
+   * `before` and has no new ones, or is a leader's rewrite. Deletes and atomic reads need these records.
    */
   #needsNoSpace(key: Uint8Array, record: EncodedObject, before: EncodedObject | null | undefined): boolean {
     if (isTermKey(key)) return true;

@@ -228,11 +228,11 @@ Deno.test("replica store: an object that it refuses is not stored, and the answe
   ];
   for (const [code, alarms, options, makeObject] of refusals) {
     const stage = await storeStage(options);
-    const write = async (ticket: number) =>
-      stage.write(makeObject((await stage.store.ask("describe", {}, ASK)).writerId), ticket);
+    const write = async (correlationId: number) =>
+      stage.write(makeObject((await stage.store.ask("describe", {}, ASK)).writerId), correlationId);
     await write(1);
     assertEquals((await stage.store.ask("describe", {}, ASK)).alarms, alarms);
-    await write(0); // ticket 0: nobody waits for an answer
+    await write(0); // correlation id 0: nobody waits for an answer
     assertEquals([stage.heard, stage.engine().get(0, KEY)], [[`1 wrote ${code}`], null]);
     await stage.stop();
   }
@@ -283,7 +283,7 @@ Deno.test("replica store: a node that sends a request with an older ring is sent
     key: KEY,
     object: objectOf("v"),
     gcRound: 0,
-    ticket: 3,
+    correlationId: 3,
     from: OTHERS[1]!,
   });
   await settled();
@@ -407,12 +407,12 @@ Deno.test("replica store: it finds expired keys, and counts the keys that hold o
     key: encodeUtf8("gone"),
     object: objectWith(null),
     gcRound: 0,
-    ticket: 0,
+    correlationId: 0,
     from: "",
   });
   await settled();
   assertEquals((await store.ask("describe", {}, ASK)).tombstones.known, 1);
-  assertEquals(stage.heard, ["1 wrote ok"], "a write with ticket 0 gets no answer");
+  assertEquals(stage.heard, ["1 wrote ok"], "a write with correlation id 0 gets no answer");
   await stage.stop();
 });
 

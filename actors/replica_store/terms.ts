@@ -1,11 +1,11 @@
 /**
- * The replica store's part in atomic changes (`actors/dynamo/atomic/lead.ts`). As a replica, it names its term in its
- * answers. As the store of a lead, it creates terms and the versions of changes.
+ * The replica store's part in atomic changes (`actors/dynamo/atomic/leader.ts`). As a replica, it names its term in its
+ * answers. As the store of a leader, it creates terms and the versions of changes.
  */
 
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
 import { createChange } from "../dynamo/atomic/draft.ts";
-import { LATE, type Replicable, type Setback, type StepResult } from "../dynamo/atomic/lead.ts";
+import { LATE, type Replicable, type Setback, type StepResult } from "../dynamo/atomic/leader.ts";
 import { comesLate, STALL_MS } from "../dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, laterTerm, termOf } from "../dynamo/atomic/term.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -87,7 +87,7 @@ export class Terms {
     return isFull || this.#now() < this.#slowUntil;
   }
 
-  /** Adds to a lead's write the term that its acknowledgement must name: the term after this write. */
+  /** Adds to a leader's write the term that its acknowledgement must name: the term after this write. */
   withTerm(write: ReplicaWrite): Incoming {
     const held = this.remembersTerm(write.partition) ? this.#termOf(write.partition) : undefined;
     const term = held && isTermKey(write.key)
@@ -159,7 +159,7 @@ export class Terms {
     return this.#store(request, held, createChange(held.object, draft, dots.next(), this.#wallMs()));
   }
 
-  /** Returns why this store cannot serve a lead now; null if it can. */
+  /** Returns why this store cannot serve a leader now; null if it can. */
   #refusalOf(partition: number): Setback | null {
     const { partitions } = this;
     if (partitions.writesBlocked || partitions.positionIn(partition) < 0) {

@@ -2,7 +2,7 @@ import { EngineError } from "../../storage/engine/engine.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
-import { LATE, type StepResult } from "../dynamo/atomic/lead.ts";
+import { LATE, type StepResult } from "../dynamo/atomic/leader.ts";
 import { createTerm, termOf } from "../dynamo/atomic/term.ts";
 import { change, put, termNumber } from "../dynamo/atomic/testing/versions.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -48,7 +48,7 @@ async function begin(options: StageOptions = {}) {
       };
       return stage.store.ask("createChange", { partition: 0, key: KEY, draft, createBy }, ASK);
     },
-    /** Sends the write of a lead. Returns the answers since the last call. */
+    /** Sends the write of a leader. Returns the answers since the last call. */
     async send(key: Uint8Array, object: Uint8Array) {
       stage.store.tell("write", {
         partition: 0,
@@ -56,7 +56,7 @@ async function begin(options: StageOptions = {}) {
         key,
         object,
         gcRound: 0,
-        ticket: 1,
+        correlationId: 1,
         from: NODE,
         isAtomic: true,
       });
@@ -115,7 +115,7 @@ Deno.test("terms: an atomic read waits until the record and the term are synced,
   }
 });
 
-Deno.test("terms: a replica that has lost data stores a lead's write, but names no term and does not lead", async () => {
+Deno.test("terms: a replica that has lost data stores a leader's write, but names no term and does not lead", async () => {
   const { send, readTerm, claim, create, stop } = await begin({ ...OTHERS, lossy: true });
   assertEquals([await send(TERM_KEY, rival(1).record), await readTerm()], [["1 wrote ok"], "incomplete"]);
   assertEquals([say(await claim()), say(await create(rival(1).term))], ["unable", "unable"]);
@@ -124,11 +124,11 @@ Deno.test("terms: a replica that has lost data stores a lead's write, but names 
 
 Deno.test("terms: a replica whose term is damaged does not pretend to have none", async () => {
   const damaged = { ...OTHERS, held: [{ partition: 0, key: TERM_KEY, record: Uint8Array.of(5, 0) }] };
-  const [reader, writer, lead] = [await begin(damaged), await begin(damaged), await begin(damaged)];
+  const [reader, writer, leader] = [await begin(damaged), await begin(damaged), await begin(damaged)];
   assertEquals(await reader.readTerm(), "unavailable");
   assertEquals(await writer.send(KEY, objectOf("v")), ["1 wrote ok"]);
-  assertEquals(say(await lead.claim()), "unable");
-  for (const { stop } of [reader, writer, lead]) await stop();
+  assertEquals(say(await leader.claim()), "unable");
+  for (const { stop } of [reader, writer, leader]) await stop();
 });
 
 Deno.test("terms: a store keeps its own term until it hears of a later one", async () => {

@@ -199,12 +199,12 @@ export class Trees {
     };
   }
 
-  objects(partition: number, keys: readonly Uint8Array[], gcRound: number, mostBytes = PAGE_BYTES): Objects {
+  objects(partition: number, keys: readonly Uint8Array[], gcRound: number, maxBytes = PAGE_BYTES): Objects {
     const { objects } = this.parts;
     const entries: PartitionEntry[] = [];
     let sizeBytes = 0;
     let done = 0;
-    for (; done < keys.length && sizeBytes < mostBytes; done++) {
+    for (; done < keys.length && sizeBytes < maxBytes; done++) {
       const key = keys[done]!;
       const object = objects.read(partition, key);
       if (typeof object === "string") return NO_OBJECTS;

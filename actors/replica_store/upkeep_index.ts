@@ -19,9 +19,9 @@ import { Trees } from "./trees.ts";
 import type { NodeContext } from "../messages/directory.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 
-/** {@link KnownKeys} remembers at most `MOST_OF_ONE` keys per partition, and at most `MOST` keys in total. */
-const MOST_OF_ONE = 1_000;
-const MOST = 65_536;
+/** {@link KnownKeys} remembers at most `MAX_OF_ONE` keys per partition, and at most `MAX` keys in total. */
+const MAX_OF_ONE = 1_000;
+const MAX = 65_536;
 
 /** The pause between two steps of building the hash trees. A failed step is retried after `SURVEY_RETRY_MS`. */
 const SURVEY_PAUSE_MS = 1;
@@ -178,7 +178,7 @@ export class KnownKeys {
   }
 
   #hasRoom(partition: number): boolean {
-    return this.size < MOST && (this.#keys.get(partition)?.size ?? 0) < MOST_OF_ONE;
+    return this.size < MAX && (this.#keys.get(partition)?.size ?? 0) < MAX_OF_ONE;
   }
 
   #leaveOut(partition: number, name: string): void {

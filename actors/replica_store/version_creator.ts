@@ -109,7 +109,7 @@ export class VersionCreator {
   ): void | Promise<void> {
     const { store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
-    const { partition, requestId, attempt, ticket, span } = body;
+    const { partition, requestId, attempt, correlationId, span } = body;
     const held = local === null ? null : store.decode(local);
     const seen: CausalContext = body.replace && held !== null ? { vector: held.vector } : given;
     const { vector: context, own } = seen;
@@ -150,14 +150,23 @@ export class VersionCreator {
     dots.issued++;
     const { object, dot } = created;
     const record = encodeObject(object);
-    const refusal = storage.write(body, { object, record, before: local }, { ticket, from: node, span });
+    const refusal = storage.write(body, { object, record, before: local }, {
+      correlationId,
+      from: node,
+      span,
+    });
     if (refusal !== null) {
       const isFull = refusal === "unavailable" && this.options.space?.refusal;
       return this.#refuse(body, refusal, isFull ? "the disk is full" : "the local store takes no writes now");
     }
     this.overwritten += unseen(conflicts, seen, held);
     const newSeen = seenAfter(object, seen, dot, body.value === null);
-    store.answerCreated(ticket, { ok: true, object: record, gcRound: storage.gcRound(), seen: newSeen });
+    store.answerCreated(correlationId, {
+      ok: true,
+      object: record,
+      gcRound: storage.gcRound(),
+      seen: newSeen,
+    });
   }
 
   /** Returns when the value expires: undefined if never, null if this node does not know the current time yet. */
@@ -168,12 +177,12 @@ export class VersionCreator {
   }
 
   #refuse(
-    { ticket, span }: VersionRequest,
+    { correlationId, span }: VersionRequest,
     code: VersionRefusal["code"],
     message: string,
     definite = true,
   ): void {
     span?.end(code);
-    this.options.store.answerCreated(ticket, { ok: false, code, message, definite });
+    this.options.store.answerCreated(correlationId, { ok: false, code, message, definite });
   }
 }

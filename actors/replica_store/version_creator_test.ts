@@ -18,14 +18,19 @@ const DOT: Dot = { writerId: "cd".repeat(16), counter: 1 };
 
 Deno.test("version creator: a replica must first fetch the writes that it lacks and the client has seen", async () => {
   const stage = await storeStage();
-  let ticket = 0;
+  let correlationId = 0;
   const createVersion = async (context: Uint8Array, caughtUp = false) => {
-    const value = encodeUtf8(`${++ticket}`);
-    const write = { value, crc32c: crc32c(value), context, requestId: ticket.toString(16).padStart(32, "0") };
-    const place = { key: KEY, partition: 0, epoch: 1, attempt: 0, createBy: stage.now() + 1, ticket };
+    const value = encodeUtf8(`${++correlationId}`);
+    const write = {
+      value,
+      crc32c: crc32c(value),
+      context,
+      requestId: correlationId.toString(16).padStart(32, "0"),
+    };
+    const place = { key: KEY, partition: 0, epoch: 1, attempt: 0, createBy: stage.now() + 1, correlationId };
     stage.store.tell("createVersion", { ...place, ...write, caughtUp });
     await settled();
-    return stage.heard.find((line) => line.startsWith(`${ticket} created`));
+    return stage.heard.find((line) => line.startsWith(`${correlationId} created`));
   };
   const clusterId = "ef".repeat(16);
   const seen = encodeContext({ vector: [DOT] }, KEY, clusterId);
@@ -88,7 +93,7 @@ async function createAt(
       return null;
     },
   };
-  const placed = { key: KEY, partition: 0, epoch: 1, ticket: 1, attempt: 0, createBy: NOW_MS + 1 };
+  const placed = { key: KEY, partition: 0, epoch: 1, correlationId: 1, attempt: 0, createBy: NOW_MS + 1 };
   const body = {
     value: VALUE,
     crc32c: crc32c(VALUE),

@@ -17,7 +17,7 @@ import { LatencyWindow, RateControl, type RateLimits } from "./rate_control.ts";
 /** The settings for background work that an operator can change. */
 export type BudgetSettings = {
   /** The maximum rate of background work, in bytes per second. Null for the default, `LIMITS.backgroundBytesPerS`. */
-  readonly mostBytesPerS: number | null;
+  readonly maxBytesPerS: number | null;
   readonly isPaused: boolean;
 };
 
@@ -58,7 +58,7 @@ export interface Throttle {
 export class Budget implements Throttle {
   readonly #latencies = new LatencyWindow();
   readonly #waiting: Waiting[] = [];
-  #settings: BudgetSettings = { mostBytesPerS: null, isPaused: false };
+  #settings: BudgetSettings = { maxBytesPerS: null, isPaused: false };
   readonly #control = new RateControl(LIMITS.backgroundBytesPerS);
   #spentBytes = 0;
   /** The value of `#spentBytes` when the current second began. */
@@ -172,9 +172,9 @@ export class Budget implements Throttle {
   }
 
   #limits(): RateLimits {
-    const mostBytesPerS = this.#settings.mostBytesPerS ?? LIMITS.backgroundBytesPerS;
-    const leastBytesPerS = Math.min(mostBytesPerS, LIMITS.backgroundLeastBytesPerS);
-    return { leastBytesPerS, mostBytesPerS };
+    const maxBytesPerS = this.#settings.maxBytesPerS ?? LIMITS.backgroundBytesPerS;
+    const minBytesPerS = Math.min(maxBytesPerS, LIMITS.backgroundMinBytesPerS);
+    return { minBytesPerS, maxBytesPerS };
   }
 
   /** Serves waiting requests while the budget has bytes left, and sets a timer for the others. */

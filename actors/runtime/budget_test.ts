@@ -35,14 +35,14 @@ function assertAbout(actual: number, expected: number): void {
 }
 
 /** The latency of clients that feel any background work above twice its lowest rate. */
-const disturbed = (bytesPerS: number) => bytesPerS > 2 * LIMITS.backgroundLeastBytesPerS ? 15 : 5;
+const disturbed = (bytesPerS: number) => bytesPerS > 2 * LIMITS.backgroundMinBytesPerS ? 15 : 5;
 
 Deno.test("budget: background work may use the full rate, but only a small part of it while it slows clients down", async () => {
   assertAbout(await spending(10_000, null), LIMITS.backgroundBytesPerS);
   assert(await spending(60_000, () => 200) > LIMITS.backgroundBytesPerS / 2);
   const slow = await spending(60_000, disturbed);
   assert(slow < LIMITS.backgroundBytesPerS / 8, `${slow}`);
-  assert(slow > LIMITS.backgroundLeastBytesPerS / 2, `${slow}`);
+  assert(slow > LIMITS.backgroundMinBytesPerS / 2, `${slow}`);
 });
 
 testWithSubstitutes(
@@ -56,17 +56,17 @@ testWithSubstitutes(
 Deno.test("budget: an operator can limit, pause and resume background work", async () => {
   const world = new Simulation({ seed: 1 });
   const budget = new Budget(world.environment("n1").clock);
-  budget.set({ mostBytesPerS: CHUNK, isPaused: false });
+  budget.set({ maxBytesPerS: CHUNK, isPaused: false });
   let done = 0;
   const spend = () => void budget.spend(CHUNK).then(() => done++);
   for (let i = 0; i < 20; i++) spend();
   await world.runFor(5_000);
   assert(done >= 5 && done <= 7, `${done} in five seconds`);
-  budget.set({ mostBytesPerS: CHUNK, isPaused: true });
+  budget.set({ maxBytesPerS: CHUNK, isPaused: true });
   const before = done;
   await world.runFor(60_000);
   assertEquals([done, budget.status().bytesPerS, budget.status().waiting], [before, 0, 20 - before]);
-  budget.set({ mostBytesPerS: null, isPaused: false });
+  budget.set({ maxBytesPerS: null, isPaused: false });
   await world.runFor(10_000);
   assertEquals(done, 20);
 });
@@ -74,7 +74,7 @@ Deno.test("budget: an operator can limit, pause and resume background work", asy
 Deno.test("budget: requests are granted in order, even if one of them uses up the budget of several seconds", async () => {
   const world = new Simulation({ seed: 1 });
   const budget = new Budget(world.environment("n1").clock);
-  budget.set({ mostBytesPerS: 1000, isPaused: false });
+  budget.set({ maxBytesPerS: 1000, isPaused: false });
   const order: number[] = [];
   [5000, 1, 3000, 1].forEach((size, i) => void budget.spend(size).then(() => order.push(i)));
   await world.runFor(20_000);
@@ -88,9 +88,9 @@ Deno.test("budget: `trySpend` fails if the rate limit is used up, if background 
   assert(!budget.trySpend(1), "a second's worth was spent just now");
   clock.jump(1_001);
   assert(budget.trySpend(1));
-  budget.set({ mostBytesPerS: null, isPaused: true });
+  budget.set({ maxBytesPerS: null, isPaused: true });
   assert(!budget.trySpend(1), "it is paused");
-  budget.set({ mostBytesPerS: null, isPaused: false });
+  budget.set({ maxBytesPerS: null, isPaused: false });
   for (const size of [SECOND, 1]) void budget.spend(size);
   clock.jump(2_000);
   assert(!budget.trySpend(1), "the second of the two still waits");
@@ -111,10 +111,10 @@ Deno.test("budget: requests within the rate limit are granted at once, and close
   const budget = new Budget(clock);
   let gone = 0;
   const spend = (size: number) => void budget.spend(size).then(() => gone++);
-  budget.set({ mostBytesPerS: null, isPaused: true });
+  budget.set({ maxBytesPerS: null, isPaused: true });
   [1, 2, 3].forEach(spend);
   clock.jump(1_000);
-  budget.set({ mostBytesPerS: null, isPaused: false });
+  budget.set({ maxBytesPerS: null, isPaused: false });
   assertEquals(budget.status().waiting, 0);
   [SECOND, 1, 2, 3].forEach(spend);
   await clock.advance(0);
@@ -148,7 +148,7 @@ Deno.test("budget: on a saturated node the pieces are large, so that a transfer 
 Deno.test("budget: the receivers of a node rest for all bytes that it has sent, and its own work gets turns between them", async () => {
   const clock = new FakeClock();
   const budget = new Budget(clock);
-  budget.set({ mostBytesPerS: 1_000, isPaused: false });
+  budget.set({ maxBytesPerS: 1_000, isPaused: false });
   assertEquals([budget.charge(500), budget.charge(500)], [500, 1_000]);
   let isServed = false;
   void budget.spend(200).then(() => isServed = true);

@@ -19,8 +19,8 @@
 
 /** The bounds of the rate of background work. */
 export interface RateLimits {
-  readonly leastBytesPerS: number;
-  readonly mostBytesPerS: number;
+  readonly minBytesPerS: number;
+  readonly maxBytesPerS: number;
 }
 
 /** Describes one second of a node. */
@@ -38,13 +38,13 @@ const RESTING_S = 10;
 /** The baseline is the median of the latest quiet seconds: this many at least and at most, and none older than this. */
 const QUIET = { least: 3, most: 9, ageS: 60 };
 /** Background work may add this share to the baseline, and always this many milliseconds. */
-const TOLERANCE = { share: 0.5, leastMs: 2 };
+const TOLERANCE = { share: 0.5, minMs: 2 };
 /** Beside clients, work that has rested begins at this multiple of the lowest rate. A higher rate is not tested yet. */
 const FIRST_RATE = 4;
 
 /** Whether the latency `p99Ms` is too far above the latency without background work. */
 export function isHeldUp(p99Ms: number, baselineMs: number): boolean {
-  return p99Ms > baselineMs + Math.max(TOLERANCE.leastMs, TOLERANCE.share * baselineMs);
+  return p99Ms > baselineMs + Math.max(TOLERANCE.minMs, TOLERANCE.share * baselineMs);
 }
 
 /** The rate of background work. It has no clock: the caller reports each second. */
@@ -62,14 +62,14 @@ export class RateControl {
   }
 
   /** The current rate, in bytes per second. */
-  rateWithin({ leastBytesPerS, mostBytesPerS }: RateLimits): number {
-    if (this.#isMeasuring) return leastBytesPerS;
-    return Math.max(leastBytesPerS, Math.min(mostBytesPerS, this.#bytesPerS));
+  rateWithin({ minBytesPerS, maxBytesPerS }: RateLimits): number {
+    if (this.#isMeasuring) return minBytesPerS;
+    return Math.max(minBytesPerS, Math.min(maxBytesPerS, this.#bytesPerS));
   }
 
   /** Adjusts the rate after a second has passed. */
   onSecond({ p99Ms, spentBytes, wasShort }: PastSecond, limits: RateLimits): void {
-    const { leastBytesPerS: least } = limits;
+    const { minBytesPerS: least } = limits;
     const second = ++this.#seconds;
     if (spentBytes > least) this.#workedAt = second;
     const isResting = second - this.#workedAt >= RESTING_S;
@@ -102,7 +102,7 @@ export class RateControl {
 const WINDOW_S = 10;
 /** Latencies are counted in buckets: four for each doubling of the latency, beginning at 1/16 of a millisecond. */
 const BUCKETS_PER_DOUBLING = 4;
-const LEAST_MS = 1 / 16;
+const MIN_MS = 1 / 16;
 const BUCKETS = 80;
 /** The minimum number of requests that is needed to compute the 99th percentile of latency. */
 const PERCENTILE_SAMPLES_MIN = 20;
@@ -121,7 +121,7 @@ export class LatencyWindow {
       slot.second = second;
       slot.counts.fill(0);
     }
-    const bucket = Math.ceil(BUCKETS_PER_DOUBLING * Math.log2(Math.max(LEAST_MS, elapsedMs) / LEAST_MS));
+    const bucket = Math.ceil(BUCKETS_PER_DOUBLING * Math.log2(Math.max(MIN_MS, elapsedMs) / MIN_MS));
     slot.counts[Math.min(BUCKETS - 1, bucket)]!++;
   }
 
@@ -143,7 +143,7 @@ export class LatencyWindow {
     let slower = 0;
     for (let bucket = BUCKETS - 1; bucket >= 0; bucket--) {
       for (const { counts } of recent) slower += counts[bucket]!;
-      if (slower * 100 >= total) return LEAST_MS * 2 ** (bucket / BUCKETS_PER_DOUBLING);
+      if (slower * 100 >= total) return MIN_MS * 2 ** (bucket / BUCKETS_PER_DOUBLING);
     }
     return null;
   }

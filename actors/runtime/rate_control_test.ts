@@ -4,14 +4,14 @@ import { LatencyWindow, RateControl } from "./rate_control.ts";
 import * as controlModule from "./rate_control.ts";
 
 /** In these tests, a unit of bytes stands for a MiB. */
-const LIMITS = { leastBytesPerS: 1, mostBytesPerS: 64 };
+const LIMITS = { minBytesPerS: 1, maxBytesPerS: 64 };
 
 /** Returns the clients' latency while background work runs at `rate`; null if there are no clients. */
 type Load = (rate: number) => number | null;
 
 /** A node whose clients have had the latency `load(0)` for a while, without background work. */
 function nodeUnder(load: Load) {
-  const control = new RateControl(LIMITS.mostBytesPerS);
+  const control = new RateControl(LIMITS.maxBytesPerS);
   const idle = (seconds: number) => {
     for (let i = 0; i < seconds; i++) {
       control.onSecond({ p99Ms: load(0), spentBytes: 0, wasShort: false }, LIMITS);

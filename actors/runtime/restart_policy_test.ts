@@ -28,7 +28,7 @@ function twin(policy: Required<RestartPolicy>, everyRestart: readonly number[], 
   let longest = policy.backoff.minMs;
   for (let doubled = 0; doubled < recent; doubled++) longest *= 2;
   if (longest > policy.backoff.maxMs) longest = policy.backoff.maxMs;
-  return { action: "restart", restarted, leastMs: longest / 2, longest };
+  return { action: "restart", restarted, minMs: longest / 2, longest };
 }
 
 const policies: fc.Arbitrary<Required<RestartPolicy>> = fc.record({
@@ -57,7 +57,7 @@ function agreesWithTwin(decideRestart: typeof decide): void {
           Array.from({ length: end - first }, (_, index) => first + index),
           expected.restarted ?? [],
         );
-        assert(delayMs >= (expected.leastMs ?? 0) && delayMs <= (expected.longest ?? 0), `waits ${delayMs}`);
+        assert(delayMs >= (expected.minMs ?? 0) && delayMs <= (expected.longest ?? 0), `waits ${delayMs}`);
         assert(decision.history.length <= policy.intensity.restarts, "the history grows without bound");
         history = decision.history;
         everyRestart.push(nowMs);

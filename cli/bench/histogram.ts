@@ -2,17 +2,17 @@
 
 import { createHistogram } from "node:perf_hooks";
 
-const MOST_US = 2 ** 31 - 1;
+const MAX_US = 2 ** 31 - 1;
 
 export class LatencyHistogram {
-  readonly #counts = createHistogram({ lowest: 1, highest: MOST_US, figures: 3 });
+  readonly #counts = createHistogram({ lowest: 1, highest: MAX_US, figures: 3 });
 
   get count(): number {
     return this.#counts.count;
   }
 
   add(ms: number): void {
-    this.#counts.record(Math.min(MOST_US, Math.max(1, Math.round(ms * 1000))));
+    this.#counts.record(Math.min(MAX_US, Math.max(1, Math.round(ms * 1000))));
   }
 
   /** Returns a quantile of the latencies in milliseconds, such as the median for `q` = 0.5; 0 if there are none. */

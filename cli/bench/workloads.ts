@@ -28,7 +28,7 @@ export const WORKLOADS: Readonly<Record<Letter, Workload>> = {
   f: { name: "F read-modify-write", mix: [["read", 50], ["modify", 50]] },
 };
 
-const MOST_SCANNED = 100;
+const MAX_SCANNED = 100;
 const SCAN_MS = 4_000;
 
 export interface BenchContext {
@@ -76,7 +76,7 @@ async function scan({ client, members, partitions, records, random }: BenchConte
   const listed = await members[random.integer(members.length)]!.admin("keys", {
     place: { partition: partitionOf(after, partitions), after },
     prefix: new TextEncoder().encode(records.prefix),
-    most: 1 + random.integer(MOST_SCANNED),
+    most: 1 + random.integer(MAX_SCANNED),
     timeoutMs: SCAN_MS,
   });
   if (listed.ok) await Promise.all(listed.keys.map(({ key }) => client.get(key)));

@@ -14,7 +14,7 @@ export const VERDICT_EXIT =
   "Exits 0 while requests are served, 5 when requests fail, 6 when the node does not answer.";
 
 /** The default timeout: long enough for a busy node, but shorter than the timeout of most health probes. */
-const PATIENCE_MS = 2_000;
+const TIMEOUT_MS = 2_000;
 
 export const health = command({
   name: "health",
@@ -27,7 +27,7 @@ export const health = command({
   flags: {
     ...WHERE,
     strict: toggled("Exit 1 if something needs attention, although requests are served"),
-    timeout: defaulted(kind.integer(1, 60_000, "MS"), PATIENCE_MS, "Milliseconds to wait for the node"),
+    timeout: defaulted(kind.integer(1, 60_000, "MS"), TIMEOUT_MS, "Milliseconds to wait for the node"),
     ...JSON_FLAG,
   },
   async run(flags, context) {

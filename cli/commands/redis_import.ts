@@ -9,11 +9,11 @@ import { CommandError, type Context, EXIT, show } from "../common/command.ts";
 import { inOrder } from "../common/in_order.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
 import { counted, size } from "../common/paint.ts";
-import { PATIENCE_MS, patiently, REQUEST } from "../common/patiently.ts";
+import { patiently, REQUEST, TIMEOUT_MS } from "../common/patiently.ts";
 import { Progress } from "../common/progress.ts";
 import { type LeftKey, type MeasuredKey, parseRedisUrl, RedisSource } from "../common/redis_source.ts";
 
-const MOST_AT_ONCE = 64;
+const MAX_AT_ONCE = 64;
 /** A key counts as one more key for each this many bytes, so that few large keys are in memory at once. */
 const BYTES_PER_KEY = 256 * 1024;
 /** The list of the keys that were not copied shows this much of each key. */
@@ -66,8 +66,8 @@ export async function importFromRedis(
         key,
         measured: checkKey(key) ?? await source.measure(key),
       });
-      const measured = inOrder(source.keys(one), MOST_AT_ONCE, measure);
-      for await (const { key, result } of inOrder(measured, MOST_AT_ONCE, copy, weightOf)) {
+      const measured = inOrder(source.keys(one), MAX_AT_ONCE, measure);
+      for await (const { key, result } of inOrder(measured, MAX_AT_ONCE, copy, weightOf)) {
         if ("sizeBytes" in result) {
           sum.keys++;
           sum.sizeBytes += result.sizeBytes;
@@ -121,7 +121,7 @@ async function copyKey(
   const endMs = clock.now() + (ttlMs ?? Infinity);
   try {
     return await patiently(clock, async () => {
-      const deadline = clock.now() + PATIENCE_MS;
+      const deadline = clock.now() + TIMEOUT_MS;
       // Only atomic calls may write a Redis key: a plain write that has failed could still appear later.
       for (let context: Uint8Array | null = null;;) {
         const restMs = Math.ceil(endMs - clock.now());

@@ -161,8 +161,8 @@ export const background = command({
     await using client = await connectTo(flags, context);
     let state = await client.admin("background", { set: null });
     if (most !== undefined || pause || resume) {
-      const mostBytesPerS = most === undefined ? state.mostBytesPerS : most === 0 ? null : most * MIB;
-      const set = { mostBytesPerS, isPaused: pause || state.isPaused && !resume };
+      const maxBytesPerS = most === undefined ? state.maxBytesPerS : most === 0 ? null : most * MIB;
+      const set = { maxBytesPerS, isPaused: pause || state.isPaused && !resume };
       state = await client.admin("background", { set });
     }
     show(flags, context, state, (state, paint) => `${showBackground(state, paint)}\n`);
@@ -170,8 +170,8 @@ export const background = command({
 });
 
 function showBackground(background: BudgetStatus, paint: Paint): string {
-  const { bytesPerS, mostBytesPerS, isPaused, spentBytes, waiting, p99Ms } = background;
-  const bound = mostBytesPerS === null ? "" : ` of at most ${size(mostBytesPerS)}`;
+  const { bytesPerS, maxBytesPerS, isPaused, spentBytes, waiting, p99Ms } = background;
+  const bound = maxBytesPerS === null ? "" : ` of at most ${size(maxBytesPerS)}`;
   const rate = isPaused ? paint.yellow("paused") : `${size(bytesPerS)} a second${bound}`;
   const felt = p99Ms === null ? "latency unknown" : `p99 of requests ${p99Ms.toFixed(1)} ms`;
   return `${rate}, ${size(spentBytes)} so far, ${waiting} waiting; ${felt}`;

@@ -23,10 +23,10 @@ import { inOrder } from "../common/in_order.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
 import { counted, size } from "../common/paint.ts";
-import { PATIENCE_MS, patiently, REQUEST } from "../common/patiently.ts";
+import { patiently, REQUEST, TIMEOUT_MS } from "../common/patiently.ts";
 import { Progress } from "../common/progress.ts";
 
-const MOST_AT_ONCE = 32;
+const MAX_AT_ONCE = 32;
 /** A line counts as one more request for each this many characters, so that few large requests run at once. */
 const CHARACTERS_PER_REQUEST = 256 * 1024;
 
@@ -73,10 +73,10 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
   );
   let last: ExportedName | null = null;
   // The size of a key is unknown before it is read. So begin with one read, and judge by the recent lines.
-  let weight = MOST_AT_ONCE;
+  let weight = MAX_AT_ONCE;
   try {
     for await (
-      const { name, found } of inOrder(listEntries(client, prefix), MOST_AT_ONCE, read, () => weight)
+      const { name, found } of inOrder(listEntries(client, prefix), MAX_AT_ONCE, read, () => weight)
     ) {
       if (terminal.abandoned) break;
       if (found.value === undefined) continue; // the key was deleted meanwhile
@@ -108,7 +108,7 @@ interface ExportEntry extends ExportedName {
 }
 
 async function* listEntries(client: NodeClient, prefix: string): AsyncGenerator<ExportEntry, void> {
-  const options = { timeoutMs: PATIENCE_MS };
+  const options = { timeoutMs: TIMEOUT_MS };
   for (const databases of [...ALL_DATABASES, LOCKS_DATABASE]) {
     const listing = client.listed({ prefix, database: databases, ...options });
     for await (const { key, database = 0, hasValue, hasItems } of listing) {
@@ -173,7 +173,7 @@ export const importKeys = command({
     const weightOf = ([, text]: readonly [number, string]) => requestsFor(text);
     try {
       for await (
-        const written of inOrder(numbered(lines, skip, () => isStopped), MOST_AT_ONCE, write, weightOf)
+        const written of inOrder(numbered(lines, skip, () => isStopped), MAX_AT_ONCE, write, weightOf)
       ) {
         sum.lines++;
         if (written.values > 0 && !isSameKey(last, written)) sum.keys++;
@@ -261,7 +261,7 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
   return { key, database, values, expired };
 }
 
-/** How many of the `MOST_AT_ONCE` requests a line counts as. */
+/** How many of the `MAX_AT_ONCE` requests a line counts as. */
 function requestsFor(line: string): number {
-  return Math.min(MOST_AT_ONCE, 1 + Math.floor(line.length / CHARACTERS_PER_REQUEST));
+  return Math.min(MAX_AT_ONCE, 1 + Math.floor(line.length / CHARACTERS_PER_REQUEST));
 }

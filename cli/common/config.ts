@@ -87,7 +87,7 @@ export const FIELDS = {
     "Mebibytes of disk space in reserve, so that the node can restart and vote when the disk is full; 0 for none",
   ),
   "storage.memory": unset(
-    kind.integer(LIMITS.leastMemoryBytes / MIB, LIMITS.mostMemoryBytes / MIB, "MIB"),
+    kind.integer(LIMITS.minMemoryBytes / MIB, LIMITS.maxMemoryBytes / MIB, "MIB"),
     "by the machine",
     "Mebibytes for memtables and block caches (lsm engine only); by default a quarter of the memory, at most 512",
   ),

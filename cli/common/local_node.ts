@@ -10,7 +10,7 @@ export const PERMISSIONS: readonly string[] =
 export const V8_FLAGS = "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64";
 
 /** Time limit for a new node to serve requests, and then for all nodes to see each other. */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 export interface LocalNodeOptions {
   readonly name: string;
@@ -73,7 +73,7 @@ export class LocalNode {
 
   /** Resolves when the node prints that it is serving. An open port would prove nothing: another program may own it. */
   async ready(): Promise<void> {
-    const deadline = performance.now() + PATIENCE_MS;
+    const deadline = performance.now() + TIMEOUT_MS;
     while (!this.#isServing) {
       if (!this.isRunning) {
         throw new Error(`${this.name} ended with code ${await this.ended}; see its log above`);
@@ -184,7 +184,7 @@ export async function settled(
   nodes: readonly Pick<LocalNode, "name" | "address" | "isRunning">[],
   context: Pick<Context, "connect">,
 ): Promise<void> {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + TIMEOUT_MS;
   const problemAt = async (address: string) => {
     await using client = await context.connect(address);
     const { alive, connections: { peers } } = await client.admin("status", {});

@@ -23,9 +23,9 @@ const PIECE = 500;
 /** A key that changes its type more often between measuring and reading is not copied. */
 const ATTEMPTS = 5;
 /** The least size of a member in a value of denamo. */
-const LEAST_MEMBER_BYTES = 4;
+const MIN_MEMBER_BYTES = 4;
 /** Redis needs at most this much memory for a member, besides the memory for its bytes. */
-const MOST_OVERHEAD_BYTES = 256;
+const MAX_OVERHEAD_BYTES = 256;
 /** About the memory that this process needs for a member, besides its bytes. */
 const OWN_OVERHEAD_BYTES = 128;
 
@@ -192,12 +192,12 @@ export class RedisSource implements Disposable {
   async #measureAs(key: Uint8Array, type: MeasuredKey["type"]): Promise<MeasuredKey | LeftKey> {
     const count = await this.#ask<number>(COMMANDS[type].count, key);
     if (type === "string") return count > LIMITS.valueBytes ? TOO_LARGE : { type, memoryBytes: count };
-    if (count * LEAST_MEMBER_BYTES > LIMITS.valueBytes) return TOO_LARGE;
+    if (count * MIN_MEMBER_BYTES > LIMITS.valueBytes) return TOO_LARGE;
     // Some providers refuse this command.
     let sizeBytes = await this.#ask<number | null>("memory", "usage", key, "samples", 0)
       .catch(nullIfRefused(/^/));
     // Even one piece of such a key may be huge. The factor allows for memory that Redis has reserved.
-    if (sizeBytes !== null && sizeBytes > 4 * LIMITS.valueBytes + count * MOST_OVERHEAD_BYTES) {
+    if (sizeBytes !== null && sizeBytes > 4 * LIMITS.valueBytes + count * MAX_OVERHEAD_BYTES) {
       return TOO_LARGE;
     }
     if (sizeBytes === null || sizeBytes > LIMITS.valueBytes) {

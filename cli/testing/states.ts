@@ -123,7 +123,7 @@ export const STATUS: NodeStatus = {
   },
   copies: { fetchedBytes: 0 },
   background: {
-    mostBytesPerS: null,
+    maxBytesPerS: null,
     isPaused: false,
     bytesPerS: 64_000_000,
     spentBytes: 3_000_000,

@@ -9,15 +9,15 @@ import type { Context } from "../common/command.ts";
 import { isRequestFailure, type NodeClient } from "../common/node_client.ts";
 
 /** If a member needs longer than this to connect or to answer, the other members are asked. */
-const PATIENCE_MS = 2_000;
+const TIMEOUT_MS = 2_000;
 /** If the member that is being polled stops answering, up to this many members are asked in parallel. */
-const MOST_ASKED = 10;
+const MAX_ASKED = 10;
 const SAMPLES = 60;
 /**
  * The remaining time of a membership change is estimated from its data transfer rate over the last `WINDOW_MS`. The
- * estimate needs at least `LEAST_MS` of measurements.
+ * estimate needs at least `MIN_MS` of measurements.
  */
-const WINDOW_MS = 30_000, LEAST_MS = 5_000;
+const WINDOW_MS = 30_000, MIN_MS = 5_000;
 
 /** The cluster at one moment. */
 export type ClusterSnapshot = Overview & {
@@ -72,7 +72,7 @@ export class Observer {
   }
 
   #askOthers(): Promise<Overview | null> {
-    const some = this.#addresses.splice(0, MOST_ASKED);
+    const some = this.#addresses.splice(0, MAX_ASKED);
     this.#addresses.push(...some);
     return this.#ask(some.map((address) => this.context.connect(address, undefined, this.#clusterId)));
   }
@@ -81,9 +81,9 @@ export class Observer {
   async #ask(clients: readonly (NodeClient | Promise<NodeClient>)[]): Promise<Overview | null> {
     const answers = clients.map(async (connecting) => {
       const client = await connecting;
-      return { client, overview: await client.admin("overview", {}, { timeoutMs: PATIENCE_MS }) };
+      return { client, overview: await client.admin("overview", {}, { timeoutMs: TIMEOUT_MS }) };
     });
-    const silence = sleep(this.clock, PATIENCE_MS).then(() => null);
+    const silence = sleep(this.clock, TIMEOUT_MS).then(() => null);
     const first = await Promise.race([Promise.any(answers), silence]).catch(({ errors }: AggregateError) => {
       const bug = errors.find((error) => !isRequestFailure(error));
       if (bug !== undefined) throw bug;
@@ -118,6 +118,6 @@ export class Estimate {
     const first = this.#seen[0]!;
     const copied = first.bytesLeft - bytesLeft;
     const elapsedMs = now - first.at;
-    return elapsedMs < LEAST_MS || copied <= 0 ? null : bytesLeft / copied * elapsedMs;
+    return elapsedMs < MIN_MS || copied <= 0 ? null : bytesLeft / copied * elapsedMs;
   }
 }

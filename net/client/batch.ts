@@ -16,9 +16,9 @@ import { onAbort } from "./on_abort.ts";
 import { timeoutOf } from "./request_builder.ts";
 
 /** A batch has at most this many calls under way. */
-const MOST_CALLS = 128;
+const MAX_CALLS = 128;
 /** No further call begins while the values under way have this size. */
-const MOST_BYTES = 8 * 1024 * 1024;
+const MAX_BYTES = 8 * 1024 * 1024;
 
 /** One call of a batch. `key` is a stored key, and `value` is the value that the call writes, if any. */
 export interface BatchCall {
@@ -50,7 +50,7 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
     let servedAt: number | null = null;
 
     const advance = () => {
-      while (ready.length > 0 && running < MOST_CALLS && runningBytes < MOST_BYTES) {
+      while (ready.length > 0 && running < MAX_CALLS && runningBytes < MAX_BYTES) {
         const at = ready.take()!;
         if (unsent.delete(at)) send(at).catch(reject);
       }

@@ -53,27 +53,27 @@ export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
   readonly address: string;
   readonly #home: Home;
-  readonly #calls: Router;
+  readonly #router: Router;
   /** Sends `ping` and `admin` calls, which always go to the node at `address`. */
   readonly #operator: Router;
   readonly #requests: RequestBuilder;
-  readonly #verbs: Retrier;
+  readonly #retrier: Retrier;
   readonly #locks: Locks;
   readonly #watches: Watches;
 
   /** @ignore */
-  private constructor(addresses: readonly string[], calls: Router, settings: ClientSettings) {
+  private constructor(addresses: readonly string[], router: Router, settings: ClientSettings) {
     const { discover, environment } = settings;
     const address = this.address = addresses[0]!;
     this.#home = settings.home;
-    this.#calls = calls;
+    this.#router = router;
     const isOnlyNode = addresses.length === 1 && !discover;
-    this.#operator = isOnlyNode ? calls : new Router([address], { ...settings, discover: false });
-    this.#requests = new RequestBuilder(calls, this.#operator, environment);
-    this.#verbs = new Retrier(this.#requests, environment);
+    this.#operator = isOnlyNode ? router : new Router([address], { ...settings, discover: false });
+    this.#requests = new RequestBuilder(router, this.#operator, environment);
+    this.#retrier = new Retrier(this.#requests, environment);
     this.#locks = new Locks(this.#requests);
     this.#watches = new Watches(this.#requests);
-    calls.onNotice = (key) => this.#watches.onNotice(key);
+    router.onNotice = (key) => this.#watches.onNotice(key);
   }
 
   /**
@@ -96,16 +96,16 @@ export class Client implements AsyncDisposable {
       environment,
       protocolVersion: options.protocolVersion ?? PROTOCOL_VERSION,
     };
-    const calls = new Router(all, settings);
-    const failure = await calls.connect();
+    const router = new Router(all, settings);
+    const failure = await router.connect();
     if (failure) {
-      calls.close();
+      router.close();
       const hint =
         `; check the name and the password of user ${user}. If the cluster's secret has changed, get a new user file`;
       const isUserRefused = user !== undefined && failure.code === "unauthenticated";
       throw new DenamoError(isUserRefused ? { ...failure, message: failure.message + hint } : failure);
     }
-    return new Client(all, calls, settings);
+    return new Client(all, router, settings);
   }
 
   /** The id of the client's cluster. Undefined while its only node is still joining one. */
@@ -117,7 +117,7 @@ export class Client implements AsyncDisposable {
   async get<T = unknown>(key: Bytes, options: GetOptions = {}): Promise<GetResult<T>> {
     options = readOptions("get", options);
     return new GetResult(
-      unwrap(await this.#verbs.get(keyOf(key, options.database), options)),
+      unwrap(await this.#retrier.get(keyOf(key, options.database), options)),
       options.linearizable,
     );
   }
@@ -130,41 +130,43 @@ export class Client implements AsyncDisposable {
     options = readOptions("set", options);
     const { bytes, contentType } = encodeValue(value, options.contentType);
     const requestOptions = { ...options, contentType, replace: true };
-    return written(await this.#verbs.write(keyOf(key, options.database), bytes, requestOptions));
+    return written(await this.#retrier.write(keyOf(key, options.database), bytes, requestOptions));
   }
 
   /** Delete a key. With the `context` of a read, deletes only the values that were read: a concurrent write stays. */
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<Written> {
     options = readOptions("delete", options);
     const requestOptions = options.context ? options : { ...options, replace: true };
-    return written(await this.#verbs.write(keyOf(key, options.database), null, requestOptions));
+    return written(await this.#retrier.write(keyOf(key, options.database), null, requestOptions));
   }
 
   /** Read each key, and return the results in order. If some keys fail, a `BatchError` has the result of each. */
   async getMany<T = unknown>(keys: Iterable<Bytes>, options: GetOptions = {}): Promise<GetResult<T>[]> {
     options = readOptions("getMany", options);
-    const outcomes = await this.#verbs.getMany(readKeys("getMany", keys, options.database), options);
+    const outcomes = await this.#retrier.getMany(readKeys("getMany", keys, options.database), options);
     return unwrapAll("read", outcomes, (got) => new GetResult<T>(got, options.linearizable));
   }
 
   /** {@link Client.set} for each pair of key and value. It is not atomic, and fails as {@link Client.getMany} does. */
   async setMany(entries: Iterable<readonly [Bytes, Value]>, options: SetOptions = {}): Promise<Written[]> {
     options = readOptions("setMany", options);
-    return unwrapAll("write", await this.#verbs.writeMany(readEntries(entries, options), options), written);
+    return unwrapAll("write", await this.#retrier.writeMany(readEntries(entries, options), options), written);
   }
 
   /** {@link Client.delete} for each key, in the way of {@link Client.setMany}. */
   async deleteMany(keys: Iterable<Bytes>, options: DeleteManyOptions = {}): Promise<Written[]> {
     const replacing = { ...readOptions("deleteMany", options), replace: true };
     const writes = readKeys("deleteMany", keys).map((key) => ({ key, value: null, options: replacing }));
-    return unwrapAll("write", await this.#verbs.writeMany(writes, replacing), written);
+    return unwrapAll("write", await this.#retrier.writeMany(writes, replacing), written);
   }
 
   /** Write a key, and replace only the values that were read with the `context`. Others stay as siblings. */
   async put(key: Bytes, value: Value, options: PutOptions = {}): Promise<Written> {
     options = readOptions("put", options);
     const { bytes, contentType } = encodeValue(value, options.contentType);
-    return written(await this.#verbs.write(keyOf(key, options.database), bytes, { ...options, contentType }));
+    return written(
+      await this.#retrier.write(keyOf(key, options.database), bytes, { ...options, contentType }),
+    );
   }
 
   /**
@@ -177,7 +179,7 @@ export class Client implements AsyncDisposable {
     if (typeof change !== "function") {
       refuse(`update needs a function that changes the value, not ${typeof change}`);
     }
-    return written(await this.#verbs.update(keyOf(key), change, options));
+    return written(await this.#retrier.update(keyOf(key), change, options));
   }
 
   /**
@@ -195,7 +197,7 @@ export class Client implements AsyncDisposable {
     }
     const encoded = value === null ? null : encodeValue(value, options.contentType);
     const change = compareAndSetOf(encoded, options);
-    return compared(await this.#verbs.change(keyOf(key, options.database), change, options));
+    return compared(await this.#retrier.change(keyOf(key, options.database), change, options));
   }
 
   /**
@@ -211,7 +213,7 @@ export class Client implements AsyncDisposable {
     if (typeof change !== "function") {
       refuse(`updateAtomically needs a function that changes the value, not ${typeof change}`);
     }
-    return compared(await this.#verbs.updateAtomically(keyOf(key), change, options));
+    return compared(await this.#retrier.updateAtomically(keyOf(key), change, options));
   }
 
   /** Atomically add a finite number to a key, and return the sum. A missing key counts as 0. */
@@ -222,7 +224,7 @@ export class Client implements AsyncDisposable {
     }
     const bytes = toBytes(key);
     const change = { kind: "increment", amount: `${amount}`, isWhole: false, ttlMs: options.ttlMs } as const;
-    const outcome = await this.#verbs.change(storedKeyOf(bytes), change, options);
+    const outcome = await this.#retrier.change(storedKeyOf(bytes), change, options);
     if (!outcome.ok && outcome.code === "not-a-number") {
       const name = JSON.stringify(decodeUtf8(bytes));
       throw new DenamoError({
@@ -254,7 +256,7 @@ export class Client implements AsyncDisposable {
 
   /** The items of a key: named values, sorted by name. Redis clients do not see them. */
   items(key: Bytes): Items {
-    return new Items(this.#verbs, toBytes(key));
+    return new Items(this.#retrier, toBytes(key));
   }
 
   /**
@@ -283,7 +285,7 @@ export class Client implements AsyncDisposable {
     let place: ListPosition | null = null;
     for (let left = limit; left > 0;) {
       const { keys, next }: Listed = unwrap(
-        await this.#verbs.list({ place, prefix: toBytes(prefix), database, most: left }, options),
+        await this.#retrier.list({ place, prefix: toBytes(prefix), database, most: left }, options),
       );
       yield* keys.slice(0, left);
       if (next === null) return;
@@ -316,7 +318,7 @@ export class Client implements AsyncDisposable {
   close(): Promise<void> {
     this.#locks.close();
     this.#watches.close();
-    this.#calls.close();
+    this.#router.close();
     this.#operator.close();
     return Promise.resolve();
   }

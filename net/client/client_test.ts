@@ -199,8 +199,8 @@ Deno.test("if a node hangs, the client sends the call to another node", async ()
 
 /** Let a node answer each write after this delay. */
 function answersWritesAfter(node: TestNode, delayMs: number): void {
-  node.answers.put = ({ origin, ticket }) => {
-    const answer = { ticket, outcome: { ok: true, context: new Uint8Array(0) } };
+  node.answers.put = ({ origin, correlationId }) => {
+    const answer = { correlationId, outcome: { ok: true, context: new Uint8Array(0) } };
     node.environment.clock.after(
       delayMs,
       () => void node.system.ref<{ answer: [unknown, void] }>(origin).tell("answer", answer),

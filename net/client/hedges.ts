@@ -11,7 +11,7 @@
  */
 
 /** The minimum time after which a read counts as slow and may also be sent to a second node. */
-const LEAST_MS = 15;
+const MIN_MS = 15;
 /** At most `PERCENT` percent of all calls are also sent to a second node, and at most `BURST` calls in a burst. */
 const PERCENT = 5;
 const BURST = 10;
@@ -22,7 +22,7 @@ const STEP = 0.1;
 export class Hedges {
   /** A moving average of the latency of recent calls. */
   usualMs = 1;
-  #slowMs = 2 * LEAST_MS;
+  #slowMs = 2 * MIN_MS;
   #budget = BURST;
 
   /** Record how long a call took. For a call without an answer, pass the time until the client gave up. */
@@ -35,7 +35,7 @@ export class Hedges {
 
   /** A read that takes longer than this counts as slow, and may also be sent to a second node. */
   get slowMs(): number {
-    return Math.max(LEAST_MS, this.#slowMs);
+    return Math.max(MIN_MS, this.#slowMs);
   }
 
   /** Take one token from the budget for sending slow reads to a second node. Returns false if no token is left. */

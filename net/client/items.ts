@@ -68,19 +68,19 @@ export class Item<T = unknown> extends GetResult<T> {
  * ```
  */
 export class Items {
-  readonly #verbs: ItemRequests;
+  readonly #retrier: ItemRequests;
   readonly #key: Uint8Array;
 
   /** @ignore */
-  constructor(verbs: ItemRequests, key: Uint8Array) {
-    this.#verbs = verbs;
+  constructor(retrier: ItemRequests, key: Uint8Array) {
+    this.#retrier = retrier;
     this.#key = key;
   }
 
   /** Read an item; see `Client.get`. */
   async get<T = unknown>(item: Bytes, options: GetOptions = {}): Promise<GetResult<T>> {
     options = readOptions("get", options);
-    return new GetResult(unwrap(await this.#verbs.get(this.#storedOf(item, options), options)));
+    return new GetResult(unwrap(await this.#retrier.get(this.#storedOf(item, options), options)));
   }
 
   /** Write the value with the name `item` under this key. It replaces earlier writes, as `Client.set` does. */
@@ -88,7 +88,7 @@ export class Items {
     options = readOptions("set", options);
     const { bytes, contentType } = encodeValue(value, options.contentType);
     const requestOptions = { ...options, contentType, replace: true };
-    return written(await this.#verbs.write(this.#storedOf(item, options), bytes, requestOptions));
+    return written(await this.#retrier.write(this.#storedOf(item, options), bytes, requestOptions));
   }
 
   /** Write an item and resolve siblings yourself; see `Client.put`. */
@@ -96,14 +96,14 @@ export class Items {
     options = readOptions("put", options);
     const { bytes, contentType } = encodeValue(value, options.contentType);
     const requestOptions = { ...options, contentType };
-    return written(await this.#verbs.write(this.#storedOf(item, options), bytes, requestOptions));
+    return written(await this.#retrier.write(this.#storedOf(item, options), bytes, requestOptions));
   }
 
   /** Delete an item; see `Client.delete`. */
   async delete(item: Bytes, options: DeleteOptions = {}): Promise<Written> {
     options = readOptions("delete", options);
     const requestOptions = options.context ? options : { ...options, replace: true };
-    return written(await this.#verbs.write(this.#storedOf(item, options), null, requestOptions));
+    return written(await this.#retrier.write(this.#storedOf(item, options), null, requestOptions));
   }
 
   /** Read an item, and write what `change` makes of its value; see `Client.update`. */
@@ -112,7 +112,7 @@ export class Items {
     if (typeof change !== "function") {
       refuse(`update needs a function that changes the value, not ${typeof change}`);
     }
-    return written(await this.#verbs.update(this.#storedOf(item, {}), change, options));
+    return written(await this.#retrier.update(this.#storedOf(item, {}), change, options));
   }
 
   /**
@@ -136,7 +136,7 @@ export class Items {
       const writes = page.items.map(({ item, context }) => (
         { key: itemKeyOf(this.#key, item), value: null, options: { ...options, context } }
       ));
-      const failures = (await this.#verbs.writeMany(writes, options)).filter((outcome) => !outcome.ok);
+      const failures = (await this.#retrier.writeMany(writes, options)).filter((outcome) => !outcome.ok);
       deleted += writes.length - failures.length;
       if (failures.length > 0) throw fail(failures[0]!, failures.every(({ definite }) => definite));
     }
@@ -165,7 +165,7 @@ export class Items {
     // Expired items can fill a page. So each further request asks for more items.
     for (let left = limit, most = limit; left > 0 && (to === null || compareBytes(from, to) < 0); most *= 4) {
       const request = { key: this.#key, from, to, most, ...reverse && { reverse } };
-      const page: Outcome<ListedItems> = await this.#verbs.items(request, options);
+      const page: Outcome<ListedItems> = await this.#retrier.items(request, options);
       yield page.ok ? { ...page, items: page.items.slice(0, left) } : page;
       if (!page.ok || page.next === null) return;
       left -= page.items.length;

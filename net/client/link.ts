@@ -14,8 +14,8 @@ export const BEAT_MS = 20;
 const GIVE_UP_MS = 3_000;
 
 /** After this many slow or failed calls in a row, the client avoids a node for a while. */
-const MOST_FAULTS = 3;
-/** How long the client avoids a node after `MOST_FAULTS` slow or failed calls. Each further one doubles the time. */
+const MAX_FAULTS = 3;
+/** How long the client avoids a node after `MAX_FAULTS` slow or failed calls. Each further one doubles the time. */
 const REST_BACKOFF = { minMs: 1_000, maxMs: 30_000 };
 /**
  * If a node takes at least this long to refuse a call, the client avoids the node for a while. The pause is ten times
@@ -93,11 +93,11 @@ export class Link {
 
   /**
    * Returns the node's rank in {@link FITNESS}: 0 is best, and higher is worse. The node counts as `silent` after
-   * `patienceBeats` periodic checks without an answer.
+   * `timeoutBeats` periodic checks without an answer.
    */
-  fitness(nowMs: number, patienceBeats: number): number {
+  fitness(nowMs: number, timeoutBeats: number): number {
     if (this.about.refusing !== null || this.hasMoved) return FITNESS.refusing;
-    const isQuiet = this.#quietBeats >= patienceBeats && this.channel.aliveAt <= this.#heardAt;
+    const isQuiet = this.#quietBeats >= timeoutBeats && this.channel.aliveAt <= this.#heardAt;
     return isQuiet ? FITNESS.silent : nowMs < this.#restsUntil ? FITNESS.resting : FITNESS.fit;
   }
 
@@ -131,7 +131,7 @@ export class Link {
 
   /** Record that the node was too slow or failed to serve a call. `afterMs` is the time that it took to refuse. */
   onFault(nowMs: number, afterMs: number): void {
-    const often = ++this.#faults < MOST_FAULTS ? 0 : backoffMs(REST_BACKOFF, this.#faults - MOST_FAULTS);
+    const often = ++this.#faults < MAX_FAULTS ? 0 : backoffMs(REST_BACKOFF, this.#faults - MAX_FAULTS);
     const late = afterMs < LATE_MS ? 0 : 10 * afterMs;
     const restMs = Math.min(REST_BACKOFF.maxMs, Math.max(often, late));
     if (restMs > 0) this.#restsUntil = Math.max(this.#restsUntil, nowMs + restMs);

@@ -23,9 +23,9 @@ import { readMessage } from "../wire/messages/message.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 
 /** The maximum number of connections of a client, not counting those that it opens to reach a key's owners. */
-const MOST_LINKS = 3;
+const MAX_LINKS = 3;
 /** A client with this many connections opens no additional connection to reach the owner of a key. */
-const MOST_LINKS_WITH_OWNERS = 32;
+const MAX_LINKS_WITH_OWNERS = 32;
 /** How long the client waits for a node to answer before it also tries to connect to the next node. */
 const HEAD_START_MS = 100;
 /** How long a new client waits for the node at a given address that its cluster does not list as a member. */
@@ -89,7 +89,7 @@ export class Links {
     // Look for a node in the client's zone now, so that even the first call goes to a node there.
     const isAway = () => this.open.every(({ node }) => this.isFar(node.address));
     const isWanted = (address: string) => this.#near.has(address) && isAway();
-    if (isAway()) await this.#tryAll(this.#candidates().slice(0, MOST_LINKS), isWanted);
+    if (isAway()) await this.#tryAll(this.#candidates().slice(0, MAX_LINKS), isWanted);
     return null;
   }
 
@@ -174,16 +174,16 @@ export class Links {
       !link.isRetired && !link.isTemporary && this.calls.fitnessOf(link) < FITNESS.silent &&
       (of === "all" || this.#near.has(link.node.address))
     );
-    return fit.length < Math.min(MOST_LINKS, of === "all" ? this.#known.length : this.#near.size);
+    return fit.length < Math.min(MAX_LINKS, of === "all" ? this.#known.length : this.#near.size);
   }
 
   /** Whether the client should open an additional connection to this node, to reach one of the `missedOwners`. */
   #isWantedOwner(address: string): boolean {
     const owners = this.missedOwners;
     if (!owners.includes(address) || this.isFar(address)) return false;
-    // In a small cluster, the client's `MOST_LINKS` regular connections always include an owner of the key.
-    if (this.#members.length - owners.length < MOST_LINKS || this.#isShort("all")) return false;
-    return this.open.length + this.#trying.size < MOST_LINKS_WITH_OWNERS &&
+    // In a small cluster, the client's `MAX_LINKS` regular connections always include an owner of the key.
+    if (this.#members.length - owners.length < MAX_LINKS || this.#isShort("all")) return false;
+    return this.open.length + this.#trying.size < MAX_LINKS_WITH_OWNERS &&
       !this.open.some((link) =>
         owners.includes(link.node.address) && this.calls.fitnessOf(link) === FITNESS.fit
       );
@@ -271,7 +271,7 @@ export class Links {
     return this.#known.length > 1;
   }
 
-  /** Use a new connection. Unless it `isAdditional`, retire the worst connection if there are over `MOST_LINKS`. */
+  /** Use a new connection. Unless it `isAdditional`, retire the worst connection if there are over `MAX_LINKS`. */
   #adopt(link: Link, isAdditional: boolean): void {
     const { address, node, channel } = link;
     const { random } = this.settings.environment;
@@ -288,12 +288,12 @@ export class Links {
     // Many clients may be configured with the same first address. To spread clients over the cluster, mark the first
     // connection as temporary at random, so that a connection to another node replaces it.
     const equals = this.#near.has(node.address) ? this.#near.size : this.#known.length;
-    link.isTemporary = this.open.length === 0 && random.next() * equals >= MOST_LINKS;
+    link.isTemporary = this.open.length === 0 && random.next() * equals >= MAX_LINKS;
     this.open.push(link);
     this.#whyNone = null;
     void channel.run((frame) => this.#onFrame(link, frame)).then(() => this.#onClosed(link));
     const used = this.open.filter(({ isRetired }) => !isRetired);
-    if (used.length > MOST_LINKS && !isAdditional) {
+    if (used.length > MAX_LINKS && !isAdditional) {
       this.retire(used.sort((a, b) => this.#rankOf(a) - this.#rankOf(b)).at(-1)!);
     }
     this.calls.onChange();
@@ -324,7 +324,7 @@ export class Links {
     if (this.settings.discover) {
       const before = this.#members.join();
       this.#members = members.map(({ address }) => address);
-      if (this.#members.length > MOST_LINKS && this.#members.join() !== before) this.calls.onMembers();
+      if (this.#members.length > MAX_LINKS && this.#members.join() !== before) this.calls.onMembers();
     }
     // A node with an older protocol version reports no zones. In that case, keep the zones that other nodes reported.
     const { zone: own } = this.settings;

@@ -57,7 +57,7 @@ const REQUEST_MIN_MS = 1_000;
 /** The pause before a waiter reads again, and after a failed request. */
 const BACKOFF = { minMs: 10, maxMs: 250 };
 /** A later request may succeed after these failures, because nodes come back or another one leads. */
-const PASSING: ReadonlySet<ClientErrorCode> = new Set([
+const RETRYABLE: ReadonlySet<ClientErrorCode> = new Set([
   ...["overloaded", "ring-changing", "timeout", "quorum-unmet"] as const,
   ...["unavailable", "stopping", "lost", "connect"] as const,
 ]);
@@ -97,7 +97,7 @@ interface SeenLock extends LockValue {
   readonly context: Uint8Array;
   /** Whether the request that got this answer has written the value. */
   readonly isWritten: boolean;
-  /** The cluster's time when the key was read; null if the lead did not know it. */
+  /** The cluster's time when the key was read; null if the leader did not know it. */
   readonly nowMs: number | null;
 }
 
@@ -166,7 +166,7 @@ class LockClaim {
       if (isTaken === true) return null;
       const now = this.#clock.now();
       if (isTaken === false) servedAt = now;
-      else if (!PASSING.has(isTaken.code) || now - servedAt >= LIMITS.defaultDeadlineMs) return isTaken;
+      else if (!RETRYABLE.has(isTaken.code) || now - servedAt >= LIMITS.defaultDeadlineMs) return isTaken;
       if (now >= deadline) {
         return isTaken || definitely("timeout", `${this.#title} is held by another caller`);
       }
@@ -244,7 +244,7 @@ class LockClaim {
       if (seen.ok && seen.holder === this.#holder) {
         seen = await this.#write(seen, { token: seen.token, holder: null, endsMs: 0 }, call);
       }
-      if (seen.ok ? seen.holder !== this.#holder : !PASSING.has(seen.code)) return;
+      if (seen.ok ? seen.holder !== this.#holder : !RETRYABLE.has(seen.code)) return;
       if (!seen.ok) await this.#pause(tries, deadline, undefined);
     }
   }
@@ -285,7 +285,7 @@ class LockClaim {
     const outcome = await this.requests.change(storedKeyOf(this.name, LOCKS_DATABASE), change, call);
     if (!outcome.ok) return outcome;
     const { isWritten, nowMs, got: { context, values } } = outcome;
-    // The lead has read its clock after `sentAt`. So a lease never ends earlier in the cluster than at its holder.
+    // The leader has read its clock after `sentAt`. So a lease never ends earlier in the cluster than at its holder.
     if (nowMs !== null) this.#offsetMs = nowMs - sentAt;
     const value = isWritten ? sent! : decodeLock(values.map(({ value }) => value));
     if (value === null) {

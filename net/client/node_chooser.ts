@@ -9,11 +9,11 @@ import type { Pending } from "./pending.ts";
 
 /**
  * The client treats a node as unresponsive if the node has unanswered calls and sends nothing for too long. The limit
- * is this factor times the usual call latency, clamped between `PATIENCE_MIN_MS` and `PATIENCE_MAX_MS`.
+ * is this factor times the usual call latency, clamped between `TIMEOUT_MIN_MS` and `TIMEOUT_MAX_MS`.
  */
 const TIMEOUT_PER_LATENCY = 4;
-const PATIENCE_MIN_MS = 160;
-const PATIENCE_MAX_MS = 1_000;
+const TIMEOUT_MIN_MS = 160;
+const TIMEOUT_MAX_MS = 1_000;
 
 export class NodeChooser {
   readonly #links: Links;
@@ -27,27 +27,27 @@ export class NodeChooser {
    */
   #ownersOf: ((key: Uint8Array) => readonly string[]) | null = null;
   /** After this many timer ticks ({@link BEAT_MS}) of silence, a node with unanswered calls counts as unresponsive. */
-  #patienceBeats = PATIENCE_MIN_MS / BEAT_MS;
+  #timeoutBeats = TIMEOUT_MIN_MS / BEAT_MS;
 
   constructor(links: Links) {
     this.#links = links;
   }
 
   /** How long a write waits for a silent node. It waits the maximum time if the client knows no other node. */
-  get patienceMs(): number {
-    return this.#links.knowsOthers ? this.#patienceBeats * BEAT_MS : PATIENCE_MAX_MS;
+  get timeoutMs(): number {
+    return this.#links.knowsOthers ? this.#timeoutBeats * BEAT_MS : TIMEOUT_MAX_MS;
   }
 
   /** Returns a node's health rank, one of {@link FITNESS}. A lower number is better. */
   fitnessOf(link: Link): number {
-    const fitness = link.fitness(this.beatAt, this.#patienceBeats);
+    const fitness = link.fitness(this.beatAt, this.#timeoutBeats);
     return fitness === FITNESS.fit && this.#links.isFar(link.node.address) ? FITNESS.far : fitness;
   }
 
   /**
    * Choose a node for a call, among the nodes that have not received this call yet. The criteria are, in this order:
    * the best health rank ({@link FITNESS}), room for more calls, ownership of the key, and the fewest calls in flight.
-   * Ties are broken by round robin. An atomic change goes to the first of the owners, which is the lead of the key.
+   * Ties are broken by round robin. An atomic change goes to the first of the owners, which is the leader of the key.
    */
   choose(pending: Pending): Link | null {
     const { open } = this.#links;
@@ -82,13 +82,13 @@ export class NodeChooser {
     this.#ownersOf = (key) => addresses[partitionOf(key, addresses.length)]!;
   }
 
-  /** Adapt the patience to `usualMs`, the latency of recent calls, and let each connection count its silence. */
+  /** Adapt the timeout to `usualMs`, the latency of recent calls, and let each connection count its silence. */
   onBeat(usualMs: number): void {
-    const patienceMs = Math.min(PATIENCE_MAX_MS, Math.max(PATIENCE_MIN_MS, TIMEOUT_PER_LATENCY * usualMs));
-    this.#patienceBeats = patienceMs / BEAT_MS;
+    const timeoutMs = Math.min(TIMEOUT_MAX_MS, Math.max(TIMEOUT_MIN_MS, TIMEOUT_PER_LATENCY * usualMs));
+    this.#timeoutBeats = timeoutMs / BEAT_MS;
     // With only one connected node, the client cannot fail over. So it waits the maximum time before it treats that
     // node as unresponsive.
-    const patienceBeats = this.#links.open.length > 1 ? this.#patienceBeats : PATIENCE_MAX_MS / BEAT_MS;
-    for (const link of this.#links.open) link.beat(Math.ceil(patienceBeats / 2));
+    const timeoutBeats = this.#links.open.length > 1 ? this.#timeoutBeats : TIMEOUT_MAX_MS / BEAT_MS;
+    for (const link of this.#links.open) link.beat(Math.ceil(timeoutBeats / 2));
   }
 }

@@ -46,8 +46,8 @@ export class Retries extends Attempts {
    * The length of the next lease, in milliseconds. A large value adds the time to carry it, but at most half of the
    * time that the call has left. So another node can still be tried.
    */
-  leaseMs(patienceMs: number, remainingMs: number): number {
-    return this.#factor * (patienceMs + Math.min(carryMs(this.valueBytes), remainingMs / 2));
+  leaseMs(timeoutMs: number, remainingMs: number): number {
+    return this.#factor * (timeoutMs + Math.min(carryMs(this.valueBytes), remainingMs / 2));
   }
 
   /** Doubles the lease, because a node has needed more time. So a write gets through even if all nodes are slow. */

@@ -9,7 +9,7 @@ import {
   type Listed,
   type ListedItems,
   type ListRequest,
-  MOST_LISTED,
+  MAX_LISTED,
 } from "../../actors/messages/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -39,11 +39,15 @@ import { backoffMs } from "../../storage/util/backoff.ts";
 type PageRequest<T> = Omit<T, "most" | "timeoutMs"> & { readonly most?: number };
 
 /** The error codes after which a request is retried, as long as the call's own deadline has not passed. */
-const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
+const RETRYABLE: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
 /** An update is also retried after `too-many-siblings`: the retry reads the key again and replaces all siblings. */
-const PASSING_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "too-many-siblings"]);
+const RETRYABLE_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...RETRYABLE, "too-many-siblings"]);
 /** A listing is also retried after `quorum-unmet` and `unavailable`, so that it survives the restart of a node. */
-const PASSING_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "quorum-unmet", "unavailable"]);
+const RETRYABLE_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([
+  ...RETRYABLE,
+  "quorum-unmet",
+  "unavailable",
+]);
 const CONTENDED = definitely("overloaded", "other clients kept changing the key; try again");
 const RETRY_BACKOFF = { minMs: 10, maxMs: 500 };
 
@@ -58,33 +62,33 @@ export class Retrier {
 
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>> {
     const reader = (deadline: number) => () => this.#read(key, options, deadline);
-    return this.#inTurn(key, "read", options, PASSING, reader);
+    return this.#inTurn(key, "read", options, RETRYABLE, reader);
   }
 
   /** Write a key, or delete it when `value` is null. */
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>> {
     const writer = (deadline: number) => this.#writer(key, value, options, deadline);
-    return this.#inTurn(key, "write", options, PASSING, writer);
+    return this.#inTurn(key, "write", options, RETRYABLE, writer);
   }
 
   /** Read many keys. Resolves to one outcome for each. */
   getMany(keys: readonly Uint8Array[], options: GetOptions): Promise<Outcome<GetSuccess>[]> {
     const read = ({ key }: { key: Uint8Array }, deadline: number) =>
-      this.#persist(options, deadline, PASSING, () => this.#read(key, options, deadline));
+      this.#retry(options, deadline, RETRYABLE, () => this.#read(key, options, deadline));
     return runBatch(this.#turns, this.environment.clock, "read", keys.map((key) => ({ key })), options, read);
   }
 
   /** Make many writes. Resolves to one outcome for each. Their own options must include `options`. */
   writeMany(writes: readonly KeyWrite[], options: CallOptions): Promise<Outcome<PutSuccess>[]> {
     const write = ({ key, value, options }: KeyWrite, deadline: number) =>
-      this.#persist(options, deadline, PASSING, this.#writer(key, value, options, deadline));
+      this.#retry(options, deadline, RETRYABLE, this.#writer(key, value, options, deadline));
     return runBatch(this.#turns, this.environment.clock, "write", writes, options, write);
   }
 
   /** Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. */
   update<T>(key: Uint8Array, change: Updater<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>> {
     const { ttlMs, r, merge, ...shared } = options;
-    return this.#inTurn<PutSuccess>(key, "write", options, PASSING_FOR_UPDATE, (deadline) => {
+    return this.#inTurn<PutSuccess>(key, "write", options, RETRYABLE_FOR_UPDATE, (deadline) => {
       /** The function that writes the new value. Null until the key is read and `change` has run. */
       let write: (() => Promise<Outcome<PutSuccess>>) | null = null;
       return async () => {
@@ -111,10 +115,10 @@ export class Retrier {
 
   /**
    * Make an atomic change. It is retried only if the failed attempt has certainly changed nothing. Increments do not
-   * wait for each other, so the lead can make many of them in one batch.
+   * wait for each other, so the leader can make many of them in one batch.
    */
   change(key: Uint8Array, change: ClientChange, options: CallOptions): Promise<Outcome<ChangeAnswer>> {
-    const passing = new Set(PASSING);
+    const passing = new Set(RETRYABLE);
     const kind = change.kind === "increment" ? "add" : "write";
     return this.#inTurn(key, kind, options, passing, (deadline) => async () => {
       const outcome = await this.requests.change(key, change, this.#until(deadline, options));
@@ -134,7 +138,7 @@ export class Retrier {
     change: Updater<T>,
     { ttlMs, merge, ...options }: UpdateAtomicallyOptions<T>,
   ): Promise<Outcome<Pick<ChangeAnswer, "ok" | "isWritten" | "got">>> {
-    const passing = new Set(PASSING);
+    const passing = new Set(RETRYABLE);
     return this.#inTurn(key, "write", options, passing, (deadline) => async () => {
       const read = await this.#read(key, { ...options, linearizable: true }, deadline);
       if (!read.ok) return read;
@@ -171,9 +175,9 @@ export class Retrier {
     // Give the first node at most half of the call's time, so that there is time to ask another node if it fails.
     const timeoutMs = Math.ceil(Math.min(callMs, LIMITS.defaultDeadlineMs) / 2);
     const deadline = this.environment.clock.now() + callMs;
-    const page = { ...request, most: Math.min(request.most ?? Infinity, MOST_LISTED), timeoutMs };
+    const page = { ...request, most: Math.min(request.most ?? Infinity, MAX_LISTED), timeoutMs };
     let reason: ClientFailure | null = null;
-    return await this.#persist<T>(options, deadline, PASSING_FOR_LIST, async () => {
+    return await this.#retry<T>(options, deadline, RETRYABLE_FOR_LIST, async () => {
       const outcome = await this.requests.list<T>(kind, page, key, this.#until(deadline, options));
       if (outcome.ok) return outcome;
       // After a timeout, report an earlier attempt's failure if there is one: it is more specific than `timeout`.
@@ -229,14 +233,14 @@ export class Retrier {
     if (end === "aborted") return ABORTED;
     if (end === "late") return definitely("timeout", "earlier calls on this key took too long");
     try {
-      return await this.#persist(options, deadline, passing, begin(deadline));
+      return await this.#retry(options, deadline, passing, begin(deadline));
     } finally {
       this.#turns.leave(turn);
     }
   }
 
   /** Repeat an attempt while it fails with one of the codes in `passing` and there is time left. */
-  async #persist<T extends { readonly ok: true }>(
+  async #retry<T extends { readonly ok: true }>(
     options: CallOptions,
     deadline: number,
     passing: ReadonlySet<ClientErrorCode>,

@@ -74,8 +74,8 @@ Deno.test("get: text() returns the winner, texts() returns all values, and expir
 Deno.test("calls on one key run one after the other, and calls on different keys at the same time", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const open: (() => void)[] = [];
-  node!.answers.put = ({ origin, ticket }) => {
-    const answer = { ticket, outcome: DONE };
+  node!.answers.put = ({ origin, correlationId }) => {
+    const answer = { correlationId, outcome: DONE };
     open.push(() => void node!.system.ref<{ answer: [unknown, void] }>(origin).tell("answer", answer));
     return null;
   };
@@ -289,10 +289,10 @@ Deno.test("update: an async change function is refused, and the process does not
 
 Deno.test("a write is not retried after `overloaded` if less time is left than the refusal took", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
-  node!.answers.put = ({ origin, ticket }) => {
+  node!.answers.put = ({ origin, correlationId }) => {
     const refuse = () =>
       node!.system.ref<{ answer: [unknown, void] }>(origin).tell("answer", {
-        ticket,
+        correlationId,
         outcome: failed("overloaded"),
       });
     node!.environment.clock.after(3_000, () => void refuse());

@@ -87,7 +87,7 @@ export class Router {
     } else {
       const pending = new Pending(++this.#last, call, deadline, done as Pending["done"]);
       this.#pending.set(pending.number, pending);
-      // In a small cluster the client needs the ring only to find the leads of its atomic changes.
+      // In a small cluster the client needs the ring only to find the leaders of its atomic changes.
       if (this.#askForRingAt === Infinity && call.kind === "change" && this.#links.knowsOthers) {
         this.onMembers();
       }
@@ -169,8 +169,8 @@ export class Router {
       this.#pending.delete(pending.number);
       this.#pending.set(pending.number = ++this.#last, pending);
     }
-    const patienceMs = this.#chooser.patienceMs;
-    pending.leaseMs = retries.leaseMs(patienceMs, pending.deadline - now);
+    const timeoutMs = this.#chooser.timeoutMs;
+    pending.leaseMs = retries.leaseMs(timeoutMs, pending.deadline - now);
     link.allowSilence(
       pending.isAtMostOnce ? Math.min(carryMs(retries.valueBytes), pending.deadline - now) : pending.leaseMs,
     );

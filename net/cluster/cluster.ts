@@ -45,7 +45,7 @@ const SLEEPER = "sleeper", NEMESIS = "nemesis";
 const SIMULATED_PARTITIONS = 64;
 
 /** How many of the last faults an error message lists. */
-const MOST_TROUBLES = 30;
+const MAX_TROUBLES = 30;
 /** Random faults are generated in batches. Each batch covers this much simulated time. */
 const FAULTS_MS = 600_000;
 /** {@link Cluster.heal} rejects if a node still does not serve requests after this much simulated time. */
@@ -295,7 +295,7 @@ export class Cluster implements AsyncDisposable {
   #explained(error: unknown): Error {
     const message = error instanceof Error ? error.message : String(error);
     const seed = `seed ${this.#options.seed}: `;
-    const troubles = this.troubles.slice(-MOST_TROUBLES).map(({ atMs, what }) =>
+    const troubles = this.troubles.slice(-MAX_TROUBLES).map(({ atMs, what }) =>
       `  ${Math.round(atMs)} ms: ${what}`
     );
     const lines = [

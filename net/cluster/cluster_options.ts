@@ -32,7 +32,7 @@ export interface ClusterOptions {
 }
 
 /** The upper limit for the start time of a fault and for its duration: one simulated day. */
-const MOST_MS = 24 * 3_600_000;
+const MAX_MS = 24 * 3_600_000;
 
 const NAMES = Object.keys(
   {
@@ -73,7 +73,7 @@ export function validateOptions(options: ClusterOptions): void {
   if (!Array.isArray(faults)) {
     throw new TypeError("faults: expected a list of kinds of faults, or a list of faults with times");
   }
-  const timetable = faultSchema(machines, real(0, MOST_MS));
+  const timetable = faultSchema(machines, real(0, MAX_MS));
   for (const [index, fault] of (faults as readonly (FaultKind | Fault)[]).entries()) {
     if (typeof fault !== "string") timetable(fault, `faults[${index}]`);
     else if (!FAULT_KINDS.includes(fault)) {

@@ -96,7 +96,7 @@ async function measure(seed: number, requests = REQUESTS, bug?: EngineBug): Prom
   try {
     await using cluster = await Cluster.inProcess({
       seed,
-      node: { partitions: 1 }, // so all keys have the same lead
+      node: { partitions: 1 }, // so all keys have the same leader
       internals: { openEngine: openCounted },
       onMessage: (message) => seen.push(message),
     });
@@ -129,17 +129,17 @@ async function measure(seed: number, requests = REQUESTS, bug?: EngineBug): Prom
   }
 }
 
-/** Pauses the background work, and connects to the lead. */
+/** Pauses the background work, and connects to the leader. */
 async function connectToQuietCluster(cluster: Cluster): Promise<Client> {
   for (const index of cluster.nodes.keys()) {
     await using operator = await cluster.connect({ to: [index] });
-    await operator.admin("background", { set: { isPaused: true, mostBytesPerS: null } });
+    await operator.admin("background", { set: { isPaused: true, maxBytesPerS: null } });
   }
   const operator = await cluster.connect();
   const { members, owners } = await operator.admin("ring", {});
   await operator.close();
-  const lead = cluster.nodes.findIndex(({ id }) => id === members[owners[0]![0]!]!.id);
-  return await cluster.connect({ to: [lead] });
+  const leader = cluster.nodes.findIndex(({ id }) => id === members[owners[0]![0]!]!.id);
+  return await cluster.connect({ to: [leader] });
 }
 
 function showCosts(costs: ReadonlyMap<string, Cost>): string {

@@ -26,7 +26,7 @@ import {
 import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./http_message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
-import { describeAnswer, describeJson, MOST_OPERATIONS } from "./openapi.ts";
+import { describeAnswer, describeJson, MAX_OPERATIONS } from "./openapi.ts";
 
 /** How many keys one batch reads or writes at the same time. */
 const AT_ONCE = 16;
@@ -46,7 +46,7 @@ const OPERATIONS = list(
     ttl: optional(integer(1, LIMITS.ttlMs / 1000)),
     contentType: shownText,
   }),
-  MOST_OPERATIONS,
+  MAX_OPERATIONS,
 );
 
 /** The fields that each kind of operation reads, besides `op` and the key. */

@@ -18,7 +18,7 @@ import { accepts, refusal } from "./http_message.ts";
 import { parseJson } from "./node_routes.ts";
 
 /** The most commas and opening brackets in a body. That is enough for a hash with 100,000 fields. */
-const MOST_PARTS = 500_000;
+const MAX_PARTS = 500_000;
 
 interface TypedBytes {
   readonly value: Uint8Array;
@@ -43,7 +43,7 @@ export function fromBody(body: TypedBytes): TypedBytes {
   const type = mediaType &&
     COLLECTION_TYPES.find((one) => `${COLLECTION_CONTENT_TYPES[one]}+json` === mediaType);
   if (!type) return body;
-  const parsed = parseJson(body.value, MOST_PARTS);
+  const parsed = parseJson(body.value, MAX_PARTS);
   const fields = typeof parsed === "object" ? Object.entries(parsed ?? {}) : [];
   if (fields.length !== 1 || fields[0]![0] !== type) {
     throw refusal("bad-request", `expected a JSON object whose only field is "${type}"`);

@@ -59,7 +59,7 @@ export function entityTagOf(values: readonly SiblingValue[]): string | null {
   const parts = values.map(({ writtenMs, crc32c, value, expiresMs = "", contentType = "" }) =>
     `${writtenMs} ${crc32c} ${value.length} ${expiresMs} ${contentType}`
   );
-  return tagOf(parts.sort().join("\n")); // a rewrite by the lead may change the order of siblings
+  return tagOf(parts.sort().join("\n")); // a rewrite by the leader may change the order of siblings
 }
 
 /** Reads the conditions of a request. @throws {HttpError} if one is malformed, because it could let a write pass */

@@ -74,7 +74,7 @@ Deno.test("the ETag of a conditional PUT is that of the next GET, also with a co
     assertEquals((await put(send, 0, "x", CREATE)).status, 204);
   }));
 
-Deno.test("an ETag stays valid when a new lead writes the value again", async () => {
+Deno.test("an ETag stays valid when a new leader writes the value again", async () => {
   let rewrites = 0;
   for (const victim of [0, 1, 2]) {
     await simulatedHttp(CLUSTER, async (send, cluster) => {
@@ -89,7 +89,7 @@ Deno.test("an ETag stays valid when a new lead writes the value again", async ()
       assertEquals((await put(send, node, "y", { "if-match": first["etag"]! })).status, 204);
     });
   }
-  assert(rewrites > 0, "no lead has written the value again");
+  assert(rewrites > 0, "no leader has written the value again");
 });
 
 Deno.test("of concurrent writes with the same ETag one succeeds, and with If-Match: * all do", () =>
@@ -130,10 +130,10 @@ Deno.test("without a majority, conditional writes and linearizable reads fail wi
     assertEquals([(await read(send, 0)).status, (await send(0, "GET", KEY)).text], [503, "y"]);
   }));
 
-Deno.test("if the lead dies during a conditional write, the answer is 504 and says that the write is in doubt", () =>
+Deno.test("if the leader dies during a conditional write, the answer is 504 and says that the write is in doubt", () =>
   simulatedHttp(CLUSTER, async (send, cluster) => {
     const keys = Array.from({ length: 30 }, (_, i) => `/v1/keys/k${i}`);
-    await Promise.all(keys.map((key) => send(0, "DELETE", key, { headers: CREATE }))); // the leads take their terms
+    await Promise.all(keys.map((key) => send(0, "DELETE", key, { headers: CREATE }))); // the leaders take their terms
     const pending = Promise.all(keys.map((key) => send(0, "PUT", key, { body: "x", headers: CREATE })));
     await cluster.sleep(1);
     cluster.kill(1);

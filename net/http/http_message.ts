@@ -17,8 +17,8 @@ export interface HttpRequest {
   readonly isEncrypted: boolean;
   /** Whether the client has shown a TLS certificate signed by the authority in the setting `http.authority`. */
   readonly isCertified: boolean;
-  /** Read the whole body. Rejects if it has more than `mostBytes` bytes. `name` describes the body in that error. */
-  body(name: string, mostBytes: number): Promise<Uint8Array>;
+  /** Read the whole body. Rejects if it has more than `maxBytes` bytes. `name` describes the body in that error. */
+  body(name: string, maxBytes: number): Promise<Uint8Array>;
   /** Reserve memory for a part of a request or an answer. Returns false if too much memory is reserved already. */
   hold(sizeBytes: number): boolean;
   /** Report that the client has logged in. Its connection then loses the limits for strangers. */

@@ -56,11 +56,11 @@ const TICK_MS = 250;
 /** The maximum size of a request's headers. It is large because a header may carry a long version vector. */
 const HEADERS_BYTES = 128 * 1024;
 /** The maximum number of open connections. At this limit, the server closes an idle connection for each new one. */
-const MOST_CONNECTIONS = 1_024;
+const MAX_CONNECTIONS = 1_024;
 /** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
-const MOST_WAITING = 32;
+const MAX_WAITING = 32;
 /** The memory limit for all request and response bodies in progress. Requests that would exceed it are refused. */
-const MOST_BYTES = 256 * 1024 * 1024;
+const MAX_BYTES = 256 * 1024 * 1024;
 /** Answers up to this size are exempt from the memory limit, so that monitoring works under heavy load. */
 const SMALL_BYTES = 64 * 1024;
 /** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
@@ -185,7 +185,7 @@ export class HttpPort {
   #onConnection(socket: Socket): void {
     socket.on("error", () => {}); // after an error, the socket closes by itself
     if (this.#stalls.isStale()) return void socket.destroy();
-    const isFull = this.#connections.size >= MOST_CONNECTIONS || !spareDescriptors.keepOneFree();
+    const isFull = this.#connections.size >= MAX_CONNECTIONS || !spareDescriptors.keepOneFree();
     if (isFull && !this.#closeUnused()) return void socket.destroy();
     const client = describeClient(socket);
     const isTrusted = client.isCertified || client.isLocal && !this.hasUsers;
@@ -215,7 +215,7 @@ export class HttpPort {
   #onRequest(request: IncomingMessage, response: ServerResponse, mustContinue: boolean): void {
     const { socket } = request;
     const connection = this.#connections.get(socket);
-    if (connection === undefined || connection.waiting.size >= MOST_WAITING) return void socket.destroy();
+    if (connection === undefined || connection.waiting.size >= MAX_WAITING) return void socket.destroy();
     if (connection.isOver) return;
     connection.stranger?.onRequest();
     const doubt = findFramingAmbiguity(request);
@@ -252,7 +252,7 @@ export class HttpPort {
     });
     let heldBytes = 0;
     const hold = (sizeBytes: number) => {
-      if (this.#heldBytes + sizeBytes > MOST_BYTES) return false;
+      if (this.#heldBytes + sizeBytes > MAX_BYTES) return false;
       heldBytes += sizeBytes;
       this.#heldBytes += sizeBytes;
       return true;
@@ -322,7 +322,7 @@ export class HttpPort {
     const send = (text: string) => {
       if (response.writableEnded || response.destroyed) return;
       const { length } = text;
-      const isTooLarge = length > SMALL_BYTES && this.#heldBytes + length > MOST_BYTES;
+      const isTooLarge = length > SMALL_BYTES && this.#heldBytes + length > MAX_BYTES;
       if (isTooLarge || response.writableLength > UNREAD_BYTES) return void response.destroy();
       this.#heldBytes += length;
       return new Promise<void>((resolve) => {

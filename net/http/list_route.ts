@@ -1,4 +1,4 @@
-import { type ListPosition, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
+import { type ListPosition, MAX_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
@@ -44,7 +44,7 @@ export function listRoute(kv: Pick<Kv, "list">): Route {
     query: {
       prefix: bytes(LIMITS.keyBytes, "Only list keys that begin with these bytes. Default: all keys."),
       cursor: CURSOR,
-      limit: whole(1, MOST_LISTED, `The most keys in the answer. Default ${DEFAULT_LIMIT}.`),
+      limit: whole(1, MAX_LISTED, `The most keys in the answer. Default ${DEFAULT_LIMIT}.`),
       timeout: OPTIONS.timeout,
     },
     answers: describeAnswer("Keys"),

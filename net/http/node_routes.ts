@@ -10,7 +10,7 @@ import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { HttpError, type HttpRequest, json, refusal } from "./http_message.ts";
 import { parseKey } from "./key_routes.ts";
-import { describeAnswer, describeJson, MOST_OPERATIONS, type SCHEMAS } from "./openapi.ts";
+import { describeAnswer, describeJson, MAX_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";
 import { type Route, route, type RouteCall } from "./route.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
@@ -162,7 +162,7 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       answers: describeAnswer("Background"),
       async answer(call) {
         const set = await readJson(call.request);
-        if (set === null) throw refusal("bad-request", "expected a record with mostBytesPerS and isPaused");
+        if (set === null) throw refusal("bad-request", "expected a record with maxBytesPerS and isPaused");
         // The settings are not validated here, but by the actor `operator`.
         return json(await operators.ask(call, "background", { set: set as never }, await addressAt(call)));
       },
@@ -174,16 +174,16 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
 export const JSON_BYTES = 2 * LIMITS.valueBytes;
 
 /** The maximum number of commas and opening brackets in a JSON body. It bounds the parsing time. */
-const JSON_PARTS = 16 * MOST_OPERATIONS;
+const JSON_PARTS = 16 * MAX_OPERATIONS;
 
 export async function readJson({ body }: HttpRequest): Promise<unknown> {
   return parseJson(await body("body", JSON_BYTES), JSON_PARTS);
 }
 
-/** Parses a body with at most `mostParts` commas and opening brackets. @throws {HttpError} */
-export function parseJson(bytes: Uint8Array, mostParts: number): unknown {
-  if (!hasFewParts(bytes, mostParts)) {
-    throw refusal("too-large", `the body has more than ${mostParts} JSON values`);
+/** Parses a body with at most `maxParts` commas and opening brackets. @throws {HttpError} */
+export function parseJson(bytes: Uint8Array, maxParts: number): unknown {
+  if (!hasFewParts(bytes, maxParts)) {
+    throw refusal("too-large", `the body has more than ${maxParts} JSON values`);
   }
   let text: string;
   let parsed: unknown;
@@ -199,17 +199,17 @@ export function parseJson(bytes: Uint8Array, mostParts: number): unknown {
 }
 
 /**
- * Whether a JSON text has at most `mostParts` commas and brackets. `JSON.parse` needs many seconds for millions
+ * Whether a JSON text has at most `maxParts` commas and brackets. `JSON.parse` needs many seconds for millions
  * of values, and the node could not do anything else meanwhile.
  */
-function hasFewParts(json: Uint8Array, mostParts: number): boolean {
+function hasFewParts(json: Uint8Array, maxParts: number): boolean {
   let parts = 0;
   let isText = false;
   for (let at = 0; at < json.length; at++) {
     const byte = json[at]!;
     if (byte === BACKSLASH) at++;
     else if (byte === QUOTE) isText = !isText;
-    else if (!isText && (byte === COMMA || byte === BRACKET || byte === BRACE) && ++parts > mostParts) {
+    else if (!isText && (byte === COMMA || byte === BRACKET || byte === BRACE) && ++parts > maxParts) {
       return false;
     }
   }

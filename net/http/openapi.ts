@@ -78,7 +78,7 @@ const verdict = record({
 });
 
 const settings = {
-  mostBytesPerS: described(orNull(integer), "The most bytes per second. Null for the default."),
+  maxBytesPerS: described(orNull(integer), "The most bytes per second. Null for the default."),
   isPaused: boolean,
 };
 
@@ -102,7 +102,7 @@ const span = record({
   error: orNull(string),
 });
 
-export const MOST_OPERATIONS = 1_000;
+export const MAX_OPERATIONS = 1_000;
 
 export const SCHEMAS = {
   Error: record({ error: failure }),
@@ -117,7 +117,7 @@ export const SCHEMAS = {
     })),
     cursor: described(orNull(string), "Send it to get the next keys. Null after the last one."),
   }),
-  Operations: { ...list(operation), maxItems: MOST_OPERATIONS },
+  Operations: { ...list(operation), maxItems: MAX_OPERATIONS },
   Results: list(
     record({}, {
       context,

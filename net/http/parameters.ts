@@ -57,12 +57,12 @@ export function flag(description: string): Parameter<boolean> {
   return { ...parameter, schema: { type: "boolean" } };
 }
 
-export function bytes(mostBytes: number, description: string): Parameter<Uint8Array> {
+export function bytes(maxBytes: number, description: string): Parameter<Uint8Array> {
   return {
     description,
     schema: { type: "string" },
-    expected: `at most ${mostBytes} bytes`,
-    read: (value) => value.length <= mostBytes ? value : undefined,
+    expected: `at most ${maxBytes} bytes`,
+    read: (value) => value.length <= maxBytes ? value : undefined,
   };
 }
 

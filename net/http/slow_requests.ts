@@ -10,7 +10,7 @@ import { describeAnswer } from "./openapi.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /** How many of the slowest requests are remembered, and for how long. */
-const MOST = 10, MEMORY_MS = 600_000;
+const MAX = 10, MEMORY_MS = 600_000;
 /** How long tracing stays switched on after somebody has asked for the slowest requests. */
 const WANTED_MS = 30_000;
 /** How many requests to trace per second. At a higher rate, nodes would drop spans before this node fetches them. */
@@ -76,12 +76,12 @@ export class SlowRequests {
     this.#traced++;
     const endedAt = this.context.environment.clock.now();
     const last = this.#slowest.at(-1);
-    const isFull = this.#slowest.length === MOST && last!.endedAt > endedAt - MEMORY_MS;
+    const isFull = this.#slowest.length === MAX && last!.endedAt > endedAt - MEMORY_MS;
     if (isFull && whole.durationMs <= last!.whole.durationMs) return;
     this.#slowest = [...this.#slowest, { whole, endedAt, steps: null }]
       .filter((slow) => slow.endedAt > endedAt - MEMORY_MS)
       .sort((a, b) => b.whole.durationMs - a.whole.durationMs)
-      .slice(0, MOST);
+      .slice(0, MAX);
   }
 
   /** Fetch the trace spans of the given requests from all live members. */

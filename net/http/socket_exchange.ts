@@ -57,11 +57,11 @@ export function createRequest(
     target: url,
     headers: headers as HttpRequest["headers"],
     hold,
-    async body(name, mostBytes) {
+    async body(name, maxBytes) {
       const hasLength = headers["transfer-encoding"] === undefined;
       const expectedBytes = hasLength ? Number(headers["content-length"] ?? 0) : undefined;
-      if (expectedBytes !== undefined && expectedBytes > mostBytes) {
-        throw refusal("too-large", `the ${name} has ${expectedBytes} bytes, the limit is ${mostBytes}`);
+      if (expectedBytes !== undefined && expectedBytes > maxBytes) {
+        throw refusal("too-large", `the ${name} has ${expectedBytes} bytes, the limit is ${maxBytes}`);
       }
       onRead();
       // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory. An
@@ -71,12 +71,12 @@ export function createRequest(
       return await new Promise((resolve, reject) => {
         const onData = (part: Uint8Array) => {
           sizeBytes += part.length;
-          if (sizeBytes <= mostBytes && hold(part.length)) return body.bytes(part);
+          if (sizeBytes <= maxBytes && hold(part.length)) return body.bytes(part);
           message.off("data", onData);
           body = new ByteWriter();
-          if (sizeBytes <= mostBytes) reject(new HttpError(NO_MEMORY));
+          if (sizeBytes <= maxBytes) reject(new HttpError(NO_MEMORY));
           else {reject(
-              refusal("too-large", `the ${name} has more than ${mostBytes} bytes, which is the limit`),
+              refusal("too-large", `the ${name} has more than ${maxBytes} bytes, which is the limit`),
             );}
         };
         message.on("data", onData);

@@ -15,7 +15,7 @@ export const JAEGER = "http://localhost:4318/v1/traces";
 /** How long the exporter collects spans before it sends them together, in one request. */
 const PERIOD_MS = 1_000;
 /** The maximum number of spans that wait to be sent. Further spans are dropped. */
-const MOST_WAITING = 10_000;
+const MAX_WAITING = 10_000;
 /** The time limits for sending spans, and for sending the last spans when the node stops. */
 const TIMEOUT_MS = 5_000, LAST_TIMEOUT_MS = 1_000;
 
@@ -55,7 +55,7 @@ export class TraceExport {
   }
 
   #take(span: Span): void {
-    if (this.#waiting.length >= MOST_WAITING) {
+    if (this.#waiting.length >= MAX_WAITING) {
       this.#dropped++;
       return;
     }

@@ -12,7 +12,7 @@ import { parseKey, shownValues } from "./key_routes.ts";
 import { type Route, route } from "./route.ts";
 
 /** The stream ends after so many failed reads in a row, so that its client can turn to another node. */
-const MOST_FAILURES = 3;
+const MAX_FAILURES = 3;
 /** A comment, which clients ignore. It keeps the connection from counting as idle. */
 const UNCHANGED = ":\n\n";
 const TOO_MANY = definitely(
@@ -58,7 +58,7 @@ async function follow(watch: KeyWatch, send: SendText): Promise<void> {
   while (!watch.isStopped) {
     const outcome = await watch.poll();
     if (outcome?.ok) await send(event("state", shownValues(outcome)));
-    else if (outcome === null || watch.failures < MOST_FAILURES) await send(UNCHANGED);
+    else if (outcome === null || watch.failures < MAX_FAILURES) await send(UNCHANGED);
     else return await send(event("failure", shownFailure(outcome)));
   }
 }

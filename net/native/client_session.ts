@@ -15,7 +15,7 @@ import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { askForClient } from "./operator_requests.ts";
 import type { Requester } from "../../actors/kv/kv.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
-import type { AtomicOutcome } from "../../actors/dynamo/atomic/lead.ts";
+import type { AtomicOutcome } from "../../actors/dynamo/atomic/leader.ts";
 import { readMessage, writeMessage } from "../wire/messages/message.ts";
 import { CHANGE, CHANGED, GET, NOTICE, PUT } from "../wire/messages/key_messages.ts";
 import { InFlight, Window } from "../wire/window.ts";
@@ -191,7 +191,7 @@ export class ClientSession {
     }
     if (!writeAnswer(writer, number, outcome)) {
       const message = `the values do not fit a message of ${LIMITS.messageBytes} bytes`;
-      writeOutcome(writer, { ticket: number, outcome: definitely("too-large", message) });
+      writeOutcome(writer, { correlationId: number, outcome: definitely("too-large", message) });
     }
     this.#window.onAnswer(); // also after a refusal, which the client counts as an answer
     this.channel.flush();
@@ -229,7 +229,9 @@ export class ClientSession {
 
 /** Writes the message for an outcome. Returns false if the message is too large. */
 function writeAnswer(writer: FrameWriter, number: number, outcome: KeyOutcome): boolean {
-  if (!outcome.ok || !("isWritten" in outcome)) return writeOutcome(writer, { ticket: number, outcome });
+  if (!outcome.ok || !("isWritten" in outcome)) {
+    return writeOutcome(writer, { correlationId: number, outcome });
+  }
   const { ok, isWritten, nowMs, answer } = outcome;
   return writeMessage(writer, CHANGED, { number }, { ok, isWritten, nowMs, answer, got: outcome });
 }

@@ -196,8 +196,8 @@ Deno.test("FAULTS 12: if a client sends 10,000 requests and reads no answers, th
   const writing = writeAll(connection, concatBytes(HELLO_CLIENT, ...requests)).then(() => written = true);
   await simulation.runFor(2000);
   const handled = node!.seen.length;
-  const mostBytes = LIMITS.clientOutputBytes + LIMITS.requestsPerConnection * 10_100 + (4 << 20);
-  assert(handled * 10_000 < mostBytes && handled < 10_000, `${handled} handled`);
+  const maxBytes = LIMITS.clientOutputBytes + LIMITS.requestsPerConnection * 10_100 + (4 << 20);
+  assert(handled * 10_000 < maxBytes && handled < 10_000, `${handled} handled`);
   // Now the client reads, and gets all answers.
   const buffer = new Uint8Array(1 << 16);
   const reader = new FrameReader(LIMITS.frameBytes);
@@ -480,7 +480,7 @@ Deno.test("FAULTS 67: if file descriptors run out, slow handshakes are closed, a
   const { clients } = await simulation.complete(node!.listener.ask("describe", {}, { timeoutMs: 100 }));
   assertEquals(clients, 1, "connections that say nothing drove out a client");
   const peer = await simulation.complete(new TestNode(2, simulation.environment("n2")).start());
-  peer.send(1, "replica_store", "read", { partition: partitionOf(key, 8), epoch: 1, key, ticket: 5 });
+  peer.send(1, "replica_store", "read", { partition: partitionOf(key, 8), epoch: 1, key, correlationId: 5 });
   await simulation.runFor(1_000);
   assertEquals(node!.heard("replica_store.read").length, 1);
 });
@@ -512,7 +512,7 @@ Deno.test("clients over the connection limit are refused with a reason, and memb
   const error = await assertRejects(() => clientOf(simulation, 1), DenamoError);
   assertMatch(error.message, /too-many-connections/);
   const peer = await simulation.complete(new TestNode(2, simulation.environment("n2")).start());
-  peer.send(1, "replica_store", "read", { partition: partitionOf(key, 8), epoch: 1, key, ticket: 5 });
+  peer.send(1, "replica_store", "read", { partition: partitionOf(key, 8), epoch: 1, key, correlationId: 5 });
   await simulation.runFor(100);
   assertEquals(node!.heard("replica_store.read").length, 1);
 });
@@ -599,10 +599,10 @@ Deno.test("a node computes a request's deadline from the timeout in the request,
 Deno.test("when the listener is drained, it answers open requests, refuses new ones, and then disconnects the clients", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const waiting: (() => void)[] = [];
-  node!.answers.get = ({ origin, ticket }) => {
+  node!.answers.get = ({ origin, correlationId }) => {
     const outcome = { ok: true, values: [], context: key } as const;
     waiting.push(() =>
-      node!.system.ref<{ answer: [unknown, void] }>(origin).tell("answer", { ticket, outcome })
+      node!.system.ref<{ answer: [unknown, void] }>(origin).tell("answer", { correlationId, outcome })
     );
     return null;
   };

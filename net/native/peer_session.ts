@@ -82,15 +82,15 @@ export class PeerSession {
    */
   #bounce({ to, kind, body }: Envelope, result: TellResult): void {
     const code = result === "overloaded" ? "overloaded" : "unavailable";
-    const ticket = (body as { readonly ticket?: number } | null)?.ticket;
+    const correlationId = (body as { readonly correlationId?: number } | null)?.correlationId;
     const reply = (kind: string, fields: object) =>
-      this.options.send({ to: this.#peer, from: to, kind, body: { ticket, ...fields } });
+      this.options.send({ to: this.#peer, from: to, kind, body: { correlationId, ...fields } });
     if (to.actor === "coordinator" && kind === "put") {
       const message = `node ${to.node}: ${result}`;
       reply("answer", { outcome: { ok: false, code, definite: true, message } });
     } else if (STORES.has(to.actor) && kind === "read") {
       reply("replicaRead", { replica: to.node, answer: { ok: false, code } });
-    } else if (STORES.has(to.actor) && (kind === "write" || kind === "keep") && ticket !== 0) {
+    } else if (STORES.has(to.actor) && (kind === "write" || kind === "keep") && correlationId !== 0) {
       reply("replicaWrote", { replica: to.node, answer: { ok: false, code, definite: true } });
     }
   }

@@ -42,37 +42,48 @@ Deno.test("messages of coordinators and replicas arrive with the id of the node 
   const origin = { node: forged, actor: "nobody" };
   const value = new Uint8Array(200_000).fill(5);
   const put = { key, value, crc32c: 1, context: key, w: 2, requestId: "ab".repeat(16), forwarded: true };
-  a!.send(2, "replica_store", "read", { ...place, key, ticket: 1, from: forged, deadline });
-  a!.send(2, "replica_store", "write", { ...place, gcRound: 3, key, object: value, ticket: 2, from: forged });
+  a!.send(2, "replica_store", "read", { ...place, key, correlationId: 1, from: forged, deadline });
+  a!.send(2, "replica_store", "write", {
+    ...place,
+    gcRound: 3,
+    key,
+    object: value,
+    correlationId: 2,
+    from: forged,
+  });
   a!.send(2, "coordinator", "replicaRead", {
-    ticket: 3,
+    correlationId: 3,
     replica: forged,
     answer: { ok: true, object: key, gcRound: 3 },
   });
-  a!.send(2, "coordinator", "replicaWrote", { ticket: 4, replica: forged, answer: { ok: true } });
-  a!.send(2, "coordinator", "put", { origin, ticket: 6, deadline, trace, ...put });
+  a!.send(2, "coordinator", "replicaWrote", { correlationId: 4, replica: forged, answer: { ok: true } });
+  a!.send(2, "coordinator", "put", { origin, correlationId: 6, deadline, trace, ...put });
   await simulation.runFor(100);
   const from = idOf(1);
   const [asked] = b!.heard("replica_store.read") as [ReplicaRead];
-  assertEquals({ ...asked, deadline: 0 }, { ...place, key, ticket: 1, from, deadline: 0 });
+  assertEquals({ ...asked, deadline: 0 }, { ...place, key, correlationId: 1, from, deadline: 0 });
   assert(Math.abs(asked.deadline - b!.environment.clock.now() - 500) < 150);
   assertEquals(b!.heard("replica_store.write"), [{
     ...place,
     gcRound: 3,
     key,
     object: value,
-    ticket: 2,
+    correlationId: 2,
     from,
   }]);
-  const read = { ticket: 3, replica: from, answer: { ok: true, object: key, gcRound: 3 } };
+  const read = { correlationId: 3, replica: from, answer: { ok: true, object: key, gcRound: 3 } };
   assertEquals(b!.heard("coordinator.replicaRead"), [read]);
-  assertEquals(b!.heard("coordinator.replicaWrote"), [{ ticket: 4, replica: from, answer: { ok: true } }]);
+  assertEquals(b!.heard("coordinator.replicaWrote"), [{
+    correlationId: 4,
+    replica: from,
+    answer: { ok: true },
+  }]);
   const asker = { node: from, actor: "coordinator" };
   const [wrote] = b!.heard("coordinator.put") as [PutRequest];
-  assertEquals({ ...wrote, deadline: 0 }, { ...put, deadline: 0, origin: asker, ticket: 6, trace });
+  assertEquals({ ...wrote, deadline: 0 }, { ...put, deadline: 0, origin: asker, correlationId: 6, trace });
   assert(Math.abs(wrote.deadline - b!.environment.clock.now() - 500) < 150);
   // The answer of the fake coordinator returns to the coordinator that forwarded the request.
-  assertEquals(a!.heard("coordinator.answer"), [{ ticket: 6, outcome: WRITTEN }]);
+  assertEquals(a!.heard("coordinator.answer"), [{ correlationId: 6, outcome: WRITTEN }]);
 });
 
 Deno.test("an actor gets a reply from an actor on another node, or an error if that node has stopped", async () => {
@@ -145,7 +156,7 @@ Deno.test("500 messages from one turn of the event loop are sent in at most two 
   };
   const a = await simulation.complete(new TestNode(1, { ...environment, network }).start());
   const b = await simulation.complete(new TestNode(2, simulation.environment("n2")).start());
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   a.send(2, "replica_store", "read", read);
   await simulation.runFor(10);
   writes.length = 0;
@@ -158,7 +169,7 @@ Deno.test("500 messages from one turn of the event loop are sent in at most two 
 Deno.test("a broken connection is reported and opened again, and messages are refused until then", async () => {
   const simulation = new Simulation({ seed: 4 });
   const { nodes: [a] } = await cluster(2, simulation);
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   a!.send(2, "replica_store", "read", read);
   await simulation.runFor(10);
   simulation.killNode("n2");
@@ -178,7 +189,7 @@ Deno.test("a broken connection is reported and opened again, and messages are re
 Deno.test("if a restarted member connects to a node, the node connects back at once", async () => {
   const simulation = new Simulation({ seed: 4 });
   const { nodes: [a] } = await cluster(2, simulation);
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   a!.send(2, "replica_store", "read", read);
   await simulation.runFor(10);
   simulation.killNode("n2");
@@ -192,7 +203,7 @@ Deno.test("if a restarted member connects to a node, the node connects back at o
 Deno.test("messages wait for the first connection, and are reported as lost if it cannot be opened", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a] } = await cluster(1, simulation);
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   for (let i = 0; i < 3; i++) assert(a!.send(2, "replica_store", "read", read));
   assertEquals(a!.send(77, "replica_store", "read", read), false); // this node is not a member
   await simulation.runFor(10);
@@ -204,25 +215,29 @@ Deno.test("messages wait for the first connection, and are reported as lost if i
 Deno.test("output that waits for a peer is limited: further messages are refused", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
-  a!.send(2, "replica_store", "read", { ...place, key, ticket: 1, from: "" });
+  a!.send(2, "replica_store", "read", { ...place, key, correlationId: 1, from: "" });
   await simulation.runFor(10);
   simulation.pauseNode("n2");
   const object = new Uint8Array(4 << 20);
   let taken = 0;
-  while (a!.send(2, "replica_store", "write", { ...place, gcRound: 0, key, object, ticket: 0, from: "" })) {
+  while (
+    a!.send(2, "replica_store", "write", { ...place, gcRound: 0, key, object, correlationId: 0, from: "" })
+  ) {
     taken++;
   }
   assertEquals(taken, Math.ceil(LIMITS.peerOutputBytes / object.length));
   simulation.resumeNode("n2");
   await simulation.runFor(1000);
   assertEquals(b!.heard("replica_store.write").length, taken);
-  assert(a!.send(2, "replica_store", "write", { ...place, gcRound: 0, key, object, ticket: 0, from: "" }));
+  assert(
+    a!.send(2, "replica_store", "write", { ...place, gcRound: 0, key, object, correlationId: 0, from: "" }),
+  );
 });
 
 Deno.test("FAULTS 13: when the network fails, both sides notice the silence and close the connection", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
-  a!.send(2, "replica_store", "read", { ...place, key, ticket: 1, from: "" });
+  a!.send(2, "replica_store", "read", { ...place, key, correlationId: 1, from: "" });
   await simulation.runFor(60_000); // the connection is idle, but pings keep it open
   assertEquals(a!.events.length, 1);
   simulation.network.partition(["n1"], ["n2"]);
@@ -248,18 +263,18 @@ Deno.test("a request for an actor that does not run on the other node fails at o
   const deadline = a.environment.clock.now() + 1000;
   const put = { key, value: null, crc32c: 0, context: null, w: 1, requestId: "ab".repeat(16) };
   const origin = { node: "", actor: "" };
-  a.send(2, "coordinator", "put", { ...put, origin, ticket: 5, deadline, forwarded: true });
+  a.send(2, "coordinator", "put", { ...put, origin, correlationId: 5, deadline, forwarded: true });
   await simulation.runFor(10);
   const [answer] = a.heard("coordinator.answer") as [
-    { ticket: number; outcome: { ok: boolean; code: string } },
+    { correlationId: number; outcome: { ok: boolean; code: string } },
   ];
-  assertEquals([answer.ticket, answer.outcome.ok, answer.outcome.code], [5, false, "unavailable"]);
+  assertEquals([answer.correlationId, answer.outcome.ok, answer.outcome.code], [5, false, "unavailable"]);
 });
 
 Deno.test("after a restart, the peers actor connects again to the members of the current ring", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   a!.send(2, "replica_store", "read", read);
   await simulation.runFor(10);
   a!.system.crash("peers");
@@ -272,7 +287,7 @@ Deno.test("after a restart, the peers actor connects again to the members of the
 Deno.test("a member that is not in the new ring is disconnected, and is sent nothing more", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a] } = await cluster(2, simulation);
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   a!.send(2, "replica_store", "read", read);
   await simulation.runFor(10);
   a!.peers.tell("ring", { ring: ringOf(1) });
@@ -321,7 +336,7 @@ Deno.test("FAULTS 57: a removed node is disconnected after a short time, and the
   const isRemoved = (id: string) => removed.has(id);
   const a = await simulation.complete(new TestNode(1, simulation.environment("n1"), { isRemoved }).start());
   const b = await simulation.complete(new TestNode(2, simulation.environment("n2")).start());
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   b.send(1, "replica_store", "read", read);
   await simulation.runFor(10);
   assertEquals(b.events.at(-1)![1], "connected");
@@ -340,7 +355,7 @@ Deno.test("FAULTS 57: a removed node is disconnected after a short time, and the
 Deno.test("a member that has left still gets answers for a while, and is then disconnected", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
-  const answer = { ticket: 1, replica: idOf(1), answer: { ok: true, object: null } };
+  const answer = { correlationId: 1, replica: idOf(1), answer: { ok: true, object: null } };
   a!.send(2, "coordinator", "replicaRead", answer);
   await simulation.runFor(10);
   const ring = ringOf(2);
@@ -357,7 +372,7 @@ Deno.test("a member that has left still gets answers for a while, and is then di
 Deno.test("FAULTS 52: if two running nodes have the same id, the second one is refused, and an alarm is raised", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   b!.send(1, "replica_store", "read", read);
   await simulation.runFor(10_000);
   const copy = new TestNode(2, simulation.environment("n9"), { address: "n9:3001" }, ringOf(3), {
@@ -383,7 +398,7 @@ Deno.test("FAULTS 52: if two running nodes have the same id, the second one is r
 Deno.test("if a node restarts after a power cut, a peer refuses it until their old connection has been silent for a while", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
-  const read = { ...place, key, ticket: 1, from: "" };
+  const read = { ...place, key, correlationId: 1, from: "" };
   b!.send(1, "replica_store", "read", read);
   await simulation.runFor(10);
   simulation.network.cut("n2", "n1"); // node 1 does not notice that the process has ended
@@ -428,7 +443,7 @@ Deno.test("FAULTS 56: a node that is not a member yet can send messages only to 
   const channel = await simulation.complete(strangerTo(simulation, node, idOf(9), 2));
   const sayAll = async () => {
     delivered.length = 0;
-    const request = { ...place, key, ticket: 1, from: "", deadline: 500 };
+    const request = { ...place, key, correlationId: 1, from: "", deadline: 500 };
     channel.send(READ, { number: 1, remainingMs: 500 }, request);
     channel.send(WRITE, { number: 2 }, { ...request, gcRound: 0, object: key });
     channel.send(READ_ANSWER, { number: 3 }, { ok: true, object: null });
@@ -496,7 +511,7 @@ Deno.test("if another node answers at a member's address, the connection is not 
   const wrong = { ...ringOf(2), members: [...members, { ...members[0]!, id: idOf(3) }] };
   const a = await simulation.complete(new TestNode(1, simulation.environment("n1"), {}, wrong).start());
   await simulation.complete(new TestNode(2, simulation.environment("n2")).start());
-  a.send(3, "replica_store", "read", { ...place, key, ticket: 1, from: "" });
+  a.send(3, "replica_store", "read", { ...place, key, correlationId: 1, from: "" });
   await simulation.runFor(10);
   assertEquals(a.events.filter(([node]) => node === idOf(3)), [[idOf(3), "refused", "wrong-node"]]);
 });
@@ -504,8 +519,8 @@ Deno.test("if another node answers at a member's address, the connection is not 
 Deno.test("a message with an invalid partition number is dropped, and the peer's later messages still arrive", async () => {
   const { simulation, nodes: [a, b] } = await cluster(2);
   const write = { ...place, gcRound: 0, key, object: key, from: "" };
-  a!.send(2, "replica_store", "write", { ...write, partition: 270, ticket: 1 });
-  a!.send(2, "replica_store", "write", { ...write, ticket: 2 });
+  a!.send(2, "replica_store", "write", { ...write, partition: 270, correlationId: 1 });
+  a!.send(2, "replica_store", "write", { ...write, correlationId: 2 });
   await simulation.runFor(100);
-  assertEquals(b!.heard("replica_store.write"), [{ ...write, from: idOf(1), ticket: 2 }]);
+  assertEquals(b!.heard("replica_store.write"), [{ ...write, from: idOf(1), correlationId: 2 }]);
 });

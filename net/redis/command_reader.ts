@@ -34,7 +34,7 @@ export const ARGUMENT_OVERHEAD_BYTES = 128;
 
 const CR = 13, LF = 10, STAR = 42, DOLLAR = 36, MINUS = 45, ZERO = 48;
 /** The maximum number of digits in a length field. A longer number might not fit exactly in a JavaScript number. */
-const MOST_DIGITS = 15;
+const MAX_DIGITS = 15;
 
 /**
  * Cuts a byte stream into commands. Read bytes into {@link CommandReader.space}, report their number with
@@ -169,16 +169,16 @@ export class CommandReader {
       if (digit < 0 || digit > 9) throw new ProtocolError(invalid);
       number = 10 * number + digit;
     }
-    if (end === first || end - first > MOST_DIGITS) throw new ProtocolError(invalid);
+    if (end === first || end - first > MAX_DIGITS) throw new ProtocolError(invalid);
     this.#at = end + 2;
     return isNegative ? -number : number;
   }
 
   /** Returns the position of the line's end (`\r\n`); null if it has not arrived yet. */
-  #lineEnd(mostBytes: number, tooLong: string): number | null {
+  #lineEnd(maxBytes: number, tooLong: string): number | null {
     let end = this.#at;
-    while (end < this.#end && this.#bytes[end] !== LF && end - this.#at <= mostBytes) end++;
-    if (end - this.#at > mostBytes) throw new ProtocolError(tooLong);
+    while (end < this.#end && this.#bytes[end] !== LF && end - this.#at <= maxBytes) end++;
+    if (end - this.#at > maxBytes) throw new ProtocolError(tooLong);
     if (end === this.#end) return null;
     if (this.#bytes[end - 1] !== CR) throw new ProtocolError("a line must end with CR LF");
     return end - 1;

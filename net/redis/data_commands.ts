@@ -134,9 +134,9 @@ export async function runOnKey(
   options: StepOptions = {},
 ): Promise<readonly EncodedReply[] | null> {
   const { watched, database = client.database } = options;
-  const needsLead = watched !== undefined || database !== client.database ||
+  const needsLeader = watched !== undefined || database !== client.database ||
     calls.some((words) => findDataCommand(words)!.isWrite);
-  if (needsLead) return (await change(client, key, calls, options)).replies;
+  if (needsLeader) return (await change(client, key, calls, options)).replies;
   return runHere(client, await readAll(client, [key]), calls);
 }
 

@@ -2,10 +2,10 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { EncodedReply, ReplyError } from "../../actors/datatypes/reply.ts";
 
 /** The maximum number of keys that one connection's commands use at the same time. It limits the memory for values. */
-export const MOST_KEYS = 32;
+export const MAX_KEYS = 32;
 
 /**
- * Call `ask` for each item, for at most {@link MOST_KEYS} items at the same time. Returns the replies in the order of
+ * Call `ask` for each item, for at most {@link MAX_KEYS} items at the same time. Returns the replies in the order of
  * the items. If a call fails, no further calls begin. The error is thrown only when the other calls have ended, because
  * they could still change keys that the client's next command uses.
  *
@@ -32,7 +32,7 @@ export async function gather<T, R>(items: readonly T[], ask: (item: T) => R | Pr
       }
     }
   };
-  const workers = Array.from({ length: Math.min(MOST_KEYS, items.length) }, work);
+  const workers = Array.from({ length: Math.min(MAX_KEYS, items.length) }, work);
   await Promise.allSettled(workers);
   await Promise.all(workers); // throws the error, if there is one
   return replies;

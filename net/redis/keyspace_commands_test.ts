@@ -142,7 +142,7 @@ Deno.test("SCAN filters by type, and lists no key that GET does not find", () =>
 async function pauseRepair(cluster: Cluster, indexes: readonly number[]): Promise<void> {
   for (const index of indexes) {
     await using client = await cluster.connect({ to: [index] });
-    await client.admin("background", { set: { mostBytesPerS: null, isPaused: true } });
+    await client.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
   }
 }
 

@@ -7,7 +7,7 @@ import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { matches, prefixOf } from "../../actors/datatypes/glob.ts";
-import { type ListPosition, MOST_LISTED } from "../../actors/messages/listing_protocol.ts";
+import { type ListPosition, MAX_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
 import type { Session } from "./session.ts";
@@ -26,7 +26,7 @@ export interface PageOptions {
   readonly pattern?: Uint8Array | undefined;
   /** Default: the beginning. */
   readonly place?: ListPosition | null;
-  /** How many keys to look at, at most. Default {@link MOST_LISTED}. */
+  /** How many keys to look at, at most. Default {@link MAX_LISTED}. */
   readonly most?: number;
 }
 
@@ -35,7 +35,7 @@ const NO_PREFIX = new Uint8Array(0);
 /** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
 export async function listPage(
   { server: { kv }, user, database }: KeyReader,
-  { pattern, place = null, most = MOST_LISTED }: PageOptions,
+  { pattern, place = null, most = MAX_LISTED }: PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: ListPosition | null }> {
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;

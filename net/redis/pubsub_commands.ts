@@ -6,7 +6,7 @@
 
 import { type Arguments, parsePattern, word } from "../../actors/datatypes/arguments.ts";
 import { bulk, EncodedReply, Push, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
-import { MOST_COUNTED, type SubscriptionQuery } from "../../actors/messages/redis_port_protocol.ts";
+import { MAX_COUNTED, type SubscriptionQuery } from "../../actors/messages/redis_port_protocol.ts";
 import { mayDo, type Role } from "../../actors/messages/users.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -186,8 +186,8 @@ function listing(kind: SubscriptionKind, summary: string): RedisCommand {
 
 function counting(kind: SubscriptionKind, summary: string): RedisCommand {
   return keyless(-2, summary, async (client, names: Arguments): Promise<RedisReply> => {
-    if (names.length > MOST_COUNTED) {
-      throw new ReplyError(`ERR ask for at most ${MOST_COUNTED} channels at once`);
+    if (names.length > MAX_COUNTED) {
+      throw new ReplyError(`ERR ask for at most ${MAX_COUNTED} channels at once`);
     }
     for (const name of names) checkChannel(client, "read", name);
     const topics = await survey(client, { kind, names });

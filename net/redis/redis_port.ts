@@ -38,7 +38,7 @@ const FRESH_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
 /** For how many different sets of prefixes the port remembers a count of keys. */
-const MOST_CENSUSES = 1_024;
+const MAX_CENSUSES = 1_024;
 
 export interface RedisPortOptions {
   readonly endpoint: Endpoint;
@@ -135,7 +135,7 @@ export class RedisServer {
   hits = 0;
   misses = 0;
   /** The counts of keys for INFO. Users with the same prefixes share one. */
-  readonly censuses: Recent<string, KeyCensus> = new Recent(MOST_CENSUSES);
+  readonly censuses: Recent<string, KeyCensus> = new Recent(MAX_CENSUSES);
 
   constructor(
     readonly context: NodeContext<RedisPortProtocol>,

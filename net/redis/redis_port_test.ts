@@ -442,7 +442,7 @@ Deno.test("a command keeps the rights of the user who sent it, also if RESET or 
 
 Deno.test("if a node cannot execute a conditional write such as SETNX, the client gets CLUSTERDOWN, not an internal error", async () => {
   const writer: User = { name: "writer", role: "write", prefixes: [], verifier: "", version: 1, stamp: "" };
-  const answers = await answersOf("AUTH writer x|SETNX a 1", () => writer); // this node has no actor "lead"
+  const answers = await answersOf("AUTH writer x|SETNX a 1", () => writer); // this node has no actor "leader"
   assertEquals(answers[1], "-CLUSTERDOWN this node could not make the change");
 });
 

@@ -6,7 +6,7 @@
  * or deliver it after this node has given up waiting. So the batches have rising numbers, and a member ignores a batch
  * unless its number is the highest so far. No batch is sent again.
  *
- * A member that leaves a batch unanswered for {@link PATIENCE_MS} is late. It still gets its batches, but publishers
+ * A member that leaves a batch unanswered for {@link TIMEOUT_MS} is late. It still gets its batches, but publishers
  * do not wait for it until it answers in time again. Messages that do not fit its queue are dropped.
  *
  * A member without a Redis port says so in its first answer, and gets nothing more. If it is restarted with a port, it
@@ -16,7 +16,7 @@
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import {
-  MOST_PUBLICATIONS,
+  MAX_PUBLICATIONS,
   type Publication,
   type PublishedBatch,
   type SubscriptionQuery,
@@ -28,13 +28,13 @@ import { AskError } from "../../actors/runtime/messages.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** How long publishers wait for a member's answer to a batch. */
-export const PATIENCE_MS = 1_000;
+export const TIMEOUT_MS = 1_000;
 /** A batch takes no further message when it has this size. */
 const BATCH_BYTES = 1024 * 1024;
 /** The memory that a waiting message takes besides its channel and its payload. */
 const MESSAGE_OVERHEAD_BYTES = 512;
 /** For how many senders a port remembers the last batch. Each restart of a member's port makes a new sender. */
-const MOST_SENDERS = 4 * LIMITS.members;
+const MAX_SENDERS = 4 * LIMITS.members;
 
 type RelayContext = Pick<NodeContext, "ref" | "environment" | "crash">;
 
@@ -90,7 +90,7 @@ export class MessageRelay {
     const receivers = messages.map(deliver);
     this.#received.delete(sender);
     this.#received.set(sender, { serial, receivers });
-    if (this.#received.size > MOST_SENDERS) this.#received.delete(this.#received.keys().next().value!);
+    if (this.#received.size > MAX_SENDERS) this.#received.delete(this.#received.keys().next().value!);
     return receivers;
   }
 
@@ -168,7 +168,7 @@ class Link {
   async survey(query: SubscriptionQuery): Promise<SubscriptionReport | null> {
     return this.isLate
       ? null
-      : await this.#answerOf(this.#port.ask("subscriptions", query, { timeoutMs: PATIENCE_MS }));
+      : await this.#answerOf(this.#port.ask("subscriptions", query, { timeoutMs: TIMEOUT_MS }));
   }
 
   onHeard(): void {
@@ -187,7 +187,7 @@ class Link {
   async #sendBatch(): Promise<void> {
     const batch: Waiting[] = [];
     const leftBytes = Math.max(0, this.#queuedBytes - BATCH_BYTES);
-    while (this.#queuedBytes > leftBytes && batch.length < MOST_PUBLICATIONS) {
+    while (this.#queuedBytes > leftBytes && batch.length < MAX_PUBLICATIONS) {
       batch.push(this.#queue.take()!);
       this.#queuedBytes -= sizeOf(batch.at(-1)!.message);
     }
@@ -211,7 +211,7 @@ class Link {
   async #answerOf<T>(asked: Promise<T>): Promise<T | null> {
     const heardCount = this.#heardCount;
     const { promise, resolve, reject } = Promise.withResolvers<T | AskError | null>();
-    const timer = this.context.environment.clock.after(PATIENCE_MS, () => resolve(null));
+    const timer = this.context.environment.clock.after(TIMEOUT_MS, () => resolve(null));
     asked.then(resolve, (error) => error instanceof AskError ? resolve(error) : reject(error));
     const answer = await promise;
     timer.cancel();

@@ -1,6 +1,7 @@
 /**
- * The scripts that clients can name by their SHA-1 digest. The port replaces the digest by the script, so a lead needs
- * no cache. As in Redis, the cache may lose a script, and the client then gets NOSCRIPT and sends the script again.
+ * The scripts that clients can name by their SHA-1 digest. The port replaces the digest by the script, so a leader
+ * needs no cache. As in Redis, the cache may lose a script, and the client then gets NOSCRIPT and sends the script
+ * again.
  *
  * Some libraries load a script once and never again. So SCRIPT LOAD sends the script to all members, and a node that
  * lacks a script, for example after a restart, first asks the others.
@@ -15,7 +16,7 @@ import type { RedisPortProtocol } from "../../actors/messages/redis_port_protoco
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** How long another member may take to answer. */
-const PATIENCE = { timeoutMs: 500 };
+const TIMEOUT = { timeoutMs: 500 };
 /** The memory that a script needs besides its text. */
 const ENTRY_BYTES = 1_024;
 
@@ -66,7 +67,7 @@ export class ScriptCache {
   /** Returns a script of this node or of another member; undefined if no member that answers has it. */
   async find(sha: string): Promise<Uint8Array | undefined> {
     const ask = async (node: NodeId) => {
-      const { source } = await this.#portOf(node).ask("findScript", { sha }, PATIENCE);
+      const { source } = await this.#portOf(node).ask("findScript", { sha }, TIMEOUT);
       if (source === null || this.keep(source) !== sha) throw new Error("the member lacks the script");
       return source;
     };
@@ -76,7 +77,7 @@ export class ScriptCache {
   /** Sends a script to the other members, and waits for those that answer. */
   async spread(source: Uint8Array): Promise<void> {
     await Promise.allSettled(
-      this.others().map((node) => this.#portOf(node).ask("keepScript", { source }, PATIENCE)),
+      this.others().map((node) => this.#portOf(node).ask("keepScript", { source }, TIMEOUT)),
     );
   }
 
@@ -84,7 +85,7 @@ export class ScriptCache {
   async flush(): Promise<void> {
     this.clear();
     await Promise.allSettled(
-      this.others().map((node) => this.#portOf(node).ask("flushScripts", {}, PATIENCE)),
+      this.others().map((node) => this.#portOf(node).ask("flushScripts", {}, TIMEOUT)),
     );
   }
 

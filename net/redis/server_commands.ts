@@ -22,10 +22,10 @@ const CONFIG = {
 };
 
 /** The most names that COMMAND INFO, COMMAND DOCS and CONFIG GET take. The node serves nobody else while they run. */
-const MOST_NAMES = 256;
+const MAX_NAMES = 256;
 
 function checkCount(names: Arguments): void {
-  if (names.length > MOST_NAMES) throw new ReplyError(`ERR ask for at most ${MOST_NAMES} names at once`);
+  if (names.length > MAX_NAMES) throw new ReplyError(`ERR ask for at most ${MAX_NAMES} names at once`);
 }
 
 function config(_: Session, patterns: Arguments): RedisReply {

@@ -8,7 +8,7 @@
  * place in the pipeline. With the setting `resp.ordered`, every command runs alone.
  *
  * A reply waits in memory until the replies to all earlier commands are sent. To limit this memory, the commands under
- * way use at most {@link MOST_KEYS} keys together, and further commands wait. A command with more keys runs alone.
+ * way use at most {@link MAX_KEYS} keys together, and further commands wait. A command with more keys runs alone.
  *
  * Until a client has logged in, it gets only an {@link Allowance} of bytes and time.
  */
@@ -16,7 +16,7 @@
 import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { MOST_KEYS } from "./gather.ts";
+import { MAX_KEYS } from "./gather.ts";
 import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
@@ -32,7 +32,7 @@ import { TRANSACTIONS } from "./transaction_commands.ts";
 interface ReplySlot {
   reply: RedisReply | undefined;
   readonly sizeBytes: number;
-  /** The number of keys that the command uses. All commands under way may use at most {@link MOST_KEYS} together. */
+  /** The number of keys that the command uses. All commands under way may use at most {@link MAX_KEYS} together. */
   readonly keyCount: number;
 }
 
@@ -165,10 +165,10 @@ export class Session {
         const ended = call instanceof ReplyError || call.command !== TRANSACTIONS.exec
           ? null
           : this.transaction;
-        const keyCount = this.server.options.isOrdered ? MOST_KEYS : keyCountOf(call, ended);
+        const keyCount = this.server.options.isOrdered ? MAX_KEYS : keyCountOf(call, ended);
         // A PUBLISH waits until all earlier commands have ended, unless only other PUBLISH commands are under way.
         const publishes = !(call instanceof ReplyError) && call.command.publishes === true;
-        const room = publishes && !this.#hasPublished ? MOST_KEYS : keyCount;
+        const room = publishes && !this.#hasPublished ? MAX_KEYS : keyCount;
         this.#hasPublished = publishes;
         if (!this.#hasRoom(room)) await this.#until(() => this.#hasRoom(room));
         if (this.#isClosed || this.#closeIfStale()) break;
@@ -314,7 +314,7 @@ export class Session {
 
   /** Whether the next command may begin. False if too many commands are running, or too many replies are unread. */
   #hasRoom(keyCount: number): boolean {
-    return !this.#inFlight.isFull(MOST_KEYS + 1 - keyCount, this.unreadBytes);
+    return !this.#inFlight.isFull(MAX_KEYS + 1 - keyCount, this.unreadBytes);
   }
 
   /** The size of all unsent replies. `#spare` contains the replies that are being sent, `#writer` the later ones. */
@@ -372,14 +372,14 @@ export class Session {
 }
 
 /**
- * Returns the number of keys that a command uses, from 1 to the connection's limit {@link MOST_KEYS}. `ended` is the
+ * Returns the number of keys that a command uses, from 1 to the connection's limit {@link MAX_KEYS}. `ended` is the
  * transaction that the command runs, if it is EXEC.
  */
 function keyCountOf(call: CommandCall | ReplyError, ended: Transaction | null): number {
   if (call instanceof ReplyError) return 1;
   const keys = ended !== null ? ended.keys() : call.command.runsAlone ? null : call.keys;
-  const count = keys?.length ?? MOST_KEYS;
-  return Math.min(Math.max(count, 1), MOST_KEYS);
+  const count = keys?.length ?? MAX_KEYS;
+  return Math.min(Math.max(count, 1), MAX_KEYS);
 }
 
 function sizeOf(words: readonly Uint8Array[]): number {

@@ -60,7 +60,7 @@ function served(commands: readonly string[], more: object = {}) {
 }
 
 /** Answer all reads. Returns how many there were at the same time. */
-async function mostReads({ reads, answer }: Pick<ReturnType<typeof served>, "reads" | "answer">) {
+async function maxReads({ reads, answer }: Pick<ReturnType<typeof served>, "reads" | "answer">) {
   let most = 0;
   while (reads.size > 0) {
     most = Math.max(most, reads.size);
@@ -80,7 +80,7 @@ Deno.test("a pipeline reads only a few keys at a time, to limit the memory that 
   for (const key of [...reads.keys()].slice(1)) answer(key);
   await macrotask();
   assertEquals([...reads.keys()], ["slow"], "the next commands wait until values were sent");
-  assertEquals(await mostReads({ reads, answer }), 30);
+  assertEquals(await maxReads({ reads, answer }), 30);
   assertEquals(
     await replies,
     shown("slow") + lines.map((line) => `*10\r\n${line.map(shown).join("")}`).join(""),
@@ -98,7 +98,7 @@ Deno.test("a transaction reads only a few keys at a time, to limit the memory th
     "EXEC",
   ]);
   await macrotask();
-  assertEquals(await mostReads(store), 3);
+  assertEquals(await maxReads(store), 3);
   assert(
     (await replies).endsWith(
       `*3\r\n${"abc".split("").map(shown).join("")}*2\r\n${shown("d")}${shown("e")}${shown("y")}${

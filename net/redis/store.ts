@@ -1,6 +1,6 @@
 /**
  * How commands read and write keys. Each function here is linearizable: it is one linearizable read, or one atomic
- * change. Every write goes through the key's lead, also SET, so that one node orders them all.
+ * change. Every write goes through the key's leader, also SET, so that one node orders them all.
  */
 
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
@@ -167,7 +167,7 @@ export interface StepOptions {
 }
 
 /**
- * Runs commands on one key at its lead, as one atomic change (`actors/dynamo/atomic/change.ts`). `replies` is null if
+ * Runs commands on one key at its leader, as one atomic change (`actors/dynamo/atomic/change.ts`). `replies` is null if
  * the key has changed since `watched`.
  *
  * @throws {RequestFailed}

@@ -34,7 +34,7 @@ interface Topic {
 /** A connection gets this many cheap subscriptions beyond the node's limits, because Sentinel clients need some. */
 const GRANTED_SUBSCRIPTIONS = 16;
 /** How many bytes a query of PUBSUB CHANNELS may compare at one node. That takes less than a second. */
-const MOST_QUERY_STEPS = 100_000_000;
+const MAX_QUERY_STEPS = 100_000_000;
 const STAR = 42;
 const MESSAGE = bulk("message"), PATTERN_MESSAGE = bulk("pmessage"), SHARD_MESSAGE = bulk("smessage");
 
@@ -157,7 +157,7 @@ export class Subscriptions {
     for (const { name, receivers } of new Set(asked)) {
       if (!mayDo({ role: "read", prefixes }, "read", name)) continue;
       steps += stepsPerByte * name.length;
-      if (steps > MOST_QUERY_STEPS || sizeBytes > LIMITS.valueBytes) return { found: null };
+      if (steps > MAX_QUERY_STEPS || sizeBytes > LIMITS.valueBytes) return { found: null };
       if (pattern !== null && !matches(pattern, name)) continue;
       found.push({ name, count: receivers.size });
       sizeBytes += name.length;

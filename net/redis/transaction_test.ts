@@ -17,13 +17,13 @@ async function say(client: RedisClient, commands: string): Promise<Answer[]> {
 
 const last = async (client: RedisClient, commands: string) => (await say(client, commands)).at(-1);
 
-/** Records the keys of all atomic changes. A change of a key in `failures` fails without reaching a lead. */
+/** Records the keys of all atomic changes. A change of a key in `failures` fails without reaching a leader. */
 function tapChanges(failures: Readonly<Record<string, Failure>> = {}) {
-  const tap = { keys: [] as string[], running: 0, mostRunning: 0, [Symbol.dispose]: removeSubstitutes };
+  const tap = { keys: [] as string[], running: 0, maxRunning: 0, [Symbol.dispose]: removeSubstitutes };
   substituteMethod(Kv.prototype, "change", (honest) =>
     async function (this: Kv, user, key, ...others) {
       tap.keys.push(decodeUtf8(key));
-      tap.mostRunning = Math.max(tap.mostRunning, ++tap.running);
+      tap.maxRunning = Math.max(tap.maxRunning, ++tap.running);
       const outcome = failures[decodeUtf8(key)] ?? await honest.call(this, user, key, ...others);
       tap.running--;
       return outcome;
@@ -51,7 +51,7 @@ Deno.test("a transaction on one key is one step, also with commands without keys
       ...[1, 2, 1, "PONG", 2, ["2", "2"], 3, 2],
     ]);
     assertEquals(tap.keys, ["k", "b", "a"]);
-    assertEquals(tap.mostRunning, 1);
+    assertEquals(tap.maxRunning, 1);
   });
 });
 
@@ -181,7 +181,7 @@ Deno.test("transactions of one connection on different keys run side by side", a
     const commands = Array.from({ length: 12 }, (_, i) => `MULTI|INCR k${i % 6}|EXPIRE k${i % 6} 9|EXEC`);
     const replies = await say(await connect(0), commands.join("|"));
     assertEquals(replies, commands.flatMap((_, i) => ["OK", [i < 6 ? 1 : 2, 1]]));
-    assertEquals(tap.mostRunning, 6);
+    assertEquals(tap.maxRunning, 6);
   });
 });
 
@@ -276,7 +276,7 @@ Deno.test("the keys of an MSET take one step each, side by side, whatever follow
   using tap = tapChanges();
   await simulated(13, async (connect) => {
     assertEquals(await last(await connect(0), SET_MANY), ["OK", ...KEYS.map(() => 1)]);
-    assertEquals([tap.keys, tap.mostRunning], [KEYS, 32]);
+    assertEquals([tap.keys, tap.maxRunning], [KEYS, 32]);
   });
 });
 
@@ -295,7 +295,7 @@ Deno.test("steps run in the order of their last commands, and a command between 
       assertEquals(await last(client, `MULTI|${commands}|EXEC`), replies);
       assertEquals(tap.keys.splice(0).join(""), steps);
     }
-    assertEquals(tap.mostRunning, 1);
+    assertEquals(tap.maxRunning, 1);
   });
 });
 
@@ -319,7 +319,7 @@ for (const ordered of [false, true]) {
       const [client, data, lock] = [await connect(0), `${tag}d`, `${tag}lock`];
       for (const free of [`DEL ${lock}`, `MULTI|DEL ${lock}|EXEC`]) {
         await say(client, `HSET ${data} a 1|HSET ${data} b 2|${free}`);
-        assertEquals([tap.keys.splice(0), tap.mostRunning], [[data, data, lock], 1]);
+        assertEquals([tap.keys.splice(0), tap.maxRunning], [[data, data, lock], 1]);
       }
       assertEquals(await last(client, `SET ${lock} 1|EXISTS ${tag}x ${data} ${lock}`), 2);
     }, { ordered });

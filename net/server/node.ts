@@ -127,16 +127,16 @@ export class Node implements AsyncDisposable {
         tuning,
         openEngine,
       };
-      const materials = createServices(
+      const services = createServices(
         prepared,
         { address, ring, version },
         () => network?.authority ?? null,
       );
       if (network !== undefined) {
-        network.logIn = ({ name, password }) => materials.access.logIn(name, password);
+        network.logIn = ({ name, password }) => services.access.logIn(name, password);
       }
       const native = { socket, openNetwork: world.network };
-      return new Node(materials, await serve(materials, options, native), log);
+      return new Node(services, await serve(services, options, native), log);
     } catch (error) {
       socket.close();
       await journal?.close().catch(() => {}); // the first error is the one to report
@@ -191,11 +191,11 @@ export class Node implements AsyncDisposable {
 
 /** Opens the node's HTTP port, if one is configured, and starts the node's actors. */
 async function serve(
-  materials: NodeServices,
+  services: NodeServices,
   { http: httpOptions, resp, tracing }: NodeOptions,
   native: Pick<Ports, "socket" | "openNetwork">,
 ): Promise<Ports> {
-  const { settings, env, reserve, budget, state, tracer, system } = materials;
+  const { settings, env, reserve, budget, state, tracer, system } = services;
   const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
   const traces = tracing === undefined ? null : createTraceExport(tracing, env, tracer);
   const openHttp = openHttpOf(httpOptions);
@@ -206,7 +206,7 @@ async function serve(
     env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });
   }
   const ports = { ...native, resp, redisTls, http, openHttp, traces };
-  await system.start(nodeTree(createParts(materials, createNetworkActors(materials, ports))));
+  await system.start(nodeTree(createParts(services, createNetworkActors(services, ports))));
   reserve.keep();
   if (state.settings.advertise !== undefined) watchOwnAddress(state, system);
   void system.terminated.then(() => reserve.stop());

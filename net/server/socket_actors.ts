@@ -51,12 +51,12 @@ export interface Ports {
   readonly traces: TraceExport | null;
 }
 
-export function createNetworkActors(materials: NodeServices, ports: Ports): NetworkActors {
-  const { env, access, state, system } = materials;
+export function createNetworkActors(services: NodeServices, ports: Ports): NetworkActors {
+  const { env, access, state, system } = services;
   const { socket, http: httpPort, openHttp, traces } = ports;
   const metrics = new RequestMetrics();
   const { facts } = state;
-  const others = otherPorts(materials, ports, metrics);
+  const others = otherPorts(services, ports, metrics);
   state.ports = ["listener", ...others.map(({ name }) => name)];
   const control = new ControlCodec(CONTROL, () => env.clock.now());
   const onBusy = (node: NodeId) => void system.ref("coordinator").tell("peerBusy", { node });
@@ -102,9 +102,9 @@ export function createNetworkActors(materials: NodeServices, ports: Ports): Netw
         }
         if (code === NOT_REACHED) state.notReachedBy.add(member);
         else state.notReachedBy.delete(member);
-        if (forgotten !== null) void onForgotten(materials, forgotten);
+        if (forgotten !== null) void onForgotten(services, forgotten);
         // A node that was removed from the cluster while it was down finds out when a member refuses its connection.
-        if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
+        if (code === "removed") onRemoved(services, isLeaving(state.ring, facts.nodeId));
         if (event === "connected") void state.trust.note({ kind: "accepted", member });
       },
     }),

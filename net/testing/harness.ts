@@ -215,10 +215,10 @@ export class TestNode {
       start: (context) => {
         const other = (kind: string) => (body: unknown) => this.#see(`coordinator.${kind}`, body);
         const answer = (
-          { origin, ticket }: GetRequest | PutRequest,
+          { origin, correlationId }: GetRequest | PutRequest,
           outcome: GetOutcome | PutOutcome | null,
         ) => {
-          if (outcome) context.ref<CoordinatorProtocol>(origin).tell("answer", { ticket, outcome });
+          if (outcome) context.ref<CoordinatorProtocol>(origin).tell("answer", { correlationId, outcome });
         };
         const handlers: Partial<Handlers<CoordinatorProtocol>> = {
           get: (request) => {

@@ -10,7 +10,7 @@ import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { DONE, PUT } from "./messages/key_messages.ts";
 import { READ, READ_ANSWER } from "./messages/replicas.ts";
 import { WRITE_REFUSALS } from "../../actors/dynamo/quorum/answers.ts";
-import { LEAD_MESSAGES } from "../../actors/messages/lead_protocol.ts";
+import { LEADER_MESSAGES } from "../../actors/messages/leader_protocol.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
 import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
 
@@ -42,7 +42,7 @@ const QUESTION = {
   partition: 3,
   epoch: 2,
   isAtomic: true,
-  ticket: 9,
+  correlationId: 9,
   from: "",
   deadline: 5000,
 };
@@ -82,7 +82,7 @@ Deno.test("PROTOCOL.md lists every message and code by its number", () => {
   WRITE_REFUSALS.forEach((code, at) =>
     assert(new RegExp(`\\| ${at + 1} \\|[^|]*\\| ${code} \\|`).test(TABLES(TEXT)), code)
   );
-  for (const kind of Object.keys(LEAD_MESSAGES)) assert(TABLES(TEXT).includes(`\n| \`${kind}\` |`), kind);
+  for (const kind of Object.keys(LEADER_MESSAGES)) assert(TABLES(TEXT).includes(`\n| \`${kind}\` |`), kind);
 });
 
 Deno.test("PROTOCOL.md says what every minor version adds", () => {

@@ -59,7 +59,7 @@ Deno.test("real sockets: a node sends ten objects of 3 MiB to another node", asy
   await a.peers.ask("describe", {}, { timeoutMs: 1000 });
   const object = new Uint8Array(3 << 20).fill(6);
   const key = object.subarray(0, 9);
-  const write = { partition: partitionOf(key, 8), epoch: 1, key, object, ticket: 1, from: "" };
+  const write = { partition: partitionOf(key, 8), epoch: 1, key, object, correlationId: 1, from: "" };
   for (let i = 0; i < 10; i++) assert(a.send(2, "replica_store", "write", write));
   const echo = a.system.ref<{ echo: [{ n: number; bytes: Uint8Array }, { n: number; bytes: Uint8Array }] }>({
     node: idOf(2),

@@ -18,9 +18,9 @@ const HINT_STORE = "hint_store";
 /** Write the outcome of a request as a message. Returns false if the message is too large. */
 export function writeOutcome(
   writer: FrameWriter,
-  { ticket, outcome }: Body<CoordinatorProtocol, "answer">,
+  { correlationId, outcome }: Body<CoordinatorProtocol, "answer">,
 ): boolean {
-  const header = { number: ticket };
+  const header = { number: correlationId };
   if (!outcome.ok) return writeMessage(writer, FAILED, header, outcome);
   if ("values" in outcome) return writeMessage(writer, GOT, header, outcome);
   return writeMessage(writer, DONE, header, outcome);
@@ -51,15 +51,20 @@ export class EnvelopeCodec {
       const body = envelope.body as Body<ReplicaStoreProtocol, "read">;
       const remainingMs = remaining(body.deadline, this.now());
       const message = actor === REPLICA_STORE ? READ : READ_HINT;
-      return writeMessage(writer, message, { number: body.ticket, remainingMs, trace: body.trace }, body);
+      return writeMessage(
+        writer,
+        message,
+        { number: body.correlationId, remainingMs, trace: body.trace },
+        body,
+      );
     }
     if (actor === HINT_STORE && kind === "keep") {
       const body = envelope.body as Keep;
-      return writeMessage(writer, KEEP, { number: body.ticket, trace: body.trace }, body);
+      return writeMessage(writer, KEEP, { number: body.correlationId, trace: body.trace }, body);
     }
     if (actor === REPLICA_STORE && kind === "write") {
       const body = envelope.body as Body<ReplicaStoreProtocol, "write">;
-      return writeMessage(writer, WRITE, { number: body.ticket, trace: body.trace }, body);
+      return writeMessage(writer, WRITE, { number: body.correlationId, trace: body.trace }, body);
     }
     return this.control.encode(writer, envelope);
   }
@@ -68,26 +73,26 @@ export class EnvelopeCodec {
     switch (envelope.kind) {
       case "put": {
         const body = envelope.body as PutRequest;
-        const { ticket: number, deadline, trace } = body;
+        const { correlationId: number, deadline, trace } = body;
         const header = { number, remainingMs: remaining(deadline, this.now()), trace };
         return writeMessage(writer, PUT, header, body);
       }
       case "answer":
         return writeOutcome(writer, envelope.body as Body<CoordinatorProtocol, "answer">);
       case "replicaRead": {
-        const { ticket, answer } = envelope.body as Body<CoordinatorProtocol, "replicaRead">;
-        return writeMessage(writer, READ_ANSWER, { number: ticket }, answer);
+        const { correlationId, answer } = envelope.body as Body<CoordinatorProtocol, "replicaRead">;
+        return writeMessage(writer, READ_ANSWER, { number: correlationId }, answer);
       }
       case "stored": {
-        const { tickets } = envelope.body as Body<CoordinatorProtocol, "stored">;
-        if (tickets.length > 1) {
-          return writeMessage(writer, STORED, { number: 0 }, tickets);
+        const { correlationIds } = envelope.body as Body<CoordinatorProtocol, "stored">;
+        if (correlationIds.length > 1) {
+          return writeMessage(writer, STORED, { number: 0 }, correlationIds);
         }
-        return tickets.every((number) => writeMessage(writer, WRITE_ANSWER, { number }, { ok: true }));
+        return correlationIds.every((number) => writeMessage(writer, WRITE_ANSWER, { number }, { ok: true }));
       }
       case "replicaWrote": {
-        const { ticket, answer } = envelope.body as Body<CoordinatorProtocol, "replicaWrote">;
-        return writeMessage(writer, WRITE_ANSWER, { number: ticket }, answer);
+        const { correlationId, answer } = envelope.body as Body<CoordinatorProtocol, "replicaWrote">;
+        return writeMessage(writer, WRITE_ANSWER, { number: correlationId }, answer);
       }
       default:
         return this.control.encode(writer, envelope);
@@ -101,7 +106,7 @@ export class EnvelopeCodec {
    */
   decode(frame: Frame, peer: ReplyAddress): Envelope | null {
     frame.sender = peer.node;
-    const { number: ticket } = frame;
+    const { number: correlationId } = frame;
     switch (frame.message) {
       case READ.number:
         return { to: this.#store, from: peer, kind: "read", body: traced(frame, readMessage(READ, frame)) };
@@ -115,27 +120,27 @@ export class EnvelopeCodec {
       }
       case READ_ANSWER.number: {
         const answer = readMessage(READ_ANSWER, frame);
-        return this.#toCoordinator(peer, "replicaRead", { ticket, replica: peer.node, answer });
+        return this.#toCoordinator(peer, "replicaRead", { correlationId, replica: peer.node, answer });
       }
       case WRITE_ANSWER.number: {
         const answer = readMessage(WRITE_ANSWER, frame);
-        return this.#toCoordinator(peer, "replicaWrote", { ticket, replica: peer.node, answer });
+        return this.#toCoordinator(peer, "replicaWrote", { correlationId, replica: peer.node, answer });
       }
       case STORED.number: {
-        const tickets = readMessage(STORED, frame);
-        return this.#toCoordinator(peer, "stored", { tickets, replica: peer.node });
+        const correlationIds = readMessage(STORED, frame);
+        return this.#toCoordinator(peer, "stored", { correlationIds, replica: peer.node });
       }
       case PUT.number: {
         const { deadline } = frame;
-        const put = { ...readMessage(PUT, frame), origin: peer, ticket, deadline };
+        const put = { ...readMessage(PUT, frame), origin: peer, correlationId, deadline };
         return this.#toCoordinator(peer, "put", traced(frame, put));
       }
       case DONE.number:
-        return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(DONE, frame) });
+        return this.#toCoordinator(peer, "answer", { correlationId, outcome: readMessage(DONE, frame) });
       case GOT.number:
-        return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(GOT, frame) });
+        return this.#toCoordinator(peer, "answer", { correlationId, outcome: readMessage(GOT, frame) });
       case FAILED.number:
-        return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(FAILED, frame) });
+        return this.#toCoordinator(peer, "answer", { correlationId, outcome: readMessage(FAILED, frame) });
       case CONTROL.number:
       case CONTROL_REPLY.number:
         return this.control.decode(frame, this.#coordinator.node);

@@ -136,7 +136,7 @@ const clientChange = fc.oneof(
 const standIns = fc.constantFrom({}, { sloppy: true }, { sloppy: false });
 
 /** The fields of a request that are read from the header of its frame, and from the connection. */
-const HEADER = { ticket: fc.constant(1), from: fc.constant("") };
+const HEADER = { correlationId: fc.constant(1), from: fc.constant("") };
 
 /** Every message, with a generator of bodies for it. */
 const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
@@ -392,24 +392,24 @@ Deno.test("FAULTS 8: NaN, extension types and integers over 2^53 are refused, no
   refusedControl(control(0xcf, 0, 0x20, 0, 0, 0, 0, 0, 1));
 });
 
-Deno.test("the lease of a change reaches the lead as a time on its clock, and has ended if that clock is unknown", () => {
+Deno.test("the lease of a change reaches the leader as a time on its clock, and has ended if that clock is unknown", () => {
   const node = "ab".repeat(16);
   const body = {
     ...{ key: Uint8Array.of(1), change: { kind: "read" }, timeoutMs: 500, createBy: 260.5 },
-    ...{ patient: false, mayUseReserve: false, lead: node, requestId: node },
+    ...{ patient: false, mayUseReserve: false, leader: node, requestId: node },
   };
-  const [sender, codec, lead] = [new DiallingEnd(), new ControlCodec(REGISTRY, () => 100), {
+  const [sender, codec, leader] = [new DiallingEnd(), new ControlCodec(REGISTRY, () => 100), {
     node,
-    actor: "lead",
+    actor: "leader",
   }];
-  const leaseAtLead = () => {
+  const leaseAtLeader = () => {
     const writer = new FrameWriter(LIMITS.frameBytes);
     writer.stampOf = (localMs) => sender.earliestStamp(localMs);
-    assert(codec.encode(writer, { to: lead, from: lead, kind: "apply", body }));
+    assert(codec.encode(writer, { to: leader, from: leader, kind: "apply", body }));
     const frame = Object.assign(frameOf(concatBytes(...writer.take())), { sentAt: 5_000 });
     return (codec.decode(frame, node)!.body as typeof body).createBy;
   };
-  assertEquals(leaseAtLead(), -Infinity);
+  assertEquals(leaseAtLeader(), -Infinity);
   sender.sentAt(new ListeningEnd().stamp(5_000), 100);
-  assertEquals(leaseAtLead(), 5_160);
+  assertEquals(leaseAtLeader(), 5_160);
 });

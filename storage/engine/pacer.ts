@@ -32,7 +32,7 @@ const PACE_MS = 10;
 /** The compaction that a {@link Pacer} paces. */
 export interface PacedWork {
   /** The most bytes of work that one written byte owes. It must exceed the engine's usual write amplification. */
-  readonly mostPerByte: number;
+  readonly maxPerByte: number;
   /** The size of the fullest level or of the log, divided by the size at which its compaction is due. */
   fullness(): number;
   /** Whether the work must go on without the budget, because a caller waits for it or for its end. */
@@ -60,7 +60,7 @@ export class Pacer {
   charge(changes: readonly Change[]): void {
     const share = backlogShare(this.#work.fullness(), OWING_FULLNESS, URGENT_FULLNESS);
     if (share <= 0) return;
-    const perByte = Math.min(1, share) * this.#work.mostPerByte;
+    const perByte = Math.min(1, share) * this.#work.maxPerByte;
     for (const { key, record } of changes) this.owedBytes += perByte * (key.length + (record?.length ?? 0));
   }
 

@@ -103,7 +103,7 @@ for (const name of ["memory", "bitcask"] as const) {
 Deno.test("pacer: owed work takes up to eight slices in a turn, and other work waits for the budget", async () => {
   const world = simulatedWorld(1);
   const { clock } = world.place();
-  const work = { mostPerByte: 10, fullness: () => 1.625, isAwaited: () => isStopped };
+  const work = { maxPerByte: 10, fullness: () => 1.625, isAwaited: () => isStopped };
   const pacer = new Pacer({ clock, pace: NO_BUDGET }, work);
   let [isStopped, slices, pauses] = [false, 0, 0];
   const pause = () => (pauses++, sleep(clock, 0));

@@ -7,7 +7,7 @@
  * for a whole period, the next line is written in full again.
  *
  * Lines with the same message may have different fields: for example, one line for each peer that cannot be reached.
- * Each different line is written, but at most {@link MOST_VARIANTS} of them in one period. Lines with the fields
+ * Each different line is written, but at most {@link MAX_VARIANTS} of them in one period. Lines with the fields
  * `audit: "action"` and `outcome: "ok"` record what administrators did. They are always written.
  */
 
@@ -18,9 +18,9 @@ import type { Clock, Log, LogFields, Timer } from "./environment.ts";
 const PERIOD_MS = 60_000;
 const LONGEST_PERIOD_MS = 3_600_000;
 /** How many lines with the same message but different fields are written in one period. */
-const MOST_VARIANTS = 20;
+const MAX_VARIANTS = 20;
 /** The maximum number of distinct log messages whose repetitions are counted. */
-const MOST_MESSAGES = 500;
+const MAX_MESSAGES = 500;
 
 /** The count of one repeated message. */
 interface Repeated {
@@ -96,10 +96,10 @@ export class CountedLog implements Log {
     }
     this.#events.delete(message);
     this.#events.set(message, event);
-    if (this.#events.size > MOST_MESSAGES) this.#forgetOldest();
+    if (this.#events.size > MAX_MESSAGES) this.#forgetOldest();
     const variant = formatFields(fields);
     const times = event.variants.get(variant);
-    if (times === undefined && event.variants.size < MOST_VARIANTS) {
+    if (times === undefined && event.variants.size < MAX_VARIANTS) {
       event.variants.set(variant, 0);
       return true;
     }

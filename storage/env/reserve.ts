@@ -54,8 +54,8 @@ export class Reserve {
   #lentBytes = 0;
   /** Until `untilMs`, records of `leftBytes` in total are admitted without another measurement. */
   #allowance = { untilMs: -Infinity, leftBytes: 0 };
-  /** Until `untilMs`, records of `leastBytes` or more find no room without another measurement, which is slow. */
-  #shortage = { untilMs: -Infinity, leastBytes: 0 };
+  /** Until `untilMs`, records of `minBytes` or more find no room without another measurement, which is slow. */
+  #shortage = { untilMs: -Infinity, minBytes: 0 };
   /** The size of the last record that was refused; 0 if a record has found room since. */
   #refusedBytes = 0;
   /** When a write was last refused for lack of space, by `Clock.now`. */
@@ -134,7 +134,7 @@ export class Reserve {
       const roomBytes = this.measureRoom();
       this.#allowance = { untilMs: nowMs + MEASURED_MS, leftBytes: roomBytes / 2 };
       if (roomBytes < sizeBytes) {
-        this.#shortage = { untilMs: nowMs + MEASURED_MS, leastBytes: roomBytes + 1 };
+        this.#shortage = { untilMs: nowMs + MEASURED_MS, minBytes: roomBytes + 1 };
         return false;
       }
     }
@@ -144,7 +144,7 @@ export class Reserve {
 
   /** Whether a recent measurement has shown that a record of `sizeBytes` does not fit. */
   #lacksRoom(sizeBytes: number): boolean {
-    return this.environment.clock.now() < this.#shortage.untilMs && sizeBytes >= this.#shortage.leastBytes;
+    return this.environment.clock.now() < this.#shortage.untilMs && sizeBytes >= this.#shortage.minBytes;
   }
 
   /** Returns how many bytes of values fit beside the complete reserve; negative if the reserve lacks space. */

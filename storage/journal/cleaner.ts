@@ -60,7 +60,7 @@ export interface Cleanable {
 /** After copying this many bytes, the cleaner waits for the disk and lets other work run. */
 const SLICE_BYTES = 256 * 1024;
 /** The most bytes of the log whose cleaning a written byte owes. If half of the log is dead, two bytes are enough. */
-const MOST_PER_BYTE = 4;
+const MAX_PER_BYTE = 4;
 /** The default of {@link CleanerOptions.owedBytes}. */
 const OWED_BYTES = 4 * LIMITS.segmentBytes;
 
@@ -85,7 +85,7 @@ export class Cleaner {
     this.#journal = journal;
     this.#owner = owner;
     this.#pacer = new Pacer(options, {
-      mostPerByte: MOST_PER_BYTE,
+      maxPerByte: MAX_PER_BYTE,
       fullness: () => this.#fullness,
       isAwaited: () => this.#isStopped || this.#isCompacting,
     });

@@ -28,7 +28,7 @@ const SUFFIX = ".log";
 const TEMPORARY_SUFFIX = ".tmp";
 const SLICE_BYTES = 256 * 1024;
 /** {@link endsAt} accepts at most this many bytes of `END_RECORD` markers at the end of a segment. */
-const MOST_END_BYTES = 64 * RECORD_HEADER_BYTES;
+const MAX_END_BYTES = 64 * RECORD_HEADER_BYTES;
 const NAME = /^(\d{10})(\.[a-z]+)$/;
 
 /** Returns the path of a segment file. Pass another `suffix` for a file that belongs to it, such as its hint file. */
@@ -77,7 +77,7 @@ export function readHeader(file: DiskFile): SegmentHeader | null {
 /** Whether the file has only `END_RECORD` markers from `offset` on. `mustBeClosed` requires at least one marker. */
 export function endsAt(file: DiskFile, seed: number, offset: number, mustBeClosed: boolean): boolean {
   const length = file.size() - offset;
-  if (length < 0 || length > MOST_END_BYTES || mustBeClosed && length === 0) return false;
+  if (length < 0 || length > MAX_END_BYTES || mustBeClosed && length === 0) return false;
   const bytes = new Uint8Array(length);
   if (file.read(bytes, offset) < length) return false;
   for (let at = 0; at < length; at += RECORD_HEADER_BYTES) {

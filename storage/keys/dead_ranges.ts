@@ -16,7 +16,7 @@ import { justAfter, keyBefore } from "./neighbours.ts";
 /** A run of fewer tombstones is not worth remembering, because a jump costs as much as passing them. */
 export const LONG_RUN = 64;
 /** A partition keeps at most this many ranges: those that scans have used last. */
-const MOST_RANGES = 64;
+const MAX_RANGES = 64;
 
 /** The keys from `first` to `last`, both included. */
 interface DeadRange {
@@ -72,7 +72,7 @@ export class DeadRanges {
   }
 
   #keep(partition: number, ranges: DeadRange[]): void {
-    if (ranges.length > MOST_RANGES) {
+    if (ranges.length > MAX_RANGES) {
       ranges.splice(ranges.indexOf(ranges.reduce((a, b) => b.usedAt < a.usedAt ? b : a)), 1);
     }
     if (ranges.length === 0) this.#ranges.delete(partition);

@@ -21,7 +21,7 @@ import type { LsmTree } from "./lsm_tree.ts";
 import { LEVELS, type TableMeta } from "./version.ts";
 
 /** The most bytes of compaction that a written byte owes. A byte is rewritten about eight times for each level. */
-const MOST_PER_BYTE = 48;
+const MAX_PER_BYTE = 48;
 /** The estimate of a table's dead entries reads at most this many blocks. */
 const MAX_SAMPLES = 256;
 /** A full compaction on a nearly full disk first purges the tables in which it finds any dead entries. */
@@ -59,7 +59,7 @@ export class Background {
   constructor(tree: LsmTree) {
     this.#tree = tree;
     this.#pacer = new Pacer(tree.options, {
-      mostPerByte: MOST_PER_BYTE,
+      maxPerByte: MAX_PER_BYTE,
       fullness: () => tree.fullness,
       isAwaited: () => this.#callers > 0 || this.#isStopping || tree.refusal !== null,
     });

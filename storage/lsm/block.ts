@@ -152,8 +152,8 @@ export class BlockBuilder extends ByteWriter {
   /** Add an entry; keys must be added in ascending order. The record is copied from `from`, starting at `recordAt`. */
   add(key: Uint8Array, keyBytes: number, from: Uint8Array, recordAt: number, recordBytes: number): void {
     const length = recordBytes === REMOVED ? 0 : recordBytes;
-    const mostBytes = BlockBuilder.entryBytes(keyBytes, length);
-    if (this.next + mostBytes > this.target.length) this.grow(mostBytes);
+    const maxBytes = BlockBuilder.entryBytes(keyBytes, length);
+    if (this.next + maxBytes > this.target.length) this.grow(maxBytes);
     const bytes = this.target;
     const { lastKey } = this;
     let shared = 0;

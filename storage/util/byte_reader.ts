@@ -125,9 +125,9 @@ export class ByteReader {
     return this.text(this.u16());
   }
 
-  /** Read `count` items. Each takes at least `leastBytes`, so a `count` that cannot fit in the input fails early. */
-  many<T>(count: number, leastBytes: number, read: () => T): T[] {
-    if (count * leastBytes > this.left) this.fail("a count that does not fit");
+  /** Read `count` items. Each takes at least `minBytes`, so a `count` that cannot fit in the input fails early. */
+  many<T>(count: number, minBytes: number, read: () => T): T[] {
+    if (count * minBytes > this.left) this.fail("a count that does not fit");
     const items: T[] = [];
     for (let i = 0; i < count; i++) items.push(read());
     return items;

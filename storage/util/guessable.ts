@@ -10,10 +10,10 @@ const COMMON = "qwertyuiop qwertzuiop azertyuiop asdfghjkl zxcvbnm 1234567890 " 
   "password passphrase secret changeme denamo cluster admin example default";
 
 /** The share of the minimum length that must be unpredictable. A random hex text fails about once in a million. */
-const LEAST_SHARE = 2 / 3;
+const MIN_SHARE = 2 / 3;
 
-/** Whether a text is shorter than `leastChars`, or consists mostly of repetitions, sequences and common words. */
-export function isGuessable(text: string, leastChars: number): boolean {
+/** Whether a text is shorter than `minChars`, or consists mostly of repetitions, sequences and common words. */
+export function isGuessable(text: string, minChars: number): boolean {
   const lower = text.toLowerCase();
   const stepTo = (at: number) => lower.charCodeAt(at) - lower.charCodeAt(at - 1);
   let unpredictable = 2;
@@ -22,5 +22,5 @@ export function isGuessable(text: string, leastChars: number): boolean {
     const isSequence = stepTo(at) === stepTo(at - 1) && Math.abs(stepTo(at)) <= 1;
     if (!isSequence && lower.indexOf(three) === at - 2 && !COMMON.includes(three)) unpredictable++;
   }
-  return text.length < leastChars || unpredictable < LEAST_SHARE * leastChars;
+  return text.length < minChars || unpredictable < MIN_SHARE * minChars;
 }

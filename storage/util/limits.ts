@@ -135,9 +135,9 @@ export const LIMITS = {
   /** Disk space that a node reserves for times when the disk is full, for example to repair its log after a crash. */
   reserveBytes: 72 * MIB,
   /** The least memory that a node may be given for its memtables and block caches. */
-  leastMemoryBytes: 64 * MIB,
+  minMemoryBytes: 64 * MIB,
   /** The most memory that a node may be given for its memtables and block caches. */
-  mostMemoryBytes: 65_536 * MIB,
+  maxMemoryBytes: 65_536 * MIB,
   /** Size of the hints for one member that is away. At the limit, the node accepts no more hints for this member. */
   hintTargetBytes: 256 * MIB,
   /** Maximum size of the hints that a node keeps for all other members together. */
@@ -151,7 +151,7 @@ export const LIMITS = {
   /** Default for the maximum rate of background work, in bytes per second. */
   backgroundBytesPerS: 64 * MIB,
   /** Background work is slowed down when client requests are slow, but never below this many bytes per second. */
-  backgroundLeastBytesPerS: MIB,
+  backgroundMinBytesPerS: MIB,
   /** The longest time to live of a value: a hundred years. */
   ttlMs: 100 * 365 * 86_400_000,
   /** The longest deadline that a request may set. */

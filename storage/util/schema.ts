@@ -111,14 +111,14 @@ export const flag: Schema<boolean> = (value, path) => {
   throw new SchemaError(path, "true or false", value);
 };
 
-/** A text whose size in UTF-8 is from `leastBytes` to `mostBytes`. */
-export function text(mostBytes: number, leastBytes = 0): Schema<string> {
+/** A text whose size in UTF-8 is from `minBytes` to `maxBytes`. */
+export function text(maxBytes: number, minBytes = 0): Schema<string> {
   return (value, path) => {
-    if (typeof value === "string" && value.length <= mostBytes) {
+    if (typeof value === "string" && value.length <= maxBytes) {
       const sizeBytes = Buffer.byteLength(value);
-      if (sizeBytes >= leastBytes && sizeBytes <= mostBytes) return value;
+      if (sizeBytes >= minBytes && sizeBytes <= maxBytes) return value;
     }
-    throw new SchemaError(path, `text of ${leastBytes} to ${mostBytes} bytes`, value);
+    throw new SchemaError(path, `text of ${minBytes} to ${maxBytes} bytes`, value);
   };
 }
 
@@ -131,11 +131,11 @@ export function hexId(sizeBytes: number): Schema<string> {
   };
 }
 
-/** A byte array of `leastBytes` to `mostBytes` bytes. The bytes are not copied. */
-export function bytes(mostBytes: number, leastBytes = 0): Schema<Uint8Array> {
+/** A byte array of `minBytes` to `maxBytes` bytes. The bytes are not copied. */
+export function bytes(maxBytes: number, minBytes = 0): Schema<Uint8Array> {
   return (value, path) => {
-    if (value instanceof Uint8Array && value.length >= leastBytes && value.length <= mostBytes) return value;
-    throw new SchemaError(path, `${leastBytes} to ${mostBytes} bytes`, value);
+    if (value instanceof Uint8Array && value.length >= minBytes && value.length <= maxBytes) return value;
+    throw new SchemaError(path, `${minBytes} to ${maxBytes} bytes`, value);
   };
 }
 

@@ -122,7 +122,7 @@ export class BenchCluster implements AsyncDisposable {
   /** Resolves when every node knows all members, and no partition moves. @throws {Error} after half an hour */
   async awaitJoin(): Promise<void> {
     const deadline = performance.now() + JOIN_LIMIT_MS;
-    let mostLeft = 1;
+    let maxLeft = 1;
     for (let number = 0; number < this.nodes.length;) {
       const { members, moves } = await this.#status(number);
       if (members === this.nodes.length && moves === null) {
@@ -130,9 +130,9 @@ export class BenchCluster implements AsyncDisposable {
         continue;
       }
       if (performance.now() > deadline) throw new Error("the join has not ended after half an hour");
-      const left = moves === null ? mostLeft : moves.copying + moves.settling;
-      mostLeft = Math.max(mostLeft, left);
-      progress.show(1 - left / mostLeft, `node ${this.nodes.length} joins; partitions left: ${left}`);
+      const left = moves === null ? maxLeft : moves.copying + moves.settling;
+      maxLeft = Math.max(maxLeft, left);
+      progress.show(1 - left / maxLeft, `node ${this.nodes.length} joins; partitions left: ${left}`);
       await sleep(200);
     }
   }

@@ -136,12 +136,12 @@ async function node(port: number, peerPorts: number[], path: string): Promise<vo
   const peers: Link[] = [];
   const pending = new Map<number, { link: Link; id: number; needed: number; value: Uint8Array }>();
   let next = 0;
-  const settle = (ticket: number, value: Uint8Array) => {
-    const request = pending.get(ticket);
+  const settle = (correlationId: number, value: Uint8Array) => {
+    const request = pending.get(correlationId);
     if (request === undefined) return;
     if (value.length > 0) request.value = value;
     if (--request.needed > 0) return;
-    pending.delete(ticket);
+    pending.delete(correlationId);
     request.link.send(DONE, request.id, NONE, request.value);
   };
   const serve = (socket: Deno.Conn) => {
@@ -153,15 +153,15 @@ async function node(port: number, peerPorts: number[], path: string): Promise<vo
       } else if (op === FETCH) {
         link.send(DONE, id, NONE, values.get(latin1.decode(key)) ?? NONE);
       } else {
-        const ticket = next = (next + 1) >>> 0;
-        pending.set(ticket, { link, id, needed: 2, value: NONE });
+        const correlationId = next = (next + 1) >>> 0;
+        pending.set(correlationId, { link, id, needed: 2, value: NONE });
         if (op === PUT) {
-          for (const peer of peers) peer.send(STORE, ticket, key, value);
+          for (const peer of peers) peer.send(STORE, correlationId, key, value);
           values.set(latin1.decode(key), value);
-          log.append(key, value, () => settle(ticket, NONE));
+          log.append(key, value, () => settle(correlationId, NONE));
         } else {
-          peers[ticket % peers.length]!.send(FETCH, ticket, key, NONE);
-          settle(ticket, values.get(latin1.decode(key)) ?? NONE);
+          peers[correlationId % peers.length]!.send(FETCH, correlationId, key, NONE);
+          settle(correlationId, values.get(latin1.decode(key)) ?? NONE);
         }
       }
     });
@@ -174,7 +174,7 @@ async function node(port: number, peerPorts: number[], path: string): Promise<vo
   for (const peerPort of peerPorts) {
     const socket = await connect(peerPort);
     peers.push(new Link(socket));
-    void readFrames(socket, (_op, ticket, _key, value) => settle(ticket, value));
+    void readFrames(socket, (_op, correlationId, _key, value) => settle(correlationId, value));
   }
 }
 

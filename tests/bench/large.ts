@@ -13,7 +13,7 @@ import {
   sum,
 } from "./bench_cluster.ts";
 import { Dataset } from "./dataset.ts";
-import { type BenchMix, nativePort, redisPort, UNDER_WAY, VerifiedLoad } from "./verified_load.ts";
+import { type BenchMix, IN_FLIGHT, nativePort, redisPort, VerifiedLoad } from "./verified_load.ts";
 
 /** The flags of `deno task bench large`. */
 export interface LargeOptions {
@@ -92,7 +92,7 @@ async function measureDataset(data: Dataset, { seconds, restSeconds, ports: name
     }
   }
   print(
-    `\n${data} (${mib(data.sizeBytes)} MiB), ${UNDER_WAY} requests under way.`,
+    `\n${data} (${mib(data.sizeBytes)} MiB), ${IN_FLIGHT} requests under way.`,
   );
   print(rest);
   print("CPU time and bytes of files are per request, for all nodes together. MiB are per node.");
@@ -104,6 +104,6 @@ async function measureDataset(data: Dataset, { seconds, restSeconds, ports: name
 /** One connection for each request under way, spread over the nodes. */
 async function redisPorts(cluster: BenchCluster) {
   const ports = [];
-  for (let i = 0; i < UNDER_WAY; i++) ports.push(redisPort(await cluster.connectRedis(i)));
+  for (let i = 0; i < IN_FLIGHT; i++) ports.push(redisPort(await cluster.connectRedis(i)));
   return ports;
 }

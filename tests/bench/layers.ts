@@ -127,7 +127,7 @@ function timeFrames(value: Uint8Array): Row[] {
 function timeMessages(value: Uint8Array): Row[] {
   const wire = new Wire();
   const object = encodeObject(written(value));
-  const place = { partition: 7, epoch: 4, key: KEY, ticket: 1, from: "", deadline: 5_000 };
+  const place = { partition: 7, epoch: 4, key: KEY, correlationId: 1, from: "", deadline: 5_000 };
   const crc = crc32c(value);
   const requestId = "0f".repeat(16);
   const put = { key: KEY, value, crc32c: crc, context: null, w: 0, requestId, forwarded: false };

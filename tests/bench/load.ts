@@ -196,10 +196,10 @@ function sleep(seconds: number): Promise<void> {
 
 if (import.meta.main) {
   const plan: LoadPlan = JSON.parse(Deno.args[0]!);
-  const materials = plan.targets.map((target) => new Material(plan, target));
-  for (const material of materials) await prepare(material);
+  const services = plan.targets.map((target) => new Material(plan, target));
+  for (const material of services) await prepare(material);
   for (const scenario of plan.scenarios) {
-    for (const material of materials) {
+    for (const material of services) {
       const line = `${JSON.stringify(await measure(scenario, material))}\n`;
       Deno.stdout.writeSync(new TextEncoder().encode(line));
     }

@@ -9,7 +9,7 @@ import { BenchCluster, measured, printTable, randomKeys, say } from "./bench_clu
 import { median } from "./floor.ts";
 
 const NODES = 6;
-const UNDER_WAY = 64;
+const IN_FLIGHT = 64;
 
 /** `deno task bench owners`: puts to six nodes, of which three own each key. Both sides use six connections. */
 export async function straightToOwners(rounds: number): Promise<void> {
@@ -21,7 +21,7 @@ export async function straightToOwners(rounds: number): Promise<void> {
   const [key, value] = [randomKeys(16), new Uint8Array(100)];
   const measure = async (clients: readonly Client[]) => {
     const streams = new Streams(new RealClock());
-    for (let stream = 0; stream < UNDER_WAY; stream++) {
+    for (let stream = 0; stream < IN_FLIGHT; stream++) {
       const client = clients[stream % clients.length]!;
       streams.add((ended) =>
         client.submitPut(storedKeyOf(key()), value, {}, (done) => ended("put", done.ok ? null : done.code))

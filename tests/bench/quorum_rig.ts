@@ -94,8 +94,8 @@ export class QuorumRig {
     for (const system of this.#systems) await system.stop();
   }
 
-  #origin(ticket: number) {
-    return { origin: { node: IDS[0]!, actor: "listener" as const }, ticket, deadline: Infinity };
+  #origin(correlationId: number) {
+    return { origin: { node: IDS[0]!, actor: "listener" as const }, correlationId, deadline: Infinity };
   }
 }
 

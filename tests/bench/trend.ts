@@ -10,7 +10,7 @@
 /** The mean may always grow by this share from one third to the next. A slower leak needs a longer run. */
 const TOLERATED_SHARE = 0.05;
 /** Each third needs this many samples. */
-const LEAST_SAMPLES = 5;
+const MIN_SAMPLES = 5;
 
 /** The course of a figure. The numbers have the unit of its samples. */
 export interface Trend {
@@ -27,7 +27,7 @@ export interface Trend {
 export function judgeTrend(samples: readonly number[]): Trend {
   if (!samples.every(Number.isFinite)) throw new RangeError("a sample is not a finite number");
   const size = Math.floor(samples.length / 3);
-  if (size < LEAST_SAMPLES) return { verdict: "too few samples", middle: NaN, last: NaN, tolerated: NaN };
+  if (size < MIN_SAMPLES) return { verdict: "too few samples", middle: NaN, last: NaN, tolerated: NaN };
   const thirds = [samples.slice(-2 * size, -size), samples.slice(-size)];
   const [middle, last] = thirds.map((third) => third.reduce((sum, one) => sum + one) / size) as [
     number,

@@ -11,9 +11,9 @@ import { type BenchCluster, print, progress, say } from "./bench_cluster.ts";
 import type { Dataset } from "./dataset.ts";
 
 /** The number of requests under way in a load without a rate. */
-export const UNDER_WAY = 128;
+export const IN_FLIGHT = 128;
 /** The most requests under way in the fill, and in a load with a rate. */
-const MOST_UNDER_WAY = 1_024;
+const MAX_IN_FLIGHT = 1_024;
 /** The time limit of a write of the fill, and of a read of the last check. Neither is measured. */
 const PATIENT = { timeoutMs: 60_000 };
 /** The last check reads at most this many keys. */
@@ -63,7 +63,7 @@ export class VerifiedLoad {
     const startedAt = performance.now();
     const rate = (count: number) => Math.round(1000 * count / (performance.now() - startedAt));
     let [written, repeated] = [0, 0];
-    await forEach(numbers, MOST_UNDER_WAY, async (number) => {
+    await forEach(numbers, MAX_IN_FLIGHT, async (number) => {
       const [key, value] = [encodeUtf8(data.key(number)), encodeUtf8(data.value(number))];
       const { ok } = await new Promise<{ ok: boolean }>((done) => client.submitPut(key, value, {}, done));
       if (!ok) {
@@ -84,7 +84,7 @@ export class VerifiedLoad {
    */
   start(mix: BenchMix, { ports = [nativePort(this.client)], perSecond }: LoadOptions = {}): Streams {
     const streams = new Streams(new RealClock(), perSecond);
-    const count = perSecond === undefined ? UNDER_WAY : MOST_UNDER_WAY;
+    const count = perSecond === undefined ? IN_FLIGHT : MAX_IN_FLIGHT;
     for (let i = 0; i < count; i++) streams.add(this.#sender(mix, ports[i % ports.length]!));
     return streams;
   }
@@ -94,7 +94,7 @@ export class VerifiedLoad {
     const some = [this.data.overwritten(), this.data.shuffled()].map((all) => all.subarray(0, CHECKED_KEYS));
     const port = { get: async (key: string) => (await this.client.get(key, PATIENT)).text() };
     const numbers = [...some[0]!, ...some[1]!].slice(0, CHECKED_KEYS);
-    await forEach(numbers, UNDER_WAY, (number) => this.#read(port, number));
+    await forEach(numbers, IN_FLIGHT, (number) => this.#read(port, number));
     const { length, 0: first } = this.#wrongKeys;
     if (length > 0) throw new Error(`${length} reads returned a wrong value, the first for the key ${first}`);
     print("Every value that was read was right.");

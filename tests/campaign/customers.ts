@@ -11,13 +11,13 @@ import { sleep } from "../outside/harness.ts";
 import type { Ledger } from "./ledger.ts";
 
 /** A client gives up a request after this time. */
-const PATIENCE_MS = 15_000;
+const TIMEOUT_MS = 15_000;
 /** Pause between two tries. */
 const PAUSE_MS = 25;
 /** Requests under way at once on each connection, while all keys are written or read. */
 const AT_ONCE = 128;
 /** Most problems to list. The others are only counted. */
-const MOST_LISTED = 10;
+const MAX_LISTED = 10;
 
 /** Codes of the errors after which a request is tried again. */
 const MAY_PASS: ReadonlySet<string> = new Set([
@@ -193,7 +193,7 @@ export class Customers implements AsyncDisposable {
     const least = this.#ledger.acknowledged(index);
     const got = await this.#timed(() => client.get(this.#ledger.key(index), r === undefined ? {} : { r }));
     const problem = this.#ledger.judge(index, least, got.texts());
-    if (problem !== null && ++this.missed <= MOST_LISTED) this.wrong.push(`${problem}, at ${client.address}`);
+    if (problem !== null && ++this.missed <= MAX_LISTED) this.wrong.push(`${problem}, at ${client.address}`);
     return got;
   }
 
@@ -216,8 +216,8 @@ export class Customers implements AsyncDisposable {
       try {
         return void await deed();
       } catch (error) {
-        if (performance.now() - startedAt > PATIENCE_MS || !MAY_PASS.has((error as DenamoError).code)) {
-          if (++this.failed <= MOST_LISTED) this.failures.push(`${what}: ${error}`);
+        if (performance.now() - startedAt > TIMEOUT_MS || !MAY_PASS.has((error as DenamoError).code)) {
+          if (++this.failed <= MAX_LISTED) this.failures.push(`${what}: ${error}`);
           return;
         }
         this.#onFailedTry(error);

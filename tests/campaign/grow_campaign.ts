@@ -15,7 +15,7 @@ import { Watch } from "./watch.ts";
 
 const CLIENTS_PER_NODE = 4;
 /** How much more than the minimum may move, as a share of the minimum. */
-const MOST_OVER = 0.05;
+const MAX_OVER = 0.05;
 /** This much more may always move, such as pages that were sent twice. It matters only if the minimum is small. */
 const NEXT_TO_NOTHING = 64 * 1024;
 /** A node that has left the cluster must end within this time. */
@@ -86,11 +86,11 @@ async function grow(stage: Stage, place: NodeNumber): Promise<string[]> {
   watch.say(`${fleet.address(place)} joins: ${inWords(plan)}, at least ${least} must move`);
   const problems = countProblems(plan, least);
   const startedAt = performance.now();
-  const [before, leastBytes] = [await copied(fleet), await bytesOf(stage, plan)];
+  const [before, minBytes] = [await copied(fleet), await bytesOf(stage, plan)];
   await fleet.command(place, words);
   await come(stage, place);
   await over(stage, plan);
-  const moved = { bytes: await copied(fleet) - before, leastBytes, ms: performance.now() - startedAt };
+  const moved = { bytes: await copied(fleet) - before, minBytes, ms: performance.now() - startedAt };
   return [...problems, ...judge(stage, moved)];
 }
 
@@ -106,12 +106,12 @@ async function shrink(stage: Stage, place: NodeNumber): Promise<string[]> {
   const problems = countProblems(plan, least);
   const startedAt = performance.now();
   const others = fleet.places.filter((other) => other !== place);
-  const [before, leastBytes] = [await copied(fleet, others), await bytesOf(stage, plan)];
+  const [before, minBytes] = [await copied(fleet, others), await bytesOf(stage, plan)];
   await fleet.command(place, ["leave"]);
   await over(stage, plan);
   const moved = {
     bytes: await copied(fleet, others) - before,
-    leastBytes,
+    minBytes,
     ms: performance.now() - startedAt,
   };
   problems.push(...judge(stage, moved));
@@ -177,12 +177,12 @@ async function bytesOf({ fleet, run, watch }: Stage, { moves }: Plan): Promise<n
 /** How much was moved, and how much had to be moved. */
 interface Moved {
   readonly bytes: number;
-  readonly leastBytes: number;
+  readonly minBytes: number;
   readonly ms: number;
 }
 
-function judge({ watch }: Stage, { bytes, leastBytes, ms }: Moved): string[] {
-  const ratio = `${(bytes / leastBytes).toFixed(3)} of the minimum`;
-  watch.say(`moved ${size(bytes)} where ${size(leastBytes)} had to be: ${ratio}, in ${duration(ms)}`);
-  return bytes > leastBytes * (1 + MOST_OVER) + NEXT_TO_NOTHING ? [`moved ${ratio}`] : [];
+function judge({ watch }: Stage, { bytes, minBytes, ms }: Moved): string[] {
+  const ratio = `${(bytes / minBytes).toFixed(3)} of the minimum`;
+  watch.say(`moved ${size(bytes)} where ${size(minBytes)} had to be: ${ratio}, in ${duration(ms)}`);
+  return bytes > minBytes * (1 + MAX_OVER) + NEXT_TO_NOTHING ? [`moved ${ratio}`] : [];
 }

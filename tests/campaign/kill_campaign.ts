@@ -13,7 +13,7 @@ import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { TestedEngine } from "../../storage/testing/engines.ts";
 import { KillLane } from "./kill_lane.ts";
 import type { VictimBug } from "./kill_victim.ts";
-import { CALLS, mostCalls, type SystemCall } from "./strace.ts";
+import { CALLS, maxCalls, type SystemCall } from "./strace.ts";
 
 /** Options of a campaign. */
 export interface KillOptions {
@@ -89,7 +89,7 @@ export async function killCampaign(options: KillOptions): Promise<KillTotals> {
 /** Run a victim to its end, to count its system calls. */
 async function firstLife(lane: KillLane, file: string, fates: Fates): Promise<void> {
   await lane.live({ countIn: file });
-  fates.count(mostCalls(Deno.readTextFileSync(file)));
+  fates.count(maxCalls(Deno.readTextFileSync(file)));
 }
 
 /** Chooses where to kill: at each kind of system call in turn, and at a number that the victim probably reaches. */

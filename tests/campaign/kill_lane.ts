@@ -18,7 +18,7 @@ import type { EngineLocation } from "../../storage/testing/subject.ts";
 import { Twin } from "../../storage/testing/twin.ts";
 import { type KillPoint, type RunResult, runVictim } from "./kill_life.ts";
 import type { Orders, VictimBug } from "./kill_victim.ts";
-import { deedOf, UNDER_WAY } from "./kill_workload.ts";
+import { deedOf, IN_FLIGHT } from "./kill_workload.ts";
 import { MemoryDisk } from "./memory_disk.ts";
 import { quiet } from "./quiet.ts";
 
@@ -57,7 +57,7 @@ export class KillLane {
     const isDone = new Set(done);
     let oldest = from;
     while (isDone.has(oldest)) oldest++;
-    const end = wasKilled ? Math.min(from + DEEDS, oldest + UNDER_WAY) : from + DEEDS;
+    const end = wasKilled ? Math.min(from + DEEDS, oldest + IN_FLIGHT) : from + DEEDS;
     for (const serial of done) assert(serial >= from && serial < end, `${serial} is not possible yet`);
     for (let serial = from; serial < end; serial++) {
       const deed = deedOf(this.#options.seed, serial);

@@ -11,7 +11,7 @@ import { RealRandom } from "../../storage/env/real/random.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { ENGINES, type TestedEngine } from "../../storage/testing/engines.ts";
 import type { EngineLocation } from "../../storage/testing/subject.ts";
-import { type Deed, deedOf, UNDER_WAY } from "./kill_workload.ts";
+import { type Deed, deedOf, IN_FLIGHT } from "./kill_workload.ts";
 import { quiet } from "./quiet.ts";
 
 /** A planted bug, to show that the campaign notices it. */
@@ -53,12 +53,12 @@ async function live(orders: Orders): Promise<void> {
   };
   const open = () => ENGINES[name].open(place as unknown as EngineLocation);
   let engine = await open();
-  const underWay = new Map<number, Promise<void>>();
+  const inFlight = new Map<number, Promise<void>>();
   for (let serial = from; serial < from + count; serial++) {
-    while (oldest(underWay) <= serial - UNDER_WAY) await underWay.get(oldest(underWay));
+    while (oldest(inFlight) <= serial - IN_FLIGHT) await inFlight.get(oldest(inFlight));
     const deed = deedOf(seed, serial);
     if (deed.kind === "reopen") {
-      await Promise.all(underWay.values());
+      await Promise.all(inFlight.values());
       await engine.close();
       engine = await open();
       say(String(serial));
@@ -67,17 +67,17 @@ async function live(orders: Orders): Promise<void> {
     const early = bug === "acknowledges too early";
     if (early) say(String(serial));
     const done = (await begin(engine, deed))().then(() => {
-      underWay.delete(serial);
+      inFlight.delete(serial);
       if (!early) say(String(serial));
     });
-    underWay.set(serial, done);
+    inFlight.set(serial, done);
   }
-  await Promise.all(underWay.values());
+  await Promise.all(inFlight.values());
   await engine.close();
 }
 
-function oldest(underWay: ReadonlyMap<number, unknown>): number {
-  for (const serial of underWay.keys()) return serial;
+function oldest(inFlight: ReadonlyMap<number, unknown>): number {
+  for (const serial of inFlight.keys()) return serial;
   return Infinity;
 }
 

@@ -8,7 +8,7 @@ import type { Change } from "../../storage/engine/engine.ts";
 import { keyOf, recordOf } from "../../storage/testing/operation.ts";
 
 /** Most operations that may be under way at once. Operation n begins when all operations up to n - 8 have ended. */
-export const UNDER_WAY = 8;
+export const IN_FLIGHT = 8;
 
 /** One operation of a victim. */
 export type Deed =

@@ -40,8 +40,8 @@ export interface LinearizableOutcome extends KeyVerdicts {
 }
 
 /** A run proves too little with fewer answered calls than this, or than this many for each second. */
-const LEAST_ANSWERS = 500;
-const LEAST_ANSWERS_PER_SECOND = 20;
+const MIN_ANSWERS = 500;
+const MIN_ANSWERS_PER_SECOND = 20;
 /** At least this many calls are answered before each fault, and after the last one. */
 const ANSWERS_BETWEEN = 250;
 const REST_MS = 1_000;
@@ -176,7 +176,7 @@ async function atRest(fleet: Fleet, members: ReadonlySet<NodeNumber>): Promise<v
 /** Returns why a run has failed, one line each. A run passes only if it shows that the history is linearizable. */
 export function problemsOfRun(run: LinearizableRun, outcome: LinearizableOutcome): string[] {
   const { wrong, undecided, keys, answered, faults, error } = outcome;
-  const least = Math.max(LEAST_ANSWERS, run.seconds * LEAST_ANSWERS_PER_SECOND);
+  const least = Math.max(MIN_ANSWERS, run.seconds * MIN_ANSWERS_PER_SECOND);
   const saved = `of ${counted(keys, "key")}; see ${run.directory}`;
   return [
     ...wrong.length > 0 ? [`the history is not linearizable for ${wrong.length} ${saved}`] : [],

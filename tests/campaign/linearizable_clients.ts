@@ -14,7 +14,7 @@ import { COMMANDS, isRead, linesOf, MIXES, READ_ANY, takesValue } from "./linear
 import type { RecordedCall } from "./porcupine.ts";
 
 /** How long each of a node's clients waits for a reply. An impatient client leaves late commands in a paused node. */
-const PATIENCES_MS = [1_000, 1_000, 15_000, 15_000];
+const TIMEOUTS_MS = [1_000, 1_000, 15_000, 15_000];
 /** A client pauses this long after a failure. */
 const AGAIN_MS = 50;
 const HOT_KEYS = 3;
@@ -22,14 +22,14 @@ const RESTING_KEYS = 30;
 /** A hot key rests after about this many calls. */
 const CALLS_PER_TURN = 40;
 /** A key is retired after this many calls, or this many calls in doubt. */
-const MOST_CALLS = 1_000;
-const MOST_DOUBTS = 3;
+const MAX_CALLS = 1_000;
+const MAX_DOUBTS = 3;
 /** The share of calls that read one of the keys that were retired last. */
 const RETIRED_SHARE = 0.05;
 /** So many keys measure progress. Every node of a small cluster probably leads one of them. */
 const PROBES = 12;
 const PROBE_EVERY_MS = 200;
-const PROBE_PATIENCE_MS = 1_000;
+const PROBE_TIMEOUT_MS = 1_000;
 /** The share of calls that ignore the usual type of their key. They change its type, or get `WRONGTYPE`. */
 const STRAY_SHARE = 0.1;
 
@@ -91,7 +91,7 @@ export class RecordingClients implements AsyncDisposable {
   constructor(fleet: Fleet, most: number) {
     this.#fleet = fleet;
     this.members = new Set(fleet.places);
-    for (let client = 0; client < most * PATIENCES_MS.length; client++) this.#loops.push(this.#work(client));
+    for (let client = 0; client < most * TIMEOUTS_MS.length; client++) this.#loops.push(this.#work(client));
     for (let probe = 0; probe < PROBES; probe++) this.#loops.push(this.#probe(probe));
   }
 
@@ -100,7 +100,7 @@ export class RecordingClients implements AsyncDisposable {
     await this[Symbol.asyncDispose]();
     await Promise.all([...this.members].map(async (place) => {
       using line = this.#lineTo(place);
-      const client = place * PATIENCES_MS.length;
+      const client = place * TIMEOUTS_MS.length;
       for (const key of this.#keys) {
         await until(`a last read of ${key.name}`, () => this.#call(line, client, key, READ_ANY));
       }
@@ -113,7 +113,7 @@ export class RecordingClients implements AsyncDisposable {
   }
 
   async #work(client: number): Promise<void> {
-    using line = this.#lineTo(Math.floor(client / PATIENCES_MS.length));
+    using line = this.#lineTo(Math.floor(client / TIMEOUTS_MS.length));
     while (!this.#isStopping) {
       const isRetired = this.#retired.length > 0 && Math.random() < RETIRED_SHARE;
       const key = isRetired ? pick(this.#retired.slice(-RESTING_KEYS)) : this.#hotKey();
@@ -128,7 +128,7 @@ export class RecordingClients implements AsyncDisposable {
     const argument = this.#argumentOf(command);
     const lines = linesOf(command, key.name, argument);
     const startUs = Math.floor(performance.now() * 1_000);
-    const answer = await line.ask(lines, PATIENCES_MS[client % PATIENCES_MS.length]!);
+    const answer = await line.ask(lines, TIMEOUTS_MS[client % TIMEOUTS_MS.length]!);
     const endUs = Math.ceil(performance.now() * 1_000);
     const meaning = interpret(command, answer);
     if (meaning === "failed") {
@@ -156,7 +156,7 @@ export class RecordingClients implements AsyncDisposable {
       [active[hot], active[resting]] = [active[resting]!, active[hot]!];
     }
     const key = active[hot]!;
-    if (key.calls < MOST_CALLS && key.doubts < MOST_DOUBTS) return key;
+    if (key.calls < MAX_CALLS && key.doubts < MAX_DOUBTS) return key;
     this.#retired.push(key);
     return active[hot] = this.#newKey();
   }
@@ -179,7 +179,7 @@ export class RecordingClients implements AsyncDisposable {
     for (let turn = probe; !this.#isStopping; turn++) {
       using line = this.#lineTo([...this.members][turn % this.members.size]!);
       while (!this.#isStopping && await line.open()) {
-        if (typeof await line.ask([`INCR probe-${probe}`], PROBE_PATIENCE_MS) !== "number") break;
+        if (typeof await line.ask([`INCR probe-${probe}`], PROBE_TIMEOUT_MS) !== "number") break;
         measure();
         changedAt = performance.now();
         await sleep(PROBE_EVERY_MS);
@@ -209,9 +209,9 @@ class Line implements Disposable {
   }
 
   /** Returns the reply to the last command. If none comes in time, it closes the connection and returns undefined. */
-  async ask(commands: readonly string[], patienceMs: number): Promise<Answer | undefined> {
+  async ask(commands: readonly string[], timeoutMs: number): Promise<Answer | undefined> {
     const late = Promise.withResolvers<undefined>();
-    const timer = setTimeout(() => late.resolve(undefined), patienceMs);
+    const timer = setTimeout(() => late.resolve(undefined), timeoutMs);
     const asked = this.#redis!.pipeline(commands).then((answers) => answers.at(-1), () => undefined);
     const answer = await Promise.race([asked, late.promise]);
     clearTimeout(timer);

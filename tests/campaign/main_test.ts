@@ -6,7 +6,7 @@ import { naiveEngine } from "../../storage/testing/naive_engine.ts";
 import { rangesOf } from "./flip_campaign.ts";
 import { main } from "./main.ts";
 import { storyCampaign } from "./story_campaign.ts";
-import { mostCalls } from "./strace.ts";
+import { maxCalls } from "./strace.ts";
 
 async function run(line: string) {
   const world = new CliWorld();
@@ -72,5 +72,5 @@ Deno.test("strace: system calls are counted for each thread; rename and renameat
     "12 openat(AT_FDCWD) = 3",
     "+++ exited with 0 +++",
   ].join("\n");
-  assertEquals([...mostCalls(trace)], [["rename", 2], ["fdatasync", 2]]);
+  assertEquals([...maxCalls(trace)], [["rename", 2], ["fdatasync", 2]]);
 });

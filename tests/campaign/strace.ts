@@ -43,7 +43,7 @@ export function killing(call: SystemCall, n: number, command: readonly string[])
 }
 
 /** For each call, how often a single thread made it at most, in a trace of {@link counting}. */
-export function mostCalls(trace: string): Map<SystemCall, number> {
+export function maxCalls(trace: string): Map<SystemCall, number> {
   const most = new Map<SystemCall, number>();
   const counts = new Map<string, number>();
   for (const line of trace.split("\n")) {

@@ -3,7 +3,7 @@
 import { deepStrictEqual, doesNotThrow, throws } from "node:assert/strict";
 
 /** A test that runs longer than this fails. */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 /** The functions that a test gets. */
 export interface Tape {
@@ -73,10 +73,10 @@ export class Runner {
     const demand = (condition: boolean, what: string) => {
       if (!condition) throw new Error(what);
     };
-    const patience = setTimeout(() => {
+    const timeout = setTimeout(() => {
       this.failures.push(`${test}: does not end`);
       resolve();
-    }, PATIENCE_MS);
+    }, TIMEOUT_MS);
     try {
       const ending = body({
         plan: (count) => void (plan = count),
@@ -94,7 +94,7 @@ export class Runner {
     } catch (error) {
       this.failures.push(`${test}: ${error instanceof Error ? error.stack : error}`);
     }
-    clearTimeout(patience);
+    clearTimeout(timeout);
     if (plan !== undefined && made !== plan) this.failures.push(`${test}: ${made} assertions, not ${plan}`);
   }
 }

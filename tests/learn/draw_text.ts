@@ -23,7 +23,7 @@ const GAP = " │ ";
 /** The length of a full bar. */
 const BAR = 14;
 /** The most messages and the most calls that are listed for one step. */
-const MOST_LINES = 8;
+const MAX_LINES = 8;
 
 /** Draw everything that the reader sees before the guess. */
 export function drawQuestion(of: Experiment, settings: Values<Flags>, paint: Paint, room: number): string {
@@ -136,6 +136,6 @@ function arrowLine({ from, to, text, hasArrived }: Arrow, paint: Paint): string 
 function shortened(lines: readonly string[], paint: Paint): string[] {
   const counts = Map.groupBy(lines, (line) => line);
   const all = [...counts].map(([line, same]) => same.length > 1 ? `${line} (${same.length} times)` : line);
-  const left = all.length - MOST_LINES;
-  return left > 1 ? [...all.slice(0, MOST_LINES), paint.dim(`  and ${left} more`)] : all;
+  const left = all.length - MAX_LINES;
+  return left > 1 ? [...all.slice(0, MAX_LINES), paint.dim(`  and ${left} more`)] : all;
 }

@@ -50,7 +50,7 @@ export interface Solution {
 
 const PARTITIONS = 16;
 /** With more keys than this, a picture has only the number of keys, and messages have only their names. */
-const MOST_SHOWN = 4;
+const MAX_SHOWN = 4;
 /** After each step, messages that are still on their way get this much time to arrive. */
 const SETTLE_MS = 20;
 /** The messages that a picture shows, with their names there. The others are answers, or not about a key. */
@@ -253,7 +253,7 @@ export class Lab {
       const isUp = this.world.isAlive(name);
       const before = this.#steps.at(-1)?.nodes.find((node) => node.name === name)?.holds ?? [];
       if (this.#isUnknown.has(index)) drawn.push({ name, isUp, holds: ["unknown"] });
-      else if (this.#keys.size > MOST_SHOWN) drawn.push({ name, isUp, ...await this.#countAt(index) });
+      else if (this.#keys.size > MAX_SHOWN) drawn.push({ name, isUp, ...await this.#countAt(index) });
       else drawn.push({ name, isUp, holds: isUp ? await this.#holdsAt(index) : before });
     }
     return drawn;
@@ -333,7 +333,7 @@ export class Lab {
       const messages = spoken.filter(({ sentMs }) => sentMs >= fromMs && sentMs < toMs)
         .map(({ from, to, message, text, arrivedMs }): Arrow => {
           const name = REPAIRS[text] ?? SHOWN[message]!;
-          const isBrief = text in REPAIRS || this.#keys.size > MOST_SHOWN;
+          const isBrief = text in REPAIRS || this.#keys.size > MAX_SHOWN;
           const said = isBrief ? name : `${name} ${this.#withNames(text)}`.trim();
           return { from, to, text: said, hasArrived: arrivedMs !== null && !this.#wasDown(to, arrivedMs) };
         });

@@ -3,7 +3,7 @@
 import * as batchModule from "../../actors/dynamo/atomic/batch.ts";
 import * as changeModule from "../../actors/dynamo/atomic/change.ts";
 import * as draftModule from "../../actors/dynamo/atomic/draft.ts";
-import * as leadModule from "../../actors/dynamo/atomic/lead.ts";
+import * as leaderModule from "../../actors/dynamo/atomic/leader.ts";
 import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
 import * as conflictsModule from "../../actors/dynamo/object/conflicts.ts";
 import { encodeContext } from "../../actors/dynamo/object/context.ts";
@@ -12,7 +12,7 @@ import * as objectModule from "../../actors/dynamo/object/object.ts";
 import * as winnerModule from "../../actors/dynamo/object/winner.ts";
 import { substitute, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { watchOnlyExistence, watchOnlyTheRead } from "../sim/planted/watch.ts";
-import { AtomicNode, ModelHost, ModelLead } from "./atomic_node.ts";
+import { AtomicNode, ModelHost, ModelLeader } from "./atomic_node.ts";
 import { ModelStore, TERM_KEY } from "./atomic_store.ts";
 import type { WeatherName } from "./atomic_weather.ts";
 
@@ -31,8 +31,8 @@ type Reading = readingModule.MajorityReading;
 const { NO_TERM, chooseWinner } = winnerModule;
 const VANISHES = "an acknowledged value vanishes";
 
-/** Falsifies what a lead, or a linearizable reader, learns from its read. */
-function misread(who: "lead" | "reader", falsify: (reading: Reading) => Partial<Reading>): void {
+/** Falsifies what a leader, or a linearizable reader, learns from its read. */
+function misread(who: "leader" | "reader", falsify: (reading: Reading) => Partial<Reading>): void {
   substituteMethod(AtomicNode.prototype, "read", (honest) =>
     function* (this: AtomicNode, key, term) {
       const reading = yield* honest.call(this, key, term);
@@ -53,7 +53,7 @@ function misask(change: (request: Parameters<AtomicNode["ask"]>[0]) => object): 
     });
 }
 
-/** Changes the version that a lead creates. */
+/** Changes the version that a leader creates. */
 function mischange(change: (version: Sibling, draft: draftModule.ChangeDraft) => Sibling): void {
   substitute(draftModule, (honest) => ({
     createChange(held, draft, dot, wallMs) {
@@ -82,11 +82,11 @@ const bug = (
 // deno-fmt-ignore
 export const MODEL_BUGS: readonly ModelBug[] = [
   // Terms
-  bug("a lead counts every answer, whatever term it names", "rivals", 1, () =>
+  bug("a leader counts every answer, whatever term it names", "rivals", 1, () =>
     substitute(readingModule, () => ({ countsForRead: ({ ok }) => ok, countsForWrite: ({ ok }) => ok }))),
   bug("an acknowledgement counts although the replica knows a later term", "rivals", 2, () =>
     substitute(readingModule, () => ({ countsForWrite: ({ ok }) => ok }))),
-  bug("the lead's read counts replicas that do not hold its term", "rivals", 19, () =>
+  bug("the leader's read counts replicas that do not hold its term", "rivals", 19, () =>
     substitute(readingModule, () => ({ countsForRead: ({ ok }) => ok }))),
   bug("a replica that has lost its disk acknowledges before it is refilled", "wipes", 326, () =>
     substituteMethod(ModelStore.prototype, "remembersTerm", () => () => true)),
@@ -111,15 +111,15 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   // Batches
   bug("after a batch was in doubt, the changes that wrote are tried again too", "reads", 1, () =>
     substituteMethod(batchModule.ChangeBatch.prototype, "hasWritten", () => () => false)),
-  bug("the lead repeats a change after it has created its version", "reads", 1, () =>
-    substitute(leadModule, (honest) => ({
+  bug("the leader repeats a change after it has created its version", "reads", 1, () =>
+    substitute(leaderModule, (honest) => ({
       *commit(host, draft, ...rest) {
         const result = yield* honest.commit(host, draft, ...rest);
         return result.ok ? result : { ...result, definite: true, otherTerm: draft.term };
       },
     }))),
   bug("a change joins a batch whose read has begun", "slowReads", 3, () =>
-    substituteMethod(ModelLead.prototype, "decide", (honest) => function* (this: ModelLead, host, queue) {
+    substituteMethod(ModelLeader.prototype, "decide", (honest) => function* (this: ModelLeader, host, queue) {
       const { term } = this.leadership;
       const early = term === null ? [] : [yield* host.read(term)];
       host.read = function* (now) {
@@ -127,13 +127,13 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       };
       yield* honest.call(this, host, queue);
     }), VANISHES),
-  bug("the lead's read may leave out the lead's own store", "oneLead", 127, () => misask(() => ({ needsSelf: false }))),
-  bug("the lead builds on a plain value that only one replica holds", "puts", 14, () =>
-    misread("lead", trustPlainValue), VANISHES),
+  bug("the leader's read may leave out its own store", "oneLeader", 127, () => misask(() => ({ needsSelf: false }))),
+  bug("the leader builds on a plain value that only one replica holds", "puts", 14, () =>
+    misread("leader", trustPlainValue), VANISHES),
 
   // Reads
   bug("a change that writes nothing answers from a version of an earlier term", "reads", 141, () =>
-    misread("lead", () => ({ term: NO_TERM }))),
+    misread("leader", () => ({ term: NO_TERM }))),
   bug("a reader trusts equal answers although a later term has begun", "reads", 44, () =>
     misread("reader", () => ({ term: NO_TERM }))),
   bug("a reader returns a plain value that only one replica holds", "puts", 1, () =>

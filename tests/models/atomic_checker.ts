@@ -45,7 +45,7 @@ export interface AtomicCall {
 }
 
 /** The search for an order of the calls gives up after this many steps. */
-const MOST_STEPS = 5_000;
+const MAX_STEPS = 5_000;
 /** How many triples of objects are checked against the laws of merge. */
 const TRIPLES = 12;
 
@@ -291,7 +291,7 @@ export function isLinearizable(history: readonly AtomicCall[]): boolean | null {
     if (left === 0) return true;
     const state = `${done.toString(32)} ${textOf(value)}`;
     const before = tried.get(state) ?? [];
-    if (++steps > MOST_STEPS || before.some((fewer) => (fewer & used) === fewer)) return false;
+    if (++steps > MAX_STEPS || before.some((fewer) => (fewer & used) === fewer)) return false;
     tried.set(state, [...before, used]);
     const limit = known.reduce(
       (least, { endedAt }, at) => isDone[at] ? least : Math.min(least, endedAt),
@@ -318,5 +318,5 @@ export function isLinearizable(history: readonly AtomicCall[]): boolean | null {
       });
     });
   }
-  return search(null, known.length, 0n, 0n) || (steps > MOST_STEPS ? null : false);
+  return search(null, known.length, 0n, 0n) || (steps > MAX_STEPS ? null : false);
 }

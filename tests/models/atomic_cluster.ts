@@ -1,6 +1,6 @@
 /** Five nodes, of which three own the partition: their repairs, expirers, refills, moves, collections and faults. */
 
-import type { Steps } from "../../actors/dynamo/atomic/lead.ts";
+import type { Steps } from "../../actors/dynamo/atomic/leader.ts";
 import { expiresAt } from "../../actors/dynamo/object/conflicts.ts";
 import { isDeleted } from "../../actors/dynamo/object/history.ts";
 import { AtomicNode, type ModelPeers } from "./atomic_node.ts";
@@ -33,7 +33,7 @@ export class AtomicCluster implements ModelPeers {
   }
 
   /** The owner to which `from` sends a change. */
-  leadFor(from: AtomicNode): AtomicNode {
+  leaderFor(from: AtomicNode): AtomicNode {
     const { now, random, weather } = this.world;
     if (random.chance(weather.rivals)) return this.anyOwner(from.ring);
     const owners = from.ring.owners.map((id) => this.nodes[id]!);
@@ -51,7 +51,7 @@ export class AtomicCluster implements ModelPeers {
   #restart(node: AtomicNode): void {
     node.start.isOver = true;
     const start = node.start = { isOver: false, process: node };
-    node.restartLead();
+    node.restartLeader();
     for (const task of [this.#repair(node), this.#follow(node), this.#expire(node)]) {
       this.world.spawn(start, task);
     }
@@ -73,7 +73,7 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  /** Lets a lead read a key when the copy of a node has expired, as `actors/repair/expirer.ts` does. */
+  /** Lets a leader read a key when the copy of a node has expired, as `actors/repair/expirer.ts` does. */
   *#expire(node: AtomicNode): Steps<void> {
     const { world, world: { random, weather } } = this;
     while (weather.ttls > 0 || weather.calls.includes("expire")) {
@@ -81,9 +81,9 @@ export class AtomicCluster implements ModelPeers {
       const index = random.integer(weather.keys);
       const copy = node.store.memory[index];
       if (!copy || expiresAt(copy) > node.wallMs()) continue;
-      const { lead } = this.leadFor(node);
+      const { leader } = this.leaderFor(node);
       const read = { change: { kind: "read" }, createBy: world.now + TICKS.deadline, done() {} } as const;
-      world.after(0, lead.start, () => lead.add(index, [read]));
+      world.after(0, leader.start, () => leader.add(index, [read]));
     }
   }
 
@@ -197,8 +197,8 @@ export class AtomicCluster implements ModelPeers {
         return;
       case "store":
         return soon(() => node.store.restart());
-      case "lead":
-        return soon(() => node.restartLead());
+      case "leader":
+        return soon(() => node.restartLeader());
       case "crash":
         return soon(() => {
           node.store.restart();

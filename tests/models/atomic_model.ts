@@ -1,7 +1,7 @@
 /**
- * A model of atomic changes on one partition (`actors/dynamo/atomic/lead.ts` explains the rules). Four clients make
- * calls, while leads compete, messages get lost, and nodes crash, lose their disks and hand the partition on. The model
- * only carries messages: the product's pure functions make the decisions. `atomic_checker.ts` judges the history.
+ * A model of atomic changes on one partition (`actors/dynamo/atomic/leader.ts` explains the rules). Four clients make
+ * calls, while leaders compete, messages get lost, and nodes crash, lose their disks and hand the partition on. The
+ * model only carries messages: the product's pure functions make the decisions. `atomic_checker.ts` judges the history.
  *
  * Not modelled: stand-ins, force-remove, a change of N, `last-write-wins`, large clock errors, and the removal of
  * unused entries from version vectors.
@@ -9,7 +9,7 @@
 
 import { encodeCalls } from "../../actors/datatypes/step.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
-import type { AtomicOutcome, StepResult, Steps } from "../../actors/dynamo/atomic/lead.ts";
+import type { AtomicOutcome, StepResult, Steps } from "../../actors/dynamo/atomic/leader.ts";
 import { isFinal, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { seenByReader, type Shown, shownValues, winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts";
@@ -27,7 +27,7 @@ import { FOREVER, msOf, tickOf, TICKS, TimedWorld, waitFor } from "./atomic_worl
 import { ModelViolation } from "./scheduler.ts";
 
 const CLIENTS = 4;
-const MOST_CALLS = 120;
+const MAX_CALLS = 120;
 /** The most attempts of a write that may be re-sent, and the ticks that the client waits for each. */
 const RESENT = { attempts: 3, lease: 16 };
 const IN_DOUBT = { ...DECLINED, definite: false };
@@ -84,7 +84,7 @@ class ModelClient {
 
   *run(): Steps<void> {
     const { world, world: { random, weather }, calls } = this;
-    while (calls.length < MOST_CALLS) {
+    while (calls.length < MAX_CALLS) {
       yield* world.sleep(weather.think);
       if (world.isIdle) continue;
       const [kind, key] = [random.pick(weather.calls), random.integer(weather.keys)];
@@ -184,10 +184,13 @@ class ModelClient {
     });
   }
 
-  /** Sends changes to a lead, which puts them into one batch. */
-  #askLead({ key, beganAt }: AtomicCall, changes: readonly AtomicChange[]): Steps<readonly AtomicOutcome[]> {
+  /** Sends changes to a leader, which puts them into one batch. */
+  #askLeader(
+    { key, beganAt }: AtomicCall,
+    changes: readonly AtomicChange[],
+  ): Steps<readonly AtomicOutcome[]> {
     const { world, cluster } = this;
-    const { lead } = cluster.leadFor(cluster.anyOwner());
+    const { leader } = cluster.leaderFor(cluster.anyOwner());
     const deadline = beganAt + TICKS.deadline;
     const outcomes: AtomicOutcome[] = changes.map(() => IN_DOUBT);
     let open = changes.length;
@@ -201,16 +204,16 @@ class ModelClient {
           if (--open === 0) resume(outcomes);
         },
       }));
-      world.after(world.random.integer(4), lead.start, () => lead.add(key, waiting));
+      world.after(world.random.integer(4), leader.start, () => leader.add(key, waiting));
       world.after(
-        Math.max(0, deadline - world.now) + world.weather.patience,
+        Math.max(0, deadline - world.now) + world.weather.timeout,
         FOREVER,
         () => resume(outcomes),
       );
     });
   }
 
-  /** Reads a majority. A linearizable read goes on to a lead if the value is not final, as in `Kv`. */
+  /** Reads a majority. A linearizable read goes on to a leader if the value is not final, as in `Kv`. */
   *#read(call: AtomicCall): Steps<StepResult<object>> {
     const { key, kind } = call;
     const node = this.cluster.anyOwner();
@@ -221,10 +224,12 @@ class ModelClient {
       const object = reading.object ?? NOTHING;
       const shown = shownValues("siblings", object, () => beganMs);
       const context = encodeContext(seenByReader(object, shown, reading.isEqual), KEYS[key]!, CLUSTER_ID);
-      const needsLead = kind === "get" && (!isFinal(reading) || needsTombstone(object, beganMs));
-      return { ok: true, ...shown, context, needsLead } as const;
+      const needsLeader = kind === "get" && (!isFinal(reading) || needsTombstone(object, beganMs));
+      return { ok: true, ...shown, context, needsLeader } as const;
     });
-    const read = found.ok && found.needsLead ? (yield* this.#askLead(call, [{ kind: "read" }]))[0]! : found;
+    const read = found.ok && found.needsLeader
+      ? (yield* this.#askLeader(call, [{ kind: "read" }]))[0]!
+      : found;
     if (!read.ok) return DECLINED;
     call.found = winnerOf(read);
     call.shown = read.values.map(toModel);
@@ -234,7 +239,7 @@ class ModelClient {
 
   /** Makes a change. A read goes directly before it in the same batch, and tells the checker what the change found. */
   *#change(call: AtomicCall, change: AtomicChange): Steps<StepResult<object>> {
-    const [read, outcome] = yield* this.#askLead(call, [{ kind: "read" }, change]) as Steps<
+    const [read, outcome] = yield* this.#askLeader(call, [{ kind: "read" }, change]) as Steps<
       readonly [AtomicOutcome, AtomicOutcome]
     >;
     if (!outcome.ok) return outcome;

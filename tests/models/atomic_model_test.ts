@@ -15,7 +15,7 @@ const OTHER_SEEDS = 3_000;
 /** A model in which one of these never happens proves too little. */
 const EVENTS = [
   ...["ok", "failed", "unknown"].map((outcome) => `calls: ${outcome}`),
-  ...["crash", "store", "lead", "pause", "cut", "wipe"].map((fault) => `faults: ${fault}`),
+  ...["crash", "store", "leader", "pause", "cut", "wipe"].map((fault) => `faults: ${fault}`),
   "changes",
   "rewrites",
   "new terms",

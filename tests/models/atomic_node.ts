@@ -1,6 +1,6 @@
 /**
- * A node of `atomic_model.ts`: its coordinator and its actor `lead`. They mirror `get_operation.ts`,
- * `put_operation.ts`, `lead_operations.ts` and `lead.ts` in `actors/coordinator`, and leave every decision to the
+ * A node of `atomic_model.ts`: its coordinator and its actor `leader`. They mirror `get_operation.ts`,
+ * `put_operation.ts`, `leader_operations.ts` and `leader.ts` in `actors/coordinator`, and leave every decision to the
  * product's functions.
  */
 
@@ -8,13 +8,13 @@ import type { ChangeDraft } from "../../actors/dynamo/atomic/draft.ts";
 import {
   decideBatch,
   LATE,
+  type LeaderHost,
   Leadership,
-  type LeadHost,
   type Replicable,
   type StepResult,
   type Steps,
   type WaitingChange,
-} from "../../actors/dynamo/atomic/lead.ts";
+} from "../../actors/dynamo/atomic/leader.ts";
 import {
   areEqual,
   countsForRead,
@@ -73,7 +73,7 @@ export class AtomicNode {
   readonly cutUntil = [0, 0, 0, 0, 0];
   readonly store: ModelStore;
   start: ModelStart = { isOver: false, process: this };
-  lead: ModelLead = new ModelLead(this);
+  leader: ModelLeader = new ModelLeader(this);
 
   constructor(
     readonly world: TimedWorld,
@@ -89,9 +89,9 @@ export class AtomicNode {
     return msOf(this.world.now + this.store.skew);
   }
 
-  restartLead(): void {
-    this.lead.start.isOver = true;
-    this.lead = new ModelLead(this);
+  restartLeader(): void {
+    this.leader.start.isOver = true;
+    this.leader = new ModelLeader(this);
   }
 
   /** Runs `run` at another node, unless the message gets lost. It may be slow, and may arrive twice. */
@@ -104,7 +104,7 @@ export class AtomicNode {
     }
   }
 
-  /** Reads a majority: for a lead with this term, for a linearizable read (null), or for a plain read. */
+  /** Reads a majority: for a leader with this term, for a linearizable read (null), or for a plain read. */
   *read(key: number, term: Term | null | "plain"): Steps<StepResult<MajorityReading>> {
     const isMoving = this.ring.others.length > 0;
     const asked = yield* this.ask({
@@ -127,7 +127,7 @@ export class AtomicNode {
     };
   }
 
-  /** Sends an object to all owners: for a lead with this term, or for a plain write (null). */
+  /** Sends an object to all owners: for a leader with this term, or for a plain write (null). */
   write(key: number, sent: Replicable, term: Term | null): Steps<StepResult<object>> {
     return this.ask({
       key,
@@ -185,7 +185,7 @@ export class AtomicNode {
         if (hasMajorities(has) && (!needsSelf || has(this.id))) resume({ ok: true, answers: [...answers] });
         else if (!hasMajorities((id) => !refusers.has(id))) fail();
       };
-      world.after(weather.patience, start, fail);
+      world.after(weather.timeout, start, fail);
       for (const id of new Set(lists.flat())) {
         const to = this.peers.nodes[id]!;
         // The node's own store may be too busy for a read.
@@ -223,8 +223,8 @@ export class AtomicNode {
   }
 }
 
-/** One start of the actor `lead`. It runs one batch of a key at a time. */
-export class ModelLead {
+/** One start of the actor `leader`. It runs one batch of a key at a time. */
+export class ModelLeader {
   readonly start: ModelStart;
   readonly leadership = new Leadership();
   /** The waiting changes of each key for which a batch is under way. */
@@ -255,7 +255,7 @@ export class ModelLead {
 }
 
 /** Carries out the steps of one batch. Its monotonic clock counts ticks. */
-export class ModelHost implements LeadHost {
+export class ModelHost implements LeaderHost {
   readonly key: Uint8Array;
   readonly clusterId = CLUSTER_ID;
   readonly conflicts = "siblings";
@@ -298,7 +298,7 @@ export class ModelHost implements LeadHost {
     return this.node.world.sleep(5 * attempt);
   }
 
-  /** Other messages may reach the store before the lead's message. */
+  /** Other messages may reach the store before the leader's message. */
   *#reachStore(): Steps<void> {
     if (this.node.world.random.chance(0.3)) yield* this.node.world.sleep(3);
   }

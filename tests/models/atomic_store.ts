@@ -2,7 +2,7 @@
 
 import type { CreatedChange } from "../../actors/dynamo/atomic/batch.ts";
 import { type ChangeDraft, createChange } from "../../actors/dynamo/atomic/draft.ts";
-import type { Replicable, Setback, StepResult } from "../../actors/dynamo/atomic/lead.ts";
+import type { Replicable, Setback, StepResult } from "../../actors/dynamo/atomic/leader.ts";
 import { comesLate, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, termOf } from "../../actors/dynamo/atomic/term.ts";
 import { decodeObject, encodeObject } from "../../actors/dynamo/object/codec.ts";

@@ -15,8 +15,8 @@ export const PLAIN_WRITES = ["put", "update", "replace", "erase"] as const;
 /** `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. */
 export type ModelCallKind = typeof ATOMIC_CALLS[number] | "watch" | typeof PLAIN_WRITES[number];
 
-/** `store` and `lead` restart only that actor. `wipe` loses a disk. */
-const FAULTS = ["crash", "store", "lead", "pause", "cut", "wipe", "move"] as const;
+/** `store` and `leader` restart only that actor. `wipe` loses a disk. */
+const FAULTS = ["crash", "store", "leader", "pause", "cut", "wipe", "move"] as const;
 
 /** Times are in ticks. Shares are between 0 and 1. */
 export interface ModelWeather {
@@ -42,7 +42,7 @@ export interface ModelWeather {
   /** The longest time between two steps of a move or a refill. Faults are four times as far apart. */
   readonly calm: number;
   /** How long a coordinator waits for a majority. */
-  readonly patience: number;
+  readonly timeout: number;
   /** Whether there are long times without calls and faults, in which tombstones are collected. */
   readonly idles: boolean;
   /** The resolution of the wall clocks. Coarse clocks give many versions the same time. */
@@ -52,33 +52,33 @@ export interface ModelWeather {
   readonly atAnswer: number;
 }
 
-const PLAIN = { idles: false, patience: 20, keys: 1, loss: 0, ttls: 0, syncs: 1, faults: [] };
+const PLAIN = { idles: false, timeout: 20, keys: 1, loss: 0, ttls: 0, syncs: 1, faults: [] };
 const RIVALS = { ...PLAIN, rivals: 1, think: 20 };
 
 // deno-fmt-ignore
 export const WEATHERS = {
   anything: {},
   reads: {
-    ...RIVALS, calls: ["append", "nx", "nx", "get", "get", "get"], lostWrites: 0.55, slow: 0, repairs: 60, patience: 8,
+    ...RIVALS, calls: ["append", "nx", "nx", "get", "get", "get"], lostWrites: 0.55, slow: 0, repairs: 60, timeout: 8,
   },
   rivals: { ...RIVALS, calls: ["append"], lostWrites: 0.3, slow: 0.4, repairs: 600 },
   wipes: {
     ...RIVALS, calls: ["append"], faults: ["wipe"], lostWrites: 0.2, slow: 0.3, repairs: 600, atCreate: 0,
-    atAnswer: 0.1, patience: 55,
+    atAnswer: 0.1, timeout: 55,
   },
   refills: {
     ...RIVALS, calls: ["append", "get"], faults: ["wipe", "wipe", "pause"], lostWrites: 0.4, slow: 0, repairs: 600,
-    calm: 5, atCreate: 0.5, atAnswer: 0, patience: 8, think: 5,
+    calm: 5, atCreate: 0.5, atAnswer: 0, timeout: 8, think: 5,
   },
   fastMoves: {
     ...RIVALS, calls: ["append", "get"], faults: ["move", "move", "move", "pause"], lostWrites: 0.3, slow: 0,
-    repairs: 600, calm: 5, atCreate: 0.7, atAnswer: 0, patience: 8, think: 5,
+    repairs: 600, calm: 5, atCreate: 0.7, atAnswer: 0, timeout: 8, think: 5,
   },
   slowReads: {
-    ...PLAIN, calls: ["append", "put"], rivals: 0, lostWrites: 0, slow: 0.4, think: 2, patience: 55, repairs: 600,
+    ...PLAIN, calls: ["append", "put"], rivals: 0, lostWrites: 0, slow: 0.4, think: 2, timeout: 55, repairs: 600,
   },
   expirers: {
-    ...RIVALS, calls: ["set", "get", "get"], ttls: 0.6, lostWrites: 0.6, slow: 0, patience: 8, repairs: 30, think: 80,
+    ...RIVALS, calls: ["set", "get", "get"], ttls: 0.6, lostWrites: 0.6, slow: 0, timeout: 8, repairs: 30, think: 80,
     faults: ["pause"], atCreate: 0.3,
   },
   moves: {
@@ -88,43 +88,43 @@ export const WEATHERS = {
   sets: { ...PLAIN, calls: ["append", "set", "set", "get", "get", "peek"], lostWrites: 0.4, think: 10, resolution: 16 },
   ties: {
     ...PLAIN, calls: ["append", "replace", "replace", "get"], rivals: 0, lostWrites: 0.3, slow: 0.1, think: 3,
-    patience: 8,
+    timeout: 8,
     repairs: 600, resolution: 64,
   },
   leases: {
     ...PLAIN, calls: ["expire", "expire", "nx", "get", "get"], ttls: 1, rivals: 0, lostWrites: 0, slow: 0.4, think: 5,
-    repairs: 20, patience: 55,
+    repairs: 20, timeout: 55,
   },
   expiry: {
     ...PLAIN, calls: ["append", "set", "set", "expire", "expire", "get", "get", "get"], faults: ["pause"], ttls: 0.7,
-    repairs: 20, think: 10, patience: 55,
+    repairs: 20, think: 10, timeout: 55,
   },
   collection: {
     ...PLAIN, calls: ["append", "append", "erase", "del", "get"], lostWrites: 0, repairs: 600, think: 60, idles: true,
   },
   oldDeletes: {
     ...RIVALS, calls: ["append", "append", "erase", "get", "get"], lostWrites: 0.6, slow: 0, repairs: 6_000, think: 40,
-    patience: 8, idles: true,
+    timeout: 8, idles: true,
   },
   racingSets: {
     ...PLAIN, calls: ["cas", "replace", "replace", "peek", "peek", "get", "get"], rivals: 0, lostWrites: 0.6, slow: 0.1,
-    think: 3, patience: 8, repairs: 20,
+    think: 3, timeout: 8, repairs: 20,
   },
-  oneLead: {
+  oneLeader: {
     ...PLAIN, calls: ["append", "get", "get"], rivals: 0, lostWrites: 0.75, slow: 0.3, repairs: 60, think: 5,
-    patience: 8,
+    timeout: 8,
   },
   crashes: {
-    ...PLAIN, calls: ["append", "set", "get", "get", "get"], faults: ["crash"], syncs: 25, patience: 55, think: 5,
+    ...PLAIN, calls: ["append", "set", "get", "get", "get"], faults: ["crash"], syncs: 25, timeout: 55, think: 5,
     atCreate: 0, atAnswer: 0.15,
   },
   restarts: {
-    ...PLAIN, calls: ["append", "append", "nx", "get"], faults: ["store", "store", "lead"], rivals: 0.1, syncs: 10,
+    ...PLAIN, calls: ["append", "append", "nx", "get"], faults: ["store", "store", "leader"], rivals: 0.1, syncs: 10,
     lostWrites: 0.4, think: 10, repairs: 60, atCreate: 0.4,
   },
   contexts: {
     ...RIVALS, calls: ["append", "append", "cas", "cas", "peek", "peek", "get"], lostWrites: 0.55, slow: 0, think: 5,
-    patience: 8, repairs: 600,
+    timeout: 8, repairs: 600,
   },
   siblings: { calls: ["append", "append", "cas", "put", "update", "update", "get", "peek", "peek"], ttls: 0, keys: 1 },
   markers: {
@@ -134,22 +134,22 @@ export const WEATHERS = {
   watches: {
     ...RIVALS, calls: ["watch", "watch", "watch", "get", "get", "append", "del"],
     rivals: 0.2, lostWrites: 0.2,
-    ttls: 0.3, think: 5, patience: 8,
+    ttls: 0.3, think: 5, timeout: 8,
   },
   lateWatches: { ...RIVALS, calls: ["watch"], rivals: 0, lostWrites: 0, slow: 0, ttls: 1, think: 200, repairs: 6_000 },
   puts: { ...RIVALS, calls: ["put", "get", "get", "get", "peek"], lostWrites: 0.6, slow: 0, think: 3, repairs: 600 },
   failedSets: {
     ...RIVALS, calls: ["append", "append", "append", "append", "replace", "erase", "get", "peek"], lostWrites: 0.3,
     slow: 0,
-    repairs: 600, think: 40, patience: 8, faults: ["cut"], atCreate: 0.4, resolution: 1,
+    repairs: 600, think: 40, timeout: 8, faults: ["cut"], atCreate: 0.4, resolution: 1,
   },
   failedChanges: {
     ...RIVALS, calls: ["set", "del", "del", "del", "get"], lostWrites: 0.6, slow: 0, repairs: 600, think: 60,
-    patience: 8,
+    timeout: 8,
   },
   rewrites: {
     ...RIVALS, calls: ["cas", "update", "get", "get", "get", "peek"], lostWrites: 0.4, slow: 0.1, think: 10,
-    patience: 8,
+    timeout: 8,
   },
   everything: { calls: [...ATOMIC_CALLS, ...PLAIN_WRITES, "watch", "append", "peek", "peek"] },
 } satisfies Record<string, Partial<ModelWeather>>;
@@ -171,7 +171,7 @@ export function drawWeather(name: WeatherName, random: SimulatedRandom): ModelWe
     repairs: random.pick([20, 60, 600]),
     syncs: random.pick([1, 3, 10]),
     calm: random.pick([20, 100]),
-    patience: random.pick([20, 20, 55]),
+    timeout: random.pick([20, 20, 55]),
     idles: random.chance(0.3),
     resolution: random.pick([1, 1, 16]),
     atCreate: random.pick([0.03, 0.1, 0.3]),

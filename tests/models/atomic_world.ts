@@ -3,7 +3,7 @@
  * of atomic changes need hundreds of steps, and deadlines that really pass.
  */
 
-import type { Steps } from "../../actors/dynamo/atomic/lead.ts";
+import type { Steps } from "../../actors/dynamo/atomic/leader.ts";
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { ModelWeather } from "./atomic_weather.ts";
 

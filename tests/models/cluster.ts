@@ -46,9 +46,9 @@ export class ModelCluster {
     readonly world: ModelWorld,
     readonly product: Product,
     random: SimulatedRandom,
-    mostSkewMs: number,
+    maxSkewMs: number,
   ) {
-    const skew = () => random.pick([0, 0, Math.round(random.between(-mostSkewMs, mostSkewMs))]);
+    const skew = () => random.pick([0, 0, Math.round(random.between(-maxSkewMs, maxSkewMs))]);
     this.#skewMs = { x: skew(), y: skew(), z: skew() };
     world.spawn("a crash", this.#absences());
     world.spawn("anti-entropy", this.#repairs());

@@ -21,9 +21,9 @@ export interface MutantVerdict {
 /** Most time that the tests of one round may take together, measured without a mutant. */
 const TESTS_MS = 300_000;
 
-/** Tests and histories are stopped when a mutant makes them this many times slower, and {@link PATIENCE_MS} more. */
+/** Tests and histories are stopped when a mutant makes them this many times slower, and {@link TIMEOUT_MS} more. */
 const SLOWER = 5;
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 
 /** How thoroughly to judge a mutant. */
 export interface Effort {
@@ -41,7 +41,7 @@ export async function judgeMutant(
   effort: Effort,
 ): Promise<MutantVerdict> {
   const options = { cwd: copy.switched, env: { [MUTANT]: `${number}` } };
-  const limitMs = (ms: number) => ms * SLOWER + PATIENCE_MS;
+  const limitMs = (ms: number) => ms * SLOWER + TIMEOUT_MS;
   let count = 0;
   for (const which of effort.near ? ["near"] as const : ["near", "far"] as const) {
     const { names, ms } = await reach.testsOf(number, which, TESTS_MS);

@@ -7,7 +7,7 @@ import { CliWorld } from "../../cli/testing/world.ts";
 import { isInstalled, Scratch } from "./harness.ts";
 
 /** A shell that needs longer than this is ended. */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 /** Command lines, and the words that a shell offers for the last word of each. */
 const OFFERED: readonly (readonly [line: string, words: readonly string[]])[] = [
@@ -56,7 +56,7 @@ async function offered(shell: Shell, line: string, cwd: string): Promise<string[
     args: program,
     cwd,
     stdin: "null",
-    signal: AbortSignal.timeout(PATIENCE_MS),
+    signal: AbortSignal.timeout(TIMEOUT_MS),
   }).output();
   // Fish prints a tab and a description after each word.
   const words = new TextDecoder().decode(stdout).split("\n").map((line) => line.split("\t")[0]!);

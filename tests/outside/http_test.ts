@@ -460,7 +460,7 @@ Deno.test("HTTP: the OpenAPI document is valid, and all answers have the shapes 
   await ask("GET", "/v1/keys/{key}", "/v1/keys/b?r=9");
   await ask("POST", "/v1/batch", "/v1/batch", '[{"op":"get","key":"a"},{"op":"get","key":""}]');
   await ask("GET", "/v1/explain/{key}", "/v1/explain/a");
-  await ask("PUT", "/v1/background", "/v1/background", '{"mostBytesPerS":1000000,"isPaused":false}');
+  await ask("PUT", "/v1/background", "/v1/background", '{"maxBytesPerS":1000000,"isPaused":false}');
   await ask("PUT", "/v1/background", "/v1/background", "[]");
   await ask("POST", "/v1/members/cancel", "/v1/members/cancel");
   await ask("POST", "/v1/members/restore-votes", "/v1/members/restore-votes");
@@ -482,7 +482,7 @@ Deno.test("HTTP: a resumed upload, a body that nothing reads and an unknown fiel
   assertEquals(await statusOf("DELETE", "/v1/keys/a", "", { "x-denamo-context": context }), 204);
   assertEquals((await http.ask("/v1/keys/a", { headers: { range: "bytes=3-" } })).text, "bar");
   assertEquals(
-    await statusOf("PUT", "/v1/background", '{"mostBytesPerS":null,"isPaused":true,"forMs":9}'),
+    await statusOf("PUT", "/v1/background", '{"maxBytesPerS":null,"isPaused":true,"forMs":9}'),
     400,
   );
   assertEquals(await statusOf("POST", "/v1/members/rebalance", '{"epoch":7}'), 400);

@@ -64,7 +64,7 @@ Deno.test("behind a load balancer, a request can name the member whose backgroun
   );
   const health = `http://127.0.0.1:${port}/v1/health?node=${second.address}`;
   await until("the second node is a member", async () => (await ask(health)).status === 200);
-  const body = JSON.stringify({ isPaused: true, mostBytesPerS: null });
+  const body = JSON.stringify({ isPaused: true, maxBytesPerS: null });
   assertEquals((await ask(other!, { method: "PUT", body })).status, 200);
   const isPaused = async (url: string) => JSON.parse((await ask(url)).text).isPaused;
   assertEquals([await isPaused(own!), await isPaused(other!)], [false, true]);

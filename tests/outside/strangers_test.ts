@@ -194,7 +194,7 @@ Deno.test({
       });
     }
     await t.step("the log has refused connections and administrators' actions, but no secret", async () => {
-      await client.admin("background", { set: { mostBytesPerS: null, isPaused: false } });
+      await client.admin("background", { set: { maxBytesPerS: null, isPaused: false } });
       const said = await until(
         "the line of the action",
         () => /administration: background .*/.exec(cluster.log())?.[0],

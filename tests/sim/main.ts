@@ -21,7 +21,7 @@ import { campaign, oneOfEach, shrinkFailure } from "./campaign.ts";
 import { faultTable } from "./report/fault_table.ts";
 import { KIND_NAMES, KINDS } from "./plans/kinds.ts";
 import { type Plan, planOf, type PlanOptions } from "./plans/plan.ts";
-import { describePlan, MOST_NODES, readPlan } from "./plans/plan_file.ts";
+import { describePlan, MAX_NODES, readPlan } from "./plans/plan_file.ts";
 import { Pool } from "./pool.ts";
 import { Progress } from "../../cli/common/progress.ts";
 import { faultOfFile, type Looks, replay } from "./replay.ts";
@@ -31,14 +31,14 @@ import { keysOf } from "./workload.ts";
 
 const SEEDS = 1_000;
 /** The largest seed. It is short enough to be read out. */
-const MOST_SEED = 2_000_000_000;
+const MAX_SEED = 2_000_000_000;
 /** How many failures are explained. Each is of another kind. */
 const EXPLAINED = 3;
 
-const seed = kind.integer(0, MOST_SEED, "SEED");
+const seed = kind.integer(0, MAX_SEED, "SEED");
 
 const FLAGS = {
-  seeds: optional(kind.integer(1, MOST_SEED / 2), `How many histories (default ${SEEDS})`),
+  seeds: optional(kind.integer(1, MAX_SEED / 2), `How many histories (default ${SEEDS})`),
   time: optional(kind.number(0.001, 1e6), "Seconds instead: as many histories as fit"),
   from: optional(seed, "The first seed; the others follow (default: drawn at random, and printed)"),
   seed: optional(seed, "One history alone"),
@@ -47,7 +47,7 @@ const FLAGS = {
     { ...kind.choice(...KIND_NAMES), placeholder: "NAME" },
     `One kind of history: ${KIND_NAMES.map((name) => `${name} (${KINDS[name].what})`).join(", ")}`,
   ),
-  nodes: optional(kind.integer(3, MOST_NODES), "Machines (default: 3 to 7, as the seed has it)"),
+  nodes: optional(kind.integer(3, MAX_NODES), "Machines (default: 3 to 7, as the seed has it)"),
   ops: optional(kind.integer(1, 100_000), "Calls of all clients together, at least (default 200)"),
   engine: optional(kind.choice(...ENGINES), `What records rest in (default: ${DEFAULT_ENGINE})`),
   faults: optional(
@@ -132,7 +132,7 @@ function problemOf(parsed: Parsed<typeof FLAGS>): string | null {
 /** Every seed of a run must be valid for `--seed`, so that its history can be played alone. */
 function tooFar({ from = 0, seeds = SEEDS, time }: Flagged): string | undefined {
   const last = from + (time === undefined ? seeds : 1) - 1;
-  return last > MOST_SEED ? `the last seed would be ${last}, and ${MOST_SEED} is the largest` : undefined;
+  return last > MAX_SEED ? `the last seed would be ${last}, and ${MAX_SEED} is the largest` : undefined;
 }
 
 /** The options for all plans of a run. */
@@ -217,7 +217,7 @@ function end({ traceHash, violations }: HistoryVerdict, terminal: Terminal): num
 async function many(flags: Flagged, terminal: Terminal): Promise<number> {
   const { from = randomSeed(), time, workers } = flags;
   const plan = optionsOf(flags);
-  const seeds = time === undefined ? flags.seeds ?? SEEDS : MOST_SEED - from + 1;
+  const seeds = time === undefined ? flags.seeds ?? SEEDS : MAX_SEED - from + 1;
   const start = performance.now();
   const elapsedMs = () => performance.now() - start;
   const progress = new Progress(terminal);
@@ -255,7 +255,7 @@ async function many(flags: Flagged, terminal: Terminal): Promise<number> {
 }
 
 function randomSeed(): number {
-  return crypto.getRandomValues(new Uint32Array(1))[0]! % (MOST_SEED / 2);
+  return crypto.getRandomValues(new Uint32Array(1))[0]! % (MAX_SEED / 2);
 }
 
 /** Explain one example of each kind of failure, reduced if possible. Then print how to repeat each failure. */

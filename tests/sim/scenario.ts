@@ -167,7 +167,7 @@ function evidenceOf(
   const { faults } = plan;
   return {
     n: plan.quorum.n,
-    mostMembers: plan.members + joinsOf(cluster),
+    maxMembers: plan.members + joinsOf(cluster),
     losses: faults.some(({ kind }) => FAULTS[kind].loses),
     restores: faults.some(({ kind }) => kind === "restore"),
     sloppy: plan.sloppy,

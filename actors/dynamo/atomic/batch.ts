@@ -41,7 +41,7 @@ export interface ChangeSuccess extends Shown {
   /** What the caller has seen of the key, for its next write or compare-and-set. */
   readonly context: Uint8Array;
   /**
-   * The cluster's time when the key was read, in milliseconds since the Unix epoch; null if the lead did not know it.
+   * The cluster's time when the key was read, in milliseconds since the Unix epoch; null if the leader did not know it.
    */
   readonly nowMs: number | null;
 }
@@ -55,7 +55,7 @@ export interface BatchKey {
   readonly runScript?: ScriptRunner | undefined;
 }
 
-/** A version that the lead's store has created, and the object that holds it. */
+/** A version that the leader's store has created, and the object that holds it. */
 export interface CreatedChange {
   readonly object: StoredObject;
   readonly dot: Dot;

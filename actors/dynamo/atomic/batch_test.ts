@@ -160,7 +160,7 @@ Deno.test("batch: it leaves further changes to the next batch before the copies 
   assertEquals([large, null].map((read) => new ChangeBatch(OF, read, NOW_MS, appends).size), [5, 256]);
 });
 
-Deno.test("batch: an assertion stops a lead that answers a change without having created its version", () => {
+Deno.test("batch: an assertion stops a leader that answers a change without having created its version", () => {
   assertThrows(() => new ChangeBatch(OF, null, NOW_MS, [ADD, ADD]).outcome(0, null), Error, "does not exist");
 });
 

@@ -1,6 +1,6 @@
 /**
  * The atomic changes. Each is a pure function from the present value of a key to its new value and a reply.
- * `batch.ts` applies them, and `lead.ts` makes that safe.
+ * `batch.ts` applies them, and `leader.ts` makes that safe.
  */
 
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";

@@ -170,7 +170,7 @@ Deno.test("without the cluster's time, only a step that needs the time fails, an
   assertEquals(run(null, steps, null).replies, [":1", "unavailable", "unavailable", ":-1", ":1"]);
 });
 
-Deno.test("a step reads its other keys from `inputs`, and its own key from the lead's read", () => {
+Deno.test("a step reads its other keys from `inputs`, and its own key from the leader's read", () => {
   const setOf = (line: string) => ({
     value: after(null, line).siblings[0]!.value,
     contentType: COLLECTION_CONTENT_TYPES.set,
@@ -217,7 +217,7 @@ Deno.test("an error of one command does not undo the other commands of its step"
   assertEquals([replies[0]!.replace(/-WRONGTYPE[^,]*/, "no"), replies[1]], ["+OK, no, :2", "$1 2"]);
 });
 
-Deno.test("damaged `calls` from a peer fail alone, and never crash the lead", () => {
+Deno.test("damaged `calls` from a peer fail alone, and never crash the leader", () => {
   const step = commands("HSET k f v", "GET k");
   const repliesTo = (calls: Uint8Array) => {
     needsNoSpace({ ...step, calls });

@@ -1,4 +1,4 @@
-/** Turns the result of a batch of changes into one ordinary version, in the lead's own store. */
+/** Turns the result of a batch of changes into one ordinary version, in the leader's own store. */
 
 import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
@@ -19,10 +19,10 @@ import {
 import { compareDots, covers, type Dot, withDot } from "../object/version_vector.ts";
 import { chooseWinner, needsNoMerge, type Term, writeTimeOf } from "../object/winner.ts";
 
-/** The version that a lead wants to create. */
+/** The version that a leader wants to create. */
 export interface ChangeDraft {
   readonly term: Term;
-  /** The object that the lead has read from a majority; null if there was none. */
+  /** The object that the leader has read from a majority; null if there was none. */
   readonly read: StoredObject | null;
   /** The cluster's time when the read began, in milliseconds since the Unix epoch; -Infinity if it is unknown. */
   readonly nowMs: number;
@@ -39,11 +39,11 @@ export interface ChangeDraft {
 export const NO_VERSION: Dot = { writerId: "0".repeat(32), counter: 1 };
 
 /**
- * Adds the version of `draft` to `held`, the object in the lead's store. Versions that have arrived since the lead's
- * read stay as siblings. The errors are those of `createVersion`.
+ * Adds the version of `draft` to `held`, the object in the leader's store. Versions that have arrived since the
+ * leader's read stay as siblings. The errors are those of `createVersion`.
  *
- * A change replaces only versions that the lead has read, even if the context of a compare-and-set covers more. If the
- * change failed, merges would still remove those other versions, and no later lead would have seen them.
+ * A change replaces only versions that the leader has read, even if the context of a compare-and-set covers more. If
+ * the change failed, merges would still remove those other versions, and no later leader would have seen them.
  *
  * @param dot the store's next unused dot. Its counter is also the serial number of the ballot.
  * @param wallMs the present time, in milliseconds since the Unix epoch
@@ -59,7 +59,7 @@ export function createChange(
   if (covers(before.vector, dot)) {
     return { ok: false, code: "future-dot", message: "the store has used this version number before" };
   }
-  assert(!hasMissedOwnChange(before, draft, dot), "a lead builds on a read that lacks its own last change");
+  assert(!hasMissedOwnChange(before, draft, dot), "a leader builds on a read that lacks its own last change");
   const kept = chooseKept(draft);
   const replaced = (read ?? NOTHING).siblings.filter((one) => !kept.includes(one));
   const laterMs = Math.max(Math.trunc(wallMs), 1 + newestWriteMs(before.siblings));
@@ -75,7 +75,7 @@ export function createChange(
 }
 
 /**
- * Whether the store holds a value that it has made under this term, and that the lead's read has not seen. Tombstones
+ * Whether the store holds a value that it has made under this term, and that the leader's read has not seen. Tombstones
  * do not count: repair may bring one back that this store has already collected.
  */
 function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDraft, next: Dot): boolean {
@@ -86,7 +86,7 @@ function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDr
 }
 
 /**
- * The values of the lead's read that stay beside the new version. A change never destroys a value that its caller has
+ * The values of the leader's read that stay beside the new version. A change never destroys a value that its caller has
  * not seen, except the losers among concurrent `set`s. A rewrite keeps those, too, because a read changes nothing.
  */
 export function chooseKept(

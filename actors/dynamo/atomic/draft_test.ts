@@ -67,7 +67,7 @@ Deno.test("draft: the tombstone of an expired value ends an extension in doubt, 
   assertEquals([shown(merge(tombstone, extended)), winnerOf(merge(tombstone, later))], [[], "later"]);
 });
 
-Deno.test("draft: a version that has reached the lead's store since the read stays, even beside an overwrite", () => {
+Deno.test("draft: a version that has reached the leader's store since the read stays, even beside an overwrite", () => {
   const read = set(null, "v");
   for (const [replacesAll, winner] of [[false, "later"], [true, "new"]] as const) {
     const object = change(read, "new", { replacesAll, held: set(read, "later") });
@@ -104,7 +104,7 @@ Deno.test("draft: the limit on siblings refuses a change that adds one, but neve
   assert(createChange(held, { ...DRAFT, read: change(null, "1"), next: "same" }, newDot(), 0).ok);
 });
 
-Deno.test("draft: a store creates no change with a dot that its object or the lead's read knows", () => {
+Deno.test("draft: a store creates no change with a dot that its object or the leader's read knows", () => {
   const dot = newDot();
   const known = put(null, "v", { dot });
   for (const [held, over] of [[known, {}], [null, { read: known }]] as const) {
@@ -118,7 +118,7 @@ Deno.test("draft: a change of a value with the latest possible time can still be
   assertEquals(decodeObject(encodeObject(object)), object);
 });
 
-Deno.test("draft: an assertion stops a lead whose read lacks its own last change", () => {
+Deno.test("draft: an assertion stops a leader whose read lacks its own last change", () => {
   const dot = newDot();
   const first = createChange(null, DRAFT, dot, 0);
   assert(first.ok);
@@ -127,7 +127,7 @@ Deno.test("draft: an assertion stops a lead whose read lacks its own last change
   assert(createChange(first.object, { ...DRAFT, read: first.object }, next, 0).ok);
 });
 
-Deno.test("draft: whatever a lead has read, its change wins, and takes no value of a put but the winner from readers", () => {
+Deno.test("draft: whatever a leader has read, its change wins, and takes no value of a put but the winner from readers", () => {
   const step = fc.record({
     is: fc.constantFrom("put", "set", "change", "change", "rewrite", "merge", "merge"),
     ...{ from: fc.nat(), other: fc.nat(), isDelete: fc.boolean() },

@@ -13,7 +13,9 @@ import { createChange } from "./draft.ts";
 const KEY = { key: Uint8Array.of(1), clusterId: "c".repeat(32), conflicts: "siblings" } as const;
 const dotOf = (store: number) => ({ writerId: `ff${store}`.padEnd(32, "0"), counter: 1 });
 
-/** Returns the object after the lead with this term has changed `read`. Without a text, the lead makes a rewrite. */
+/**
+ * Returns the object after the leader with this term has changed `read`. Without a text, the leader makes a rewrite.
+ */
 function change(read: StoredObject | null, term: number, text: string | null, wallMs = 1_000): StoredObject {
   const next = text === null ? "same" : { value: encodeUtf8(text) };
   const draft = { term: `${term}`.padStart(48, "0"), read, next, replacesAll: false, nowMs: 0 } as const;
@@ -30,7 +32,7 @@ function overwrite(read: StoredObject | null, wallMs: number, value: Uint8Array 
   return created.object;
 }
 
-/** Whether a compare-and-set writes if its client has read `read`, and the lead finds `found`. */
+/** Whether a compare-and-set writes if its client has read `read`, and the leader finds `found`. */
 function matches(read: StoredObject, found: StoredObject, isUnanimous = true): boolean {
   const seen = seenByReader(read, shownValues("siblings", read, () => 0), isUnanimous);
   const context = encodeContext(seen, KEY.key, KEY.clusterId);
@@ -41,7 +43,7 @@ Deno.test("a compare-and-set does not match a change that was hidden from its cl
   const base = change(null, 1, "10");
   const [hidden, shown] = [change(base, 2, "15"), change(base, 3, "11")];
   const read = merge(hidden, shown);
-  const chosen = change(hidden, 4, null); // this lead has missed "11", so "15" becomes final
+  const chosen = change(hidden, 4, null); // this leader has missed "11", so "15" becomes final
   assertEquals([base, hidden, chosen, merge(chosen, read)].filter((found) => matches(read, found)), []);
   assert(matches(read, shown) && matches(read, change(read, 4, null)));
   assert(matches(chosen, change(chosen, 5, null)));

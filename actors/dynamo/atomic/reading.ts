@@ -4,10 +4,10 @@
  * A replica refuses nothing because of terms. It only names its term in each answer to an atomic call, and the sender
  * counts the answer or not. A replica whose copy may lack acknowledged writes names no term: it may have forgotten one.
  *
- * A change is chosen, in Paxos's sense, once a majority has stored it while knowing no later term: every later lead
+ * A change is chosen, in Paxos's sense, once a majority has stored it while knowing no later term: every later leader
  * then reads it. That stays true for ever, but a reader cannot tell it from the terms that the replicas hold now.
- * Without more knowledge, the first read of each key after a change of the lead would have to write the value again. So
- * a replica remembers if a change came late ({@link comesLate}).
+ * Without more knowledge, the first read of each key after a change of the leader would have to write the value again.
+ * So a replica remembers if a change came late ({@link comesLate}).
  */
 
 import { expiresAt } from "../object/conflicts.ts";
@@ -29,7 +29,9 @@ export interface MajorityReading {
   readonly hasLateCopy: boolean;
 }
 
-/** A lead gives way to the next owner if its own disk keeps a read waiting this much longer than a majority's disks. */
+/**
+ * A leader gives way to the next owner if its own disk keeps a read waiting this much longer than a majority's disks.
+ */
 export const STALL_MS = 1_000;
 
 /** How many of `owners` owners are a majority. */
@@ -38,14 +40,14 @@ export function majorityOf(owners: number): number {
 }
 
 /**
- * Whether an answer to a read counts. For a lead, the replica must hold the lead's term: only then can no earlier lead
- * still get its acknowledgement. `term` is null for a reader that is no lead.
+ * Whether an answer to a read counts. For a leader, the replica must hold the leader's term: only then can no earlier
+ * leader still get its acknowledgement. `term` is null for a reader that is no leader.
  */
 export function countsForRead(answer: ReadAnswer, term: Term | null): boolean {
   return answer.ok && answer.term !== undefined && (term === null || answer.term === term);
 }
 
-/** Whether an acknowledgement counts for a lead: the replica has lost no data, and knows no later term. */
+/** Whether an acknowledgement counts for a leader: the replica has lost no data, and knows no later term. */
 export function countsForWrite(answer: WriteAnswer, term: Term): boolean {
   return answer.ok && answer.term !== undefined && answer.term <= term;
 }
@@ -80,7 +82,7 @@ export function comesLate(
  * Whether a reading may be shown to a client without a write. Otherwise a later read could still find another value.
  *
  * A plain value is final when a majority holds it. A change is final when a majority holds it, and got it before any
- * later term. Otherwise a later lead may have missed the change, and may have made one of its own, which would win.
+ * later term. Otherwise a later leader may have missed the change, and may have made one of its own, which would win.
  */
 export function isFinal({ object, term, isEqual, hasLateCopy }: MajorityReading): boolean {
   const winner = object === null ? undefined : chooseWinner(object.siblings);
@@ -89,7 +91,7 @@ export function isFinal({ object, term, isEqual, hasLateCopy }: MajorityReading)
 }
 
 /**
- * Whether the winner, or the last value, has expired at `nowMs`, and no tombstone says so yet. The lead writes one
+ * Whether the winner, or the last value, has expired at `nowMs`, and no tombstone says so yet. The leader writes one
  * before any atomic call finds the key absent. Otherwise the value could return: through an extension of its time to
  * live that is in doubt, or at a node whose clock is a little behind.
  */

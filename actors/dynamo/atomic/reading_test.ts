@@ -13,7 +13,7 @@ import {
 import { change, expire, set, termNumber } from "./testing/versions.ts";
 
 const OWN = termNumber(2);
-/** No term, an earlier one, the lead's own, and a later one. */
+/** No term, an earlier one, the leader's own, and a later one. */
 const TERMS = [{}, ...[1, 2, 3].map((number) => ({ term: termNumber(number) }))];
 
 Deno.test("reading: two majorities always share an owner, and no smaller number does that", () => {
@@ -22,7 +22,7 @@ Deno.test("reading: two majorities always share an owner, and no smaller number 
   }
 });
 
-Deno.test("reading: a lead's read counts only replicas that hold its term, and other reads need any term", () => {
+Deno.test("reading: a leader's read counts only replicas that hold its term, and other reads need any term", () => {
   const answers = TERMS.map((term) => ({ ok: true, object: null, ...term } as const));
   assertEquals(answers.map((answer) => countsForRead(answer, OWN)), [false, false, true, false]);
   assertEquals(answers.map((answer) => countsForRead(answer, null)), [false, true, true, true]);

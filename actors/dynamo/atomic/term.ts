@@ -5,8 +5,8 @@
  * backups carry it, and nothing else has to know of it. Its values are terms, and the highest one counts. It is never
  * deleted, so it is never collected.
  *
- * A term names the writer id of the lead's store. A store takes a new writer id whenever it may have lost versions that
- * it created. So while a store can call the term its own, it holds every version that was made under this term.
+ * A term names the writer id of the leader's store. A store takes a new writer id whenever it may have lost versions
+ * that it created. So while a store can call the term its own, it holds every version that was made under this term.
  */
 
 import { fromHex, toHex } from "../../../storage/util/bytes.ts";

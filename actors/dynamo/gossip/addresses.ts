@@ -30,7 +30,7 @@ export interface AddressOptions {
 }
 
 /** The maximum number of addresses in one gossip message. The other addresses follow in later messages. */
-export const MOST_ANNOUNCED = 8;
+export const MAX_ANNOUNCED = 8;
 
 export class Addresses {
   readonly #known = new Map<NodeId, Announcement | null>();
@@ -66,7 +66,7 @@ export class Addresses {
     const own = this.options.own();
     const { members } = this.options.ring();
     const told = [own];
-    for (let left = members.length; left > 0 && told.length < MOST_ANNOUNCED; left--) {
+    for (let left = members.length; left > 0 && told.length < MAX_ANNOUNCED; left--) {
       const { id } = members[this.#told++ % members.length]!;
       const newest = id === own.node ? null : this.#newest(id);
       if (newest !== null) told.push(newest);

@@ -1,6 +1,6 @@
 import { createRing, type Ring } from "../ring/ring.ts";
 import { assertEquals, assertStrictEquals } from "../../../storage/util/testing/assert.ts";
-import { Addresses, type Announcement, MOST_ANNOUNCED } from "./addresses.ts";
+import { Addresses, type Announcement, MAX_ANNOUNCED } from "./addresses.ts";
 
 const idOf = (n: number) => n.toString(16).padStart(32, "0");
 const memberOf = (n: number) => ({ id: idOf(n), address: `joined:${n + 1}`, zone: "z", weight: 1 });
@@ -76,12 +76,12 @@ Deno.test("addresses: after a restart, a node still knows the new addresses of m
 });
 
 Deno.test("addresses: each message contains this node's address, and those of a few other members in turn", () => {
-  const count = 3 * MOST_ANNOUNCED;
+  const count = 3 * MAX_ANNOUNCED;
   const { addresses } = begin(count, Array.from({ length: count }, (_, n) => announcementOf(n, 1)));
   const told = new Set<string>();
   for (let message = 0; message < 4; message++) {
     const some = addresses.toTell();
-    assertEquals([some[0]?.node, some.length], [idOf(0), MOST_ANNOUNCED]);
+    assertEquals([some[0]?.node, some.length], [idOf(0), MAX_ANNOUNCED]);
     for (const { node } of some) told.add(node);
   }
   assertEquals(told.size, count);

@@ -31,7 +31,7 @@ const PRIOR = 8;
  * The upper limit for mean^2 / variance of the heartbeat intervals. Without it, very regular heartbeats would make a
  * single lost message look like a failure.
  */
-const MOST_REGULAR = 16;
+const MAX_REGULAR = 16;
 
 export class FailureDetector {
   #lastMs: number;
@@ -64,7 +64,7 @@ export class FailureDetector {
 
   phi(nowMs: number): number {
     const ratio = this.silentMs(nowMs) / this.#meanMs;
-    const shape = Math.min(this.#meanMs ** 2 / this.#variance, MOST_REGULAR);
+    const shape = Math.min(this.#meanMs ** 2 / this.#variance, MAX_REGULAR);
     const deviation = 1 / (9 * shape);
     return -Math.log10(normalTail((Math.cbrt(ratio) - 1 + deviation) / Math.sqrt(deviation)));
   }

@@ -2,12 +2,12 @@
 
 import { readWhole } from "../../../storage/util/byte_reader.ts";
 import { ByteWriter } from "../../../storage/util/byte_writer.ts";
-import { type Gossip, gossip, MOST_RUMOURS } from "./rumour.ts";
+import { type Gossip, gossip, MAX_RUMOURS } from "./rumour.ts";
 
 const FORMAT = 1;
 const HEAD_BYTES = 15;
 const RUMOUR_BYTES = 41;
-export const GOSSIP_BYTES: number = gossipBytes(MOST_RUMOURS);
+export const GOSSIP_BYTES: number = gossipBytes(MAX_RUMOURS);
 
 export function gossipBytes(rumours: number): number {
   return HEAD_BYTES + RUMOUR_BYTES * rumours;

@@ -38,7 +38,7 @@ import type { RingDigest } from "../ring/ring_codec.ts";
 import type { Random } from "../../../storage/env/environment.ts";
 import { type DetectorOptions, FailureDetector } from "./failure_detector.ts";
 import { type GossipPeer, pickPeers } from "./pick_peers.ts";
-import { compareRumours, type Gossip, type Liveness, MOST_RUMOURS, type Rumour } from "./rumour.ts";
+import { compareRumours, type Gossip, type Liveness, MAX_RUMOURS, type Rumour } from "./rumour.ts";
 
 export type LivenessChange = Pick<Rumour, "node" | "liveness">;
 
@@ -66,7 +66,7 @@ export interface Heard {
 }
 
 /** The maximum number of rumours about recent state changes in one message. The other rumours report heartbeats. */
-const MOST_RETOLD = MOST_RUMOURS / 2;
+const MAX_RETOLD = MAX_RUMOURS / 2;
 /** A member that is silent for at most this many gossip rounds is never suspected. */
 const FLOOR_ROUNDS = 4;
 const THRESHOLD = 8;
@@ -135,7 +135,7 @@ export class Membership {
     }
     const { self, intervalMs, fanout } = this.options;
     // Gossip brings news of a member about once per round, or less often if one message cannot report all members.
-    const expectedMs = intervalMs * (1 + members.length / (2 * fanout * MOST_RUMOURS));
+    const expectedMs = intervalMs * (1 + members.length / (2 * fanout * MAX_RUMOURS));
     const options = { expectedMs, floorMs: FLOOR_ROUNDS * intervalMs, threshold: THRESHOLD };
     const newcomers = members.filter((node) => node !== self && !this.#peers.has(node));
     for (const node of newcomers) {
@@ -278,7 +278,7 @@ export class Membership {
     const needless = new Set<NodeId>();
     const add = ({ rumour }: GossipPeer) => {
       const { node, startNumber } = rumour;
-      if (startNumber > 0 && chosen.size < MOST_RUMOURS && !needless.has(node)) chosen.set(node, rumour);
+      if (startNumber > 0 && chosen.size < MAX_RUMOURS && !needless.has(node)) chosen.set(node, rumour);
     };
     const receiver = this.#peers.get(to);
     if (receiver !== undefined && receiver.rumour.liveness !== "alive") add(receiver);
@@ -288,7 +288,7 @@ export class Membership {
       if (compareRumours(peer.rumour, theirs) > 0) add(peer);
       else needless.add(theirs.node);
     }
-    const room = Math.min(chosen.size + MOST_RETOLD, MOST_RUMOURS);
+    const room = Math.min(chosen.size + MAX_RETOLD, MAX_RUMOURS);
     for (const peer of [...this.#changed].reverse()) {
       const { node } = peer.rumour;
       if (chosen.size >= room) break;

@@ -7,7 +7,7 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SimulatedRandom } from "../../simulated/random.ts";
 import { Membership } from "./membership.ts";
-import { type Gossip, MOST_RUMOURS, type Rumour } from "./rumour.ts";
+import { type Gossip, MAX_RUMOURS, type Rumour } from "./rumour.ts";
 
 const ROUND_MS = 500;
 const DIGEST = { epoch: 1, checksum: 7 };
@@ -254,9 +254,9 @@ Deno.test("membership: a gossip reply first corrects the sender's outdated rumou
 
 Deno.test("membership: an answer never has more than 64 rumours, even if it could correct more", () => {
   const one = membership(0, 200);
-  one.onGossip(id(1), heard(1, MOST_RUMOURS, 5), 1);
-  const { answer } = one.onGossip(id(1), { ...heard(1, MOST_RUMOURS, 4), isAnswer: false }, 2);
-  assertEquals(members(answer!), range(0, MOST_RUMOURS - 1));
+  one.onGossip(id(1), heard(1, MAX_RUMOURS, 5), 1);
+  const { answer } = one.onGossip(id(1), { ...heard(1, MAX_RUMOURS, 4), isAnswer: false }, 2);
+  assertEquals(members(answer!), range(0, MAX_RUMOURS - 1));
 });
 
 Deno.test("membership: if a member refutes a suspicion and is suspected again, the timeout for declaring it down starts again", () => {

@@ -3,7 +3,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SimulatedRandom } from "../../simulated/random.ts";
 import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
 import { Membership } from "./membership.ts";
-import { compareRumours, type Gossip, type Liveness, MOST_RUMOURS, type Rumour } from "./rumour.ts";
+import { compareRumours, type Gossip, type Liveness, MAX_RUMOURS, type Rumour } from "./rumour.ts";
 
 const ROUND_MS = 500;
 const DIGEST = { epoch: 1, checksum: 7 };
@@ -36,7 +36,7 @@ class Cluster {
   readonly stopped = new Set<number>();
   changes: Change[] = [];
   round = 0;
-  mostRumours = 0;
+  maxRumours = 0;
   /** Whether a message can arrive. Apart from this, the share `loss` of all messages is lost. */
   gets: (from: number, to: number) => boolean = () => true;
   /** Changes rumours on their way, to plant a bug. */
@@ -65,7 +65,7 @@ class Cluster {
   }
 
   #deliver(from: number, to: number, gossip: Gossip, nowMs: number): Gossip | null {
-    this.mostRumours = Math.max(this.mostRumours, gossip.rumours.length);
+    this.maxRumours = Math.max(this.maxRumours, gossip.rumours.length);
     assertEquals(gossip.rumours[0]?.node, id(from), "the first rumour is about the sender");
     if (this.stopped.has(to) || this.#dice.next() < this.loss || !this.gets(from, to)) return null;
     const received = { ...gossip, rumours: gossip.rumours.map((rumour) => this.tamper(rumour)) };
@@ -111,10 +111,10 @@ Deno.test("membership: if 1 % of the messages are lost, no running node is suspe
 Deno.test("membership: a gossip message reports on at most 64 members, and on all members of a small cluster", () => {
   const cluster = new Cluster(150);
   cluster.run(20);
-  assertEquals(cluster.mostRumours, MOST_RUMOURS);
+  assertEquals(cluster.maxRumours, MAX_RUMOURS);
   const small = new Cluster(10, 0);
   small.run(20);
-  assertEquals(small.mostRumours, 10);
+  assertEquals(small.maxRumours, 10);
 });
 
 Deno.test("FAULTS 35, 64: after a pause of 60 s, a node suspects no member and counts as alive again", () => {
@@ -293,7 +293,7 @@ Deno.test("FAULTS 56: after random gossip, a node still sends valid messages", (
     messages.forEach((rumours, i) => {
       one.onGossip(id(i % 7), { digest: DIGEST, isAnswer: i % 2 === 0, rumours }, i);
       for (const { gossip } of one.tick(i * ROUND_MS).sends) {
-        assert(gossip.rumours.length <= MOST_RUMOURS);
+        assert(gossip.rumours.length <= MAX_RUMOURS);
         assertEquals(new Set(gossip.rumours.map(({ node }) => node)).size, gossip.rumours.length);
       }
     });

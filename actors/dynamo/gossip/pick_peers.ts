@@ -24,7 +24,7 @@ export interface GossipPeer {
 }
 
 /** `mostSilent` ignores a member that has left this many gossip messages unanswered. */
-const MOST_ASKED = 3;
+const MAX_ASKED = 3;
 
 /** Chooses `fanout` members that are alive or suspect, and sometimes also one that is down. */
 export function pickPeers(
@@ -50,12 +50,12 @@ export function pickPeers(
 function mostSilent(peers: readonly GossipPeer[], nowMs: number, random: Random): number {
   // Start at a random index. Otherwise all nodes of a new cluster would choose the same member.
   const start = random.integer(peers.length);
-  let [at, mostMs] = [start, -1];
+  let [at, maxMs] = [start, -1];
   for (let i = 0; i < peers.length; i++) {
     const index = (start + i) % peers.length;
     const { asked, detector } = peers[index]!;
     const silentMs = detector.silentMs(nowMs);
-    if (asked < MOST_ASKED && silentMs > mostMs) [at, mostMs] = [index, silentMs];
+    if (asked < MAX_ASKED && silentMs > maxMs) [at, maxMs] = [index, silentMs];
   }
   return at;
 }

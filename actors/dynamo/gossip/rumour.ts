@@ -18,7 +18,7 @@ import {
 export type Liveness = "alive" | "suspect" | "down";
 
 /** The maximum number of rumours (reports about members) in one gossip message. */
-export const MOST_RUMOURS = 64;
+export const MAX_RUMOURS = 64;
 
 /** The liveness states of a member, from best to worst. Gossip encodes a state as its index in this list. */
 const LIVENESS: readonly Liveness[] = ["alive", "suspect", "down"];
@@ -48,7 +48,7 @@ export const gossip = struct({
   /** Identifies the sender's ring. */
   digest: struct({ epoch: u64, checksum: u32 }),
   /** The first rumour is about the sender itself. */
-  rumours: array(checked(u8, (count) => count <= MOST_RUMOURS, "too many rumours"), rumour),
+  rumours: array(checked(u8, (count) => count <= MAX_RUMOURS, "too many rumours"), rumour),
 });
 export type Gossip = LaidOut<typeof gossip>;
 

@@ -25,7 +25,7 @@
  * - If a page ends inside a leaf, the keys that were read become a leaf with a provisional end. That end disappears
  *   when the following keys are learned.
  * - To divide a leaf, its keys must be read again. So a new key that qualifies as a cut divides its leaf only when the
- *   leaf has grown to {@link MOST_KEYS} keys. Until then, two replicas may have different cuts. They compare the ranges
+ *   leaf has grown to {@link MAX_KEYS} keys. Until then, two replicas may have different cuts. They compare the ranges
  *   between the cuts that both have.
  * - New keys often ascend, because they contain times or serial numbers. If a new key is the greatest so far and
  *   qualifies as a cut, the last leaf ends there at once. The next leaf is empty, so nothing has to be read.
@@ -51,7 +51,7 @@ import {
 /** Average number of keys in a leaf when the tree has just been built: a power of two, the same in all replicas. */
 export const LEAF_KEYS = 32;
 /** A leaf is split when it reaches this many keys, provided that one of its keys qualifies as a leaf boundary. */
-const MOST_KEYS = 8 * LEAF_KEYS;
+const MAX_KEYS = 8 * LEAF_KEYS;
 const CUT_SEED = 0x27d4_eb2f;
 
 /** Whether this key qualifies as a leaf boundary. Only the key's hash decides, so all replicas agree. */
@@ -84,7 +84,7 @@ export class HashTree {
   constructor(
     isEmpty: boolean,
     readonly leafKeys: number = LEAF_KEYS,
-    readonly mostKeys: number = MOST_KEYS,
+    readonly maxKeys: number = MAX_KEYS,
   ) {
     this.#leaves = [{ ...newLeaf(), isKnown: isEmpty }];
     this.#unsettled = isEmpty ? 0 : 1;
@@ -273,7 +273,7 @@ export class HashTree {
   }
 
   #isToDivide({ hasCut, keys }: Leaf): boolean {
-    return hasCut && keys >= this.mostKeys;
+    return hasCut && keys >= this.maxKeys;
   }
 
   #set(leaf: Leaf, isKnown: boolean, isDivided: boolean): void {

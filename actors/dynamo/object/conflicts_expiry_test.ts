@@ -49,7 +49,7 @@ for (const policy of CONFLICT_POLICIES) {
     }
   });
 
-  Deno.test(`${policy}: of two changes of the time to live by rival leads, the one of the later term counts`, () => {
+  Deno.test(`${policy}: of two changes of the time to live by rival leaders, the one of the later term counts`, () => {
     const value = put(null, "v", { expiresMs: SOON });
     for (const [loses, wins] of [[LATER, LATEST], [LATEST, LATER], [LATER, undefined], [undefined, LATER]]) {
       const winner = change(value, "v", { expiresMs: wins, term: termNumber(2) });

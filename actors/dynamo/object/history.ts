@@ -19,7 +19,7 @@ import { VECTOR_ENTRY_BYTES } from "./layout.ts";
 /** The minimum number of obsolete metadata entries for which it is worth rewriting an object to remove them. */
 export const LONG = 8;
 /** Obsolete metadata is not worth removing if the object's values are more than this many times as large. */
-const MOST_TIMES = 8;
+const MAX_TIMES = 8;
 /**
  * With this many unused version vector entries, they are removed however large the object's values are. Otherwise the
  * vector could reach its maximum length.
@@ -42,7 +42,7 @@ export function hasLongHistory(object: StoredObject, least: number = LONG): bool
   if (vectorEntries < least) return false;
   const historyBytes = VECTOR_ENTRY_BYTES * vectorEntries;
   const valueBytes = siblings.reduce((sum, { value }) => sum + value.length, 0);
-  return valueBytes <= MOST_TIMES * historyBytes || vectorEntries >= MANY_VECTOR_ENTRIES;
+  return valueBytes <= MAX_TIMES * historyBytes || vectorEntries >= MANY_VECTOR_ENTRIES;
 }
 
 /** Returns the object without unused version vector entries; null if the object has only tombstones. */

@@ -47,7 +47,7 @@ export const INHERITS = 16;
 export const BALLOT = 32;
 /** Flag of a sibling: an optional field holds the dot of the version that this one repeats. */
 export const REWRITE = 64;
-/** Flag of a sibling: the lead has left other values beside this change. */
+/** Flag of a sibling: the leader has left other values beside this change. */
 export const KEEPS_SIBLINGS = 128;
 export const TIME_BYTES = 8;
 export const WRITE_TIME_BYTES: number = TIME_BYTES + VECTOR_ENTRY_BYTES;

@@ -42,7 +42,7 @@
  * A marker is forgotten like every other vector entry (`history.ts`). The marker alone does not keep a `set` from
  * losing writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
  *
- * Rewrites: a linearizable read may make a lead write a change again, under a new dot
+ * Rewrites: a linearizable read may make a leader write a change again, under a new dot
  * (`actors/dynamo/atomic/draft.ts`). A plain write that replaces the change at the same time does not cover that dot,
  * so the old value would come back. Therefore a plain write on a key with changes repeats its context in the vector,
  * under ids of their own. These entries are rewrite markers: a merge drops each rewrite whose original they cover. They
@@ -99,7 +99,7 @@ export interface Sibling {
   readonly contentType?: string;
   /** Set if the write was to replace all values of the key. A change that builds on a value keeps its mark. */
   readonly isOverwrite?: true;
-  /** Set if the lead has left other values beside this change (`winner.ts`). */
+  /** Set if the leader has left other values beside this change (`winner.ts`). */
   readonly keepsSiblings?: true;
   /** The write time of the value on which this change builds. Absent if the version has a write time of its own. */
   readonly inherited?: WriteTime;
@@ -351,11 +351,11 @@ export function checkLimits(
   isDelete: boolean,
   isImport = false,
 ): VersionOutcome | null {
-  const mostSiblings = isImport ? LIMITS.importedSiblings : LIMITS.siblings;
-  const mostBytes = isImport ? LIMITS.importedObjectBytes : LIMITS.objectBytes;
+  const maxSiblings = isImport ? LIMITS.importedSiblings : LIMITS.siblings;
+  const maxBytes = isImport ? LIMITS.importedObjectBytes : LIMITS.objectBytes;
   const siblings = after.siblings.length;
-  if (siblings > mostSiblings && siblings > before.siblings.length) {
-    const message = `the key has its limit of ${mostSiblings} siblings: read it, and write with its context`;
+  if (siblings > maxSiblings && siblings > before.siblings.length) {
+    const message = `the key has its limit of ${maxSiblings} siblings: read it, and write with its context`;
     return { ok: false, code: "too-many-siblings", message };
   }
   const entries = after.vector.length;
@@ -368,8 +368,8 @@ export function checkLimits(
     if (entries > maxEntries) return { ok: false, code: "too-large", message };
   }
   const size = sizeBytes(after);
-  if (!isDelete && size > mostBytes && size > sizeBytes(before)) {
-    const message = `the key's siblings would take ${size} bytes together, over ${mostBytes}`;
+  if (!isDelete && size > maxBytes && size > sizeBytes(before)) {
+    const message = `the key's siblings would take ${size} bytes together, over ${maxBytes}`;
     return { ok: false, code: "too-large", message };
   }
   return null;

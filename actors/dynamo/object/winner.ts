@@ -2,7 +2,7 @@
  * Decides which sibling is the value of a key for an atomic change, and for a reader that expects one value.
  *
  * The problem: two kinds of writes meet in one object. Plain writes are ordered by their times. Atomic changes are
- * ordered by the lead that made them (`actors/dynamo/atomic/lead.ts`).
+ * ordered by the leader that made them (`actors/dynamo/atomic/leader.ts`).
  *
  * The naive attempt: let the youngest version win. Then a clock could undo an acknowledged change. And a `set` that
  * resets a busy counter would lose to the next increment, which has not seen it.
@@ -22,22 +22,22 @@ import type { Sibling } from "./object.ts";
 import { compareDots, type Dot } from "./version_vector.ts";
 
 /**
- * The promise under which a lead orders the changes of a partition: 48 hex digits, a number (8 bytes) and the writer id
- * of the lead's store. A greater text is a later term.
+ * The promise under which a leader orders the changes of a partition: 48 hex digits, a number (8 bytes) and the writer
+ * id of the leader's store. A greater text is a later term.
  */
 export type Term = string;
 
 /** Bytes of an encoded {@link Term}. */
 export const TERM_BYTES = 24;
 
-/** The term of a partition that has never had a lead. */
+/** The term of a partition that has never had a leader. */
 export const NO_TERM: Term = "0".repeat(2 * TERM_BYTES);
 
 /** The place of a change among all changes of its partition. */
 export interface ChangeBallot {
-  /** The term of the lead that made the change. */
+  /** The term of the leader that made the change. */
   readonly term: Term;
-  /** Grows with each version that the lead creates. */
+  /** Grows with each version that the leader creates. */
   readonly serial: number;
 }
 
@@ -87,10 +87,10 @@ export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined 
 /**
  * Whether a sibling is a losing ballot. Readers never get it, and the next change removes it.
  *
- * A lead reads every acknowledged change with a lower ballot. So a change has failed if it stands beside a later change
- * that has kept no sibling, or that continues the same value. A change also ends with an overwrite that was made after
- * it. In all other cases it may have been acknowledged, and stays as an ordinary sibling: beside a `put`, and beside an
- * earlier `set` that has failed and appears late.
+ * A leader reads every acknowledged change with a lower ballot. So a change has failed if it stands beside a later
+ * change that has kept no sibling, or that continues the same value. A change also ends with an overwrite that was made
+ * after it. In all other cases it may have been acknowledged, and stays as an ordinary sibling: beside a `put`, and
+ * beside an earlier `set` that has failed and appears late.
  */
 export function isLosingBallot(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   const { ballot } = sibling;

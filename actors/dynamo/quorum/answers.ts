@@ -78,7 +78,7 @@ export const WRITE_REFUSALS = [
   "hints-full",
   /** The object may hold a deleted value whose tombstone is already gone. The sender must read the key again. */
   "collected",
-  /** Never sent. A coordinator records this for an acknowledgement that does not count for a lead. */
+  /** Never sent. A coordinator records this for an acknowledgement that does not count for a leader. */
   "other-term",
 ] as const;
 

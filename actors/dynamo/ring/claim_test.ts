@@ -17,16 +17,16 @@ function membersOf(zones: readonly (readonly [zone: number, weight: number])[], 
 }
 
 /** Random inputs: some members, and previous owners among these and former members. */
-function inputs(mostPartitions: number, mostMembers: number, mostCopies: number): fc.Arbitrary<ClaimInput> {
+function inputs(maxPartitions: number, maxMembers: number, maxCopies: number): fc.Arbitrary<ClaimInput> {
   const member = fc.tuple(fc.nat(4), fc.constantFrom(1, 1, 1, 2, 3));
   return fc.record({
-    kinds: fc.array(member, { minLength: 1, maxLength: mostMembers, size: "max" }),
+    kinds: fc.array(member, { minLength: 1, maxLength: maxMembers, size: "max" }),
     uniform: fc.boolean(),
     zones: fc.integer({ min: 1, max: 5 }),
     gone: fc.nat(2),
     fresh: fc.nat(3),
-    partitions: fc.integer({ min: 1, max: mostPartitions }),
-    n: fc.integer({ min: 1, max: mostCopies }),
+    partitions: fc.integer({ min: 1, max: maxPartitions }),
+    n: fc.integer({ min: 1, max: maxCopies }),
     change: fc.integer({ min: -1, max: 1 }),
     noise: fc.infiniteStream(fc.nat()),
     kind: fc.constantFrom("none", "claimed", "random"),

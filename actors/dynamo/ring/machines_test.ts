@@ -49,10 +49,10 @@ function placesOf(ring: Ring): PreferenceList[] {
 }
 
 /** Returns the stand-ins that a write chooses for those owners that are down. */
-function chooseStandIns(place: PreferenceList, down: readonly string[]): string[] {
+function chooseStandIns(preferenceList: PreferenceList, down: readonly string[]): string[] {
   const chosen: string[] = [];
-  for (const replica of place.replicas.filter((id) => down.includes(id))) {
-    const standIn = place.nextStandIn((id) => down.includes(id), replica, chosen);
+  for (const replica of preferenceList.replicas.filter((id) => down.includes(id))) {
+    const standIn = preferenceList.nextStandIn((id) => down.includes(id), replica, chosen);
     if (standIn !== undefined) chosen.push(standIn);
   }
   return chosen;
@@ -80,23 +80,23 @@ for (const layout of LAYOUTS) {
   });
 
   Deno.test(`machines ${layout}: a write chooses the stand-ins that a read asks, whichever other nodes are down`, () => {
-    for (const place of placesOf(joinAll(members))) {
-      const mask = murmur3(Uint8Array.of(place.partition));
-      for (const others of [[], place.standIns.filter((_, index) => mask >> index & 1)]) {
-        const down = [...place.replicas, ...others];
-        const asked = place.nearestHintHolders((id) => down.includes(id));
-        assertEquals(chooseStandIns(place, down).toSorted(), asked.toSorted());
+    for (const preferenceList of placesOf(joinAll(members))) {
+      const mask = murmur3(Uint8Array.of(preferenceList.partition));
+      for (const others of [[], preferenceList.standIns.filter((_, index) => mask >> index & 1)]) {
+        const down = [...preferenceList.replicas, ...others];
+        const asked = preferenceList.nearestHintHolders((id) => down.includes(id));
+        assertEquals(chooseStandIns(preferenceList, down).toSorted(), asked.toSorted());
       }
     }
   });
 
   Deno.test(`machines ${layout}: if owners are down, stand-ins keep the copies on as many machines as they can`, () => {
     const count = (ids: readonly string[]) => countZones(members.filter(({ id }) => ids.includes(id)));
-    for (const place of placesOf(joinAll(members))) {
+    for (const preferenceList of placesOf(joinAll(members))) {
       for (const away of [1, 2, 3]) {
-        const up = place.replicas.slice(away);
-        const chosen = chooseStandIns(place, place.replicas.slice(0, away));
-        assertEquals(count([...up, ...chosen]), Math.min(3, count([...up, ...place.standIns])));
+        const up = preferenceList.replicas.slice(away);
+        const chosen = chooseStandIns(preferenceList, preferenceList.replicas.slice(0, away));
+        assertEquals(count([...up, ...chosen]), Math.min(3, count([...up, ...preferenceList.standIns])));
       }
     }
   });

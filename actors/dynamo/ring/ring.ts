@@ -302,10 +302,10 @@ function isCount(value: number, most: number): boolean {
   return Number.isSafeInteger(value) && value >= 1 && value <= most;
 }
 
-function isName(text: string, leastBytes: number): boolean {
+function isName(text: string, minBytes: number): boolean {
   if (!text.isWellFormed()) return false;
   const sizeBytes = encodeUtf8(text).length;
-  return sizeBytes >= leastBytes && sizeBytes <= LIMITS.nameBytes;
+  return sizeBytes >= minBytes && sizeBytes <= LIMITS.nameBytes;
 }
 
 function isAscending(ids: readonly string[]): boolean {

@@ -36,10 +36,10 @@ export const REQUEST = "02".repeat(16);
 
 /** The messages that the store sends to a coordinator. */
 type Ears = {
-  stored: [{ tickets: readonly number[] }, void];
-  replicaWrote: [{ ticket: number; answer: WriteAnswer }, void];
-  replicaRead: [{ ticket: number; answer: ReadAnswer }, void];
-  created: [{ ticket: number; answer: VersionAnswer }, void];
+  stored: [{ correlationIds: readonly number[] }, void];
+  replicaWrote: [{ correlationId: number; answer: WriteAnswer }, void];
+  replicaRead: [{ correlationId: number; answer: ReadAnswer }, void];
+  created: [{ correlationId: number; answer: VersionAnswer }, void];
 };
 
 /** The messages that the store sends to the refiller and to the ring manager. */
@@ -95,11 +95,11 @@ export interface StoreStage {
    */
   fail(by: EngineError | null, next: () => Promise<void>): void;
   /** Send an object to the store, as a coordinator does. */
-  write(object: EncodedObject, ticket: number, gcRound?: number): Promise<void>;
+  write(object: EncodedObject, correlationId: number, gcRound?: number): Promise<void>;
   /** Read the key, as a coordinator does. */
-  read(deadline: number, ticket: number, more?: Partial<ReplicaRead>): Promise<void>;
+  read(deadline: number, correlationId: number, more?: Partial<ReplicaRead>): Promise<void>;
   /** Ask the store to create a version, as its coordinator does. */
-  createVersion(createBy: number, ticket: number): Promise<void>;
+  createVersion(createBy: number, correlationId: number): Promise<void>;
   /** Send a new ring to the store. `more` replaces some of its fields. */
   ring(epoch: number, more?: Partial<Ring>): Promise<void>;
   /** Let the store crash and start again. */
@@ -192,18 +192,18 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       refusal = by;
       durability = next;
     },
-    write(object, ticket, gcRound = 0) {
-      ref.tell("write", { ...placed, object, gcRound, ticket, from: NODE });
+    write(object, correlationId, gcRound = 0) {
+      ref.tell("write", { ...placed, object, gcRound, correlationId, from: NODE });
       return settled();
     },
-    read(deadline, ticket, more) {
-      ref.tell("read", { ...placed, ticket, from: NODE, deadline, ...more });
+    read(deadline, correlationId, more) {
+      ref.tell("read", { ...placed, correlationId, from: NODE, deadline, ...more });
       return settled();
     },
-    createVersion(createBy, ticket) {
+    createVersion(createBy, correlationId) {
       const value = encodeUtf8("v");
       const write = { value, crc32c: crc32c(value), context: null, requestId: REQUEST, attempt: 0 };
-      ref.tell("createVersion", { ...placed, ...write, ticket, createBy, caughtUp: false });
+      ref.tell("createVersion", { ...placed, ...write, correlationId, createBy, caughtUp: false });
       return settled();
     },
     ring(epoch, more) {
@@ -239,16 +239,18 @@ function ears(heard: string[], answers: ReadAnswer[]): ActorSpec<Ears> {
   return {
     name: "coordinator",
     start: () => ({
-      stored: ({ tickets }) => void heard.push(...tickets.map((ticket) => `${ticket} wrote ok`)),
-      replicaWrote({ ticket, answer }) {
+      stored: ({ correlationIds }) =>
+        void heard.push(...correlationIds.map((correlationId) => `${correlationId} wrote ok`)),
+      replicaWrote({ correlationId, answer }) {
         const term = answer.ok && answer.term !== undefined ? `, term ${answer.term}` : "";
-        heard.push(`${ticket} wrote ${say(answer)}${doubt(answer)}${term}`);
+        heard.push(`${correlationId} wrote ${say(answer)}${doubt(answer)}${term}`);
       },
-      replicaRead({ ticket, answer }) {
+      replicaRead({ correlationId, answer }) {
         answers.push(answer);
-        heard.push(`${ticket} read ${say(answer)}`);
+        heard.push(`${correlationId} read ${say(answer)}`);
       },
-      created: ({ ticket, answer }) => void heard.push(`${ticket} created ${say(answer)}${doubt(answer)}`),
+      created: ({ correlationId, answer }) =>
+        void heard.push(`${correlationId} created ${say(answer)}${doubt(answer)}`),
     }),
   };
 }

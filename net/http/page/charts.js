@@ -51,8 +51,8 @@ const CHARTS = [
 ];
 
 /** The charts show at least this much time. */
-const LEAST_MS = 60_000;
-const MOST_POINTS = 180;
+const MIN_MS = 60_000;
+const MAX_POINTS = 180;
 /** The place of the latency among the figures of a member. */
 const LATENCY = 1;
 
@@ -62,7 +62,7 @@ const LATENCY = 1;
  * @returns {import("../../../actors/messages/overview.ts").Sample[]}
  */
 export function thinned(samples, { fromMs, toMs }) {
-  const stepMs = Math.max(1, (toMs - fromMs) / MOST_POINTS);
+  const stepMs = Math.max(1, (toMs - fromMs) / MAX_POINTS);
   const inRange = samples.filter(({ atMs }) => atMs >= fromMs - stepMs && atMs <= toMs + stepMs);
   // The groups must not depend on the range, or the lines would tremble while it moves.
   const groups = Map.groupBy(inRange, ({ atMs }) => Math.floor(atMs / stepMs)).values();
@@ -120,7 +120,7 @@ export function Charts({ samples, news, marks }) {
   if (pointed === null) held.current = samples;
   const toMs = held.current.at(-1).atMs;
   // A node that has just started knows only a short past.
-  const sinceMs = Math.min(held.current[0].atMs, toMs - LEAST_MS);
+  const sinceMs = Math.min(held.current[0].atMs, toMs - MIN_MS);
   const range = chosen ?? { fromMs: Math.max(sinceMs, toMs - minutes * 60_000), toMs };
   const shown = useMemo(() => thinned(held.current, range), [held.current, range.fromMs, range.toMs]);
   const sample = shown[pointed ?? -1] ?? held.current.at(-1);

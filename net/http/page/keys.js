@@ -31,7 +31,7 @@ export function upToDate(replicas) {
 }
 
 /** How many keys the search field suggests, and how long after the last keystroke it asks for them. */
-const MOST_KNOWN = 10, PAUSE_MS = 250;
+const MAX_KNOWN = 10, PAUSE_MS = 250;
 
 export function Keys({ marks, found, onFound, onPoint }) {
   const [text, setText] = useState("");
@@ -42,7 +42,7 @@ export function Keys({ marks, found, onFound, onPoint }) {
     if (!isFocused) return;
     let isLatest = true;
     const timer = setTimeout(async () => {
-      const { keys } = await ask(`keys?limit=${MOST_KNOWN}&timeout=1000&prefix=${keyPath(keyOf(text))}`)
+      const { keys } = await ask(`keys?limit=${MAX_KNOWN}&timeout=1000&prefix=${keyPath(keyOf(text))}`)
         .catch(() => ({ keys: [] }));
       if (isLatest) setKnown(keys.map(bytesOf).map(keyText));
     }, PAUSE_MS);
@@ -236,16 +236,16 @@ const COLLECTIONS = {
   list: { title: "A list", noun: "element", headings: ["Index", "Element"] },
 };
 /** The table of a collection has at most so many rows, and shows so many bytes in a cell. */
-const MOST_ROWS = 100, MOST_CELL_BYTES = 200;
+const MAX_ROWS = 100, MAX_CELL_BYTES = 200;
 
 function Collection({ type, members }) {
   const { title, noun, headings } = COLLECTIONS[type];
-  const rows = members.slice(0, MOST_ROWS)
+  const rows = members.slice(0, MAX_ROWS)
     .map((member, index) => type === "list" ? [index, member] : type === "set" ? [member] : member);
   const cell = (shown) => {
     const bytes = bytesOf({ key: String(shown), key_base64: shown.base64 });
-    return html`<td><code>${escaped(bytes.subarray(0, MOST_CELL_BYTES))}${
-      bytes.length > MOST_CELL_BYTES && "…"
+    return html`<td><code>${escaped(bytes.subarray(0, MAX_CELL_BYTES))}${
+      bytes.length > MAX_CELL_BYTES && "…"
     }</code></td>`;
   };
   return html`
@@ -257,9 +257,9 @@ function Collection({ type, members }) {
         <tbody>${rows.map((row) => html`<tr>${row.map(cell)}</tr>`)}</tbody>
       </table>
     </div>
-    ${members.length > MOST_ROWS &&
+    ${members.length > MAX_ROWS &&
       html`<p><small>These are the first ${
-        counted(MOST_ROWS, noun)
+        counted(MAX_ROWS, noun)
       }. <code>denamo get</code> prints all.</small></p>`}
   `;
 }

@@ -6,9 +6,9 @@ import { bandOf, bandPath, chordPath, chordRadius } from "./ring_shape.js";
 import { counted, size } from "./words.js";
 
 /** Up to this many members, each has its own colour and letter. In a larger cluster, each zone has a colour. */
-const MOST_COLOURS = 8;
+const MAX_COLOURS = 8;
 /** A chord is an arrow between two members. If there are more chords than this, they are drawn as thin lines. */
-const MOST_CHORDS = 16;
+const MAX_CHORDS = 16;
 const LABEL_RADIUS = 213;
 
 /**
@@ -19,7 +19,7 @@ export function marksOf(members) {
   const zones = [...new Set(members.map(({ zone }) => zone))].sort();
   const isSmall = areFew(members);
   return new Map(members.map(({ id, zone, ordinal = 0 }) => {
-    const name = `c${(isSmall ? ordinal : zones.indexOf(zone)) % MOST_COLOURS}`;
+    const name = `c${(isSmall ? ordinal : zones.indexOf(zone)) % MAX_COLOURS}`;
     const letter = !isSmall ? "" : ordinal < 26 ? String.fromCharCode(65 + ordinal) : String(ordinal + 1);
     return [id, { ordinal, letter, name, colour: { "--colour": `var(--${name})` } }];
   }));
@@ -27,7 +27,7 @@ export function marksOf(members) {
 
 /** A member and its replacement count as one. */
 function areFew(members) {
-  return new Set(members.map(({ ordinal = 0 }) => ordinal)).size <= MOST_COLOURS;
+  return new Set(members.map(({ ordinal = 0 }) => ordinal)).size <= MAX_COLOURS;
 }
 
 export function Mark({ mark, isAway = false }) {
@@ -86,7 +86,7 @@ export function Ring({ ring, marks, members, change, plan, found, pointed, onPoi
           `;
         })}
         <${Labels} ...${{ ring, arcs, angles, marks, away, pointed, isSmall }} />
-        <g class=${chords.length > MOST_CHORDS ? "many" : ""}>
+        <g class=${chords.length > MAX_CHORDS ? "many" : ""}>
           ${chords.map((chord) => html`<${Chord} ...${{ chord, angles, radius, faint }} />`)}
         </g>
         <${Amounts} ...${{ chords, angles, radius }} />

@@ -18,15 +18,15 @@ const OUTER = 196;
 const FIRST_BAND = 22;
 const FURTHER_BAND = 9;
 const BAND_GAP = 2;
-/** All gaps between the arcs take at most the share `FREE` of the circle. One gap has at most `MOST_GAP` radians. */
+/** All gaps between the arcs take at most the share `FREE` of the circle. One gap has at most `MAX_GAP` radians. */
 const FREE = 0.12;
-const MOST_GAP = 0.035;
+const MAX_GAP = 0.035;
 
 /** Members of one zone stand together. @param {Ring} ring @returns {Arc[]} */
 export function arcsOf({ members, owners }) {
   const byMember = Map.groupBy(owners.keys(), (partition) => owners[partition][0] ?? -1);
   const order = [...byMember.keys()].sort((a, b) => compare(members[a], members[b]));
-  const gap = order.length < 2 ? 0 : Math.min(MOST_GAP, FREE * 2 * Math.PI / order.length);
+  const gap = order.length < 2 ? 0 : Math.min(MAX_GAP, FREE * 2 * Math.PI / order.length);
   const perPartition = (2 * Math.PI - gap * order.length) / Math.max(1, owners.length);
   let at = gap / 2;
   return order.map((member) => {

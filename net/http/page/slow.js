@@ -17,12 +17,12 @@ const EVERY_MS = 5_000;
 export function stepsOf(spans) {
   const ids = new Set(spans.map(({ id }) => id));
   const byParent = Map.groupBy(spans, ({ parentId }) => ids.has(parentId) ? parentId : null);
-  const below = (id, depth = 0, parentMs = 0, mostMs = Infinity, offsetMs = null) => {
+  const below = (id, depth = 0, parentMs = 0, maxMs = Infinity, offsetMs = null) => {
     const parts = (byParent.get(id) ?? []).toSorted((a, b) => a.startMs - b.startMs);
     return parts.flatMap((span) => {
       const seemsMs = offsetMs === null ? 0 : span.startMs - offsetMs;
-      const latestMs = parentMs + Math.max(0, mostMs - span.durationMs);
-      const fromMs = Math.max(parentMs, seemsMs > parentMs + mostMs ? latestMs : seemsMs);
+      const latestMs = parentMs + Math.max(0, maxMs - span.durationMs);
+      const fromMs = Math.max(parentMs, seemsMs > parentMs + maxMs ? latestMs : seemsMs);
       const rest = below(span.id, depth + 1, fromMs, span.durationMs, span.startMs - fromMs);
       return [{ span, depth, fromMs }, ...rest];
     });
@@ -77,7 +77,7 @@ function Request({ spans, index, markOf }) {
   const steps = stepsOf(spans);
   if (steps.length === 0) return null;
   const [{ span: whole }] = steps;
-  const mostMs = Math.max(...steps.map(({ fromMs, span }) => fromMs + span.durationMs));
+  const maxMs = Math.max(...steps.map(({ fromMs, span }) => fromMs + span.durationMs));
   const isFailed = whole.error !== null;
   return html`
     <details open=${index === 0}>
@@ -86,16 +86,16 @@ function Request({ spans, index, markOf }) {
           html`, <span class="error">${whole.error}</span>`}</summary>
       <ol>
         ${steps.map((step) =>
-          html`<${Step} key=${step.span.id} ...${{ step, mostMs, mark: markOf.get(step.span.node) }} />`
+          html`<${Step} key=${step.span.id} ...${{ step, maxMs, mark: markOf.get(step.span.node) }} />`
         )}
       </ol>
     </details>
   `;
 }
 
-function Step({ step: { span, depth, fromMs }, mostMs, mark }) {
+function Step({ step: { span, depth, fromMs }, maxMs, mark }) {
   const { name, node, durationMs, error, attributes } = span;
-  const percent = (ms) => `${100 * ms / mostMs}%`;
+  const percent = (ms) => `${100 * ms / maxMs}%`;
   const facts = Object.entries(attributes).map(([fact, value]) => `${fact.replaceAll("_", " ")}: ${value}`);
   return html`
     <li title=${[...facts, error].filter(Boolean).join("\n")}>

@@ -9,7 +9,7 @@ import {
 import { decodeUtf8, encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { fake } from "../../../actors/runtime/testing/fake.ts";
 import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
-import type { AtomicOutcome } from "../../../actors/dynamo/atomic/lead.ts";
+import type { AtomicOutcome } from "../../../actors/dynamo/atomic/leader.ts";
 import { type ChangeOptions, checkAccess, type Kv, type PutRequestOptions } from "../../../actors/kv/kv.ts";
 import type { Admission } from "../admission.ts";
 import { answerTo } from "../http_actor.ts";
@@ -109,8 +109,8 @@ export function requestWith({ body = "", ...more }: Asked): HttpRequest {
     hold: () => true,
     ...more,
     headers: { host: "localhost:8080", ...more.headers },
-    body: (name, mostBytes) =>
-      bytes.length <= mostBytes
+    body: (name, maxBytes) =>
+      bytes.length <= maxBytes
         ? Promise.resolve(bytes)
         : Promise.reject(refusal("too-large", `the ${name} is too large`)),
   };

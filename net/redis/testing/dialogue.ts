@@ -10,7 +10,7 @@ const invalidTime = (command: string) => `-ERR invalid expire time in '${command
 const NOT_AN_INTEGER = "-ERR value is not an integer or out of range";
 const WRONG_TYPE = `-${WRONG}`;
 const SAME_OBJECT = "-ERR source and destination objects are the same";
-const MOST = String(2n ** 63n - 1n);
+const MAX = String(2n ** 63n - 1n);
 
 /** The commands are sent one after the other to a store without keys. */
 export const DIALOGUE: readonly (readonly [command: string, reply: Answer])[] = [
@@ -57,9 +57,9 @@ export const DIALOGUE: readonly (readonly [command: string, reply: Answer])[] = 
   ["INCRBY n 1.5", NOT_AN_INTEGER],
   ["INCRBY n +1", NOT_AN_INTEGER],
   ["INCRBY n 9223372036854775808", NOT_AN_INTEGER],
-  [`INCRBY n ${MOST}`, "-ERR increment or decrement would overflow"],
+  [`INCRBY n ${MAX}`, "-ERR increment or decrement would overflow"],
   ["DECRBY n -9223372036854775808", "-ERR decrement would overflow"],
-  [`SET n ${MOST}`, "OK"],
+  [`SET n ${MAX}`, "OK"],
   ["INCR n", "-ERR increment or decrement would overflow"],
   ["DECR n", 9223372036854775806n],
   ["INCRBYFLOAT f 3", "3"],
@@ -96,7 +96,7 @@ export const DIALOGUE: readonly (readonly [command: string, reply: Answer])[] = 
   ["EXPIRE n 1 GT LT", "-ERR GT and LT options at the same time are not compatible"],
   ["EXPIRE n 1 YY", "-ERR Unsupported option YY"],
   ["EXPIRE n x", NOT_AN_INTEGER],
-  [`EXPIRE n ${MOST}`, invalidTime("expire")],
+  [`EXPIRE n ${MAX}`, invalidTime("expire")],
   ["GETEX n", "9223372036854775805"],
   ["GETEX n EX 10", "9223372036854775805"],
   ["TTL n", 10],
@@ -110,7 +110,7 @@ export const DIALOGUE: readonly (readonly [command: string, reply: Answer])[] = 
   ["SET k v EX -1", invalidTime("set")],
   ["SETEX k 0 v", invalidTime("setex")],
   ["PSETEX k -1 v", invalidTime("psetex")],
-  [`SET k v PXAT ${MOST}0`, NOT_AN_INTEGER],
+  [`SET k v PXAT ${MAX}0`, NOT_AN_INTEGER],
   ["EXISTS k", 0],
   ["SET k v EX 100", "OK"],
   ["SET k w KEEPTTL", "OK"],

@@ -23,7 +23,7 @@ import { BUFFER_BYTES, Frame, HEADER_BYTES, PREFIX_BYTES, WireError } from "./fr
 /** The first buffer of a connection has this size, because many connections carry little data. */
 const FIRST_BUFFER_BYTES = 4096;
 /** A buffer with less free space than this is replaced, unless the rest of the current frame fits into it. */
-const LEAST_BYTES = 512;
+const MIN_BYTES = 512;
 /** If a connection needs a larger buffer, the new one is this many times as large. */
 const GROWTH = 4;
 
@@ -63,7 +63,7 @@ export class FrameReader {
   space(): Uint8Array<ArrayBuffer> {
     const { length } = this.#bytes;
     const fits = this.#frameBytes > 0 && this.#at + this.#frameBytes <= length;
-    if (length - this.#end < LEAST_BYTES && !fits) this.#replaceBuffer();
+    if (length - this.#end < MIN_BYTES && !fits) this.#replaceBuffer();
     return this.#bytes.subarray(this.#end);
   }
 

@@ -82,7 +82,7 @@ export class DiallingEnd implements SendTimes {
   /** How far the other side's clock is ahead of this side's; null before anything was read. */
   #aheadMs: number | null = null;
   /** The other side's clock was at least this far ahead at `#heardAt`. */
-  #leastAheadMs: number | null = null;
+  #minAheadMs: number | null = null;
   #heardAt = 0;
 
   stamp(nowMs: number): number {
@@ -91,8 +91,8 @@ export class DiallingEnd implements SendTimes {
   }
 
   earliestStamp(atMs: number): number {
-    if (this.#leastAheadMs === null) return 0;
-    return toWire(atMs + this.#leastAheadMs - driftMs(atMs - this.#heardAt));
+    if (this.#minAheadMs === null) return 0;
+    return toWire(atMs + this.#minAheadMs - driftMs(atMs - this.#heardAt));
   }
 
   sentAt(stamp: number, nowMs: number): number {
@@ -102,8 +102,8 @@ export class DiallingEnd implements SendTimes {
     const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, least) > 0 ? found : least;
     // The decay may exceed a turn of the clock, so it must stay out of `difference`.
-    const gainMs = difference(this.#leastAheadMs ?? found, found) - DECAY * (nowMs - this.#heardAt);
-    this.#leastAheadMs = found + Math.max(0, gainMs);
+    const gainMs = difference(this.#minAheadMs ?? found, found) - DECAY * (nowMs - this.#heardAt);
+    this.#minAheadMs = found + Math.max(0, gainMs);
     this.#heardAt = nowMs;
     return nowMs;
   }

@@ -4,7 +4,7 @@
  */
 
 import { LOCKS_DATABASE } from "../../../actors/dynamo/object/stored_key.ts";
-import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/messages/users.ts";
+import { MAX_PREFIXES, type Role, ROLES } from "../../../actors/messages/users.ts";
 import { CONFLICT_POLICIES } from "../../../actors/dynamo/object/conflicts.ts";
 import { OTHER_DATABASES } from "../../../actors/messages/listing_protocol.ts";
 import type { OperatorProtocol } from "../../../actors/messages/operator_protocol.ts";
@@ -136,7 +136,7 @@ const REQUESTS = {
     body: exact({
       name: text(LIMITS.nameBytes, 1),
       rights: nullable(
-        exact({ role: oneOf(...ROLES), prefixes: list(text(LIMITS.keyBytes, 1), MOST_PREFIXES) }),
+        exact({ role: oneOf(...ROLES), prefixes: list(text(LIMITS.keyBytes, 1), MAX_PREFIXES) }),
       ),
       password: nullable(password),
     }),
@@ -144,7 +144,7 @@ const REQUESTS = {
   },
   changeSecret: { body: secretStepSchema, isChange: true, needsSecret: true },
   background: {
-    body: exact({ set: nullable(exact({ mostBytesPerS: nullable(integer(1)), isPaused: flag })) }),
+    body: exact({ set: nullable(exact({ maxBytesPerS: nullable(integer(1)), isPaused: flag })) }),
     isChange: true,
   },
 } as const;

@@ -17,5 +17,8 @@ export const WRITE_ANSWER = message(35, "write-answer", writeAnswer);
 export const KEEP = message(36, "keep", keep);
 /** Asks a node for the hinted writes that it keeps for a key. The answer is a {@link READ_ANSWER}. */
 export const READ_HINT = message(37, "read-hint", replicaRead);
-/** Acknowledges several writes at once. The body lists the numbers (tickets) that the coordinator gave these writes. */
+/**
+ * Acknowledges several writes at once. The body lists the numbers (correlationIds) that the coordinator gave these
+ * writes.
+ */
 export const STORED = message(38, "stored", array(null, u64));

@@ -17,7 +17,7 @@ import (
 )
 
 // Only this many wrong keys get a picture, because a picture can have megabytes.
-const mostPictures = 3
+const maxPictures = 3
 
 type call struct {
 	Client   int
@@ -89,7 +89,7 @@ func main() {
 	pictures := 0
 	for key, operations := range byKey(calls) {
 		verdicts[key] = porcupine.CheckOperationsTimeout(model, operations, limit)
-		if verdicts[key] == porcupine.Illegal && pictures < mostPictures {
+		if verdicts[key] == porcupine.Illegal && pictures < maxPictures {
 			pictures++
 			_, info := porcupine.CheckOperationsVerbose(model, operations, limit)
 			check(os.MkdirAll(os.Args[2], 0o755))

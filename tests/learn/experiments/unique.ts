@@ -1,4 +1,4 @@
-import { LeadRead, LeadWrite } from "../../../actors/coordinator/lead_operations.ts";
+import { LeaderRead, LeaderWrite } from "../../../actors/coordinator/leader_operations.ts";
 import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
@@ -9,41 +9,41 @@ import { compare, type Lab } from "../lab.ts";
 
 const NAME = "name:sam";
 
-/** A lead tells nobody of its term, and counts every answer. */
+/** A leader tells nobody of its term, and counts every answer. */
 function ignoreTerms(): void {
   stopAntiEntropy();
-  substituteMethod(LeadWrite.prototype, "start", (honest) =>
-    function (this: LeadWrite) {
+  substituteMethod(LeaderWrite.prototype, "start", (honest) =>
+    function (this: LeaderWrite) {
       if (!isTermKey(this.request.key)) return honest.call(this);
       this.settled = true;
       this.report({ ok: true });
     });
   substituteMethod(
-    LeadRead.prototype,
+    LeaderRead.prototype,
     "onReplicaRead",
     (honest) =>
-      function (this: LeadRead, replica, answer) {
+      function (this: LeaderRead, replica, answer) {
         honest.call(this, replica, answer.ok ? { ...answer, term: this.request.term } : answer);
       },
   );
   substituteMethod(
-    LeadWrite.prototype,
+    LeaderWrite.prototype,
     "onReplicaWrote",
     (honest) =>
-      function (this: LeadWrite, replica, answer) {
+      function (this: LeaderWrite, replica, answer) {
         honest.call(this, replica, answer.ok ? { ...answer, term: this.request.term } : answer);
       },
   );
 }
 
-/** Pauses a lead when it has created its next version, and sent it to nobody. Resolves when the node is paused. */
-function pauseBeforeWrite(lab: Lab, lead: number): Promise<void> {
+/** Pauses a leader when it has created its next version, and sent it to nobody. Resolves when the node is paused. */
+function pauseBeforeWrite(lab: Lab, leader: number): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   let isDue = true;
   substituteMethod(PeerTable.prototype, "write", (honest) =>
     function (this: PeerTable, to, body) {
       if (!isDue || !body.isAtomic || isTermKey(body.key)) return honest.call(this, to, body);
-      lab.world.pauseNode(machine(lead));
+      lab.world.pauseNode(machine(leader));
       this.context.environment.clock.after(0, () => honest.call(this, to, body));
       resolve();
       return true;
@@ -58,53 +58,53 @@ export const unique = experiment({
   flags: {},
   guess: {
     ask: () =>
-      "In a store, one owner of the name, the lead, checks that it is free and then writes to a " +
-      "majority. The lead finds the name free for Ann, and hangs. Another owner takes over, and serves " +
-      "Bob. Then the first lead wakes up. Who is told that the name is theirs?",
+      "In a store, one owner of the name, the leader, checks that it is free and then writes to a " +
+      "majority. The leader finds the name free for Ann, and hangs. Another owner takes over, and serves " +
+      "Bob. Then the first leader wakes up. Who is told that the name is theirs?",
     choices: ["only Ann", "only Bob", "both", "neither"],
     column: 0,
     byDefault: 2,
   },
   idea:
     "Siblings do not help here, because both clients are told that they have the name. So one owner, the " +
-    "lead, checks and writes. But if the lead seems dead, another owner takes over, and the first one may " +
-    "wake up again. So each lead first writes a higher term to a majority. Replicas name their term in " +
-    "each answer, and a lead with an older term does not count them.",
+    "leader, checks and writes. But if the leader seems dead, another owner takes over, and the first one may " +
+    "wake up again. So each leader first writes a higher term to a majority. Replicas name their term in " +
+    "each answer, and a leader with an older term does not count them.",
   see: "Without terms, both are told that they have the name. With terms, only Bob is. Ann gets a " +
     "timeout, and no reader sees her version, because its ballot is lower.",
   files: [
-    ["actors/dynamo/atomic/lead.ts", "the steps of a lead, and why they are safe"],
+    ["actors/dynamo/atomic/leader.ts", "the steps of a leader, and why they are safe"],
     ["actors/dynamo/atomic/reading.ts", "which answers count"],
     ["actors/dynamo/object/winner.ts", "which of two changes wins"],
   ],
   exercise:
-    "With terms, the old lead must not simply write Ann's change again after it has created a version. " +
-    "Imagine that the change is an increment, and that the new lead has already built on it. What would go wrong?",
+    "With terms, the old leader must not simply write Ann's change again after it has created a version. " +
+    "Imagine that the change is an increment, and that the new leader has already built on it. What would go wrong?",
   play: (_settings, seed) =>
     compare(
       seed,
-      [{ title: "a lead without terms", substitute: ignoreTerms }, {
-        title: "a lead with terms",
+      [{ title: "a leader without terms", substitute: ignoreTerms }, {
+        title: "a leader with terms",
         showsTerms: true,
       }],
       async (lab) => {
-        const [lead, next] = await lab.ownersOf(NAME) as [number, number];
-        const [ann, bob] = [await lab.person("Ann", lead), await lab.person("Bob", next)];
+        const [leader, next] = await lab.ownersOf(NAME) as [number, number];
+        const [ann, bob] = [await lab.person("Ann", leader), await lab.person("Bob", next)];
         const winners: string[] = [];
         let annAsks = Promise.resolve();
         await lab.step(
-          `Ann asks for the name. The lead, ${machine(lead)}, finds it free, and then hangs.`,
+          `Ann asks for the name. The leader, ${machine(leader)}, finds it free, and then hangs.`,
           () => {
-            const paused = pauseBeforeWrite(lab, lead);
+            const paused = pauseBeforeWrite(lab, leader);
             annAsks = ann.create(NAME, "Ann").then((hasWon) => void (hasWon && winners.push("Ann")));
             return paused;
           },
         );
-        await lab.step(`Bob asks for the same name. ${machine(next)} takes over as the lead.`, async () => {
+        await lab.step(`Bob asks for the same name. ${machine(next)} takes over as the leader.`, async () => {
           if (await bob.create(NAME, "Bob")) winners.push("Bob");
         });
-        await lab.step(`${machine(lead)} wakes up, and goes on with Ann's change.`, () => {
-          lab.world.resumeNode(machine(lead));
+        await lab.step(`${machine(leader)} wakes up, and goes on with Ann's change.`, () => {
+          lab.world.resumeNode(machine(leader));
           return annAsks;
         });
         await lab.step("Bob reads who has the name.", async () => {

@@ -194,7 +194,7 @@ export function everythingIsWritable({ operations }: Case): Violation[] {
 }
 
 /** A listing of items has a deadline for each page. No history has listings with more pages than this. */
-const MOST_PAGES = 20;
+const MAX_PAGES = 20;
 
 /**
  * Invariant 7: every call ends, and not later than its deadline. Assumes that the clocks of clients are right
@@ -203,7 +203,7 @@ const MOST_PAGES = 20;
 export function deadlinesAreKept({ operations }: Case): Violation[] {
   // The call `WATCH` is two requests, each with its own deadline: a read, and then `EXEC` (seed 396755598).
   const limitMs = ({ kind, verb, timeoutMs }: Operation) =>
-    (verb === "WATCH" ? 2 : 1) * ((kind === "range" ? MOST_PAGES : 1) * timeoutMs + LATE_MS);
+    (verb === "WATCH" ? 2 : 1) * ((kind === "range" ? MAX_PAGES : 1) * timeoutMs + LATE_MS);
   return operations
     .filter((operation) => operation.endMs - operation.startMs > limitMs(operation))
     .map((operation) => ({
@@ -214,7 +214,7 @@ export function deadlinesAreKept({ operations }: Case): Violation[] {
 }
 
 /** Enough time for a client to give up on a silent node, and for the next node to give up on a silent coordinator. */
-const PATIENCE_MS = 5_000;
+const TIMEOUT_MS = 5_000;
 /** The errors of calls that did not find a quorum. */
 const NO_QUORUM = /^(unavailable|quorum-unmet|timeout|connect|lost)/;
 
@@ -223,7 +223,7 @@ const NO_QUORUM = /^(unavailable|quorum-unmet|timeout|connect|lost)/;
  * more replicas than are left, the call succeeds, whichever node is asked first.
  *
  * Assumes that clients know the address of a healthy node, that fewer than half of the nodes have faults, and that
- * a call has at least {@link PATIENCE_MS}. Calls with less time are not judged. Neither are atomic calls and calls for
+ * a call has at least {@link TIMEOUT_MS}. Calls with less time are not judged. Neither are atomic calls and calls for
  * strings, because they are not sent to a second node.
  */
 export function quorumsAreFound({ operations, replicas, troubled }: Case): Violation[] {
@@ -231,7 +231,7 @@ export function quorumsAreFound({ operations, replicas, troubled }: Case): Viola
   return operations
     .filter(({ key, adds, verb, outcome, quorum, timeoutMs, error }) =>
       outcome !== "ok" && !adds && !verb && typeOf(key) !== "string" && quorum <= replicas - troubled &&
-      timeoutMs >= PATIENCE_MS &&
+      timeoutMs >= TIMEOUT_MS &&
       NO_QUORUM.test(error ?? "")
     )
     .map((operation) => ({

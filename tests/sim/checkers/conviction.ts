@@ -27,7 +27,7 @@ export function convictionOf({ detail, key }: Violation, operations: readonly Op
 }
 
 /** How many of the last events before a violation are listed. Calls that the violation names are always listed. */
-const MOST = 120;
+const MAX = 120;
 
 /** List the faults, and the calls for the violation's key, until the violation was certain. Each has one line. */
 export function leadingTo(
@@ -46,7 +46,7 @@ export function leadingTo(
       isCited: calls.includes(one),
     })),
   ].filter(({ atMs }) => atMs <= endMs).sort((a, b) => a.atMs - b.atMs);
-  const last = before.length - MOST;
+  const last = before.length - MAX;
   return before.filter(({ isCited }, index) => isCited || index >= last).map(({ line }) => line);
 }
 

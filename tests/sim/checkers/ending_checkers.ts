@@ -96,7 +96,7 @@ export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
       if (shown !== undefined && !isMerged && !isHeld(shown, held, hidden)) {
         wrong.push("a replica holds other than what is read");
       }
-      // A lead may write a tombstone again, and the atomic calls of a linearizable key are not among `writes`.
+      // A leader may write a tombstone again, and the atomic calls of a linearizable key are not among `writes`.
       if (siblings.length - held.length > deletes && type !== "shared" && !isLinearizable(key)) {
         wrong.push("more tombstones than deletes");
       }

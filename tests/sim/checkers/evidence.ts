@@ -109,7 +109,7 @@ export interface Evidence {
   /** The configured number of replicas of a key. */
   readonly n: number;
   /** The highest number of members at any time; absent if it is the number in the end. */
-  readonly mostMembers?: number;
+  readonly maxMembers?: number;
   /** Whether one node may have lost data that it had made durable. */
   readonly losses: boolean;
   /**

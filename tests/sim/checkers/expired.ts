@@ -30,14 +30,14 @@ const HOLDS_BACK: ReadonlySet<FaultKind> = new Set([
   "clock-drift",
 ]);
 /** Without such faults, the members agree on the time up to this difference. */
-const LEAST_ERROR_MS = 50;
+const MIN_ERROR_MS = 50;
 
 /**
  * How much too early or too late a value may expire. The members tell each other the time. If a message is delayed,
  * the clock of its sender appears to be slow by the delay.
  */
 export function clockErrorOf({ faults }: Plan): number {
-  return LEAST_ERROR_MS +
+  return MIN_ERROR_MS +
     Math.max(0, ...faults.filter(({ kind }) => HOLDS_BACK.has(kind)).map(({ lastsMs }) => lastsMs));
 }
 

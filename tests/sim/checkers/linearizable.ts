@@ -24,7 +24,7 @@ import { type AtomicVerb, describe, type Operation, WRITTEN } from "./history.ts
 import { isCollection, isStepVerb, LOOK, runLines, STEPS, type StepVerb, WRONG_TYPE } from "./redis_model.ts";
 
 /** The search for one key gives up after this many steps. */
-const MOST_STEPS = 200_000;
+const MAX_STEPS = 200_000;
 
 /** The value of a key, and the earliest and the latest true time at which it expires. */
 interface Held {
@@ -122,7 +122,7 @@ export type Linearization = "found" | "undecided" | { readonly stuck: Operation 
 export function linearize(
   calls: readonly Operation[],
   clockErrorMs = 0,
-  mostSteps = MOST_STEPS,
+  maxSteps = MAX_STEPS,
   { overwritesEndDoubt, expiryIsFinal } = ALL_PROMISES,
 ): Linearization {
   const overwrites = new Set(overwritesEndDoubt ? calls.filter(isOverwrite) : []);
@@ -137,7 +137,7 @@ export function linearize(
   const isDone = sure.map(() => false);
   /** For each state, the calls in doubt that were used up when the search was there before. */
   const tried = new Map<string, Used[]>();
-  let left = mostSteps;
+  let left = maxSteps;
   let furthest = { first: -1, stuck: sure[0] };
 
   /** Whether a state is new. It is not if the search has been there with only a part of these calls used up. */
@@ -285,7 +285,7 @@ export function atomicCallsAreLinearizable(
   return atomicCallsByKey(evidence.operations).flatMap((calls) => {
     if (linearize(calls, evidence.clockErrorMs) === "found") return [];
     for (const [checker, promises] of FINDINGS) {
-      const result = linearize(calls, evidence.clockErrorMs, MOST_STEPS, promises);
+      const result = linearize(calls, evidence.clockErrorMs, MAX_STEPS, promises);
       if (typeof result === "string") continue;
       return [{
         checker,

@@ -60,7 +60,7 @@ Deno.test("if the number of replicas N changes during a simulation, the checkers
     k.get(["a"], { quorum: 1 });
     k.final([]);
   };
-  verdict([], tell, { members: 2, mostMembers: 3 });
+  verdict([], tell, { members: 2, maxMembers: 3 });
   verdict([BACK], tell, { members: 2 });
 });
 

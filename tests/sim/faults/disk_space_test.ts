@@ -128,7 +128,7 @@ for (const engine of ENGINES) {
   Deno.test(`a full disk recovers by expiry although background work is paused (${engine})`, () =>
     stage(engine, 1, async (stage) => {
       const client = await stage.cluster.connect();
-      await client.admin("background", { set: { mostBytesPerS: null, isPaused: true } });
+      await client.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
       await fill(stage, client, { ttlMs: 5_000 });
       await stage.sleep(50_000);
       await write(client, 100);
@@ -234,8 +234,8 @@ for (const partitions of [8, 128]) {
       const before = await spentAfter(5_000);
       const spentBytes = await spentAfter(5_000) - before;
       // Each second, the new member may try to finish the one partition that it has begun.
-      const mostBytes = 5 * 2 * keys.length * value.length / partitions;
-      assert(spentBytes < mostBytes, `${spentBytes} bytes were fetched for nothing`);
+      const maxBytes = 5 * 2 * keys.length * value.length / partitions;
+      assert(spentBytes < maxBytes, `${spentBytes} bytes were fetched for nothing`);
       disk.faults.capacityBytes = Infinity;
       await stage.until(() => isAtRest(client, 4));
       for (const key of keys) assertEquals((await joiner.get(key, { r: 1 })).values.length, 1);

@@ -7,8 +7,8 @@ import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 interface WakingStage extends Stage {
   readonly connect: (index: number) => Promise<RedisClient>;
-  /** The lead of the key `k`, and its last owner. */
-  readonly lead: number;
+  /** The leader of the key `k`, and its last owner. */
+  readonly leader: number;
   readonly other: number;
 }
 
@@ -19,23 +19,23 @@ function play(test: (stage: WakingStage) => Promise<void>): Promise<void> {
     const connect = (index: number) =>
       RedisClient.connect(network, { host: cluster.addresses[index]!.split(":")[0]!, port: PORT });
     await sleep(3_000);
-    const [lead, , other] = await replicasOf(await cluster.connect(), "k");
-    await (await connect(lead!)).ask("GETSET k new");
-    await test({ ...stage, connect, lead: lead!, other: other! });
+    const [leader, , other] = await replicasOf(await cluster.connect(), "k");
+    await (await connect(leader!)).ask("GETSET k new");
+    await test({ ...stage, connect, leader: leader!, other: other! });
   });
 }
 
 const orClosed = <T>(reply: Promise<T>) => reply.catch(() => "closed");
 
-/** Pauses the lead for `pauseMs`. Meanwhile another node overwrites `k`, and that value must stay. */
-async function assertOverwriteStays({ world, sleep, connect, lead, other }: WakingStage, pauseMs: number) {
-  world.pauseNode(machine(lead));
+/** Pauses the leader for `pauseMs`. Meanwhile another node overwrites `k`, and that value must stay. */
+async function assertOverwriteStays({ world, sleep, connect, leader, other }: WakingStage, pauseMs: number) {
+  world.pauseNode(machine(leader));
   const paused = sleep(pauseMs);
   const client = await connect(other);
   await sleep(2_000);
   assertEquals(await client.ask("SET k shipped"), "OK");
   await paused;
-  world.resumeNode(machine(lead));
+  world.resumeNode(machine(leader));
   await sleep(6_000);
   assertEquals(await client.ask("GET k"), "shipped");
 }
@@ -43,11 +43,11 @@ async function assertOverwriteStays({ world, sleep, connect, lead, other }: Waki
 Deno.test("a node that wakes runs no Redis command that has waited in a socket, accepted or not", async () => {
   for (const pauseMs of [4_000, 9_000]) {
     await play(async (stage) => {
-      const { world, connect, lead } = stage;
-      const accepted = await connect(lead);
+      const { world, connect, leader } = stage;
+      const accepted = await connect(leader);
       await accepted.ask("PING");
-      world.pauseNode(machine(lead));
-      const replies = [accepted, await connect(lead)].map((client) => orClosed(client.ask("SET k paid")));
+      world.pauseNode(machine(leader));
+      const replies = [accepted, await connect(leader)].map((client) => orClosed(client.ask("SET k paid")));
       await assertOverwriteStays(stage, pauseMs);
       assertEquals(await Promise.all(replies), ["closed", "closed"]);
     });
@@ -71,7 +71,7 @@ Deno.test("a node that wakes keeps idle connections and subscribers, and a short
     assertEquals(await subscriber.read(), ["message", "news", "awake"]);
   }));
 
-/** Lets a change of `k` wait for slow disks at the lead, so that later commands queue behind it. */
+/** Lets a change of `k` wait for slow disks at the leader, so that later commands queue behind it. */
 async function queueBehindSlowChange({ world, sleep }: Stage, send: () => Promise<unknown>): Promise<void> {
   const setSyncs = (ms: number) =>
     others(3).forEach((index) =>
@@ -91,16 +91,16 @@ Deno.test("a node that wakes runs no Redis command that it had read and queued b
   ]];
   for (const commands of queued) {
     await play(async (stage) => {
-      const client = await stage.connect(stage.lead);
+      const client = await stage.connect(stage.leader);
       await queueBehindSlowChange(stage, () => client.pipeline(["GETSET k ordered", ...commands]));
       await assertOverwriteStays(stage, 9_000);
     });
   }
 });
 
-Deno.test("a lead that wakes makes no change that it had queued, although its deadline has not passed", () =>
+Deno.test("a leader that wakes makes no change that it had queued, although its deadline has not passed", () =>
   play(async (stage) => {
-    const clients = [await stage.connect(stage.lead), await stage.connect(stage.lead)];
+    const clients = [await stage.connect(stage.leader), await stage.connect(stage.leader)];
     await queueBehindSlowChange(
       stage,
       () => Promise.all(clients.map((client) => client.ask("GETSET k paid"))),
@@ -108,16 +108,16 @@ Deno.test("a lead that wakes makes no change that it had queued, although its de
     await assertOverwriteStays(stage, 4_000);
   }));
 
-Deno.test("a change that reaches its lead after its failure was reported does not undo a later overwrite", async () => {
+Deno.test("a change that reaches its leader after its failure was reported does not undo a later overwrite", async () => {
   for (const fault of ["pause", "partition"]) {
-    await play(async ({ world, sleep, connect, lead, other }) => {
+    await play(async ({ world, sleep, connect, leader, other }) => {
       const client = await connect(other);
       await client.ask("GETSET k ordered");
-      if (fault === "pause") world.pauseNode(machine(lead));
-      else world.network.partition([machine(lead)], others(3, lead).map(machine));
+      if (fault === "pause") world.pauseNode(machine(leader));
+      else world.network.partition([machine(leader)], others(3, leader).map(machine));
       assertMatch(String(await client.ask("GETSET k paid")), /^-TIMEOUT/);
       assertEquals(await client.ask("GETSET k shipped"), "ordered");
-      if (fault === "pause") world.resumeNode(machine(lead));
+      if (fault === "pause") world.resumeNode(machine(leader));
       else world.network.heal();
       await sleep(6_000);
       assertEquals(await client.ask("GET k"), "shipped", fault);
@@ -126,16 +126,19 @@ Deno.test("a change that reaches its lead after its failure was reported does no
 });
 
 Deno.test("a value with a time to live of 15 s lives that long if its node has just woken from a pause of 30 s", () =>
-  play(async ({ world, sleep, connect, lead, other }) => {
-    const client = await connect(lead);
+  play(async ({ world, sleep, connect, leader, other }) => {
+    const client = await connect(leader);
     await client.ask("PING");
-    world.pauseNode(machine(lead));
+    world.pauseNode(machine(leader));
     await sleep(30_000);
     // Slow links let the commands arrive after the old gossip, and before any new gossip.
-    for (const index of others(3, lead)) {
-      Object.assign(world.network.link(machine(index), machine(lead)), { delayMinMs: 100, delayMaxMs: 100 });
+    for (const index of others(3, leader)) {
+      Object.assign(world.network.link(machine(index), machine(leader)), {
+        delayMinMs: 100,
+        delayMaxMs: 100,
+      });
     }
-    world.resumeNode(machine(lead));
+    world.resumeNode(machine(leader));
     await sleep(50);
     const wallS = world.environment("redis").clock.wall() / 1_000;
     const [time, reply] = await client.pipeline(["TIME", "SET k ann EX 15"]);

@@ -113,7 +113,7 @@ export interface PlanOptions {
 export const PARTITIONS = 16;
 
 const FEWEST_NODES = 3;
-const MOST_NODES = 7;
+const MAX_NODES = 7;
 const OPS = 200;
 /** In one of this many histories, nodes join at the beginning. */
 const JOIN_EVERY = 2;
@@ -146,7 +146,7 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
 function drawPlan(seed: number, options: PlanOptions): Plan {
   const random = new SimulatedRandom(`plan/${seed}`);
   const { except = [], ops = OPS, engine = DEFAULT_ENGINE } = options;
-  const nodes = options.nodes ?? FEWEST_NODES + random.integer(MOST_NODES - FEWEST_NODES + 1);
+  const nodes = options.nodes ?? FEWEST_NODES + random.integer(MAX_NODES - FEWEST_NODES + 1);
   const asked = options.faults?.filter((kind) => !except.includes(kind));
   const joins = asked
     ? asked.includes("join")

@@ -23,23 +23,23 @@ import { KIND_NAMES } from "./kinds.ts";
 import { callsOf, type Plan } from "./plan.ts";
 
 /** The largest number of machines in a plan. */
-export const MOST_NODES = 16;
-const MOST_CALLS = 100_000;
+export const MAX_NODES = 16;
+const MAX_CALLS = 100_000;
 /**
  * The longest duration in a plan. `Cluster.run` limits the time of a history, including everything that follows it.
  */
-const MOST_MS = 300_000;
+const MAX_MS = 300_000;
 
 /** One day. A value with this time to live does not expire within a history. */
-const MOST_TTL_MS = 24 * 3_600_000;
+const MAX_TTL_MS = 24 * 3_600_000;
 
-const ms = integer(0, MOST_MS);
+const ms = integer(0, MAX_MS);
 
 const plan = exact({
   seed: integer(0),
   kind: optional(oneOf(...KIND_NAMES)),
-  nodes: integer(1, MOST_NODES),
-  members: integer(1, MOST_NODES),
+  nodes: integer(1, MAX_NODES),
+  members: integer(1, MAX_NODES),
   engine: optional(oneOf(...ENGINES)),
   partitions: optional(integer(1, 256)),
   pageKeys: optional(integer(1, 1_000)),
@@ -49,7 +49,7 @@ const plan = exact({
   hintBytes: optional(integer(0, 1 << 30)),
   keys: integer(1, 1_000),
   types: optional(list(oneOf(...KEY_TYPES), 1_000)),
-  timeoutMs: integer(1, MOST_MS),
+  timeoutMs: integer(1, MAX_MS),
   clients: list(
     list(
       exact({
@@ -62,22 +62,22 @@ const plan = exact({
         quorum: integer(0, 16),
         sizeBytes: integer(0, 8 << 20),
         sloppy: optional(flag),
-        ttlMs: optional(integer(1, MOST_TTL_MS)),
+        ttlMs: optional(integer(1, MAX_TTL_MS)),
         isCrossed: optional(flag),
         badContext: optional(oneOf("foreign", "damaged")),
       }),
-      MOST_CALLS,
+      MAX_CALLS,
     ),
     1_000,
   ),
   replaces: optional(flag),
-  faults: faultsOf(MOST_NODES),
+  faults: faultsOf(MAX_NODES),
   forMs: ms,
 });
 
 /** The format of a list of faults for this many machines. */
 function faultsOf(machines: number): Schema<readonly Fault[]> {
-  return list(faultSchema(machines, ms), MOST_CALLS);
+  return list(faultSchema(machines, ms), MAX_CALLS);
 }
 
 /** Return the text of a plan's file. */

@@ -7,7 +7,7 @@ import type { Plan, PlannedCall } from "./plan.ts";
 
 const TYPES: readonly KeyType[] = ["counter", "item", "string"];
 /** The most writes of all counters together. A counter cannot hold 10^308. */
-const MOST_AMOUNTS = 300;
+const MAX_AMOUNTS = 300;
 /** The share of a counter's writes that are increments, and of an item's reads that list all items. */
 const INCREMENTS = 0.75;
 const LISTINGS = 0.4;
@@ -31,7 +31,7 @@ export function withTypes(plan: Plan, random: SimulatedRandom): Plan {
     return calls.map((call) => {
       const typed = typedCall(call, types[call.key]!, own);
       const isAmount = types[call.key] === "counter" && (typed.kind === "put" || typed.kind === "add");
-      return isAmount && ++amounts > MOST_AMOUNTS ? { ...typed, kind: "get" as const } : typed;
+      return isAmount && ++amounts > MAX_AMOUNTS ? { ...typed, kind: "get" as const } : typed;
     });
   });
   const faults = withOneWrongClock(plan, random.fork("clock"));

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { LeadRead } from "../../../actors/coordinator/lead_operations.ts";
+import { LeaderRead } from "../../../actors/coordinator/leader_operations.ts";
 import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 import * as batchModule from "../../../actors/dynamo/atomic/batch.ts";
 import * as draftModule from "../../../actors/dynamo/atomic/draft.ts";
-import * as leadModule from "../../../actors/dynamo/atomic/lead.ts";
+import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import * as readingModule from "../../../actors/dynamo/atomic/reading.ts";
 import * as objectModule from "../../../actors/dynamo/object/object.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
@@ -89,11 +89,11 @@ function inherit(timeOf: (honest: WriteTime, wallMs: number) => WriteTime): void
 /** Bugs in atomic changes that races catch. */
 export const RACE_BUGS: readonly RaceBug[] = [
   {
-    name: "a lead keeps its term to itself",
+    name: "a leader keeps its term to itself",
     race: races.overtaken,
     plant() {
       countAnyRead();
-      substitute(leadModule, () => ({
+      substitute(leaderModule, () => ({
         *takeTerm(host, leadership) {
           const claimed = yield* host.claimTerm(leadership.latest);
           if (!claimed.ok) return claimed;
@@ -108,14 +108,14 @@ export const RACE_BUGS: readonly RaceBug[] = [
     plant: () => substitute(readingModule, () => ({ countsForWrite: ({ ok }) => ok })),
   },
   {
-    name: "the lead's read counts replicas that do not hold its term",
+    name: "the leader's read counts replicas that do not hold its term",
     race: races.readsBesideItsTerm,
     plant: countAnyRead,
   },
   {
-    name: "the lead answers from a version of an earlier term, without a rewrite (CASSANDRA-12126)",
+    name: "the leader answers from a version of an earlier term, without a rewrite (CASSANDRA-12126)",
     race: races.doomedAtMajority,
-    plant: () => trustEqualAnswers("atomic/lead.ts"),
+    plant: () => trustEqualAnswers("atomic/leader.ts"),
   },
   {
     name: "a read trusts equal answers although a later term has begun",
@@ -136,9 +136,9 @@ export const RACE_BUGS: readonly RaceBug[] = [
       })),
   },
   {
-    name: "the lead builds on a plain value that only one replica holds",
+    name: "the leader builds on a plain value that only one replica holds",
     race: races.buildsOnMinority,
-    plant: () => substitute(leadModule, () => ({ readBase: (host, term) => host.read(term) })),
+    plant: () => substitute(leaderModule, () => ({ readBase: (host, term) => host.read(term) })),
   },
   {
     name: "a replica answers an atomic read from a record that is not synced",
@@ -147,7 +147,7 @@ export const RACE_BUGS: readonly RaceBug[] = [
       substituteMethod(CommitGroups.prototype, "afterSync", () => (_, then) => (then(true), false)),
   },
   {
-    name: "a replica that has lost its disk acknowledges for a lead before it is refilled",
+    name: "a replica that has lost its disk acknowledges for a leader before it is refilled",
     race: races.reachesEmptyDisk,
     plant: () => substituteMethod(Terms.prototype, "remembersTerm", () => () => true),
   },
@@ -168,13 +168,17 @@ export const RACE_BUGS: readonly RaceBug[] = [
     name: "during a move, a term is written only to the owners that serve reads",
     race: races.termAtOldOwners,
     plant: () =>
-      substituteMethod(PeerTable.prototype, "placeOf", (placeOf) =>
-        function (this: PeerTable, key) {
-          const place = placeOf.call(this, key);
-          if (!isTermKey(key)) return place;
-          const atRest = { others: [], recipients: place.replicas };
-          return Object.assign(new PreferenceList(place.ring, place.partition, this.self), atRest);
-        }),
+      substituteMethod(
+        PeerTable.prototype,
+        "preferenceListOf",
+        (preferenceListOf) =>
+          function (this: PeerTable, key) {
+            const place = preferenceListOf.call(this, key);
+            if (!isTermKey(key)) return place;
+            const atRest = { others: [], recipients: place.replicas };
+            return Object.assign(new PreferenceList(place.ring, place.partition, this.self), atRest);
+          },
+      ),
   },
   {
     name: "during a move, equal answers of the owners that serve reads count as final",
@@ -182,10 +186,10 @@ export const RACE_BUGS: readonly RaceBug[] = [
     plant: () => substitute(readingModule, () => ({ areEqual: (haveSameObject) => haveSameObject })),
   },
   {
-    name: "the lead repeats a change after it has created its version",
+    name: "the leader repeats a change after it has created its version",
     race: races.builtUpon,
     plant: () =>
-      substitute(leadModule, ({ commit }) => ({
+      substitute(leaderModule, ({ commit }) => ({
         *commit(...given) {
           const result = yield* commit(...given);
           return result.ok ? result : { ...result, definite: true };
@@ -196,8 +200,8 @@ export const RACE_BUGS: readonly RaceBug[] = [
     name: "a change builds on a read that began before the change arrived",
     race: races.setBetweenChanges,
     plant() {
-      let first: leadModule.StepResult<readingModule.MajorityReading> | undefined;
-      substitute(leadModule, ({ readBase }) => ({
+      let first: leaderModule.StepResult<readingModule.MajorityReading> | undefined;
+      substitute(leaderModule, ({ readBase }) => ({
         *readBase(...given) {
           return first ??= yield* readBase(...given);
         },
@@ -205,9 +209,9 @@ export const RACE_BUGS: readonly RaceBug[] = [
     },
   },
   {
-    name: "the lead's read leaves out the lead's own store",
+    name: "the leader's read leaves out the leader's own store",
     race: races.ownChangeMissed,
-    plant: () => substituteMethod(LeadRead.prototype, "includesSelf", () => () => true),
+    plant: () => substituteMethod(LeaderRead.prototype, "includesSelf", () => () => true),
   },
   {
     name: "a change carries the present time instead of the write time of its value",

@@ -74,7 +74,7 @@ async function playUnmended(type: KeyType, plan: WrittenPlan): Promise<readonly 
 
 const LINEARIZABLE = { verb: "get" } as const;
 
-/** The only writer creates keys while node 2 is down. Before its next write, a reader makes the lead rewrite them. */
+/** The only writer creates keys while node 2 is down. Before its next write, a reader makes the leader rewrite them. */
 function besideRewrites(...writer: readonly TimedCall[]): WrittenPlan {
   return {
     clients: onEveryKey([["compareAndSet", 1_000], ...writer], [["atomic", 6_000, LINEARIZABLE]]),

@@ -93,12 +93,16 @@ function mirrorPartitionsAtOneNode(): void {
       culprit ??= this.self;
       setRing.call(this, ring);
     });
-  substituteMethod(PeerTable.prototype, "placeOf", (placeOf) =>
-    function (this: PeerTable, key) {
-      const { ring, self } = this;
-      if (self !== culprit) return placeOf.call(this, key);
-      return new PreferenceList(ring, ring.partitions - 1 - partitionOf(key, ring.partitions), self);
-    });
+  substituteMethod(
+    PeerTable.prototype,
+    "preferenceListOf",
+    (preferenceListOf) =>
+      function (this: PeerTable, key) {
+        const { ring, self } = this;
+        if (self !== culprit) return preferenceListOf.call(this, key);
+        return new PreferenceList(ring, ring.partitions - 1 - partitionOf(key, ring.partitions), self);
+      },
+  );
 }
 
 /** Returns the first reply instead of merging all replies. */
@@ -298,8 +302,9 @@ export const QUORUM_BUGS: readonly Bug[] = [
     plan: { clients: onEveryKey([["put"]]) },
     plant: () =>
       substitute(creation, () => ({
-        nextCoordinator: ({ nodes: { self }, place: { replicas: [first] }, request: { forwarded }, tried }) =>
-          tried.length > 0 ? undefined : forwarded ? self : first,
+        nextCoordinator: (
+          { peers: { self }, preferenceList: { replicas: [first] }, request: { forwarded }, tried },
+        ) => tried.length > 0 ? undefined : forwarded ? self : first,
       })),
   },
   {

@@ -2,13 +2,13 @@
  * A race is a short script of atomic calls on three nodes. The script decides which messages get through, and every
  * node believes that it leads. Random faults would hardly ever produce such a race.
  *
- * The script only loses and delays messages, and makes nodes choose the wrong lead. Linearizability must not depend on
- * either. The checker is the same as for histories.
+ * The script only loses and delays messages, and makes nodes choose the wrong leader. Linearizability must not depend
+ * on either. The checker is the same as for histories.
  *
  * @module
  */
 
-import { LeadRouter } from "../../../actors/coordinator/lead_router.ts";
+import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
 import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -31,7 +31,7 @@ interface Reach {
   readonly reads?: string;
   /** The writes of terms. */
   readonly terms?: string;
-  /** The writes of a lead: changes, rewrites, and values that it writes back. */
+  /** The writes of a leader: changes, rewrites, and values that it writes back. */
   readonly changes?: string;
   /** The writes of a plain `set`. */
   readonly sets?: string;
@@ -71,7 +71,7 @@ export class Race {
     substituteMethod(PeerTable.prototype, "write", (write) =>
       function (this: PeerTable, to, body) {
         const kind = isTermKey(body.key) ? "terms" : body.isAtomic ? "changes" : "sets";
-        if (body.ticket === 0) return true;
+        if (body.correlationId === 0) return true;
         return passes(this.self, to, kind)
           ? write.call(this, to, body)
           : stop(() => write.call(this, to, body));
@@ -152,7 +152,7 @@ export class Race {
 /** Plays a script, lets it settle, and returns the findings. Needs `testWithSubstitutes`. */
 export async function playRace(script: (race: Race) => Promise<void>): Promise<Violation[]> {
   stopAntiEntropy();
-  substituteMethod(LeadRouter.prototype, "findHop", () => () => Promise.resolve(null));
+  substituteMethod(LeaderRouter.prototype, "findHop", () => () => Promise.resolve(null));
   let history!: History;
   await onStage({ nodes: 3, node: { resp: { port: REDIS_PORT } } }, async (stage) => {
     await using client = await stage.cluster.connect();

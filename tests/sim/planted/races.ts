@@ -4,7 +4,7 @@
  * @module
  */
 
-import * as leadModule from "../../../actors/dynamo/atomic/lead.ts";
+import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import { ClusterClock } from "../../../actors/dynamo/gossip/cluster_clock.ts";
 import { Refill } from "../../../actors/repair/refiller.ts";
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
@@ -83,7 +83,7 @@ async function loseDisk(race: Race, isRefilled: boolean): Promise<void> {
   const { cluster, world, sleep } = race.stage;
   const stall = Promise.withResolvers<void>();
   let isFirst = true;
-  substitute(leadModule, ({ commit }) => ({
+  substitute(leaderModule, ({ commit }) => ({
     *commit(host, ...given) {
       const stalled = Object.create(host, { create: { value: host.create.bind(host) } });
       stalled.write = function* (...sent: Parameters<typeof host.write>) {
@@ -167,7 +167,7 @@ export async function builtUpon(race: Race): Promise<void> {
   await race.call("B", "APPEND");
 }
 
-/** A set comes between two changes of the same lead. */
+/** A set comes between two changes of the same leader. */
 export async function setBetweenChanges(race: Race): Promise<void> {
   await race.call("A", "DEL");
   await race.set("B");

@@ -22,7 +22,7 @@ function racing(...verbs: readonly (readonly AtomicVerb[])[]): WrittenPlan {
   return { types: ["anytype"], clients: inRounds({ rounds: 12, everyMs: 200, keys: 1 }, ...scripts) };
 }
 
-/** Calls that write nothing keep the lead busy, so that several transactions wait for the same batch. */
+/** Calls that write nothing keep the leader busy, so that several transactions wait for the same batch. */
 const BUSY = racing(...Array(6).fill(["WATCH"]), Array(8).fill("SREM"));
 
 /** A node misses the last writes to large lists. When it is back, its client is the first to read them. */

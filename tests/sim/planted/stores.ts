@@ -99,14 +99,14 @@ const openUnverified: typeof openEngine = (name, options) => {
 
 /** Acknowledges a write that arrives during a sync as soon as that sync is done. */
 function acknowledgingTogether(honest: Engine): Partial<Engine> {
-  let underWay: Promise<void> | null = null;
+  let inFlight: Promise<void> | null = null;
   return {
     write(changes) {
       const durable = honest.write(changes);
-      const acknowledged = underWay ?? durable;
-      underWay = durable;
+      const acknowledged = inFlight ?? durable;
+      inFlight = durable;
       const end = () => {
-        if (underWay === durable) underWay = null;
+        if (inFlight === durable) inFlight = null;
       };
       durable.then(end, end);
       return acknowledged;

@@ -92,7 +92,7 @@ export const TYPE_BUGS: readonly Bug[] = [
         async expire({ ref, environment }, key) {
           const terms = { key, patient: false, createBy: environment.clock.now() + 5_000, timeoutMs: 5_000 };
           const ask = (change: AtomicChange) =>
-            ref("lead").ask("change", { ...terms, change }, terms).catch(() => null);
+            ref("leader").ask("change", { ...terms, change }, terms).catch(() => null);
           const found = await ask({ kind: "read" });
           if (found?.ok) await ask({ kind: "compareAndSet", context: found.context, value: null });
         },
@@ -103,10 +103,14 @@ export const TYPE_BUGS: readonly Bug[] = [
     breaks: "listings do not find it",
     plan: LISTING,
     plant: () =>
-      substituteMethod(PeerTable.prototype, "placeOf", (placeOf) =>
-        function (this: PeerTable, key) {
-          return placeOf.call(this, readStoredKey(key)?.item ?? key);
-        }),
+      substituteMethod(
+        PeerTable.prototype,
+        "preferenceListOf",
+        (preferenceListOf) =>
+          function (this: PeerTable, key) {
+            return preferenceListOf.call(this, readStoredKey(key)?.item ?? key);
+          },
+      ),
   },
   {
     name: "a listing leaves out the last item of each page",

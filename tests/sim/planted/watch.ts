@@ -16,7 +16,7 @@ export function watchOnlyExistence(): void {
   misinform(() => ({ isUnwritten: () => true }));
 }
 
-/** Plants a bug: WATCH compares with the lead's read, and misses the earlier writes of the same batch. */
+/** Plants a bug: WATCH compares with the leader's read, and misses the earlier writes of the same batch. */
 export function watchOnlyTheRead(): void {
   let hasSeenRead = false;
   substitute(

@@ -107,12 +107,12 @@ const BEGINS: ReadonlySet<string> = new Set(["is a member", "leaves", "is remove
  */
 export function resumedMoves(troubles: readonly Trouble[], endsMs: readonly number[]): number {
   const begins = troubles.filter(({ what, atMs }) => BEGINS.has(what) && atMs >= FOUNDED_MS);
-  const isUnderWay = (atMs: number) =>
+  const isInFlight = (atMs: number) =>
     endsMs.some((endMs) => {
       const beganMs = begins.findLast((begun) => begun.atMs < endMs)?.atMs ?? endMs;
       return beganMs < atMs && atMs < endMs;
     });
   return troubles.filter(({ fault, atMs }) =>
-    fault !== undefined && (AWAY.has(fault.kind) || fault.kind === "all-power") && isUnderWay(atMs)
+    fault !== undefined && (AWAY.has(fault.kind) || fault.kind === "all-power") && isInFlight(atMs)
   ).length;
 }

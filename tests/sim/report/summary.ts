@@ -32,7 +32,7 @@ const UNDECIDED_EVERY = 25;
  * With no more nodes than this, every node may be a replica of every key. Then no node can be a stand-in, and no
  * member can leave.
  */
-const MOST_REPLICAS = 3;
+const MAX_REPLICAS = 3;
 
 const NEEDS_MORE: ReadonlySet<Figure> = new Set([...HINT_FIGURES, "leaves", "resumed moves"]);
 
@@ -102,7 +102,7 @@ function expected({ kind, nodes, faults, except }: PlanOptions): string[] {
     ? ["operations"]
     : FIGURES.filter((figure) => figure !== "joins" || kinds.includes("join"))
       .filter((figure) => kind === undefined || !figure.startsWith("atomic"))
-      .filter((figure) => nodes === undefined || nodes > MOST_REPLICAS || !NEEDS_MORE.has(figure));
+      .filter((figure) => nodes === undefined || nodes > MAX_REPLICAS || !NEEDS_MORE.has(figure));
   const usual = kind === undefined && faults === undefined ? KIND_NAMES.map(countOfKind) : [];
   return [...possible, ...(cuts ? UNSYNCED : []), ...figures, ...usual];
 }

@@ -157,9 +157,9 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
     text: answer.ok ? (answer.object ? "found" : "missing") : answer.code,
     answers: "read",
   })),
-  reading(WRITE, ({ key }, ticket) => ({
+  reading(WRITE, ({ key }, correlationId) => ({
     key: decodeUtf8(key),
-    ...(ticket === 0 ? { text: "(repair)" } : { asks: "write" }),
+    ...(correlationId === 0 ? { text: "(repair)" } : { asks: "write" }),
   })),
   reading(WRITE_ANSWER, (answer) => ({ text: answer.ok ? "ok" : answer.code, answers: "write" })),
   reading(

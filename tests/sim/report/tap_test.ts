@@ -67,7 +67,7 @@ const facts = {
 const version = PROTOCOL_VERSION;
 const members = [{ address: "a:1", zone: "east" }, { address: "b:2", zone: "west" }];
 const put = { key, value, crc32c: 0, context: null, w: 0, requestId: "44".repeat(16), forwarded: false };
-const place = { partition: 1, epoch: 1, ticket: 1, from: "", deadline: 1 };
+const place = { partition: 1, epoch: 1, correlationId: 1, from: "", deadline: 1 };
 const failure = {
   ok: false,
   code: "quorum-unmet",

@@ -12,7 +12,7 @@ import { LIFE, type ScaleJob, type ScaleResult } from "./scale_measure.ts";
 import { drawChart, svgOf } from "./scale_plot.ts";
 import { chartsOf, Findings, SCALE_LIMITS, tablesOf } from "./scale_report.ts";
 
-const MOST_NODES = 1_024;
+const MAX_NODES = 1_024;
 
 const percent: kind.ValueKind<number> = {
   expected: "a percentage from 0 to 99",
@@ -22,7 +22,7 @@ const percent: kind.ValueKind<number> = {
 };
 
 const FLAGS = {
-  nodes: defaulted(kind.list(kind.integer(3, MOST_NODES)), [10, 30, 100, 300, 1_000], "Sizes of clusters"),
+  nodes: defaulted(kind.list(kind.integer(3, MAX_NODES)), [10, 30, 100, 300, 1_000], "Sizes of clusters"),
   seeds: defaulted(
     kind.integer(1, 1_000_000),
     1_000,

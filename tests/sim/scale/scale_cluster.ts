@@ -137,10 +137,10 @@ export class GossipCluster {
 
   /**
    * Let time pass until a condition is true, in steps of a tenth of a round. False if this takes
-   * more than `mostMs`.
+   * more than `maxMs`.
    */
-  until(isSo: () => boolean, mostMs: number): boolean {
-    for (const end = this.now + mostMs; !isSo(); this.run(INTERVAL_MS / 10)) {
+  until(isSo: () => boolean, maxMs: number): boolean {
+    for (const end = this.now + maxMs; !isSo(); this.run(INTERVAL_MS / 10)) {
       if (this.now >= end) return false;
     }
     return true;

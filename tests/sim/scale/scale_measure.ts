@@ -35,7 +35,7 @@ export interface Spread {
  * Long enough for every node to have sent a message, and for rounds of different nodes to begin at different times.
  */
 const SETTLE_MS = 2 * INTERVAL_MS;
-const MOST_SPREAD_MS = 100 * INTERVAL_MS;
+const MAX_SPREAD_MS = 100 * INTERVAL_MS;
 
 /** Change the ring at one node of a healthy cluster, and measure how it spreads. */
 export function spread(options: GossipClusterOptions): Spread {
@@ -43,7 +43,7 @@ export function spread(options: GossipClusterOptions): Spread {
   cluster.run(SETTLE_MS + cluster.random.between(0, INTERVAL_MS));
   const changedMs = cluster.now;
   cluster.changeRing(cluster.random.integer(options.nodes));
-  cluster.until(() => !cluster.learned(2).includes(null), MOST_SPREAD_MS);
+  cluster.until(() => !cluster.learned(2).includes(null), MAX_SPREAD_MS);
   const rounds = cluster.learned(2).map((ms) => ms === null ? Infinity : (ms - changedMs) / INTERVAL_MS);
   return { rounds: rounds.sort((a, b) => a - b), lessons: cluster.lessons / options.nodes };
 }
@@ -70,7 +70,7 @@ export interface ClusterEvents {
 }
 
 /** Durations in milliseconds: two periods of watching, and two time limits. */
-export const LIFE = { warmUpMs: 20_000, watchMs: 30_000, mostSuspectMs: 180_000, mostRefuteMs: 60_000 };
+export const LIFE = { warmUpMs: 20_000, watchMs: 30_000, maxSuspectMs: 180_000, maxRefuteMs: 60_000 };
 
 /** Watch a cluster for a while. */
 export function live(options: GossipClusterOptions, times: typeof LIFE = LIFE): ClusterEvents {
@@ -88,7 +88,7 @@ export function live(options: GossipClusterOptions, times: typeof LIFE = LIFE): 
   const late = bytesPerRound(cluster, others, times.watchMs);
   const news = cluster.opinions.slice(before);
   const wrong = news.filter(({ of, liveness }) => of !== dead && liveness === "suspect");
-  cluster.until(() => cluster.doubters(dead).size === others, times.mostSuspectMs);
+  cluster.until(() => cluster.doubters(dead).size === others, times.maxSuspectMs);
   const since = doubtedSince(cluster, dead).map((ms) => ms - diedMs);
   return {
     nodeHours: others * times.watchMs / 3_600_000,
@@ -100,7 +100,7 @@ export function live(options: GossipClusterOptions, times: typeof LIFE = LIFE): 
     },
     bytesPerRound: { early, late },
     busiestBytes: cluster.busiestBytes,
-    refuted: refute(cluster, (dead + 1) % options.nodes, (dead + 2) % options.nodes, times.mostRefuteMs),
+    refuted: refute(cluster, (dead + 1) % options.nodes, (dead + 2) % options.nodes, times.maxRefuteMs),
   };
 }
 
@@ -128,11 +128,11 @@ function doubtedSince(cluster: GossipCluster, of: number): number[] {
 }
 
 /** Let one node wrongly suspect another. Measure how long it takes until no node does, and how many nodes did. */
-function refute(cluster: GossipCluster, by: number, of: number, mostMs: number): ClusterEvents["refuted"] {
+function refute(cluster: GossipCluster, by: number, of: number, maxMs: number): ClusterEvents["refuted"] {
   const beganMs = cluster.now;
   const before = cluster.opinions.length;
   cluster.misjudge(by, of);
-  const isOver = cluster.until(() => cluster.doubters(of).size === 0, mostMs);
+  const isOver = cluster.until(() => cluster.doubters(of).size === 0, maxMs);
   const doubts = cluster.opinions.slice(before).filter((opinion) => opinion.of === of);
   const doubters = new Set(doubts.filter(({ liveness }) => liveness !== "alive").map(({ by }) => by)).size;
   return { ms: isOver ? doubts.at(-1)!.atMs - beganMs : Infinity, doubters };

@@ -19,7 +19,7 @@ export interface Chart {
   /** Whether the x axis is logarithmic. */
   readonly logarithmic: boolean;
   /** The greatest y. The least is 0. */
-  readonly mostY: number;
+  readonly maxY: number;
   /** The values to mark on the axes. */
   readonly marks: readonly [x: readonly number[], y: readonly number[]];
   /** The curves to draw. */
@@ -27,11 +27,11 @@ export interface Chart {
 }
 
 /** Convert a point to coordinates from 0 to 1. The second one grows upwards. */
-function placer({ logarithmic, marks: [xs], mostY }: Chart): (x: number, y: number) => [number, number] {
+function placer({ logarithmic, marks: [xs], maxY }: Chart): (x: number, y: number) => [number, number] {
   const scale = (x: number) => logarithmic ? Math.log(x) : x;
   const [low, high] = [scale(xs[0]!), scale(xs.at(-1)!)];
   const clip = (share: number) => Math.min(1, Math.max(0, share));
-  return (x, y) => [clip(high > low ? (scale(x) - low) / (high - low) : 0.5), clip(y / mostY)];
+  return (x, y) => [clip(high > low ? (scale(x) - low) / (high - low) : 0.5), clip(y / maxY)];
 }
 
 const COLUMNS = 64;
@@ -50,7 +50,7 @@ const DOTS = [[0x01, 0x08], [0x02, 0x10], [0x04, 0x20], [0x40, 0x80]] as const;
  *
  * const curves = [{ name: "square", points: [[0, 0], [1, 1], [2, 4]] as const }];
  * const marks = [[0, 2], [0, 4]] as const;
- * const chart = { title: "Squares", axes: ["x", "y"], logarithmic: false, mostY: 4, marks, curves } as const;
+ * const chart = { title: "Squares", axes: ["x", "y"], logarithmic: false, maxY: 4, marks, curves } as const;
  * assertStringIncludes(drawChart(chart, paint(false)), "Squares");
  * ```
  */

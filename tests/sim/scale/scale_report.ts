@@ -5,7 +5,7 @@
 
 import { type Paint, table } from "../../../cli/common/paint.ts";
 import { gossipBytes } from "../../../actors/dynamo/gossip/gossip_codec.ts";
-import { MOST_RUMOURS } from "../../../actors/dynamo/gossip/rumour.ts";
+import { MAX_RUMOURS } from "../../../actors/dynamo/gossip/rumour.ts";
 import { FANOUT } from "./scale_cluster.ts";
 import type { ClusterEvents, ScaleResult, Spread } from "./scale_measure.ts";
 import type { Chart, Curve } from "./scale_plot.ts";
@@ -29,7 +29,7 @@ export const SCALE_LIMITS = {
  * all members, or as many as fit.
  */
 export function expectedBytes(nodes: number): number {
-  return 2 * Math.min(FANOUT, nodes - 1) * gossipBytes(Math.min(nodes, MOST_RUMOURS));
+  return 2 * Math.min(FANOUT, nodes - 1) * gossipBytes(Math.min(nodes, MAX_RUMOURS));
 }
 
 /**
@@ -188,7 +188,7 @@ export function chartsOf(findings: readonly Findings[]): Chart[] {
   const losses = [...new Set(findings.map(({ loss }) => loss))].sort((a, b) => a - b);
   const spreads = findings.filter(({ loss }) => loss === losses[0]).toSorted((a, b) => a.nodes - b.nodes)
     .map((one): Curve => ({ name: `${one.nodes} nodes`, points: one.curve() }));
-  const mostRounds = Math.ceil(
+  const maxRounds = Math.ceil(
     Math.max(1, ...spreads.flatMap(({ points }) => points.map(([round]) => round))),
   );
   const bySize = (value: (one: Findings) => number) =>
@@ -198,17 +198,17 @@ export function chartsOf(findings: readonly Findings[]): Chart[] {
         .map((one) => [one.nodes, value(one)] as const).sort(([a], [b]) => a - b),
     }));
   const overSizes = (title: string, unit: string, curves: Curve[]): Chart => {
-    const mostY = niceAbove(Math.max(1, ...curves.flatMap(({ points }) => points.map(([, y]) => y))));
-    const marks: Chart["marks"] = [sizes, [0, mostY / 2, mostY]];
-    return { title, axes: ["nodes", unit], logarithmic: true, mostY, marks, curves };
+    const maxY = niceAbove(Math.max(1, ...curves.flatMap(({ points }) => points.map(([, y]) => y))));
+    const marks: Chart["marks"] = [sizes, [0, maxY / 2, maxY]];
+    return { title, axes: ["nodes", unit], logarithmic: true, maxY, marks, curves };
   };
   return [
     {
       title: `Who has a new ring, ${spreads.length > 0 ? `at ${+(100 * losses[0]!).toFixed(3)} % loss` : ""}`,
       axes: ["rounds", "% have it"],
       logarithmic: false,
-      mostY: 100,
-      marks: [Array.from({ length: mostRounds + 1 }, (_, round) => round), [0, 50, 100]],
+      maxY: 100,
+      marks: [Array.from({ length: maxRounds + 1 }, (_, round) => round), [0, 50, 100]],
       curves: spreads,
     },
     overSizes("Seconds until all suspect who died (p50)", "s", bySize((one) => one.suspectedMs(0.5) / 1_000)),

@@ -27,7 +27,7 @@ function story(title: string, play: (site: Site, stage: Stage) => Promise<void>)
 
 const succeeds = (call: Promise<unknown>) => call.then(() => true, () => false);
 
-/** The keys whose lead is node 0. */
+/** The keys whose leader is node 0. */
 async function keysOfFirstNode(client: Client): Promise<string[]> {
   const keys = keysOf(120);
   const owners = await Promise.all(keys.map((key) => replicasOf(client, key)));
@@ -101,7 +101,7 @@ story("a DEL that finds no key ends a SET that has failed before it", async (sit
 });
 
 story(
-  "a value that was read as expired does not return with a lead whose EXPIRE was in doubt",
+  "a value that was read as expired does not return with a leader whose EXPIRE was in doubt",
   async (site, stage) => {
     const redis = await site.redis(1);
     const [keys, doomed] = [await keysOfFirstNode(await site.client(1)), await site.redis(0)];
@@ -118,7 +118,7 @@ story(
 );
 
 story(
-  "an increment whose node dies does not reach its lead after the client's later overwrite",
+  "an increment whose node dies does not reach its leader after the client's later overwrite",
   async (site, stage) => {
     const [doomed, redis] = [await site.client(1), await site.redis(2)];
     const [key] = await keysOfFirstNode(doomed);

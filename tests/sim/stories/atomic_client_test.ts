@@ -180,7 +180,7 @@ async function receiversDuring(task: () => Promise<unknown>): Promise<number[]> 
   return receivers;
 }
 
-/** Makes changes until the client knows the ring and is connected to the lead of the key. */
+/** Makes changes until the client knows the ring and is connected to the leader of the key. */
 async function warmUp({ sleep }: Stage, client: Client, key: string): Promise<void> {
   for (const _ of upTo(5)) await Promise.all([client.increment(key, 0), sleep(200)]);
 }
@@ -208,7 +208,7 @@ Deno.test("a change that a node without a majority has refused goes to another n
     await warmUp(stage, client, "k");
     stage.world.network.partition([machine(first!)], rest.map(machine));
     const receivers = await receiversDuring(() => client.increment("k", 1, { timeoutMs: 15_000 }));
-    // The first lease at the second node ends while that node still tries to reach the old lead.
+    // The first lease at the second node ends while that node still tries to reach the old leader.
     assertEquals([receivers, (await client.get("k", FINAL)).text()], [[first, rest[0], rest[0]], "1"]);
   }));
 

@@ -5,7 +5,7 @@ import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { SimulatedFile } from "../../../actors/simulated/file.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { machine, others, replicasOf, statusOf } from "../stage.ts";
-import { Counting, keysOf, mostTerms, onAtomicStage, redisAt } from "./counting.ts";
+import { Counting, keysOf, maxTerms, onAtomicStage, redisAt } from "./counting.ts";
 
 Deno.test("64 clients that increment one key get unique numbers, and share the syncs", () =>
   onAtomicStage({ nodes: 3 }, async (stage) => {
@@ -33,7 +33,7 @@ Deno.test("64 clients that increment one key get unique numbers, and share the s
     assertEquals(stage.terms.length, 1);
   }));
 
-Deno.test("after a change of the lead, 2,000 keys are read and changed at once, under one term per partition", () =>
+Deno.test("after a change of the leader, 2,000 keys are read and changed at once, under one term per partition", () =>
   onAtomicStage({ nodes: 3, node: { partitions: 4 } }, async ({ cluster, sleep, terms }) => {
     const [client, keys] = [await cluster.connect({ to: [0, 1] }), keysOf(2_000)];
     await Promise.all(keys.map((key) => client.increment(key)));
@@ -47,31 +47,31 @@ Deno.test("after a change of the lead, 2,000 keys are read and changed at once, 
         : Number((await client.get(key, { linearizable: true })).text());
     }));
     assertEquals(new Set(numbers), new Set([1]));
-    assertEquals(mostTerms(terms.slice(termsBefore)), 1);
+    assertEquals(maxTerms(terms.slice(termsBefore)), 1);
   }));
 
-Deno.test("a value of 8 MiB is compared, set and read through a relay, and rewritten by the next lead", () =>
+Deno.test("a value of 8 MiB is compared, set and read through a relay, and rewritten by the next leader", () =>
   onAtomicStage({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, terms } = stage;
-    const [lead, second] = await replicasOf(await cluster.connect(), "k") as [number, number];
+    const [leader, second] = await replicasOf(await cluster.connect(), "k") as [number, number];
     const client = await cluster.connect({ to: [second] });
-    world.network.partition([machine(lead)], [machine(second)]);
+    world.network.partition([machine(leader)], [machine(second)]);
     const [first, next] = [1, 2].map((byte) => new Uint8Array(LIMITS.valueBytes).fill(byte));
     assert((await client.compareAndSet("k", first!, {})).isWritten);
     const refused = await client.compareAndSet("k", next!, {});
     assert(!refused.isWritten && refused.current.value!.length === LIMITS.valueBytes);
     assert((await client.compareAndSet("k", next!, { context: refused.current.context })).isWritten);
     assertEquals(terms.length, 1);
-    cluster.kill(lead);
+    cluster.kill(leader);
     await sleep(100);
     const { values } = await client.get("k", { linearizable: true });
     assertEquals(values.map((value) => [value.length, value.at(-1)]), [[LIMITS.valueBytes, 2]]);
     assertEquals(terms.length, 2);
   }));
 
-Deno.test("a lead that takes seconds to receive a large value does not count as hung", () =>
+Deno.test("a leader that takes seconds to receive a large value does not count as hung", () =>
   onAtomicStage({ nodes: 3 }, async ({ cluster, world, terms }) => {
-    const [lead, second] = await replicasOf(await cluster.connect(), "k") as [number, number];
+    const [leader, second] = await replicasOf(await cluster.connect(), "k") as [number, number];
     const client = await cluster.connect({ to: [second] });
     await client.increment("k");
     const { context } = await client.get("k");
@@ -79,11 +79,11 @@ Deno.test("a lead that takes seconds to receive a large value does not count as 
     const [begunMs, value] = [world.now(), new Uint8Array(LIMITS.valueBytes)];
     assert((await client.compareAndSet("k", value, { context, timeoutMs: 60_000 })).isWritten);
     assert(world.now() - begunMs > 3_000, `the change has taken only ${world.now() - begunMs} ms`);
-    assertEquals(terms.map(({ node }) => node), [cluster.node(lead).id]);
+    assertEquals(terms.map(({ node }) => node), [cluster.node(leader).id]);
   }));
 
 for (const delayMs of [150, 400]) {
-  Deno.test(`changes succeed under one lead if every message between members takes up to ${delayMs} ms`, () =>
+  Deno.test(`changes succeed under one leader if every message between members takes up to ${delayMs} ms`, () =>
     onAtomicStage({ nodes: 3 }, async (stage) => {
       for (const from of others(3)) {
         for (const to of others(3, from)) {
@@ -94,7 +94,7 @@ for (const delayMs of [150, 400]) {
       const counting = new Counting(stage, keysOf(8), 100);
       await counting.startAt(others(3));
       await counting.assertSucceeds(20_000);
-      assertEquals(mostTerms(stage.terms), 1);
+      assertEquals(maxTerms(stage.terms), 1);
       await counting.assertCounted(await stage.cluster.connect());
     }));
 }
@@ -126,13 +126,13 @@ for (const [command, changed] of [["INCR k", "21"], ["EXPIRE k 1000", "20"], ["A
     onAtomicStage({ nodes: 3 }, async (stage) => {
       const { cluster, sleep } = stage;
       const [client, redis] = [await cluster.connect(), await redisAt(stage, 0)];
-      const lead = (await replicasOf(client, "k"))[0]!;
+      const leader = (await replicasOf(client, "k"))[0]!;
       for (const value of ["10", "20"]) await client.put("k", value, { w: 3 });
       await redis.ask(command!);
       const texts = async () => (await client.get("k", { linearizable: true })).texts().sort();
       assertEquals([await texts(), await redis.ask("GET k")], [["10", changed], changed]);
-      // The next lead writes the winner again.
-      await cluster.stop(lead);
+      // The next leader writes the winner again.
+      await cluster.stop(leader);
       await client.increment("k", 0);
       await cluster.heal();
       await sleep(10_000);

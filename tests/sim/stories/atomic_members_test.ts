@@ -5,7 +5,7 @@ import { restore } from "../../../actors/node/offline/restore.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeOptions } from "../../../net/server/node.ts";
 import { failureOf, machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
-import { Counting, hasFailed, keysOf, mostTerms, onAtomicStage, redisAt } from "./counting.ts";
+import { Counting, hasFailed, keysOf, maxTerms, onAtomicStage, redisAt } from "./counting.ts";
 import { down, isAtRest } from "./under_load.ts";
 
 const KEYS = keysOf(24);
@@ -107,7 +107,7 @@ Deno.test("numbers stay unique while a cluster grows from one node to five, and 
   }));
 
 for (const how of ["removed by force", "replaced by a new node"] as const) {
-  Deno.test(`numbers stay unique while a lost lead is ${how}`, () =>
+  Deno.test(`numbers stay unique while a lost leader is ${how}`, () =>
     onAtomicStage({ nodes: 4, machines: 5 }, async (stage) => {
       const { cluster } = stage;
       const counting = new Counting(stage, KEYS, 250);
@@ -149,7 +149,7 @@ async function putBack({ cluster, world }: Stage, index: number, wholeCluster: b
   );
 }
 
-Deno.test("numbers stay unique while a lead is restored from an old backup", () =>
+Deno.test("numbers stay unique while a leader is restored from an old backup", () =>
   onAtomicStage({ nodes: 3 }, async (stage) => {
     const { cluster, sleep, terms } = stage;
     const counting = new Counting(stage, KEYS, 100);
@@ -191,37 +191,37 @@ Deno.test("changes work again after all members are restored from backups that h
         `${sum + 1}`,
       ]]);
     }
-    assert(mostTerms(terms.slice(termsBefore)) <= 2);
+    assert(maxTerms(terms.slice(termsBefore)) <= 2);
   }));
 
 for (const later of ["INCRBY k 100", "DEL k", "SET k 5"]) {
-  Deno.test(`a lead returns with a change that reached nobody else; it does not undo a later ${later}`, () =>
+  Deno.test(`a leader returns with a change that reached nobody else; it does not undo a later ${later}`, () =>
     onAtomicStage({ nodes: 3 }, async (stage) => {
       const { cluster, world, sleep } = stage;
-      const [lead, second] = await replicasOf(await cluster.connect(), "k") as [number, number];
-      const [early, redis] = [await cluster.connect({ to: [lead] }), await redisAt(stage, second)];
+      const [leader, second] = await replicasOf(await cluster.connect(), "k") as [number, number];
+      const [early, redis] = [await cluster.connect({ to: [leader] }), await redisAt(stage, second)];
       assertEquals(await early.increment("k"), 1);
       await sleep(100);
-      // The links are so slow that the lead has synced its version long before the version arrives anywhere.
-      for (const to of others(3, lead)) {
-        Object.assign(world.network.link(machine(lead), machine(to)), { delayMinMs: 100, delayMaxMs: 100 });
+      // The links are so slow that the leader has synced its version long before the version arrives anywhere.
+      for (const to of others(3, leader)) {
+        Object.assign(world.network.link(machine(leader), machine(to)), { delayMinMs: 100, delayMaxMs: 100 });
       }
       const lost = failureOf(early.increment("k", 7));
       await sleep(50);
-      for (const to of others(3, lead)) world.network.link(machine(lead), machine(to)).lossRate = 1;
+      for (const to of others(3, leader)) world.network.link(machine(leader), machine(to)).lossRate = 1;
       await sleep(150);
       assertEquals((await early.get("k", { r: 1 })).texts(), ["8"]);
-      cluster.kill(lead);
+      cluster.kill(leader);
       assertEquals((await lost).definite, false);
       world.network.heal();
       await sleep(100);
       assertEquals(await redis.ask(later), { "INCRBY k 100": 101, "DEL k": 1, "SET k 5": "OK" }[later]);
       const expected = await redis.ask("GET k");
       await cluster.heal();
-      const client = await cluster.connect({ to: [lead] });
+      const client = await cluster.connect({ to: [leader] });
       for (const waitMs of [0, 30_000]) {
         await sleep(waitMs);
-        assertEquals(await (await redisAt(stage, lead)).ask("GET k"), expected);
+        assertEquals(await (await redisAt(stage, leader)).ask("GET k"), expected);
         assertEquals((await client.get("k", { r: 3 })).texts(), expected === null ? [] : [expected]);
       }
       assertEquals(await client.increment("k"), Number(expected) + 1);

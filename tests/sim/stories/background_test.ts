@@ -16,8 +16,8 @@ import { joined } from "./under_load.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
-const PAUSED: BudgetSettings = { mostBytesPerS: null, isPaused: true };
-const FREE: BudgetSettings = { mostBytesPerS: null, isPaused: false };
+const PAUSED: BudgetSettings = { maxBytesPerS: null, isPaused: true };
+const FREE: BudgetSettings = { maxBytesPerS: null, isPaused: false };
 
 /** Change the budget settings of nodes. */
 async function set({ cluster }: Stage, nodes: readonly number[], settings: BudgetSettings): Promise<void> {
@@ -73,7 +73,7 @@ Deno.test("no hint is delivered while background work is paused, and all are del
 /** How long nodes with a limited budget take to deliver their hints, which fill more than one page. */
 async function givingBackMs(): Promise<number> {
   let tookMs = 0;
-  const bound = { mostBytesPerS: 50_000, isPaused: false };
+  const bound = { maxBytesPerS: 50_000, isPaused: false };
   await onStage({ nodes: 4 }, async (stage) => {
     const { cluster, world, until } = stage;
     const { away, left } = await withHints(stage, { keys: 120, sizeBytes: 20_000 }, bound);
@@ -158,7 +158,7 @@ async function joinSeconds(settings: BudgetSettings): Promise<number> {
 
 Deno.test("a new node copies partitions no faster than the budgets of their old owners allow", async () => {
   // The new node gets about 1.5 MB, from one owner at a time.
-  const [free, limited] = [await joinSeconds(FREE), await joinSeconds({ ...FREE, mostBytesPerS: 100_000 })];
+  const [free, limited] = [await joinSeconds(FREE), await joinSeconds({ ...FREE, maxBytesPerS: 100_000 })];
   assert(free < 4 && limited > 10, `${free} s and ${limited} s`);
 });
 

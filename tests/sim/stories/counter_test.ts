@@ -77,7 +77,7 @@ for (let seed = 1; seed <= 5; seed++) {
   });
 }
 
-// Found by seed 7500326: the lead of a key got the same change twice, and made it twice.
+// Found by seed 7500326: the leader of a key got the same change twice, and made it twice.
 Deno.test("an increment counts once if messages between nodes arrive twice", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     for (const from of [0, 1, 2]) {

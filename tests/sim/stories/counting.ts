@@ -41,7 +41,7 @@ export async function onAtomicStage(
 }
 
 /** The highest number of terms that one partition has in this list. */
-export function mostTerms(terms: AtomicStage["terms"]): number {
+export function maxTerms(terms: AtomicStage["terms"]): number {
   return Math.max(
     0,
     ...Map.groupBy(terms, ({ partition }) => partition).values().map(({ length }) => length),

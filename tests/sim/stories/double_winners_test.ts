@@ -1,7 +1,7 @@
 /** Two clients send the same call for each of 100 keys at the same moment. Only one of them may win each key. */
 
-import { LeadRouter } from "../../../actors/coordinator/lead_router.ts";
-import * as leadModule from "../../../actors/dynamo/atomic/lead.ts";
+import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
+import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import * as termModule from "../../../actors/dynamo/atomic/term.ts";
 import { NO_TERM } from "../../../actors/dynamo/object/winner.ts";
 import type { Kv } from "../../../actors/kv/kv.ts";
@@ -84,16 +84,16 @@ for (
   });
 }
 
-// Nodes agree on the lead even while a link is cut. So these races need terms only if the nodes stop agreeing.
+// Nodes agree on the leader even while a link is cut. So these races need terms only if the nodes stop agreeing.
 for (const [title, race] of Object.entries(AT_TWO_NODES)) {
   testWithSubstitutes(
     `planted bug: every node leads; only without terms do both see that ${title}`,
     async () => {
-      substituteMethod(LeadRouter.prototype, "findHop", () => () => Promise.resolve(null));
+      substituteMethod(LeaderRouter.prototype, "findHop", () => () => Promise.resolve(null));
       const withTerms = await countWinners(race, FEW_KEYS);
       assert(withTerms.both === 0 && withTerms.one > 0, JSON.stringify(withTerms));
       substitute(termModule, () => ({ isTermOf: () => true }));
-      substitute(leadModule, () => ({
+      substitute(leaderModule, () => ({
         *takeTerm() {
           yield;
           return NO_TERM;

@@ -102,7 +102,7 @@ Deno.test("expiry: a replica that was away while a value expired does not bring 
   }));
 
 testWithSubstitutes(
-  "planted bug: the expirer tells no lead about expired values, so the replicas keep them",
+  "planted bug: the expirer tells no leader about expired values, so the replicas keep them",
   async () => {
     substitute(expirerModule, () => ({ expire: () => Promise.resolve() }));
     await assertRejects(() =>

@@ -11,11 +11,11 @@ import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
 const FINAL = { linearizable: true };
 const FAR = 1_000_000;
 
-const FORGERIES: Record<string, (vector: VersionVector, lead: Dot) => VersionVector> = {
-  "a version that the lead never issued": (vector, lead) =>
-    vector.map((dot) => dot.writerId === lead.writerId ? { ...dot, counter: FAR } : dot),
-  "versions that the other owners never issued": (vector, lead) =>
-    vector.map((dot) => dot.writerId === lead.writerId ? dot : { ...dot, counter: FAR }),
+const FORGERIES: Record<string, (vector: VersionVector, leader: Dot) => VersionVector> = {
+  "a version that the leader never issued": (vector, leader) =>
+    vector.map((dot) => dot.writerId === leader.writerId ? { ...dot, counter: FAR } : dot),
+  "versions that the other owners never issued": (vector, leader) =>
+    vector.map((dot) => dot.writerId === leader.writerId ? dot : { ...dot, counter: FAR }),
   "more writers than a key may have": (vector) => [
     ...others(LIMITS.newVectorEntries).map((n) => ({ writerId: `${n + 1}`.padStart(32, "0"), counter: 1 })),
     ...vector,

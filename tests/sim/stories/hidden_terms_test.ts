@@ -263,18 +263,18 @@ Deno.test("a term leaves no hint, and an owner that was away gets it by anti-ent
     const { cluster, termsAt, until } = stage;
     await using client = await cluster.connect({ to: [0] });
     const { owners, members } = await client.admin("ring", {});
-    const [lead, , away] = owners[0]!.map((at) =>
+    const [leader, , away] = owners[0]!.map((at) =>
       cluster.nodes.findIndex(({ id }) => id === members[at]!.id)
     );
     cluster.kill(away!);
     await stage.sleep(10_000);
-    await stage.takeTerms(lead!);
+    await stage.takeTerms(leader!);
     await stage.sleep(3_000);
     for (let index = 0; index < 5; index++) {
       if (index !== away) assertEquals((await statusOf(stage, index)).hints.targets, []);
     }
     await cluster.start(away!);
-    await until(() => termsAt(away!)[0] === termsAt(lead!)[0]);
+    await until(() => termsAt(away!)[0] === termsAt(leader!)[0]);
   }));
 
 testWithSubstitutes("a refill, a move and a backup carry the terms, and a node with terms can leave", () => {

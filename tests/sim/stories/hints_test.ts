@@ -103,7 +103,7 @@ function refuseOnce(seed: number): Promise<void> {
     const holdBack = async (isPaused: boolean) => {
       for (const index of strangers) {
         await using keeper = await cluster.connect({ to: [index] });
-        await keeper.admin("background", { set: { mostBytesPerS: null, isPaused } });
+        await keeper.admin("background", { set: { maxBytesPerS: null, isPaused } });
       }
     };
     await holdBack(true); // no hint may arrive before the disks are full

@@ -19,7 +19,7 @@ for (const nodes of [2, 3]) {
       const { cluster, until } = stage;
       const { lost } = await underLoad(stage, async (client) => {
         const { node, client: joiner } = await newcomer(stage);
-        await joiner.admin("background", { set: { mostBytesPerS: 4_000, isPaused: false } });
+        await joiner.admin("background", { set: { maxBytesPerS: 4_000, isPaused: false } });
         const known = cluster.node(0).address;
         assert((await joiner.admin("join", { known }, { timeoutMs: 40_000 })).ok);
         // Wait until the node owns some partitions. With two old members, these now have three owners, and the others
@@ -73,7 +73,7 @@ Deno.test("FAULTS 55: a network partition interrupts a join, which is completed 
       const large = new Uint8Array(20_000);
       for (const key of KEYS) await client.put(`large ${key}`, large);
       const { client: joiner } = await newcomer(stage);
-      await joiner.admin("background", { set: { mostBytesPerS: 300_000, isPaused: false } });
+      await joiner.admin("background", { set: { maxBytesPerS: 300_000, isPaused: false } });
       const leftNow = async () => (await client.admin("status", {})).moves?.copying ?? 0;
       const known = cluster.node(0).address;
       const outcome = await joiner.admin("join", { known }, { timeoutMs: 40_000 });
@@ -128,7 +128,7 @@ async function waits(client: Client): Promise<string[][]> {
 }
 
 const pause = (client: Client, isPaused: boolean) =>
-  client.admin("background", { set: { mostBytesPerS: null, isPaused } });
+  client.admin("background", { set: { maxBytesPerS: null, isPaused } });
 
 Deno.test("`status` names the paused member for which a join waits, and no paused member that the join does not need", () =>
   onStage({ nodes: 3 }, async (stage) => {
@@ -208,7 +208,7 @@ testWithSubstitutes(
         // Pause background work, so that the hints of these writes are not delivered.
         for (const index of [0, 1, 2]) {
           await using one = await cluster.connect({ to: [index] });
-          await one.admin("background", { set: { mostBytesPerS: null, isPaused: true } });
+          await one.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
         }
         await cluster.start(3);
         const { client: joiner, node } = await newcomer(stage, 4001);

@@ -80,7 +80,7 @@ testWithSubstitutes(
   },
 );
 
-const PAUSED: BudgetSettings = { mostBytesPerS: null, isPaused: true };
+const PAUSED: BudgetSettings = { maxBytesPerS: null, isPaused: true };
 
 /** Let the node that keeps the hint leave. It cannot hand the hint over, so the leave must wait. Then call `end`. */
 async function stuck(

@@ -27,20 +27,20 @@ function takeTurns(): Promise<void> {
   return onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
     const tokens: number[] = [];
     let holders = 0;
-    let mostHolders = 0;
+    let maxHolders = 0;
     await Promise.all(
       others(4).map(async () => {
         const client = await cluster.connect();
         for (const _ of others(3)) {
           await using lock = await client.lock("l", LEASE);
-          mostHolders = Math.max(mostHolders, ++holders);
+          maxHolders = Math.max(maxHolders, ++holders);
           tokens.push(lock.token);
           await sleep(50);
           holders--;
         }
       }),
     );
-    assertEquals(mostHolders, 1, "several holders");
+    assertEquals(maxHolders, 1, "several holders");
     assertEquals(tokens, others(13, 0));
   });
 }
@@ -116,15 +116,15 @@ Deno.test("a holder that is cut off gets its signal before the next holder comes
   }));
 
 for (const fault of ["killNode", "pauseNode"] as const) {
-  Deno.test(`a lock of the default lease outlasts the failure of its lead (${fault})`, () =>
+  Deno.test(`a lock of the default lease outlasts the failure of its leader (${fault})`, () =>
     onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
       const [ann, bob] = await annAndBob(cluster);
-      const [lead] = await replicasOf(ann, "l");
+      const [leader] = await replicasOf(ann, "l");
       const lock = await ann.lock("l");
       const waiting = bob.lock("l");
       await sleep(4_900);
-      if (fault === "killNode") cluster.kill(lead!);
-      else world.pauseNode(machine(lead!));
+      if (fault === "killNode") cluster.kill(leader!);
+      else world.pauseNode(machine(leader!));
       assertEquals(await Promise.race([waiting, sleep(20_000)]), undefined);
       assertEquals(lock.signal.aborted, false);
       await lock.release();

@@ -102,7 +102,7 @@ Deno.test("during a membership change, a request for a second change does not ti
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "v");
     const { client: joiner } = await newcomer(stage);
-    await joiner.admin("background", { set: { mostBytesPerS: null, isPaused: true } });
+    await joiner.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
     const known = cluster.node(0).address;
     assert((await joiner.admin("join", { known }, { timeoutMs: 40_000 })).ok);
     const leaver = await cluster.connect({ to: [3] });

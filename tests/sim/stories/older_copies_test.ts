@@ -86,7 +86,7 @@ Deno.test("deleted values stay deleted if a node starts from a snapshot that was
     for (const key of KEYS) await client.put(key, "old".repeat(300), { w: 3 });
     await cluster.start(3);
     const joiner = await cluster.connect({ to: [3] });
-    await joiner.admin("background", { set: { mostBytesPerS: 3_000, isPaused: false } });
+    await joiner.admin("background", { set: { maxBytesPerS: 3_000, isPaused: false } });
     assert((await joiner.admin("join", { known: cluster.node(0).address }, { timeoutMs: 40_000 })).ok);
     await until(async () => {
       const { owners, members } = await joiner.admin("ring", {});

@@ -17,9 +17,9 @@ const SIZE = 50_000;
 const OLD = "o".repeat(SIZE - 1);
 const NEW = "n".repeat(SIZE);
 
-/** A cluster in which all owners hold `OLD` under the key `k`, and the lead has its term. */
+/** A cluster in which all owners hold `OLD` under the key `k`, and the leader has its term. */
 interface Scene extends Stage {
-  /** The indexes of the key's owners. The first is the lead. */
+  /** The indexes of the key's owners. The first is the leader. */
   readonly owners: readonly number[];
   /** The objects that coordinators have sent to replicas since the scene began, or since `missNew`. */
   readonly sent: (ReplicaWrite & { readonly to: string })[];
@@ -50,7 +50,7 @@ function inScene(nodes: number, play: (scene: Scene) => Promise<void>): Promise<
         return to === deaf || honest.call(this, to, write);
       });
     const missNew = async (index: number) => {
-      // Only a plain write can pass the lead by.
+      // Only a plain write can pass the leader by.
       await using client = await cluster.connect({ to: [owners.find((one) => one !== index)!] });
       deaf = cluster.node(index).id;
       await client.set("k", NEW, { sloppy: false });
@@ -102,17 +102,17 @@ const WAYS: Readonly<Record<string, (scene: Scene) => Promise<void>>> = {
     await missNew(owners[1]!);
     await ask(owners[1]!, "STRLEN k");
     await sleep(400);
-    assertWhole(sent.filter(({ ticket }) => ticket === 0), "a read repair");
+    assertWhole(sent.filter(({ correlationId }) => correlationId === 0), "a read repair");
   },
-  async "a lead's write-back"({ owners, ask, missNew, sent }) {
+  async "a leader's write-back"({ owners, ask, missNew, sent }) {
     await missNew(owners[0]!);
     await ask(owners[0]!, "SETNX k x");
-    assertWhole(sent.filter(({ isAtomic }) => isAtomic), "a lead's write-back");
+    assertWhole(sent.filter(({ isAtomic }) => isAtomic), "a leader's write-back");
   },
-  async "a lead's new version"({ owners, ask, missNew }) {
+  async "a leader's new version"({ owners, ask, missNew }) {
     await missNew(owners[0]!);
     await ask(owners[0]!, "APPEND k x");
-    assert(await ask(owners[2]!, "GET k") === `${NEW}x`, "a lead's new version lacks the value");
+    assert(await ask(owners[2]!, "GET k") === `${NEW}x`, "a leader's new version lacks the value");
   },
 };
 

@@ -2,7 +2,7 @@
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { LeadRouter } from "../../../actors/coordinator/lead_router.ts";
+import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
 import { failureOf, machine, others, replicasOf } from "../stage.ts";
 import {
   type AtomicStage,
@@ -10,7 +10,7 @@ import {
   hasFailed,
   isInDoubt,
   keysOf,
-  mostTerms,
+  maxTerms,
   onAtomicStage,
   redisAt,
 } from "./counting.ts";
@@ -31,43 +31,43 @@ async function assertProgress(stage: AtomicStage, counting: Counting, forMs: num
   const starved = counting.names.filter((name) => !served.some(({ by }) => by === name));
   assertEquals(starved, [], `clients have no success within ${RECOVERY_MS} ms ${when}`);
   await counting.assertSucceeds(forMs, when);
-  const terms = mostTerms(stage.terms.slice(termsBefore));
+  const terms = maxTerms(stage.terms.slice(termsBefore));
   assert(terms <= 1, `a partition has had ${terms} new terms ${when}`);
 }
 
 /** The first owner of the hot key is away for a while, and returns. */
-function loseLead(nodes: number, how: "killed" | "hung"): Promise<void> {
+function loseLeader(nodes: number, how: "killed" | "hung"): Promise<void> {
   return onAtomicStage({ nodes }, async (stage) => {
     const { cluster, world, sleep, terms } = stage;
     const client = await cluster.connect();
-    const lead = (await replicasOf(client, KEYS[0]!))[0]!;
+    const leader = (await replicasOf(client, KEYS[0]!))[0]!;
     await client.increment(KEYS[0]!, 0);
     const { partition, node } = terms[0]!;
-    assertEquals(node, cluster.node(lead).id);
+    assertEquals(node, cluster.node(leader).id);
     const counting = new Counting(stage, KEYS, 250);
-    await counting.startAt(others(nodes, lead));
+    await counting.startAt(others(nodes, leader));
     counting.startNative("client of all nodes", await cluster.connect());
     await counting.assertSucceeds(1_000);
 
-    // This client's node has just heard from the lead, so it sends the next change there without a probe.
-    const hasty = await cluster.connect({ to: others(nodes, lead).slice(0, 1) });
+    // This client's node has just heard from the leader, so it sends the next change there without a probe.
+    const hasty = await cluster.connect({ to: others(nodes, leader).slice(0, 1) });
     await hasty.increment(KEYS[0]!, 0);
-    if (how === "killed") cluster.kill(lead);
-    else world.pauseNode(machine(lead));
+    if (how === "killed") cluster.kill(leader);
+    else world.pauseNode(machine(leader));
     counting.startNative("client that calls at once", hasty);
-    await assertProgress(stage, counting, 10_000, `after the lead was ${how}`);
+    await assertProgress(stage, counting, 10_000, `after the leader was ${how}`);
 
     const returnMs = world.now();
-    if (how === "killed") await cluster.start(lead);
-    else world.resumeNode(machine(lead));
+    if (how === "killed") await cluster.start(leader);
+    else world.resumeNode(machine(leader));
     // The members notice the return one after the other, so the term may change hands a few times.
     await sleep(RECOVERY_MS);
     const termsBefore = terms.length;
-    await counting.assertSucceeds(3_000, "after the lead has returned");
+    await counting.assertSucceeds(3_000, "after the leader has returned");
     const failed = counting.since(returnMs).filter(hasFailed);
     assert(failed.length <= 3 && failed.every(isInDoubt), JSON.stringify(failed));
     assertEquals(terms.findLast((one) => one.partition === partition)!.node, node);
-    assert(mostTerms(terms.slice(termsBefore)) <= 1, `${mostTerms(terms.slice(termsBefore))} new terms`);
+    assert(maxTerms(terms.slice(termsBefore)) <= 1, `${maxTerms(terms.slice(termsBefore))} new terms`);
     await counting.assertCounted(client);
   });
 }
@@ -99,11 +99,11 @@ function pairsOf(nodes: number): (readonly [number, number])[] {
 
 for (const nodes of [3, 5]) {
   for (const how of ["killed", "hung"] as const) {
-    Deno.test(`FAULTS 78: if the lead is ${how}, changes succeed again within 5 s (${nodes} nodes)`, () =>
-      loseLead(nodes, how));
+    Deno.test(`FAULTS 78: if the leader is ${how}, changes succeed again within 5 s (${nodes} nodes)`, () =>
+      loseLeader(nodes, how));
   }
 
-  Deno.test(`FAULTS 79: whichever link is cut, changes succeed within 5 s, under one lead (${nodes} nodes)`, () => {
+  Deno.test(`FAULTS 79: whichever link is cut, changes succeed within 5 s, under one leader (${nodes} nodes)`, () => {
     const cuts = pairsOf(nodes).flatMap(([a, b], index): Cut[] => {
       const ways: Cut[] = [[a, b, true], [a, b, false], [b, a, false]];
       return nodes === 3 ? ways : [ways[index % 3]!];
@@ -119,8 +119,8 @@ Deno.test("a first owner that reaches some owners, but no majority, leaves the t
   onAtomicStage({ nodes: 5, node: { quorum: { n: 5, r: 2, w: 2 } } }, async (stage) => {
     const { cluster, world } = stage;
     const client = await cluster.connect();
-    const [lead, ...rest] = await replicasOf(client, KEYS[0]!);
-    world.network.partition([machine(lead!)], rest.slice(0, 3).map(machine));
+    const [leader, ...rest] = await replicasOf(client, KEYS[0]!);
+    world.network.partition([machine(leader!)], rest.slice(0, 3).map(machine));
     await stage.sleep(500);
     const counting = new Counting(stage, KEYS.slice(0, 1), 1_500);
     await counting.startAt(others(5));
@@ -128,15 +128,15 @@ Deno.test("a first owner that reaches some owners, but no majority, leaves the t
     await counting.assertCounted(client);
   }));
 
-Deno.test("if the disk of the lead hangs, the next owner leads within 5 s, until the disk works again", () =>
+Deno.test("if the disk of the leader hangs, the next owner leads within 5 s, until the disk works again", () =>
   onAtomicStage({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, terms } = stage;
     const client = await cluster.connect();
-    const lead = (await replicasOf(client, KEYS[0]!))[0]!;
+    const leader = (await replicasOf(client, KEYS[0]!))[0]!;
     const counting = new Counting(stage, KEYS.slice(0, 1), 500);
     await counting.startAt(others(3));
     await counting.assertSucceeds(1_500);
-    const { faults } = world.disk(machine(lead));
+    const { faults } = world.disk(machine(leader));
     const { syncMinMs, syncMaxMs } = faults;
     Object.assign(faults, { syncMinMs: 12_000, syncMaxMs: 12_000 });
     await assertProgress(stage, counting, 25_000, "after the disk has stopped");
@@ -144,10 +144,10 @@ Deno.test("if the disk of the lead hangs, the next owner leads within 5 s, until
     await counting.stop();
     await sleep(30_000);
     await counting.assertCounted(client);
-    assertEquals(terms.at(-1)!.node, cluster.node(lead).id);
+    assertEquals(terms.at(-1)!.node, cluster.node(leader).id);
   }));
 
-Deno.test("if all disks take more than a second for a sync, changes succeed, and the lead seldom gives way", () =>
+Deno.test("if all disks take more than a second for a sync, changes succeed, and the leader seldom gives way", () =>
   onAtomicStage({ nodes: 3 }, async (stage) => {
     const client = await stage.cluster.connect();
     assertEquals(await client.increment("k"), 1);
@@ -158,18 +158,18 @@ Deno.test("if all disks take more than a second for a sync, changes succeed, and
     assert(stage.terms.length <= 3, `${stage.terms.length} terms`);
   }));
 
-Deno.test("planted bug: no member passes changes on, and two leads take the term from each other", async () => {
-  substituteMethod(LeadRouter.prototype, "findHop", () =>
-    async function (this: LeadRouter, lead) {
-      return await this.reaches(lead) ? lead : null;
+Deno.test("planted bug: no member passes changes on, and two leaders take the term from each other", async () => {
+  substituteMethod(LeaderRouter.prototype, "findHop", () =>
+    async function (this: LeaderRouter, leader) {
+      return await this.reaches(leader) ? leader : null;
     });
   const cuts = pairsOf(3).map(([a, b]): Cut => [a, b, true]);
   await assertRejects(() => cutLinks(3, cuts, 1_500), Error, "new terms");
 });
 
-Deno.test("planted bug: a node does not watch the lead that owes it an answer, and waits too long", async () => {
-  substituteMethod(LeadRouter.prototype, "watch", () => () => {});
-  await assertRejects(() => loseLead(3, "hung"), Error, "no success within");
+Deno.test("planted bug: a node does not watch the leader that owes it an answer, and waits too long", async () => {
+  substituteMethod(LeaderRouter.prototype, "watch", () => () => {});
+  await assertRejects(() => loseLeader(3, "hung"), Error, "no success within");
 });
 
 for (const nodes of [3, 5]) {

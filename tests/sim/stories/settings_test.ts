@@ -83,12 +83,12 @@ Deno.test("rebalance needs all members and survives a restart; if it is cancelle
     await cluster.start(3, { zone: "b" });
     await stage.sleep(6_000);
     const receiver = await cluster.connect({ to: [3] });
-    await receiver.admin("background", { set: { isPaused: true, mostBytesPerS: null } });
+    await receiver.admin("background", { set: { isPaused: true, maxBytesPerS: null } });
     assert((await client.admin("rebalance", {})).ok);
     await restart(2, {});
     assertEquals((await statusOf(stage, 2)).moves?.updates?.map(({ zone }) => zone), ["b"]);
     assert((await client.admin("cancel", {})).ok);
-    await receiver.admin("background", { set: { isPaused: false, mostBytesPerS: null } });
+    await receiver.admin("background", { set: { isPaused: false, maxBytesPerS: null } });
     await until(() => isAtRest(client, 4));
     assertEquals(await zonesOfCopies(client), new Set(["defaultdefaultdefault"]));
     assertEquals(await problemsAt(stage, 0), ["rebalance-needed"]);

@@ -91,18 +91,18 @@ Deno.test("traces: the trace of a write shows its coordinator, the replicas on a
 
 Deno.test("traces: an increment's trace shows the read and the write, also if another node makes them", () =>
   withTraces(3, async (cluster, spans) => {
-    const leads = new Set<string>();
+    const leaders = new Set<string>();
     for (const [index, address] of cluster.addresses.entries()) {
       await using client = await cluster.connect({ to: [index] });
       await client.increment("k");
       await cluster.sleep(3_000);
       const steps = treeOf(spans, "increment").filter((line) => !line.startsWith("    "));
-      const lead = steps.at(-1)!.split(" ").at(-1)!;
-      const term = index === 0 ? [`  take the term ${lead}`] : [];
-      assertEquals(steps.sort(), [`  read ${lead}`, ...term, `  write ${lead}`, `increment ${address}`]);
-      leads.add(lead);
+      const leader = steps.at(-1)!.split(" ").at(-1)!;
+      const term = index === 0 ? [`  take the term ${leader}`] : [];
+      assertEquals(steps.sort(), [`  read ${leader}`, ...term, `  write ${leader}`, `increment ${address}`]);
+      leaders.add(leader);
     }
-    assertEquals(leads.size, 1);
+    assertEquals(leaders.size, 1);
   }));
 
 Deno.test("traces: a Redis INCR is one trace with its term, its read and its write", () =>

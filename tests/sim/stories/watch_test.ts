@@ -148,8 +148,8 @@ testWithSubstitutes("planted bug: the reads of a watch are not linearizable", as
     CoordinatorClient.prototype,
     "submitGet",
     (honest) =>
-      function (this: CoordinatorClient, key, options, ticket) {
-        honest.call(this, key, options.isWatched ? { isWatched: true } : options, ticket);
+      function (this: CoordinatorClient, key, options, correlationId) {
+        honest.call(this, key, options.isWatched ? { isWatched: true } : options, correlationId);
       },
   );
   await assertCaught("goes back");

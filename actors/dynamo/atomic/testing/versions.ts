@@ -38,20 +38,22 @@ export function set(read: StoredObject | null, text: string | null, over: Partia
   return put(read, text, { afterMs: 0, ...over });
 }
 
-/** A lead reads the key after its values have expired, and writes the tombstone. */
+/** A leader reads the key after its values have expired, and writes the tombstone. */
 export function expire(read: StoredObject): StoredObject {
   const term = findLastChange(read.siblings)?.ballot?.term ?? termNumber(1);
   return change(read, null, { next: "same", term, nowMs: Number.MAX_SAFE_INTEGER });
 }
 
-/** What a test may choose of a change. `held` is the object in the lead's store; default: the object that was read. */
+/**
+ * What a test may choose of a change. `held` is the object in the leader's store; default: the object that was read.
+ */
 export interface TestChange extends Partial<ChangeDraft> {
   readonly held?: StoredObject | null;
   readonly expiresMs?: number | undefined;
   readonly wallMs?: number;
 }
 
-/** A lead that has read `read` changes its winner to a text, or deletes it. */
+/** A leader that has read `read` changes its winner to a text, or deletes it. */
 export function change(read: StoredObject | null, text: string | null, over: TestChange = {}): StoredObject {
   const dot = newDot();
   const { held = read, expiresMs, wallMs = dot.counter, ...draft } = over;
@@ -64,7 +66,7 @@ export function change(read: StoredObject | null, text: string | null, over: Tes
   return outcome.object;
 }
 
-/** A lead writes the winner of `read` again, under the term with this number. */
+/** A leader writes the winner of `read` again, under the term with this number. */
 export function rewrite(read: StoredObject, number: number): StoredObject {
   return change(read, null, { next: "same", term: termNumber(number) });
 }

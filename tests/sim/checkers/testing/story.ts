@@ -51,9 +51,9 @@ export class Story {
   #nowMs = 0;
 
   /** @param cast the properties of the cluster */
-  constructor({ n = 3, members = n, mostMembers = members, losses = false, ...terms }: Cast = {}) {
+  constructor({ n = 3, members = n, maxMembers = members, losses = false, ...terms }: Cast = {}) {
     this.#members = members;
-    this.#terms = { ...terms, n, mostMembers, losses, starts: members };
+    this.#terms = { ...terms, n, maxMembers, losses, starts: members };
   }
 
   /** Add a write. */

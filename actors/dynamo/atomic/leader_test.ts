@@ -1,5 +1,5 @@
 /**
- * Tests the steps of a lead one by one, with a host that follows a script. `tests/models/` runs rival leads.
+ * Tests the steps of a leader one by one, with a host that follows a script. `tests/models/` runs rival leaders.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { NOTHING, type StoredObject } from "../object/object.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
-import { decideBatch, LATE, Leadership, type LeadHost, type Setback, type Steps } from "./lead.ts";
+import { decideBatch, LATE, type LeaderHost, Leadership, type Setback, type Steps } from "./leader.ts";
 import { commands, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
 
@@ -30,11 +30,13 @@ const SILENT: Setback = { ok: false, code: "timeout", message: "", definite: fal
 
 type Step = "claim" | "term" | "read" | "create" | "key" | "pause";
 
-/** For each kind of step, what happens when the lead takes it: a setback, or a function that runs before a success. */
+/**
+ * For each kind of step, what happens when the leader takes it: a setback, or a function that runs before a success.
+ */
 type Script = Partial<Record<Step, (Setback | (() => unknown) | undefined)[]>>;
 
-/** A lead that has the term 1, and whose majority holds `held`. */
-class ScriptedHost implements LeadHost {
+/** A leader that has the term 1, and whose majority holds `held`. */
+class ScriptedHost implements LeaderHost {
   readonly key = encodeUtf8("k");
   readonly clusterId = "c";
   readonly conflicts = "siblings";
@@ -53,13 +55,13 @@ class ScriptedHost implements LeadHost {
   now = () => this.nowMs;
   wallMs = () => this.clusterMs;
 
-  claimTerm: LeadHost["claimTerm"] = (least) =>
+  claimTerm: LeaderHost["claimTerm"] = (least) =>
     this.#step("claim", () => {
       if (least > this.term) this.term = termNumber(parseInt(least.slice(0, 16), 16) + 1);
       return { ok: true, term: this.term, object: NOTHING, gcRound: 0 } as const;
     });
 
-  read: LeadHost["read"] = (term) =>
+  read: LeaderHost["read"] = (term) =>
     this.#step(
       "read",
       () => ({
@@ -72,7 +74,7 @@ class ScriptedHost implements LeadHost {
       } as const),
     );
 
-  create: LeadHost["create"] = (draft, createBy) =>
+  create: LeaderHost["create"] = (draft, createBy) =>
     this.#step("create", () => {
       if (this.nowMs >= createBy) return LATE;
       const created = createChange(this.held, draft, newDot(), 0);
@@ -81,7 +83,7 @@ class ScriptedHost implements LeadHost {
       return { ...created, gcRound: 4 };
     });
 
-  write: LeadHost["write"] = (what, { gcRound }) =>
+  write: LeaderHost["write"] = (what, { gcRound }) =>
     this.#step(what, () => {
       this.sentRound = gcRound;
       return { ok: true } as const;
@@ -124,7 +126,7 @@ class ScriptedHost implements LeadHost {
   }
 }
 
-Deno.test("lead: it takes a term once, and then each batch costs one read and one write", () => {
+Deno.test("leader: it takes a term once, and then each batch costs one read and one write", () => {
   const host = new ScriptedHost(null);
   host.leadership.term = null;
   assertEquals(host.run(ADD, ADD), ["claim term read create key", "1", "2"]);
@@ -132,14 +134,14 @@ Deno.test("lead: it takes a term once, and then each batch costs one read and on
   assertEquals(host.sentRound, 3, "the object is as old as its oldest part");
 });
 
-Deno.test("lead: it does not use a term that no majority has acknowledged", () => {
+Deno.test("leader: it does not use a term that no majority has acknowledged", () => {
   const host = new ScriptedHost(null, { term: [NO_MAJORITY] });
   host.leadership.term = null;
   assertEquals(host.run(ADD), ["claim term", "quorum-unmet, declined"]);
   assertEquals(host.run(ADD), ["claim term read create key", "1"]);
 });
 
-Deno.test("lead: if it meets a later term before its version exists, it takes a higher one and begins again", () => {
+Deno.test("leader: if it meets a later term before its version exists, it takes a higher one and begins again", () => {
   for (const [step, before] of [["read", "read"], ["create", "read create"]] as const) {
     const host = new ScriptedHost(null, { [step]: [RIVAL] });
     assertEquals(host.run(ADD), [`${before} claim term read create key`, "1"]);
@@ -147,12 +149,12 @@ Deno.test("lead: if it meets a later term before its version exists, it takes a 
   }
 });
 
-Deno.test("lead: it takes a higher term than every ballot that it reads", () => {
+Deno.test("leader: it takes a higher term than every ballot that it reads", () => {
   const host = new ScriptedHost(change(null, "1", { term: termNumber(5) }));
   assertEquals([...host.run(ADD), host.term], ["read claim term read create key", "2", termNumber(6)]);
 });
 
-Deno.test("lead: once a version may exist, its changes are in doubt and never repeated, but reads go on", () => {
+Deno.test("leader: once a version may exist, its changes are in doubt and never repeated, but reads go on", () => {
   assertEquals(new ScriptedHost(null, { key: [RIVAL] }).run(ADD, READ), [
     "read create key claim term read create key",
     "timeout, in doubt",
@@ -170,14 +172,14 @@ Deno.test("lead: once a version may exist, its changes are in doubt and never re
   ]);
 });
 
-Deno.test("lead: if its store refuses the new value, the reads of the batch are still answered", () => {
+Deno.test("leader: if its store refuses the new value, the reads of the batch are still answered", () => {
   const host = new ScriptedHost(put(null, "5"), {
     create: [{ ok: false, code: "too-many-siblings", message: "", definite: true }],
   });
   assertEquals(host.run(ADD, READ), ["read create read claim", "too-many-siblings", "5"]);
 });
 
-Deno.test("lead: it writes a plain value back to a majority before it builds on it or shows it", () => {
+Deno.test("leader: it writes a plain value back to a majority before it builds on it or shows it", () => {
   const unequal = (script: Script = {}) =>
     Object.assign(new ScriptedHost(put(null, "5"), script), { isEqual: false });
   assertEquals(unequal().run(ADD), ["read key create key", "6"]);
@@ -185,7 +187,7 @@ Deno.test("lead: it writes a plain value back to a majority before it builds on 
   assertEquals(unequal({ key: [SILENT] }).run(ADD), ["read key", "timeout"]);
 });
 
-Deno.test("lead: before an answer without a write, it rewrites a change that came late or is at a minority", () => {
+Deno.test("leader: before an answer without a write, it rewrites a change that came late or is at a minority", () => {
   for (const [one, old] of [[READ, "old"], [commands("SET k mine NX GET"), "$3 old"]] as const) {
     const host = new ScriptedHost(change(null, "old", { term: termNumber(0) }));
     assertEquals([host.run(one), host.run(one)], [["read create key", old], ["read claim", old]]);
@@ -196,18 +198,18 @@ Deno.test("lead: before an answer without a write, it rewrites a change that cam
   }
 });
 
-Deno.test("lead: it answers from no read that its store has answered after a loss of versions", () => {
+Deno.test("leader: it answers from no read that its store has answered after a loss of versions", () => {
   const host: ScriptedHost = new ScriptedHost(null, { claim: [() => host.term = termNumber(2)] });
   assertEquals(host.run(READ), ["read claim claim term read claim", ""]);
 });
 
-Deno.test("lead: it judges expiry at the time when its read began", () => {
+Deno.test("leader: it judges expiry at the time when its read began", () => {
   const counter = put(null, "5", { expiresMs: 101 });
   const host: ScriptedHost = new ScriptedHost(counter, { read: [() => host.clusterMs = 101] });
   assertEquals([host.run(ADD)[1], host.run(ADD)[1]], ["6", "1"]);
 });
 
-Deno.test("lead: without the cluster's time it declines the changes that depend on the time", () => {
+Deno.test("leader: without the cluster's time it declines the changes that depend on the time", () => {
   const run = (held: StoredObject | null) =>
     Object.assign(new ScriptedHost(held), { clusterMs: null }).run(ADD, { ...ADD, ttlMs: 5 });
   const declined = "unavailable, declined";
@@ -215,7 +217,7 @@ Deno.test("lead: without the cluster's time it declines the changes that depend 
   assertEquals(run(put(null, "5", { expiresMs: 1 })), ["read", declined, declined]);
 });
 
-Deno.test("lead: it declines a step that turns out to need the time, so that another owner can run it", () => {
+Deno.test("leader: it declines a step that turns out to need the time, so that another owner can run it", () => {
   const host = Object.assign(new ScriptedHost(put(null, "5")), { clusterMs: null });
   assertEquals(host.run(commands("INCR k", "EXPIRE k 9"), commands("INCR k")), [
     "read create key",
@@ -224,14 +226,14 @@ Deno.test("lead: it declines a step that turns out to need the time, so that ano
   ]);
 });
 
-Deno.test("lead: it makes no change whose lease has ended, and takes no term for it", () => {
+Deno.test("leader: it makes no change whose lease has ended, and takes no term for it", () => {
   const host: ScriptedHost = new ScriptedHost(null, { read: [() => host.nowMs = 10] });
   assertEquals(host.run({ ...ADD, createBy: 10 }, ADD), ["read create key", "overloaded", "1"]);
   host.leadership.term = null;
   assertEquals(host.run({ ...ADD, createBy: 10 }), ["", "overloaded"]);
 });
 
-Deno.test("lead: if one lease ends while the store is busy, the other changes of the batch go on without it", () => {
+Deno.test("leader: if one lease ends while the store is busy, the other changes of the batch go on without it", () => {
   const host: ScriptedHost = new ScriptedHost(null, { create: [() => host.nowMs = 10] });
   assertEquals(host.run(ADD, { ...ADD, createBy: 10 }, ADD), [
     "read create read create key",
@@ -241,7 +243,7 @@ Deno.test("lead: if one lease ends while the store is busy, the other changes of
   ]);
 });
 
-Deno.test("lead: a read writes nothing for a timely change of an older term, and one tombstone when it has expired", () => {
+Deno.test("leader: a read writes nothing for a timely change of an older term, and one tombstone when it has expired", () => {
   const host = new ScriptedHost(change(null, "old", { term: termNumber(0), expiresMs: 101 }));
   host.hasLateCopy = false;
   assertEquals(host.run(READ), ["read claim", "old"]);
@@ -251,12 +253,12 @@ Deno.test("lead: a read writes nothing for a timely change of an older term, and
   assertEquals(host.run(READ), ["read claim", ""]);
 });
 
-Deno.test("lead: against a rival that always wins, it pauses between its attempts and then gives up", () => {
+Deno.test("leader: against a rival that always wins, it pauses between its attempts and then gives up", () => {
   const [steps, answer] = new ScriptedHost(null, { read: new Array(99).fill(RIVAL) }).run(ADD);
   assertEquals([steps, answer], [`read${" claim term read pause".repeat(7)}`, "overloaded"]);
 });
 
-Deno.test("lead: changes that are too large for one batch go into the next, in their order", () => {
+Deno.test("leader: changes that are too large for one batch go into the next, in their order", () => {
   const host = new ScriptedHost(put(null, "", { value: new Uint8Array(LIMITS.valueBytes - 8) }));
   const [steps] = host.run(
     ...[..."1234567"].map((text) => commands(`APPEND k ${text}`)),
@@ -265,7 +267,7 @@ Deno.test("lead: changes that are too large for one batch go into the next, in t
   assertEquals(decodeUtf8(host.held!.siblings[0]!.value.subarray(-7)), "1234567");
 });
 
-Deno.test("lead: after any setbacks a change has one answer, and was made once, never, or is in doubt", () => {
+Deno.test("leader: after any setbacks a change has one answer, and was made once, never, or is in doubt", () => {
   const setbacks = fc.array(fc.constantFrom(undefined, undefined, RIVAL, RIVAL, NO_MAJORITY, SILENT), {
     maxLength: 4,
   });

@@ -1,7 +1,7 @@
 /**
- * The actor `lead` makes atomic changes. `actors/dynamo/atomic/lead.ts` has the rules, and explains why they are safe.
- * This file queues the changes of each key, and carries out the steps of each batch with the help of the coordinator
- * and the replica store. `lead_router.ts` finds the node that leads.
+ * The actor `leader` makes atomic changes. `actors/dynamo/atomic/leader.ts` has the rules, and explains why they are
+ * safe. This file queues the changes of each key, and carries out the steps of each batch with the help of the
+ * coordinator and the replica store. `leader_router.ts` finds the node that leads.
  */
 
 import { backoffMs } from "../../storage/util/backoff.ts";
@@ -14,13 +14,13 @@ import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
 import {
   type AtomicOutcome,
   decideBatch,
+  type LeaderHost,
   Leadership,
-  type LeadHost,
   type Replicable,
   type Setback,
   type Steps,
   type WaitingChange,
-} from "../dynamo/atomic/lead.ts";
+} from "../dynamo/atomic/leader.ts";
 import { needsTombstone } from "../dynamo/atomic/reading.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
@@ -30,14 +30,14 @@ import type { Term } from "../dynamo/object/winner.ts";
 import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
 import { validateKey } from "../kv/validate.ts";
 import { ScriptEngine } from "../lua/engine.ts";
-import { definitely, type LeadRequest } from "../messages/coordinator_protocol.ts";
+import { definitely, type LeaderRequest } from "../messages/coordinator_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
-import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
+import type { LeaderProtocol, RoutedChange } from "../messages/leader_protocol.ts";
 import { AskError } from "../runtime/messages.ts";
 import { periodic } from "../runtime/periodic.ts";
-import { LeadRouter } from "./lead_router.ts";
+import { LeaderRouter } from "./leader_router.ts";
 
-export interface LeadOptions {
+export interface LeaderOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
   readonly conflicts: ConflictPolicy;
@@ -51,22 +51,22 @@ export interface LeadOptions {
 const TICK_MS = 250;
 /** The most changes in one batch. A batch is applied without a pause, so it must not take long. */
 const BATCH_CHANGES = 256;
-/** The pause of a lead that has met another term again. */
+/** The pause of a leader that has met another term again. */
 const PAUSE = { minMs: 4, maxMs: 200 };
 /** How long after its deadline a step still waits for the coordinator or the store. */
 const GRACE_MS = 250;
 
-export function lead(options: LeadOptions): NodeActor<LeadProtocol> {
+export function leader(options: LeaderOptions): NodeActor<LeaderProtocol> {
   return {
-    name: "lead",
+    name: "leader",
     reentrant: true,
     start(context) {
       const begun = new Recent<RequestId, true>(LIMITS.recentRequests);
-      const router: LeadRouter = new LeadRouter(options, context, (change) => batches.add(change));
+      const router: LeaderRouter = new LeaderRouter(options, context, (change) => batches.add(change));
       const batches = new Batches(options, context, router);
       return {
         change: (change) => router.route(change),
-        apply: (change) => refusalOf(change, options.ring(), begun) ?? router.deliver(change.lead, change),
+        apply: (change) => refusalOf(change, options.ring(), begun) ?? router.deliver(change.leader, change),
         reaches: ({ node }) => router.reaches(node),
         peerLost: ({ node }) => router.onPeerLost(node),
         tick: periodic(context, "tick", () => router.watch(), () => TICK_MS),
@@ -87,9 +87,9 @@ function refusalOf(change: RoutedChange, ring: Ring, begun: Recent<RequestId, tr
     return { ok: false, code: "timeout", message: "this change was tried before", definite: false };
   }
   begun.set(change.requestId, true);
-  if (ring.members.some(({ id }) => id === change.lead)) return validateKey(change.key);
+  if (ring.members.some(({ id }) => id === change.leader)) return validateKey(change.key);
   return {
-    ...definitely("ring-changing", "the lead is not a member of this node's ring"),
+    ...definitely("ring-changing", "the leader is not a member of this node's ring"),
     declined: "unable",
   };
 }
@@ -104,9 +104,9 @@ class Batches {
   readonly #scripts: ScriptEngine;
 
   constructor(
-    readonly options: LeadOptions,
-    readonly context: NodeContext<LeadProtocol>,
-    readonly router: LeadRouter,
+    readonly options: LeaderOptions,
+    readonly context: NodeContext<LeaderProtocol>,
+    readonly router: LeaderRouter,
   ) {
     this.#scripts = new ScriptEngine(context.environment.clock);
   }
@@ -151,17 +151,17 @@ class Batches {
 }
 
 /** Carries out the steps of one batch. Each step yields a promise. */
-class BatchHost implements LeadHost {
+class BatchHost implements LeaderHost {
   readonly key: Uint8Array;
   readonly clusterId: string;
   readonly conflicts: ConflictPolicy;
   readonly partition: number;
-  readonly #request: Omit<LeadRequest, "term">;
+  readonly #request: Omit<LeaderRequest, "term">;
   readonly #mayUseReserve: boolean;
 
   constructor(
-    readonly options: LeadOptions,
-    readonly context: NodeContext<LeadProtocol>,
+    readonly options: LeaderOptions,
+    readonly context: NodeContext<LeaderProtocol>,
     readonly runScript: ScriptRunner,
     batch: readonly QueuedChange[],
   ) {
@@ -190,18 +190,18 @@ class BatchHost implements LeadHost {
 
   claimTerm(least: Term) {
     const body = { partition: this.partition, least, mayUseReserve: this.#mayUseReserve };
-    return wait(this.context.ref("replica_store").ask("claimTerm", body, this.#patience()));
+    return wait(this.context.ref("replica_store").ask("claimTerm", body, this.#timeout()));
   }
 
   read(term: Term) {
     const body = { ...this.#request, term };
-    return wait(this.context.ref("coordinator").ask("readAsLead", body, this.#patience()));
+    return wait(this.context.ref("coordinator").ask("readAsLeader", body, this.#timeout()));
   }
 
   *create(draft: ChangeDraft, createBy: number) {
     const body = { partition: this.partition, key: this.key, draft, createBy };
     const created = yield* wait(
-      this.context.ref("replica_store").ask("createChange", body, this.#patience()),
+      this.context.ref("replica_store").ask("createChange", body, this.#timeout()),
     );
     if (created.ok && needsTombstone(draft.read, draft.nowMs) && !isItemKey(this.key)) {
       this.options.onExpired?.();
@@ -214,7 +214,7 @@ class BatchHost implements LeadHost {
     // Only the write of a version waits for silent owners: if it fails, the change is in doubt.
     const patient = what === "key" && this.#request.patient;
     const body = { ...this.#request, key, term, patient, object: record ?? encodeObject(object), gcRound };
-    return wait(this.context.ref("coordinator").ask("writeAsLead", body, this.#patience()));
+    return wait(this.context.ref("coordinator").ask("writeAsLeader", body, this.#timeout()));
   }
 
   *pause(attempt: number): Steps<void> {
@@ -222,7 +222,7 @@ class BatchHost implements LeadHost {
     yield sleep(clock, backoffMs(PAUSE, attempt, random.next()));
   }
 
-  #patience() {
+  #timeout() {
     return { timeoutMs: Math.max(0, this.#request.deadline - this.now()) + GRACE_MS };
   }
 }
@@ -235,7 +235,7 @@ function* wait<T>(asked: Promise<T>): Steps<T | Setback> {
     return {
       ok: false,
       code,
-      message: `the ${error.to.actor} of the lead has not answered`,
+      message: `the ${error.to.actor} of the leader has not answered`,
       definite: error.definite,
     };
   })) as T | Setback;

@@ -1,22 +1,22 @@
-/** Atomic changes while the actors of the lead crash, and while disks are full. */
+/** Atomic changes while the actors of the leader crash, and while disks are full. */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { LeadRouter } from "../../../actors/coordinator/lead_router.ts";
+import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
 import type { ActorName } from "../../../actors/messages/directory.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { failureOf, machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
-import { Counting, hasFailed, keysOf, mostTerms, onAtomicStage, redisAt } from "../stories/counting.ts";
+import { Counting, hasFailed, keysOf, maxTerms, onAtomicStage, redisAt } from "../stories/counting.ts";
 
 const KIB = 1024;
 const RESERVED = { storage: { engine: "memory", reserveBytes: 1024 * KIB } } as const;
 
-/** Crashes an actor of the lead, or of another owner, at many points of a change. */
+/** Crashes an actor of the leader, or of another owner, at many points of a change. */
 function crashAgainAndAgain(actor: ActorName): Promise<void> {
   return onAtomicStage({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const client = await cluster.connect();
-    const [lead, second] = await replicasOf(client, "k0") as [number, number];
+    const [leader, second] = await replicasOf(client, "k0") as [number, number];
     for (const index of others(3)) {
       Object.assign(world.disk(machine(index)).faults, { syncMinMs: 2, syncMaxMs: 3 });
     }
@@ -24,33 +24,33 @@ function crashAgainAndAgain(actor: ActorName): Promise<void> {
     for (let round = 0; round < 12; round++) {
       await counting.startAt(others(3));
       await sleep(20 + round / 2);
-      cluster.node(round % 4 === 3 ? second : lead).crash(actor);
+      cluster.node(round % 4 === 3 ? second : leader).crash(actor);
       await sleep(40);
       await counting.stop();
       await sleep(5_000); // so that the supervisor does not give up
     }
     const longestMs = Math.max(...counting.counts.map(({ begunMs, endedMs }) => endedMs - begunMs));
-    assert(counting.counts.some(hasFailed) || mostTerms(stage.terms) > 1, "no crash has hit the lead");
-    // The crashed lead may have passed a change on. So the failure waits for the lease, which for Redis is the
+    assert(counting.counts.some(hasFailed) || maxTerms(stage.terms) > 1, "no crash has hit the leader");
+    // The crashed leader may have passed a change on. So the failure waits for the lease, which for Redis is the
     // deadline.
-    assert(longestMs < (actor === "lead" ? 5_100 : 2_500), `a call has taken ${longestMs} ms`);
+    assert(longestMs < (actor === "leader" ? 5_100 : 2_500), `a call has taken ${longestMs} ms`);
     await counting.startAt(others(3));
     await counting.assertSucceeds(100);
     await counting.assertCounted(client);
   });
 }
 
-for (const actor of ["lead", "coordinator", "replica_store"] as const) {
+for (const actor of ["leader", "coordinator", "replica_store"] as const) {
   Deno.test(`if the actor ${actor} crashes in the middle of changes, numbers stay unique, and no call hangs`, () =>
     crashAgainAndAgain(actor));
 }
 
 Deno.test("planted bug: a change in doubt goes on to the next owner, and counts twice", async () => {
   substituteMethod(
-    LeadRouter.prototype,
+    LeaderRouter.prototype,
     "deliver",
     (honest) =>
-      async function (this: LeadRouter, node, change) {
+      async function (this: LeaderRouter, node, change) {
         const outcome = await honest.call(this, node, change);
         return outcome.ok ? outcome : { ...outcome, definite: true, declined: "unable" };
       },
@@ -69,14 +69,14 @@ async function textsOf(client: Client, key: string): Promise<string[]> {
 }
 
 for (const leftBytes of [0, 100 * KIB]) {
-  Deno.test(`if the lead's disk has ${leftBytes} bytes left, the next owner leads until there is space again`, () =>
+  Deno.test(`if the leader's disk has ${leftBytes} bytes left, the next owner leads until there is space again`, () =>
     onAtomicStage({ nodes: 3, node: RESERVED }, async (stage) => {
       const { cluster, world, sleep, terms } = stage;
       await sleep(500); // until the space is reserved
       const [client, redis] = [await cluster.connect(), await redisAt(stage, 0)];
-      const lead = (await replicasOf(client, "k"))[0]!;
+      const leader = (await replicasOf(client, "k"))[0]!;
       await client.increment("k");
-      fill(stage, lead, leftBytes);
+      fill(stage, leader, leftBytes);
       // Small values and deletes still fit, and must not bring the term back to the full disk.
       for (let round = 0; round < 8; round++) {
         assertEquals(await redis.ask(`SETRANGE k ${200 * KIB} x`), 200 * KIB + 1);
@@ -84,15 +84,15 @@ for (const leftBytes of [0, 100 * KIB]) {
         await sleep(200);
       }
       assertEquals(terms.length, 2);
-      world.disk(machine(lead)).faults.capacityBytes = Infinity;
+      world.disk(machine(leader)).faults.capacityBytes = Infinity;
       await sleep(70_000);
       assertEquals(await client.increment("k"), 3);
-      assertEquals(terms.slice(2).map(({ node }) => node), [cluster.node(lead).id]);
+      assertEquals(terms.slice(2).map(({ node }) => node), [cluster.node(leader).id]);
     }));
 }
 
-for (const isLeadLost of [false, true]) {
-  Deno.test(`if all disks are full${isLeadLost ? " and a node is down" : ""}, atomic reads and deletes work`, () =>
+for (const isLeaderLost of [false, true]) {
+  Deno.test(`if all disks are full${isLeaderLost ? " and a node is down" : ""}, atomic reads and deletes work`, () =>
     onAtomicStage({ nodes: 3, node: RESERVED }, async (stage) => {
       const { cluster, world, sleep, terms, until } = stage;
       await sleep(500);
@@ -101,7 +101,7 @@ for (const isLeadLost of [false, true]) {
       for (const key of keys) await client.increment(key);
       await sleep(100);
       for (const index of others(3)) fill(stage, index);
-      if (isLeadLost) cluster.kill(2);
+      if (isLeaderLost) cluster.kill(2);
       await sleep(100);
       const termsBefore = terms.length;
       for (const [n, key] of keys.entries()) {
@@ -115,7 +115,7 @@ for (const isLeadLost of [false, true]) {
         else assert((await client.compareAndSet(key, null, { context })).isWritten);
         assertEquals(await textsOf(client, key), []);
       }
-      assertEquals(mostTerms(terms.slice(termsBefore)), isLeadLost ? 1 : 0);
+      assertEquals(maxTerms(terms.slice(termsBefore)), isLeaderLost ? 1 : 0);
       for (const index of others(3)) world.disk(machine(index)).faults.capacityBytes = Infinity;
       await until(async () => !(await statusOf(stage, 0)).state.startsWith("full"));
       for (const key of keys) assertEquals(await client.increment(key), 1);

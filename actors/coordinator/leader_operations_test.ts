@@ -1,5 +1,5 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import type { StepResult } from "../dynamo/atomic/lead.ts";
+import type { StepResult } from "../dynamo/atomic/leader.ts";
 import type { MajorityReading } from "../dynamo/atomic/reading.ts";
 import { put, termNumber, textsOf } from "../dynamo/atomic/testing/versions.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -11,9 +11,9 @@ import type { NodeContext } from "../messages/directory.ts";
 import type { Address } from "../runtime/messages.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
-import { LeadRead, LeadWrite, Probe } from "./lead_operations.ts";
+import { LeaderRead, LeaderWrite, Probe } from "./leader_operations.ts";
 import { PeerTable } from "./peer_table.ts";
-import { OWNERS, RING } from "./testing/lead_stage.ts";
+import { OWNERS, RING } from "./testing/leader_stage.ts";
 
 const [SELF, B, C] = OWNERS;
 const D = "d4".repeat(16);
@@ -39,11 +39,11 @@ function begin(isMoving = false) {
   });
   const context = { environment, ref } as unknown as NodeContext<CoordinatorProtocol>;
   const ring = { ...RING, members: [...RING.members, { ...RING.members[0]!, id: D }] };
-  const nodes = new PeerTable({ node: SELF } as CoordinatorOptions, context, ring, () => false);
+  const peers = new PeerTable({ node: SELF } as CoordinatorOptions, context, ring, () => false);
   const move = isMoving && { others: [SELF, C, D], recipients: [...OWNERS, D] };
-  const place = Object.assign(new PreferenceList(ring, 0, SELF), move);
-  nodes.placeOf = () => place;
-  return { nodes, clock, sent };
+  const preferenceList = Object.assign(new PreferenceList(ring, 0, SELF), move);
+  peers.preferenceListOf = () => preferenceList;
+  return { peers, clock, sent };
 }
 
 function inWords(result: StepResult<Partial<MajorityReading>>): string {
@@ -55,25 +55,25 @@ function inWords(result: StepResult<Partial<MajorityReading>>): string {
 }
 
 /** Returns what a read has reported after these answers; empty if it still waits. */
-function read(answers: [NodeId, ReadAnswer][], { nodes } = begin()): string {
+function read(answers: [NodeId, ReadAnswer][], { peers } = begin()): string {
   const results: string[] = [];
-  const operation = new LeadRead(REQUEST, 1, nodes, (result) => results.push(inWords(result)));
+  const operation = new LeaderRead(REQUEST, 1, peers, (result) => results.push(inWords(result)));
   operation.start();
   for (const [node, answer] of answers) operation.onReplicaRead(node, answer);
   return results.join();
 }
 
 /** Returns what a write has reported after these answers; empty if it still waits. */
-function write(answers: [NodeId, WriteAnswer][], { nodes } = begin()): string {
+function write(answers: [NodeId, WriteAnswer][], { peers } = begin()): string {
   const results: string[] = [];
   const request = { ...REQUEST, object: VALUE, gcRound: 0 };
-  const operation = new LeadWrite(request, 1, nodes, (result) => results.push(inWords(result)));
+  const operation = new LeaderWrite(request, 1, peers, (result) => results.push(inWords(result)));
   operation.start();
   for (const [node, answer] of answers) operation.onReplicaWrote(node, answer);
   return results.join();
 }
 
-Deno.test("lead's read: it asks a majority, and says whether the answers are equal", () => {
+Deno.test("leader's read: it asks a majority, and says whether the answers are equal", () => {
   const stage = begin();
   assertEquals(read([[SELF, has(VALUE)], [B, has(VALUE)]], stage), "equal v");
   assertEquals(stage.sent, ["atomic read a1", "atomic read b2"]);
@@ -82,7 +82,7 @@ Deno.test("lead's read: it asks a majority, and says whether the answers are equ
   assertEquals(read([[SELF, has(VALUE)], [B, has(VALUE)]], begin(true)), "unequal v");
 });
 
-Deno.test("lead's read: a majority is not enough without the lead's own store", () => {
+Deno.test("leader's read: a majority is not enough without the leader's own store", () => {
   const others: [NodeId, ReadAnswer][] = [[B, has(null)], [C, has(null)]];
   assertEquals(read(others), "");
   assertEquals(read([...others, [SELF, has(VALUE)]]), "unequal v");
@@ -90,23 +90,23 @@ Deno.test("lead's read: a majority is not enough without the lead's own store", 
   assertEquals(read([...others, [SELF, has(VALUE.subarray(1))]]), "unavailable");
 });
 
-Deno.test("lead's read: a replica without the lead's term does not count, and its object is not merged", () => {
+Deno.test("leader's read: a replica without the leader's term does not count, and its object is not merged", () => {
   for (const answer of [has(VALUE, EARLIER), has(VALUE, LATER), INCOMPLETE]) {
     assertEquals(read([[SELF, has(null)], [B, answer]]), "");
     assertEquals(read([[SELF, has(null)], [B, answer], [C, has(null)]]), "equal");
   }
 });
 
-Deno.test("lead's read: if it fails because of other terms, it names the highest, and waits for no node that is down", () => {
+Deno.test("leader's read: if it fails because of other terms, it names the highest, and waits for no node that is down", () => {
   assertEquals(read([[SELF, has(null)], [B, has(null, LATER)], [C, has(null, EARLIER)]]), "term 3");
   assertEquals(read([[SELF, has(null, LATER)]]), "term 3");
   assertEquals(read([[SELF, has(null)], [B, LOST], [C, INCOMPLETE]]), "quorum-unmet");
   const stage = begin();
-  stage.nodes.onLiveness(C, "down");
+  stage.peers.onLiveness(C, "down");
   assertEquals(read([[SELF, has(null)], [B, has(null, EARLIER)]], stage), "term 1");
 });
 
-Deno.test("lead's write: it needs a majority that has lost no data and knows no later term", () => {
+Deno.test("leader's write: it needs a majority that has lost no data and knows no later term", () => {
   const stage = begin();
   assertEquals(write([[SELF, wrote()], [B, wrote(EARLIER)]], stage), "ok");
   assertEquals(stage.sent, ["atomic write a1", "atomic write b2", "atomic write c3"]);
@@ -117,28 +117,28 @@ Deno.test("lead's write: it needs a majority that has lost no data and knows no 
   assertEquals(write([[SELF, wrote()], [B, wrote(LATER)], [C, LOST]]), "term 3");
 });
 
-Deno.test("lead's write: a stand-in never counts", () => {
+Deno.test("leader's write: a stand-in never counts", () => {
   assertEquals(write([[SELF, wrote()], [B, LOST], [D, wrote()]]), "");
   assertEquals(write([[SELF, wrote()], [B, LOST], [D, wrote()], [C, LOST]]), "quorum-unmet");
 });
 
-Deno.test("lead's write: while the partition moves, it needs majorities of the old and of the new owners", () => {
-  const after = (...nodes: NodeId[]) => write(nodes.map((node) => [node, wrote()]), begin(true));
+Deno.test("leader's write: while the partition moves, it needs majorities of the old and of the new owners", () => {
+  const after = (...peers: NodeId[]) => write(peers.map((node) => [node, wrote()]), begin(true));
   assertEquals([after(SELF, B), after(SELF, D), after(SELF, B, D), after(SELF, C)], ["", "", "ok", "ok"]);
 });
 
 Deno.test("probe: it pings a node unless the answer is known, and ends after a second of silence", () => {
-  const { nodes, clock, sent } = begin();
+  const { peers, clock, sent } = begin();
   const results: boolean[] = [];
   const probe = () => {
-    const started = new Probe(B, 1, nodes, (answers) => results.push(answers));
+    const started = new Probe(B, 1, peers, (answers) => results.push(answers));
     started.start();
     return started;
   };
-  nodes.onAnswer(B, null);
+  peers.onAnswer(B, null);
   probe();
   assertEquals([results.splice(0), sent], [[true], []]);
-  nodes.onBusy(B, false); // the connection has broken
+  peers.onBusy(B, false); // the connection has broken
   probe().onAnswer();
   probe().onPeerLost(B);
   assertEquals([results.splice(0), sent], [[true, false], ["read b2", "read b2"]]);

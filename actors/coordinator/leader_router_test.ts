@@ -1,8 +1,8 @@
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { commands } from "../dynamo/atomic/testing/commands.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { type AtomicOutcome, LATE, type Setback } from "../dynamo/atomic/lead.ts";
-import { leadStage, OWNERS } from "./testing/lead_stage.ts";
+import { type AtomicOutcome, LATE, type Setback } from "../dynamo/atomic/leader.ts";
+import { leaderStage, OWNERS } from "./testing/leader_stage.ts";
 
 const [A, B, C] = OWNERS;
 const DONE: AtomicOutcome = {
@@ -19,7 +19,7 @@ Deno.test("router: a change goes to the first owner that this node or another me
     [[A], false, "to b2"],
   ] as const;
   for (const [cut, othersReach, step] of cases) {
-    const { change, steps, system } = await leadStage(C, { cut, othersReach, apply: () => DONE });
+    const { change, steps, system } = await leaderStage(C, { cut, othersReach, apply: () => DONE });
     assertEquals([await change(), steps], ["done", [step]]);
     await system.stop();
   }
@@ -27,7 +27,7 @@ Deno.test("router: a change goes to the first owner that this node or another me
 
 Deno.test("router: the last owner leads only if it reaches a majority", async () => {
   const unable = { ...FULL, declined: "unable" } as const;
-  const { change, world, steps, clock, system } = await leadStage(C, { cut: [A, B], apply: () => unable });
+  const { change, world, steps, clock, system } = await leaderStage(C, { cut: [A, B], apply: () => unable });
   assertEquals([await change(), steps], ["quorum-unmet", []]);
   world.cut = [A];
   await clock.advance(1_000);
@@ -42,15 +42,15 @@ Deno.test("router: a change goes to the next owner only if the first has decline
     [{ ...UNABLE, definite: false }, "unavailable, in doubt"],
   ];
   for (const [first, expected] of cases) {
-    const { change, steps, system } = await leadStage(C, { apply: (node) => node === A ? first : DONE });
+    const { change, steps, system } = await leaderStage(C, { apply: (node) => node === A ? first : DONE });
     assertEquals([await change(), steps.length], [expected, expected === "done" ? 2 : 1]);
     await system.stop();
   }
 });
 
-Deno.test("router: if the lead hangs or its connection breaks, a read goes on, and a change fails when its lease ends", async () => {
+Deno.test("router: if the leader hangs or its connection breaks, a read goes on, and a change fails when its lease ends", async () => {
   for (const isBroken of [true, false]) {
-    const stage = await leadStage(C, { apply: (node) => node === A ? undefined : DONE });
+    const stage = await leaderStage(C, { apply: (node) => node === A ? undefined : DONE });
     const answers: string[] = [];
     for (const more of [{}, { change: { kind: "read" } } as const]) {
       stage.change(more).then((one) => answers.push(one));
@@ -66,8 +66,8 @@ Deno.test("router: if the lead hangs or its connection breaks, a read goes on, a
   }
 });
 
-Deno.test("router: a change is in doubt if a lead that can be reached has not answered by the deadline", async () => {
-  const { change, steps, clock, system } = await leadStage(C);
+Deno.test("router: a change is in doubt if a leader that can be reached has not answered by the deadline", async () => {
+  const { change, steps, clock, system } = await leaderStage(C);
   const answer = change({ timeoutMs: 1_000 });
   await clock.advance(2_000);
   assertEquals([await answer, steps], ["timeout, in doubt", ["to a1"]]);
@@ -77,7 +77,7 @@ Deno.test("router: a change is in doubt if a lead that can be reached has not an
 Deno.test("router: if all owners decline, it asks again for a while, but not if the majority is missing", async () => {
   for (const code of ["unavailable", "quorum-unmet"] as const) {
     const declined = { ...UNABLE, code };
-    const { change, steps, clock, system } = await leadStage(C, {
+    const { change, steps, clock, system } = await leaderStage(C, {
       apply: () => declined,
       read: () => declined,
     });
@@ -91,7 +91,7 @@ Deno.test("router: if all owners decline, it asks again for a while, but not if 
 });
 
 Deno.test("router: if the disks of all owners are full, only a change without a new value goes past the first owner again", async () => {
-  const { change, steps, system } = await leadStage(C, {
+  const { change, steps, system } = await leaderStage(C, {
     apply: (node, { mayUseReserve }) => mayUseReserve && node === B ? DONE : FULL,
     read: () => FULL,
   });
@@ -107,7 +107,7 @@ Deno.test("router: if the disks of all owners are full, only a change without a 
 
 Deno.test("router: a change that was too late for its first lease gets a second one, within the lease of its client", async () => {
   const leases: number[] = [];
-  const { change, clock, system } = await leadStage(C, {
+  const { change, clock, system } = await leaderStage(C, {
     apply: (_, { createBy }) => leases.push(createBy) < 3 ? LATE : DONE,
   });
   const nowMs = clock.now();

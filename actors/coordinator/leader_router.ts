@@ -1,9 +1,10 @@
 /**
- * Finds the lead of a key, and sends it a change. The lead is the first owner that can be reached and is able to lead.
+ * Finds the leader of a key, and sends it a change. The leader is the first owner that can be reached and is able to
+ * lead.
  *
- * A wrong choice is safe, because terms decide (`actors/dynamo/atomic/lead.ts`). But two leads take the term from each
- * other, and their changes time out. So all nodes should choose the same owner. If one link is cut, a node cannot reach
- * the first owner, although the others can. It then sends its changes through one of them.
+ * A wrong choice is safe, because terms decide (`actors/dynamo/atomic/leader.ts`). But two leaders take the term from
+ * each other, and their changes time out. So all nodes should choose the same owner. If one link is cut, a node cannot
+ * reach the first owner, although the others can. It then sends its changes through one of them.
  *
  * An owner declines if it reaches no majority, if its copy may be incomplete, or if its disk is full or hangs. The next
  * owner is then asked. If no owner leads and a disk is the reason, the owners are asked again, and may use such a disk.
@@ -16,16 +17,16 @@
 import { sleep, sleepUntil } from "../../storage/env/sleep.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { needsNoSpace, sizeOfChange } from "../dynamo/atomic/change.ts";
-import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
+import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
 import { majorityOf } from "../dynamo/atomic/reading.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { partitionOf, preferenceList } from "../dynamo/ring/ring.ts";
 import { Questions } from "../kv/pending_requests.ts";
 import type { NodeContext } from "../messages/directory.ts";
-import type { LeadProtocol, RoutedChange } from "../messages/lead_protocol.ts";
+import type { LeaderProtocol, RoutedChange } from "../messages/leader_protocol.ts";
 import { AskError } from "../runtime/messages.ts";
 import { Stalls } from "../runtime/stalls.ts";
-import type { LeadOptions } from "./lead.ts";
+import type { LeaderOptions } from "./leader.ts";
 import { ChangeLeases } from "./resend.ts";
 
 /** For this long, the answer to the question whether a node can be reached is used again. */
@@ -39,7 +40,7 @@ const RELAYS = 3;
 /** If no owner is able to lead, a change asks them again after this pause, for at most `RETRY_FOR_MS`. */
 const RETRY_MS = 100;
 const RETRY_FOR_MS = 1_000;
-/** The lead's answer may arrive this long after the deadline of the change. */
+/** The leader's answer may arrive this long after the deadline of the change. */
 const GRACE_MS = 500;
 
 type Declined = AtomicOutcome & {
@@ -68,7 +69,7 @@ interface Remembered<T> {
   untilMs: number;
 }
 
-export class LeadRouter {
+export class LeaderRouter {
   readonly stalls: Stalls;
   readonly #leases = new ChangeLeases();
   readonly #questions = new Questions();
@@ -79,15 +80,15 @@ export class LeadRouter {
 
   /** @param make makes a change at this node */
   constructor(
-    readonly options: LeadOptions,
-    readonly context: NodeContext<LeadProtocol>,
+    readonly options: LeaderOptions,
+    readonly context: NodeContext<LeaderProtocol>,
     readonly make: (change: RoutedChange) => Promise<AtomicOutcome>,
   ) {
     this.stalls = new Stalls(context.environment.clock);
   }
 
   /** Lets the first able owner make a change. */
-  async route(request: LeadProtocol["change"][0]): Promise<AtomicOutcome> {
+  async route(request: LeaderProtocol["change"][0]): Promise<AtomicOutcome> {
     const begunAt = this.stalls.tick();
     const deadline = begunAt + request.timeoutMs;
     const retryUntil = request.patient ? deadline : Math.min(deadline, this.#now() + RETRY_FOR_MS);
@@ -117,7 +118,7 @@ export class LeadRouter {
 
   /** Asks one owner after the other, until one does not decline. If all do, returns the most telling reason. */
   async #askOwners(
-    request: LeadProtocol["change"][0],
+    request: LeaderProtocol["change"][0],
     begunAt: number,
     mayUseReserve: boolean,
     leaseMs: number,
@@ -125,8 +126,8 @@ export class LeadRouter {
     const ring = this.options.ring();
     const owners = preferenceList(ring, partitionOf(request.key, ring.partitions)).map(({ id }) => id);
     let reason = UNREACHABLE;
-    for (const lead of owners) {
-      const hop = lead === this.options.node ? lead : await this.#hopTo(lead, owners);
+    for (const leader of owners) {
+      const hop = leader === this.options.node ? leader : await this.#hopTo(leader, owners);
       if (hop === null) continue;
       const timeoutMs = Math.floor(begunAt + request.timeoutMs - this.#now());
       if (timeoutMs <= 0 || this.isStale(request, begunAt)) return LATE;
@@ -139,7 +140,7 @@ export class LeadRouter {
         ...request,
         timeoutMs,
         createBy,
-        lead,
+        leader,
         mayUseReserve,
         requestId,
       });
@@ -154,13 +155,13 @@ export class LeadRouter {
     return reason;
   }
 
-  /** Sends a change to `node`, which is its lead or reaches its lead. */
+  /** Sends a change to `node`, which is its leader or reaches its leader. */
   async deliver(node: NodeId, change: RoutedChange): Promise<AtomicOutcome> {
     if (node === this.options.node) return await this.make(change);
     this.#owed.set(node, (this.#owed.get(node) ?? 0) + 1);
     try {
-      const patience = { timeoutMs: change.timeoutMs + GRACE_MS, signal: this.#questions.signalOf(node) };
-      return await this.context.ref({ node, actor: "lead" }).ask("apply", change, patience);
+      const timeout = { timeoutMs: change.timeoutMs + GRACE_MS, signal: this.#questions.signalOf(node) };
+      return await this.context.ref({ node, actor: "leader" }).ask("apply", change, timeout);
     } catch (error) {
       if (!(error instanceof AskError)) throw error;
       // A read changes nothing, so another owner may repeat it.
@@ -179,29 +180,29 @@ export class LeadRouter {
     }
   }
 
-  #hopTo(lead: NodeId, owners: readonly NodeId[]): Promise<NodeId | null> {
-    return this.#remember(this.#hops, lead, () => this.findHop(lead, owners));
+  #hopTo(leader: NodeId, owners: readonly NodeId[]): Promise<NodeId | null> {
+    return this.#remember(this.#hops, leader, () => this.findHop(leader, owners));
   }
 
-  /** Returns `lead` if this node reaches it, or else a member that does; null if there is none. */
-  async findHop(lead: NodeId, owners: readonly NodeId[]): Promise<NodeId | null> {
-    const direct = this.reaches(lead);
+  /** Returns `leader` if this node reaches it, or else a member that does; null if there is none. */
+  async findHop(leader: NodeId, owners: readonly NodeId[]): Promise<NodeId | null> {
+    const direct = this.reaches(leader);
     const { promise: early, resolve } = Promise.withResolvers<boolean>();
     const timer = this.context.environment.clock.after(SUSPECT_MS, () => resolve(false));
-    if (await Promise.race([direct, early]).finally(() => timer.cancel())) return lead;
+    if (await Promise.race([direct, early]).finally(() => timer.cancel())) return leader;
     // Each hung node takes a second to find. One after the other, that would use up the time of the change.
-    for (const next of owners.slice(owners.indexOf(lead) + 1)) {
+    for (const next of owners.slice(owners.indexOf(leader) + 1)) {
       if (next !== this.options.node) this.#hopTo(next, owners).catch(this.context.crash);
     }
     const others = new Set([...owners, ...this.options.ring().members.map(({ id }) => id)]);
-    const relays = [...others].filter((id) => id !== lead && id !== this.options.node).slice(0, RELAYS);
+    const relays = [...others].filter((id) => id !== leader && id !== this.options.node).slice(0, RELAYS);
     const ask = async (node: NodeId) => {
-      const patience = { ...PROBE, signal: this.#questions.signalOf(node) };
-      const relay = this.context.ref({ node, actor: "lead" });
-      return await this.reaches(node) && await relay.ask("reaches", { node: lead }, patience).catch(asFalse);
+      const timeout = { ...PROBE, signal: this.#questions.signalOf(node) };
+      const relay = this.context.ref({ node, actor: "leader" });
+      return await this.reaches(node) && await relay.ask("reaches", { node: leader }, timeout).catch(asFalse);
     };
     const answers = relays.map(ask);
-    if (await direct) return lead;
+    if (await direct) return leader;
     for (const [index, answer] of answers.entries()) if (await answer) return relays[index]!;
     return null;
   }

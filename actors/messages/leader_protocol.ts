@@ -1,4 +1,4 @@
-/** The messages of the actor `lead`, which makes atomic changes (`actors/dynamo/atomic/lead.ts`). */
+/** The messages of the actor `leader`, which makes atomic changes (`actors/dynamo/atomic/leader.ts`). */
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
@@ -17,7 +17,7 @@ import {
   text,
 } from "../../storage/util/schema.ts";
 import { changeSchema } from "../dynamo/atomic/change.ts";
-import type { AtomicOutcome } from "../dynamo/atomic/lead.ts";
+import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { FAILURE_CODES } from "../dynamo/quorum/failure.ts";
 import type { Traced } from "../runtime/tracing.ts";
@@ -33,12 +33,12 @@ const keyChange = {
 const routedChange = record({
   ...keyChange,
   /** The node that is to make the change. If it is not the receiver, the receiver passes the change on. */
-  lead: hexId(16),
+  leader: hexId(16),
   /** Whether to wait until the deadline for replicas that do not answer. */
   patient: flag,
-  /** Whether the lead may take a term although its disk is full or slow, because no other owner is able to lead. */
+  /** Whether the leader may take a term although its disk is full or slow, because no other owner is able to lead. */
   mayUseReserve: flag,
-  /** Lets the lead recognize a message that arrives twice, so that the change is made only once. */
+  /** Lets the leader recognize a message that arrives twice, so that the change is made only once. */
   requestId: hexId(16),
 });
 export type RoutedChange = Infer<typeof routedChange> & Pick<Traced, "trace">;
@@ -76,17 +76,17 @@ export const atomicOutcome: Schema<AtomicOutcome> = outcome(
   }),
 );
 
-export const LEAD_MESSAGES = {
-  /** Make a change at this node, or pass it on to the node `lead`, which the sender cannot reach. */
+export const LEADER_MESSAGES = {
+  /** Make a change at this node, or pass it on to the node `leader`, which the sender cannot reach. */
   apply: { body: routedChange, reply: atomicOutcome },
   /** Say whether this node can reach `node`. */
   reaches: { body: record({ node: hexId(16) }), reply: flag },
 };
 
-export type LeadProtocol = {
+export type LeaderProtocol = {
   apply: [RoutedChange, AtomicOutcome];
   reaches: [{ node: NodeId }, boolean];
-  /** Find the key's lead (the first owner that can be reached), and let it make the change. Never sent to a peer. */
+  /** Find the key's leader (the first owner that can be reached), and let it make the change. Never sent to a peer. */
   change: [KeyChange & { patient: boolean }, AtomicOutcome];
   /** The connection to a member broke, so the outcome of requests that were sent to it is unknown. */
   peerLost: [{ node: NodeId }, void];

@@ -1,9 +1,9 @@
 /**
- * The requests that the coordinator makes for the actor `lead`: a read and a write that need majorities under a term,
+ * The requests that the coordinator makes for the actor `leader`: a read and a write that need majorities under a term,
  * and the question whether a node answers. `actors/dynamo/atomic/reading.ts` decides which answers count.
  */
 
-import type { Setback, StepResult } from "../dynamo/atomic/lead.ts";
+import type { Setback, StepResult } from "../dynamo/atomic/leader.ts";
 import {
   areEqual,
   countsForRead,
@@ -18,7 +18,7 @@ import { NO_TERM, type Term } from "../dynamo/object/winner.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
-import type { CoordinatorProtocol, LeadRequest } from "../messages/coordinator_protocol.ts";
+import type { CoordinatorProtocol, LeaderRequest } from "../messages/coordinator_protocol.ts";
 import { KeyRead, type KeyReadOptions } from "./key_read.ts";
 import type { PeerTable } from "./peer_table.ts";
 import { Replication } from "./replication.ts";
@@ -32,8 +32,8 @@ export function uncounted(answer: ReadAnswer): ReadAnswer {
 }
 
 /** Summarizes a read that has its majority. `term` is the highest term that the answers have named. */
-export function summarizeRead({ quorum, place }: KeyRead, term: Term): MajorityReading {
-  const isEqual = areEqual(quorum.isUnanimous, place.others.length > 0);
+export function summarizeRead({ quorum, preferenceList }: KeyRead, term: Term): MajorityReading {
+  const isEqual = areEqual(quorum.isUnanimous, preferenceList.others.length > 0);
   return {
     object: quorum.response(),
     gcRound: quorum.gcRound,
@@ -43,24 +43,24 @@ export function summarizeRead({ quorum, place }: KeyRead, term: Term): MajorityR
   };
 }
 
-/** What a read and a write of a lead have in common. The coordinator calls the public methods. */
-export abstract class LeadOperation<R extends LeadRequest = LeadRequest, T = never> {
+/** What a read and a write of a leader have in common. The coordinator calls the public methods. */
+export abstract class LeaderOperation<R extends LeaderRequest = LeaderRequest, T = never> {
   readonly begunAt: number;
   /** Whether a replica has a newer ring than this node. The operation starts again when that ring arrives here. */
   outdated = false;
-  /** Whether the lead has its result. */
+  /** Whether the leader has its result. */
   settled = false;
-  place!: PreferenceList;
+  preferenceList!: PreferenceList;
   /** The highest term of the replicas that did not count because of their term; undefined if there was none. */
   #otherTerm: Term | undefined;
 
   constructor(
     readonly request: R,
-    public ticket: number,
-    readonly nodes: PeerTable,
+    public correlationId: number,
+    readonly peers: PeerTable,
     readonly report: (result: StepResult<T>) => void,
   ) {
-    this.begunAt = nodes.now();
+    this.begunAt = peers.now();
   }
 
   /** Sends the requests. Called again under a newer ring. */
@@ -73,7 +73,7 @@ export abstract class LeadOperation<R extends LeadRequest = LeadRequest, T = nev
   }
 
   protected get options(): KeyReadOptions {
-    const needed = majorityOf(this.nodes.placeOf(this.request.key).replicas.length);
+    const needed = majorityOf(this.peers.preferenceListOf(this.request.key).replicas.length);
     return { needed, isMajority: true, sloppy: false, patient: this.request.patient };
   }
 
@@ -83,7 +83,7 @@ export abstract class LeadOperation<R extends LeadRequest = LeadRequest, T = nev
     }
   }
 
-  /** Whether a replica did not count because of its term. Then the lead must act, and waiting longer is of no use. */
+  /** Whether a replica did not count because of its term. Then the leader must act, and waiting longer is of no use. */
   protected get hasMetOtherTerm(): boolean {
     return this.#otherTerm !== undefined;
   }
@@ -111,8 +111,8 @@ export abstract class LeadOperation<R extends LeadRequest = LeadRequest, T = nev
   }
 }
 
-/** Reads a key from a majority that includes this node, and whose replicas all hold the lead's term. */
-export class LeadRead extends LeadOperation<LeadRequest, MajorityReading> {
+/** Reads a key from a majority that includes this node, and whose replicas all hold the leader's term. */
+export class LeaderRead extends LeaderOperation<LeaderRequest, MajorityReading> {
   #read!: KeyRead;
   /** Since when this node's own answer is missing, although a majority has answered or has named another term. */
   #othersDoneAt: number | undefined;
@@ -122,12 +122,12 @@ export class LeadRead extends LeadOperation<LeadRequest, MajorityReading> {
     this.outdated = false;
     this.#othersDoneAt = undefined;
     this.#read = new KeyRead(
-      this.nodes,
-      { key, ticket: this.ticket, deadline, isAtomic: true },
+      this.peers,
+      { key, correlationId: this.correlationId, deadline, isAtomic: true },
       this.options,
       span,
     );
-    this.place = this.#read.place;
+    this.preferenceList = this.#read.preferenceList;
     this.#conclude();
   }
 
@@ -149,9 +149,9 @@ export class LeadRead extends LeadOperation<LeadRequest, MajorityReading> {
     this.#conclude();
   }
 
-  /** Whether the lead's own answer is in. Only its own store is sure to hold every version of its term. */
+  /** Whether the leader's own answer is in. Only its own store is sure to hold every version of its term. */
   includesSelf(): boolean {
-    return this.#read.quorum.hasMerged(this.nodes.self);
+    return this.#read.quorum.hasMerged(this.peers.self);
   }
 
   #conclude(): void {
@@ -161,16 +161,16 @@ export class LeadRead extends LeadOperation<LeadRequest, MajorityReading> {
       return this.end({ ok: true, ...summarizeRead(read, this.request.term) });
     }
     if (this.outdated) return;
-    const { nodes: { self }, options: { needed } } = this;
+    const { peers: { self }, options: { needed } } = this;
     const silent = read.quorum.silent();
-    const nowMs = this.nodes.now();
+    const nowMs = this.peers.now();
     const waitsForSelf = !this.includesSelf() && (state === "enough" || this.hasMetOtherTerm);
     const isStalled = waitsForSelf && nowMs - (this.#othersDoneAt ??= nowMs) >= STALL_MS;
     if (isStalled || !this.includesSelf() && !silent.includes(self)) {
       this.fail({ code: "unavailable", message: "this node cannot read its copy of the key now" });
     } else if (
       state === "impossible" ||
-      state === "open" && this.hasMetOtherTerm && silent.every((id) => this.nodes.isDown(id))
+      state === "open" && this.hasMetOtherTerm && silent.every((id) => this.peers.isDown(id))
     ) {
       const code = read.isOverloaded ? "overloaded" : "quorum-unmet";
       const message = `an atomic call needs a majority of the key's owners: ${read.shortage}`;
@@ -179,25 +179,25 @@ export class LeadRead extends LeadOperation<LeadRequest, MajorityReading> {
   }
 }
 
-/** Sends an object to all owners. Each list of owners needs a majority that knows no later term than the lead's. */
-export class LeadWrite extends LeadOperation<CoordinatorProtocol["writeAsLead"][0], object> {
+/** Sends an object to all owners. Each list of owners needs a majority that knows no later term than the leader's. */
+export class LeaderWrite extends LeaderOperation<CoordinatorProtocol["writeAsLeader"][0], object> {
   #replication!: Replication;
 
   start(): void {
     const { key, object, gcRound, span } = this.request;
     this.outdated = false;
-    const version = { key, object, gcRound, ticket: this.ticket, isAtomic: true };
-    this.#replication = new Replication(this.nodes, version, this.options, {
+    const version = { key, object, gcRound, correlationId: this.correlationId, isAtomic: true };
+    this.#replication = new Replication(this.peers, version, this.options, {
       isStored: false,
       standsInFor: null,
       span,
     });
-    this.place = this.#replication.place;
+    this.preferenceList = this.#replication.preferenceList;
     this.#conclude();
   }
 
   onReplicaWrote(replica: NodeId, answer: WriteAnswer): void {
-    const isOwner = this.place.recipients.includes(replica);
+    const isOwner = this.preferenceList.recipients.includes(replica);
     const isRefused = isOwner && answer.ok && !countsForWrite(answer, this.request.term);
     if (isRefused) this.noteOtherTerm(answer);
     this.#replication.onAnswer(replica, isRefused ? OTHER_TERM : answer);
@@ -239,18 +239,18 @@ export class Probe {
 
   constructor(
     readonly node: NodeId,
-    readonly ticket: number,
-    readonly nodes: PeerTable,
+    readonly correlationId: number,
+    readonly peers: PeerTable,
     readonly report: (answers: boolean) => void,
   ) {
-    this.#askedAt = nodes.now();
+    this.#askedAt = peers.now();
   }
 
   start(): void {
-    const { node, nodes } = this;
-    if (nodes.isDown(node) || nodes.lost.has(node)) this.#end(false);
-    else if (nodes.hasAnswered(node, this.#askedAt - FRESH_MS)) this.#end(true);
-    else if (!nodes.ping(node, this.ticket)) this.#end(false);
+    const { node, peers } = this;
+    if (peers.isDown(node) || peers.lost.has(node)) this.#end(false);
+    else if (peers.hasAnswered(node, this.#askedAt - FRESH_MS)) this.#end(true);
+    else if (!peers.ping(node, this.correlationId)) this.#end(false);
   }
 
   onAnswer(): void {
@@ -262,8 +262,8 @@ export class Probe {
   }
 
   onSweep(): void {
-    if (this.nodes.hasAnswered(this.node, this.#askedAt)) this.#end(true);
-    else if (this.nodes.isLost(this.node, this.#askedAt)) this.#end(false);
+    if (this.peers.hasAnswered(this.node, this.#askedAt)) this.#end(true);
+    else if (this.peers.isLost(this.node, this.#askedAt)) this.#end(false);
   }
 
   expire(): void {

@@ -1,5 +1,5 @@
 /**
- * Runs the actor `lead` alone, on one of three nodes. The test plays its coordinator, its store and the other nodes.
+ * Runs the actor `leader` alone, on one of three nodes. The test plays its coordinator, its store and the other nodes.
  *
  * @module
  */
@@ -8,17 +8,17 @@ import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert } from "../../../storage/util/testing/assert.ts";
 import type { AtomicChange } from "../../dynamo/atomic/change.ts";
 import { createChange } from "../../dynamo/atomic/draft.ts";
-import type { AtomicOutcome, Setback } from "../../dynamo/atomic/lead.ts";
+import type { AtomicOutcome, Setback } from "../../dynamo/atomic/leader.ts";
 import { newDot, termNumber } from "../../dynamo/atomic/testing/versions.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { NOTHING, type StoredObject } from "../../dynamo/object/object.ts";
 import { createRing, type Ring } from "../../dynamo/ring/ring.ts";
 import type { CoordinatorProtocol } from "../../messages/coordinator_protocol.ts";
-import type { LeadProtocol, RoutedChange } from "../../messages/lead_protocol.ts";
+import type { LeaderProtocol, RoutedChange } from "../../messages/leader_protocol.ts";
 import type { ReplicaStoreProtocol } from "../../messages/store_protocol.ts";
 import type { ActorSpec } from "../../runtime/actor.ts";
 import { oneForOne, outcome, playOthers, stage } from "../../runtime/testing/stage.ts";
-import { lead } from "../lead.ts";
+import { leader } from "../leader.ts";
 
 /** The owners of every key, in their order. */
 export const OWNERS = ["a1", "b2", "c3"].map((name) => name.repeat(16)) as [NodeId, NodeId, NodeId];
@@ -32,7 +32,7 @@ export const RING: Ring = {
 export const ADD: AtomicChange = { kind: "increment", amount: "1", isWhole: true };
 
 /** What the test decides. It may change this at any time. */
-interface LeadWorld {
+interface LeaderWorld {
   /** The nodes that do not answer this node. */
   cut: readonly NodeId[];
   /** What the other nodes answer if they are asked whether they reach a node. */
@@ -46,24 +46,24 @@ interface LeadWorld {
 }
 
 /** Starts the actor on the node `self`. */
-export async function leadStage(self: NodeId, given: Partial<LeadWorld> = {}) {
-  const world: LeadWorld = {
+export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}) {
+  const world: LeaderWorld = {
     ...{ cut: [], othersReach: false, apply: () => undefined, read: () => undefined, create() {} },
     ...given,
   };
   const steps: string[] = [];
   const held = new Map<string, StoredObject>();
-  const coordinator: ActorSpec<Pick<CoordinatorProtocol, "readAsLead" | "writeAsLead" | "reaches">> = {
+  const coordinator: ActorSpec<Pick<CoordinatorProtocol, "readAsLeader" | "writeAsLeader" | "reaches">> = {
     name: "coordinator",
     reentrant: true,
     start: () => ({
-      async readAsLead({ key, term }) {
+      async readAsLeader({ key, term }) {
         steps.push(`read ${key}`);
         const object = held.get(`${key}`) ?? null;
         return await world.read() ??
           { ok: true, object, gcRound: 0, term, isEqual: true, hasLateCopy: false };
       },
-      writeAsLead: () => ({ ok: true }),
+      writeAsLeader: () => ({ ok: true }),
       reaches: ({ node }) => !world.cut.includes(node),
     }),
   };
@@ -80,23 +80,23 @@ export async function leadStage(self: NodeId, given: Partial<LeadWorld> = {}) {
       },
     }),
   };
-  const actor = lead({ node: self, ring: () => RING, conflicts: "siblings", wallMs: () => 0 });
+  const actor = leader({ node: self, ring: () => RING, conflicts: "siblings", wallMs: () => 0 });
   const { system, clock } = await stage(oneForOne(coordinator, store, actor), self);
   playOthers(system, ({ to, kind, body }) => {
     if (kind === "reaches") return world.othersReach;
     const change = body as RoutedChange;
-    const via = to.node === change.lead ? "" : ` via ${to.node.slice(0, 2)}`;
-    steps.push(`to ${change.lead.slice(0, 2)}${via}${change.mayUseReserve ? " with reserve" : ""}`);
+    const via = to.node === change.leader ? "" : ` via ${to.node.slice(0, 2)}`;
+    steps.push(`to ${change.leader.slice(0, 2)}${via}${change.mayUseReserve ? " with reserve" : ""}`);
     return world.apply(to.node, change);
   });
-  const ref = system.ref<LeadProtocol>("lead");
+  const ref = system.ref<LeaderProtocol>("leader");
   const usual = { key: Uint8Array.of(1), change: ADD, timeoutMs: 5_000, patient: false };
   const leased = (more: Partial<RoutedChange>) => ({
     ...usual,
     createBy: clock.now() + (more.timeoutMs ?? usual.timeoutMs),
     ...more,
   });
-  const patience = { timeoutMs: 60_000 };
+  const timeout = { timeoutMs: 60_000 };
   return {
     world,
     /** The reads of this node, and the changes that it has sent to other nodes. */
@@ -105,11 +105,11 @@ export async function leadStage(self: NodeId, given: Partial<LeadWorld> = {}) {
     clock,
     ref,
     /** Sends a change, as a port of this node does. */
-    change: (more: Partial<LeadProtocol["change"][0]> = {}) =>
-      inWords(ref.ask("change", leased(more), patience)),
+    change: (more: Partial<LeaderProtocol["change"][0]> = {}) =>
+      inWords(ref.ask("change", leased(more), timeout)),
     /** Sends a change, as another node does. */
     apply: (requestId: string, more: Partial<RoutedChange> = {}) =>
-      inWords(ref.ask("apply", { lead: self, mayUseReserve: false, requestId, ...leased(more) }, patience)),
+      inWords(ref.ask("apply", { leader: self, mayUseReserve: false, requestId, ...leased(more) }, timeout)),
   };
 }
 

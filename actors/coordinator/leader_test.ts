@@ -1,16 +1,16 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import type { Setback } from "../dynamo/atomic/lead.ts";
+import type { Setback } from "../dynamo/atomic/leader.ts";
 import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import { boom } from "../runtime/testing/stage.ts";
-import { leadStage, OWNERS } from "./testing/lead_stage.ts";
+import { leaderStage, OWNERS } from "./testing/leader_stage.ts";
 
 const [A, B] = OWNERS;
 const BUSY: Setback = { ok: false, code: "overloaded", message: "", definite: true };
 const NEVER = () => new Promise<undefined>(() => {});
 
-Deno.test("lead: changes that arrive during a read form the next batch of their key, and other keys do not wait", async () => {
+Deno.test("leader: changes that arrive during a read form the next batch of their key, and other keys do not wait", async () => {
   const firstRead = Promise.withResolvers<undefined>();
-  const { change, steps, world, clock, system } = await leadStage(A, { read: () => firstRead.promise });
+  const { change, steps, world, clock, system } = await leaderStage(A, { read: () => firstRead.promise });
   const first = change();
   await clock.advance(0);
   world.read = () => undefined;
@@ -23,7 +23,7 @@ Deno.test("lead: changes that arrive during a read form the next batch of their 
 });
 
 Deno.test("an increment that was reported as definitely failed is not applied when a duplicate of its request arrives (seed 9107195)", async () => {
-  const { apply, world, steps, system } = await leadStage(A, { read: () => BUSY });
+  const { apply, world, steps, system } = await leaderStage(A, { read: () => BUSY });
   assertEquals(await Promise.all([apply("1"), apply("1")]), ["overloaded", "timeout, in doubt"]);
   world.read = () => undefined;
   assertEquals([await apply("1"), steps.length], ["timeout, in doubt", 1]);
@@ -31,12 +31,12 @@ Deno.test("an increment that was reported as definitely failed is not applied wh
   await system.stop();
 });
 
-Deno.test("lead: a node passes a change on to its lead once, even if the first message could not be sent", async () => {
-  const { apply, steps, system } = await leadStage(A, { apply: () => BUSY });
-  assertEquals([await apply("1", { lead: B }), steps], ["overloaded", ["to b2"]]);
+Deno.test("leader: a node passes a change on to its leader once, even if the first message could not be sent", async () => {
+  const { apply, steps, system } = await leaderStage(A, { apply: () => BUSY });
+  assertEquals([await apply("1", { leader: B }), steps], ["overloaded", ["to b2"]]);
   let sent = 0;
   system.setTransport({ send: () => sent++ > 0 });
-  assertEquals([await apply("2", { lead: B }), await apply("2", { lead: B })], [
+  assertEquals([await apply("2", { leader: B }), await apply("2", { leader: B })], [
     "unavailable",
     "timeout, in doubt",
   ]);
@@ -44,17 +44,17 @@ Deno.test("lead: a node passes a change on to its lead once, even if the first m
   await system.stop();
 });
 
-Deno.test("lead: it refuses a peer's change of a term, and a change whose lead is no member", async () => {
-  const { apply, ref, steps, system } = await leadStage(A);
+Deno.test("leader: it refuses a peer's change of a term, and a change whose leader is no member", async () => {
+  const { apply, ref, steps, system } = await leaderStage(A);
   const stranger = "99".repeat(16);
   assertEquals(await apply("1", { key: termKeyOf(0) }), "bad-request");
-  assertEquals(await apply("2", { lead: stranger }), "ring-changing");
+  assertEquals(await apply("2", { leader: stranger }), "ring-changing");
   assertEquals([await ref.ask("reaches", { node: stranger }, { timeoutMs: 1 }), steps], [false, []]);
   await system.stop();
 });
 
-Deno.test("lead: a change is in doubt if the store crashes while it creates the version, and is not repeated", async () => {
-  const { change, world, steps, clock, system } = await leadStage(A, { create: boom });
+Deno.test("leader: a change is in doubt if the store crashes while it creates the version, and is not repeated", async () => {
+  const { change, world, steps, clock, system } = await leaderStage(A, { create: boom });
   assertEquals([await change(), steps], ["timeout, in doubt", ["read 1"]]);
   world.create = () => {};
   await clock.advance(1_000);
@@ -62,8 +62,8 @@ Deno.test("lead: a change is in doubt if the store crashes while it creates the 
   await system.stop();
 });
 
-Deno.test("lead: if the coordinator crashes or never answers a read, the change fails and the key goes on", async () => {
-  const { apply, world, clock, system } = await leadStage(A, { read: NEVER });
+Deno.test("leader: if the coordinator crashes or never answers a read, the change fails and the key goes on", async () => {
+  const { apply, world, clock, system } = await leaderStage(A, { read: NEVER });
   const crashed = apply("1");
   await clock.advance(0);
   system.crash("coordinator", new Error("the test says so"));
@@ -76,12 +76,12 @@ Deno.test("lead: if the coordinator crashes or never answers a read, the change 
   await system.stop();
 });
 
-Deno.test("lead: after a crash of the actor, its old queue makes no change beside the new one", async () => {
+Deno.test("leader: after a crash of the actor, its old queue makes no change beside the new one", async () => {
   const read = Promise.withResolvers<undefined>();
-  const { change, clock, system } = await leadStage(A, { read: () => read.promise });
+  const { change, clock, system } = await leaderStage(A, { read: () => read.promise });
   const old = [change(), change()];
   await clock.advance(0);
-  system.crash("lead", new Error("the test says so"));
+  system.crash("leader", new Error("the test says so"));
   read.resolve(undefined);
   await clock.advance(1_000);
   assertEquals(await Promise.all([...old, change()]), ["!crashed", "!crashed", "1"]);

@@ -10,7 +10,7 @@ import { put } from "../../actors/dynamo/atomic/testing/versions.ts";
 import { merge } from "../../actors/dynamo/object/merge.ts";
 import { CONTROL } from "./registry.ts";
 
-const { body, reply } = CONTROL.lead.apply;
+const { body, reply } = CONTROL.leader.apply;
 const value = encodeUtf8("v");
 const APPLY = {
   ...{
@@ -21,14 +21,14 @@ const APPLY = {
     patient: false,
     mayUseReserve: false,
   },
-  ...{ lead: "ab".repeat(16), requestId: "cd".repeat(16) },
+  ...{ leader: "ab".repeat(16), requestId: "cd".repeat(16) },
 };
 
 /** What the receiver gets. A field that the schema does not list is silently missing. */
 const received = (expected: Schema<unknown>, sent: unknown) =>
   schema(expected, decodeMsgpack(encodeMsgpack(sent)));
 
-Deno.test("lead's messages: every kind of change reaches the lead with all its fields", () => {
+Deno.test("leader's messages: every kind of change reaches the leader with all its fields", () => {
   const changes: { [Kind in AtomicChange["kind"]]: Omit<Required<AtomicChange & { kind: Kind }>, "kind"> } = {
     read: {},
     compareAndSet: { value: null, context: value, ttlMs: 1, expiresMs: 0, contentType: "a/b" },
@@ -48,7 +48,7 @@ Deno.test("lead's messages: every kind of change reaches the lead with all its f
   }
 });
 
-Deno.test("lead's messages: an outcome reaches the sender with its siblings, and a failure with its reason", () => {
+Deno.test("leader's messages: an outcome reaches the sender with its siblings, and a failure with its reason", () => {
   const read = [put(null, "a", { expiresMs: 9, contentType: "a/b" }), put(null, "b"), put(null, null)].reduce(
     merge,
   );
@@ -67,7 +67,7 @@ Deno.test("lead's messages: an outcome reaches the sender with its siblings, and
   }
 });
 
-Deno.test("lead's messages: a change that is almost right is refused before the lead sees it", () => {
+Deno.test("leader's messages: a change that is almost right is refused before the leader sees it", () => {
   const changes = [
     { kind: "drop" },
     { kind: "compareAndSet", value: new Uint8Array(LIMITS.valueBytes + 1), context: value },
@@ -78,7 +78,7 @@ Deno.test("lead's messages: a change that is almost right is refused before the 
     { ...commands("GET k"), watched: { context: value } },
     { kind: "increment", amount: "1", isWhole: true, ttlMs: 0 },
   ];
-  const others = [{ key: new Uint8Array(0) }, { lead: "ab" }, { timeoutMs: LIMITS.deadlineMs + 1 }];
+  const others = [{ key: new Uint8Array(0) }, { leader: "ab" }, { timeoutMs: LIMITS.deadlineMs + 1 }];
   for (const wrong of [...changes.map((change) => ({ change })), ...others]) {
     assertThrows(() => received(body, { ...APPLY, ...wrong }), SchemaError);
   }

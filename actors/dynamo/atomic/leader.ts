@@ -1,13 +1,15 @@
 /**
- * Atomic changes: how the lead of a partition makes the changes of a key linearizable. Dynamo has nothing of this kind.
+ * Atomic changes: how the leader of a partition makes the changes of a key linearizable. Dynamo has nothing of this
+ * kind.
  *
  * The problem: two clients take the same user name. Each reads "absent" and writes its own value. Dynamo keeps both
  * values as siblings, but both clients believe that they have won.
  *
- * The naive attempt: let one node make all such changes of a key, one after the other. This node is the lead: the first
- * owner that can be reached. But nodes disagree about who can be reached. Then the key has two leads, and two winners.
+ * The naive attempt: let one node make all such changes of a key, one after the other. This node is the leader: the
+ * first owner that can be reached. But nodes disagree about who can be reached. Then the key has two leaders, and two
+ * winners.
  *
- * The idea: Paxos's promise (Lamport, "Paxos Made Simple", 2001). A lead first writes a new term to a majority of the
+ * The idea: Paxos's promise (Lamport, "Paxos Made Simple", 2001). A leader first writes a new term to a majority of the
  * owners (`term.ts`). Then, for each batch of changes:
  *
  *  1. It reads a majority that includes itself. Only replicas that hold its term count.
@@ -15,20 +17,21 @@
  *  3. It sends the version to all owners. Only replicas that know no later term count, and a majority must count.
  *
  * Any two majorities share a replica. That replica either got the version before the later term, and shows it to the
- * later lead. Or it got the term first, and the earlier lead does not count its acknowledgement. A version that reached
- * no majority may still spread by repair. But the next change has a higher ballot, and wins (`object/winner.ts`).
+ * later leader. Or it got the term first, and the earlier leader does not count its acknowledgement. A version that
+ * reached no majority may still spread by repair. But the next change has a higher ballot, and wins
+ * (`object/winner.ts`).
  *
- * Until the version exists, the lead may begin again. Afterwards it never does, because another lead may have built on
- * the version: the change would take effect twice. The caller gets a timeout instead.
+ * Until the version exists, the leader may begin again. Afterwards it never does, because another leader may have built
+ * on the version: the change would take effect twice. The caller gets a timeout instead.
  *
  * A caller that has got a timeout may overwrite the key, and its failed change must not come after that. So a change
  * has a lease, as a `set` has (`../quorum/attempts.ts`): no version is created for it after `createBy`, and a sender
  * that gets no answer reports the failure only after that time. The overwrite then gets the higher ballot.
  *
  * An answer without a write, such as "the name is taken", needs the same care. The value on which it rests may be at a
- * minority, and may lose later. So the lead first makes it final (`reading.ts`; compare CASSANDRA-12126).
+ * minority, and may lose later. So the leader first makes it final (`reading.ts`; compare CASSANDRA-12126).
  *
- * The functions here are generators without I/O. The actor `lead` and the model in `tests/models/` both drive them.
+ * The functions here are generators without I/O. The actor `leader` and the model in `tests/models/` both drive them.
  */
 
 import { canExpire } from "../object/conflicts.ts";
@@ -45,9 +48,9 @@ import { laterTerm } from "./term.ts";
 /** Work that waits for other actors. It yields whatever its driver understands, and returns `T`. */
 export type Steps<T> = Generator<unknown, T, unknown>;
 
-/** Why a step of the lead has failed. */
+/** Why a step of the leader has failed. */
 export interface Setback extends Failure {
-  /** Set if replicas hold other terms than the lead: the highest one. The lead then takes its term again. */
+  /** Set if replicas hold other terms than the leader: the highest one. The leader then takes its term again. */
   readonly otherTerm?: Term;
   /** Set if another owner may be able to lead. `full`: this node declines only because its disk is full or slow. */
   readonly declined?: "unable" | "full";
@@ -63,13 +66,13 @@ export interface Replicable {
   readonly record?: EncodedObject | undefined;
 }
 
-/** The result of one step of the lead. */
+/** The result of one step of the leader. */
 export type StepResult<T> = T & { readonly ok: true } | Setback;
 
 type Result<T> = Steps<StepResult<T>>;
 
-/** Everything that the lead of one key can do. A step ends with a failure at the deadline of its batch. */
-export interface LeadHost extends BatchKey {
+/** Everything that the leader of one key can do. A step ends with a failure at the deadline of its batch. */
+export interface LeaderHost extends BatchKey {
   /** The time on the monotonic clock, in milliseconds. */
   now(): number;
   /** The cluster's time, in milliseconds since the Unix epoch; null while it is unknown. */
@@ -88,7 +91,7 @@ export interface LeadHost extends BatchKey {
   create(draft: ChangeDraft, createBy: number): Result<Replicable & CreatedChange>;
   /** Sends the key's object, or the term's, to all owners. Each list of owners needs a majority by `countsForWrite`. */
   write(what: "key" | "term", sent: Replicable, term: Term): Result<object>;
-  /** Waits for a random time that grows with `attempt`, so that one of two rival leads gets ahead. */
+  /** Waits for a random time that grows with `attempt`, so that one of two rival leaders gets ahead. */
   pause(attempt: number): Steps<void>;
 }
 
@@ -110,7 +113,7 @@ export interface WaitingChange {
 }
 
 /** A batch fails after it has met another term this many times. */
-const MOST_ATTEMPTS = 8;
+const MAX_ATTEMPTS = 8;
 
 /** The lease of a change has ended. Its sender may try again with a longer one. */
 export const LATE: Setback = {
@@ -136,13 +139,13 @@ const CONTESTED: Setback = {
 
 /** Makes a batch of changes, and answers each of them. A node must run only one batch of a key at a time. */
 export function* decideBatch(
-  host: LeadHost,
+  host: LeaderHost,
   leadership: Leadership,
   batch: readonly WaitingChange[],
 ): Steps<void> {
   const open = new Set(batch);
   let failure = CONTESTED;
-  for (let attempt = 0; attempt < MOST_ATTEMPTS;) {
+  for (let attempt = 0; attempt < MAX_ATTEMPTS;) {
     answerLate(host, open); // so that nobody takes a term for callers that have gone
     if (open.size === 0) return;
     const before = leadership.term;
@@ -161,7 +164,7 @@ export function* decideBatch(
   for (const { done } of open) done({ ...failure, definite: true });
 }
 
-function answerLate(host: LeadHost, open: Set<WaitingChange>): void {
+function answerLate(host: LeaderHost, open: Set<WaitingChange>): void {
   const now = host.now();
   for (const waiting of open) if (now >= waiting.createBy && open.delete(waiting)) waiting.done(LATE);
 }
@@ -171,7 +174,7 @@ function answerLate(host: LeadHost, open: Set<WaitingChange>): void {
  * if at least one change is answered or late, and the others may go on at once.
  */
 function* attemptBatch(
-  host: LeadHost,
+  host: LeaderHost,
   leadership: Leadership,
   open: Set<WaitingChange>,
 ): Steps<Setback | null> {
@@ -219,7 +222,7 @@ function* attemptBatch(
 }
 
 /** Takes a term, or sends this node's term to the owners again. */
-export function* takeTerm(host: LeadHost, leadership: Leadership): Steps<Term | Setback> {
+export function* takeTerm(host: LeaderHost, leadership: Leadership): Steps<Term | Setback> {
   const claimed = yield* host.claimTerm(leadership.latest);
   if (!claimed.ok) return claimed;
   const written = yield* host.write("term", claimed, claimed.term);
@@ -228,9 +231,9 @@ export function* takeTerm(host: LeadHost, leadership: Leadership): Steps<Term | 
 
 /**
  * Reads the object on which a batch builds. Its plain writes first go to a majority, unless they have expired.
- * Otherwise a change could replace them and fail, and the next lead would see neither them nor the change.
+ * Otherwise a change could replace them and fail, and the next leader would see neither them nor the change.
  */
-export function* readBase(host: LeadHost, term: Term, nowMs: number): Result<MajorityReading> {
+export function* readBase(host: LeaderHost, term: Term, nowMs: number): Result<MajorityReading> {
   const reading = yield* host.read(term);
   if (!reading.ok || reading.object === null) return reading;
   const { object, gcRound, isEqual } = reading;
@@ -245,7 +248,7 @@ export function* readBase(host: LeadHost, term: Term, nowMs: number): Result<Maj
 }
 
 /** Checks that this node's store has lost no version of this term, which the read would have missed. */
-function* confirmTerm(host: LeadHost, term: Term): Result<{ created: null }> {
+function* confirmTerm(host: LeaderHost, term: Term): Result<{ created: null }> {
   const claimed = yield* host.claimTerm(term);
   if (!claimed.ok) return { ...claimed, definite: true };
   return claimed.term === term ? { ok: true, created: null } : { ...CONTESTED, otherTerm: claimed.term };
@@ -253,7 +256,7 @@ function* confirmTerm(host: LeadHost, term: Term): Result<{ created: null }> {
 
 /** Creates the version and replicates it. A failure is `definite` only if no version exists. */
 export function* commit(
-  host: LeadHost,
+  host: LeaderHost,
   draft: ChangeDraft,
   readRound: number,
   createBy: number,
