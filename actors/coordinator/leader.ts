@@ -9,7 +9,7 @@ import { toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
 import { sleep } from "../../storage/env/sleep.ts";
-import type { ScriptRunner } from "../datatypes/key_space.ts";
+import { redisTypes } from "../datatypes/redis_types.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
 import {
   type AtomicOutcome,
@@ -134,7 +134,7 @@ class Batches {
     this.#queues.set(name, queue);
     while (queue.length > 0) {
       const batch = queue.splice(0, BATCH_CHANGES);
-      const host = new BatchHost(this.options, this.context, this.#scripts.run, batch);
+      const host = new BatchHost(this.options, this.context, redisTypes(this.#scripts.run), batch);
       const leadership = this.#leaderships.get(host.partition) ?? new Leadership();
       this.#leaderships.set(host.partition, leadership);
       // A term without a majority would still spread by repair, and would depose the owner that is able to lead.
@@ -162,7 +162,7 @@ class BatchHost implements LeaderHost {
   constructor(
     readonly options: LeaderOptions,
     readonly context: NodeContext<LeaderProtocol>,
-    readonly runScript: ScriptRunner,
+    readonly types: LeaderHost["types"],
     batch: readonly QueuedChange[],
   ) {
     const { clusterId, partitions } = options.ring();

@@ -16,7 +16,8 @@
 
 import { sleep, sleepUntil } from "../../storage/env/sleep.ts";
 import { toHex } from "../../storage/util/bytes.ts";
-import { needsNoSpace, sizeOfChange } from "../dynamo/atomic/change.ts";
+import { needsNoSpace } from "../datatypes/redis_types.ts";
+import { sizeOfChange } from "../dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
 import { majorityOf } from "../dynamo/atomic/reading.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";

@@ -2,7 +2,7 @@
 
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { parseInt64 } from "./decimal.ts";
+import { parseInt64 } from "../../storage/util/decimal.ts";
 import { ReplyError } from "./reply.ts";
 
 /** The arguments of a command, without its name. */

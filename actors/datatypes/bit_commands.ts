@@ -3,7 +3,7 @@
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { type Arguments, int64Argument, parseInteger, SYNTAX_ERROR, word } from "./arguments.ts";
 import { type DataCommands, reads, writes } from "./command.ts";
-import { parseInt64 } from "./decimal.ts";
+import { parseInt64 } from "../../storage/util/decimal.ts";
 import type { KeySpace, KeyState } from "./key_space.ts";
 import { type RedisReply, ReplyError } from "./reply.ts";
 import { clampStringRange } from "./string_commands.ts";

@@ -10,13 +10,8 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 import { type CollectionOf, COLLECTIONS } from "./collections.ts";
 import { Entries, type WorkMeter } from "./entries.ts";
-import {
-  COLLECTION_CONTENT_TYPES,
-  type CollectionType,
-  expiryOf,
-  type KeyValue,
-  redisTypeOf,
-} from "./key_value.ts";
+import { COLLECTION_CONTENT_TYPES, type CollectionType, redisTypeOf } from "./key_value.ts";
+import { expiryOf, type KeyValue } from "../dynamo/object/key_value.ts";
 import { type RedisReply, ReplyError, WRONG_TYPE } from "./reply.ts";
 
 /** Stops a step, so that none of its commands takes effect. Unlike a `ReplyError`, a script cannot catch it. */

@@ -1,18 +1,4 @@
-/** A value as a change finds or leaves it, and its type for Redis clients. */
-
-/** The time when a value expires, in milliseconds since the Unix epoch. Without this time, the value never expires. */
-export interface Expiry {
-  readonly expiresMs?: number;
-}
-
-export interface KeyValue extends Expiry {
-  readonly value: Uint8Array;
-  readonly contentType?: string;
-}
-
-export function expiryOf(value: Expiry | null): Expiry {
-  return value?.expiresMs === undefined ? {} : { expiresMs: value.expiresMs };
-}
+/** The type of a value for Redis clients. */
 
 /** The kinds of collections, by the names that Redis's command TYPE gives them. */
 export type CollectionType = "hash" | "set" | "zset" | "list";

@@ -33,7 +33,8 @@ import {
   type ScoredMember,
 } from "./collections.ts";
 import { encodeEntries, Entries } from "./entries.ts";
-import { COLLECTION_CONTENT_TYPES, type CollectionType, type KeyValue, redisTypeOf } from "./key_value.ts";
+import { COLLECTION_CONTENT_TYPES, type CollectionType, redisTypeOf } from "./key_value.ts";
+import type { KeyValue } from "../dynamo/object/key_value.ts";
 
 /** Text if the bytes are valid UTF-8. */
 type ReadableBytes = string | { readonly base64: string };

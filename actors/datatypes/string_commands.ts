@@ -11,10 +11,10 @@ import {
   wrongArity,
 } from "./arguments.ts";
 import { ALL_KEYS, type DataCommand, type DataCommands, deletes, reads, writes } from "./command.ts";
-import { formatDecimal, isTooLarge, parseUnits } from "./decimal.ts";
+import { formatDecimal, isTooLarge, parseUnits } from "../../storage/util/decimal.ts";
 import { isTimeOption, parseExpiry, type TimeOption } from "./expiry_commands.ts";
 import { checkStringSize, type KeySpace, type KeyState } from "./key_space.ts";
-import type { Expiry } from "./key_value.ts";
+import type { Expiry } from "../dynamo/object/key_value.ts";
 import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 
 const NO_BYTES = new Uint8Array(0);

@@ -9,7 +9,8 @@
  */
 
 import { Redis } from "ioredis";
-import type { CollectionType, KeyValue } from "../../actors/datatypes/key_value.ts";
+import type { CollectionType } from "../../actors/datatypes/key_value.ts";
+import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { encodeCollection } from "../../actors/datatypes/readable.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";

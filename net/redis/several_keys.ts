@@ -12,7 +12,8 @@ import {
   SYNTAX_ERROR,
   word,
 } from "../../actors/datatypes/arguments.ts";
-import { type KeyValue, redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { bulk, type EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import { checkPairs } from "../../actors/datatypes/string_commands.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";

@@ -8,7 +8,7 @@ import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { Arguments } from "../../actors/datatypes/arguments.ts";
 import { Entries } from "../../actors/datatypes/entries.ts";
 import { KeySpace, StepAborted, type StepSetting } from "../../actors/datatypes/key_space.ts";
-import { expiryOf, type KeyValue } from "../../actors/datatypes/key_value.ts";
+import { expiryOf, type KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { encodeCalls, findDataCommand, runStep } from "../../actors/datatypes/step.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

@@ -9,6 +9,7 @@ import { commands } from "../../actors/dynamo/atomic/testing/commands.ts";
 import { put } from "../../actors/dynamo/atomic/testing/versions.ts";
 import { merge } from "../../actors/dynamo/object/merge.ts";
 import { CONTROL } from "./registry.ts";
+import { redisTypes } from "../../actors/datatypes/redis_types.ts";
 
 const { body, reply } = CONTROL.leader.apply;
 const value = encodeUtf8("v");
@@ -52,9 +53,14 @@ Deno.test("leader's messages: an outcome reaches the sender with its siblings, a
   const read = [put(null, "a", { expiresMs: 9, contentType: "a/b" }), put(null, "b"), put(null, null)].reduce(
     merge,
   );
-  const batch = new ChangeBatch({ key: value, clusterId: "c", conflicts: "siblings" }, read, 1, [{
-    kind: "read",
-  }]);
+  const batch = new ChangeBatch(
+    { key: value, clusterId: "c", conflicts: "siblings", types: redisTypes() },
+    read,
+    1,
+    [{
+      kind: "read",
+    }],
+  );
   const failure = { ok: false, code: "quorum-unmet", message: "m", definite: true, answered: 1, needed: 2 };
   for (
     const sent of [{ ...batch.outcome(0, null), needsNoMerge: true }, {

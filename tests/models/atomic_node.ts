@@ -36,6 +36,7 @@ import {
   TERM_KEY,
 } from "./atomic_store.ts";
 import { type ModelStart, msOf, type TimedWorld, waitFor } from "./atomic_world.ts";
+import { redisTypes } from "../../actors/datatypes/redis_types.ts";
 
 export const CLUSTER_ID = "c".repeat(32);
 export const KEYS = [Uint8Array.of(0), Uint8Array.of(1)];
@@ -259,6 +260,7 @@ export class ModelHost implements LeaderHost {
   readonly key: Uint8Array;
   readonly clusterId = CLUSTER_ID;
   readonly conflicts = "siblings";
+  readonly types = redisTypes();
   deadline = 0;
 
   constructor(readonly node: AtomicNode, readonly index: number) {

@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { fitsArity, keysOf } from "../../actors/datatypes/command.ts";
 import { KeySpace, StepAborted } from "../../actors/datatypes/key_space.ts";
-import type { KeyValue } from "../../actors/datatypes/key_value.ts";
+import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { findDataCommand, runStep } from "../../actors/datatypes/step.ts";
 import { type CommandWords, RandomCommands } from "../../net/redis/testing/random_commands.ts";
 import { encodeCommand } from "../../net/redis/testing/redis_client.ts";

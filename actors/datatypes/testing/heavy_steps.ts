@@ -4,7 +4,7 @@ import { decodeLatin1, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { Arguments } from "../arguments.ts";
 import { KeySpace } from "../key_space.ts";
-import type { KeyValue } from "../key_value.ts";
+import type { KeyValue } from "../../dynamo/object/key_value.ts";
 import { runCommand, runStep } from "../step.ts";
 
 export const call = (text: string): Uint8Array[] => text.split(" ").map(encodeUtf8);

@@ -6,8 +6,7 @@
 import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import type { ScriptRunner } from "../../datatypes/key_space.ts";
-import type { KeyValue } from "../../datatypes/key_value.ts";
+import type { KeyValue } from "../object/key_value.ts";
 import { type ConflictPolicy, type Shown, shownValues, winningValue } from "../object/conflicts.ts";
 import { type CausalContext, decodeSeen, encodeContext } from "../object/context.ts";
 import {
@@ -23,7 +22,13 @@ import { clientKeyOf } from "../object/stored_key.ts";
 import { compareDots, covers, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
 import { chooseWinner, isLosingBallot } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
-import { type AtomicChange, type ChangeEffect, decideEffect, ImpossibleChange } from "./change.ts";
+import {
+  type AtomicChange,
+  type ChangeEffect,
+  type DataTypes,
+  decideEffect,
+  ImpossibleChange,
+} from "./change.ts";
 import { type ChangeDraft, chooseKept, NO_VERSION } from "./draft.ts";
 
 /**
@@ -51,8 +56,7 @@ export interface BatchKey {
   readonly key: Uint8Array;
   readonly clusterId: string;
   readonly conflicts: ConflictPolicy;
-  /** Runs the scripts of Redis clients. Without it, scripts are refused. */
-  readonly runScript?: ScriptRunner | undefined;
+  readonly types: DataTypes;
 }
 
 /** A version that the leader's store has created, and the object that holds it. */
@@ -141,7 +145,7 @@ export class ChangeBatch {
         current,
         hasSiblings: others.length > 0,
         nowMs: this.nowMs,
-        runScript: this.of.runScript,
+        types: this.of.types,
         onWork: (units) => this.#work += units,
         matches: (context) => this.#matches(this.#decode(context)),
         isUnwritten: (context) => hasSeenAll(this.#decode(context), this.#read) && writes === 0,

@@ -11,8 +11,9 @@ import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
 import { commands } from "./testing/commands.ts";
 import { change, expire, newDot, put, rewrite, set, termNumber, textsOf } from "./testing/versions.ts";
+import { redisTypes } from "../../datatypes/redis_types.ts";
 
-const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings" };
+const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings", types: redisTypes() };
 const READ = { kind: "read" } as const;
 const ADD = { kind: "increment", amount: "1", isWhole: true } as const;
 const NOW_MS = 100;
@@ -166,7 +167,7 @@ Deno.test("batch: an assertion stops a leader that answers a change without havi
 
 Deno.test("batch: after much work it takes no further change, also if the costly steps were stopped", () => {
   const sizeAt = (units: number) => {
-    const of: BatchKey = { ...OF, runScript: (_, space) => (space.spend(units), null) };
+    const of: BatchKey = { ...OF, types: redisTypes((_, space) => (space.spend(units), null)) };
     return new ChangeBatch(of, null, NOW_MS, Array(10).fill(commands("EVAL x 1 k"))).size;
   };
   assertEquals([1, LIMITS.stepWork / 8, LIMITS.stepWork + 1].map(sizeAt), [10, 2, 1]);

@@ -17,12 +17,9 @@ import {
   tagged,
   text,
 } from "../../../storage/util/schema.ts";
-import { encodeEntries } from "../../datatypes/entries.ts";
-import { KeySpace, type ScriptRunner, StepAborted } from "../../datatypes/key_space.ts";
-import { expiryOf, type KeyValue, redisTypeOf } from "../../datatypes/key_value.ts";
-import { decodeCalls, findDataCommand, runStep } from "../../datatypes/step.ts";
+import { expiryOf, type KeyValue } from "../object/key_value.ts";
 import { isContentType } from "../object/object.ts";
-import { formatDecimal, isTooLarge, parseInt64, parseUnits } from "../../datatypes/decimal.ts";
+import { formatDecimal, isTooLarge, parseInt64, parseUnits } from "../../../storage/util/decimal.ts";
 
 const value = bytes(LIMITS.valueBytes);
 const expiresMs = optional(integer(0));
@@ -65,6 +62,14 @@ export const changeSchema = tagged("kind", {
 });
 export type AtomicChange = Infer<typeof changeSchema>;
 
+/** The data types that are built on plain values. The leader passes them in, so these rules know no Redis command. */
+export interface DataTypes {
+  /** Runs the commands of a change on the key. @throws {ImpossibleChange} */
+  runStep(change: AtomicChange & { kind: "commands" }, input: ChangeInput): ChangeEffect;
+  /** Returns `string` for a plain value, and otherwise the kind of the collection. */
+  typeOf(value: Pick<KeyValue, "contentType">): string;
+}
+
 /** The key as one change of a batch finds it. */
 export interface ChangeInput {
   /** The key as Redis commands name it. */
@@ -75,7 +80,7 @@ export interface ChangeInput {
   readonly hasSiblings: boolean;
   /** The cluster's time, in milliseconds since the Unix epoch; null if it is unknown. */
   readonly nowMs: number | null;
-  readonly runScript?: ScriptRunner | undefined;
+  readonly types: DataTypes;
   /** Gets the work of a step, in the units of `LIMITS.stepWork`. The work of a step that was stopped counts, too. */
   onWork?(units: number): void;
   /** Whether the key holds what the client with this context has seen. @throws {ImpossibleChange} `bad-context` */
@@ -104,18 +109,12 @@ export interface ChangeEffect {
  */
 export class ImpossibleChange extends Error {
   override readonly name = "ImpossibleChange";
-  constructor(readonly code: "not-a-number" | "bad-context" | StepAborted["code"], message: string) {
+  constructor(
+    readonly code: "not-a-number" | "bad-context" | "too-large" | "bad-request" | "unavailable",
+    message: string,
+  ) {
     super(message);
   }
-}
-
-/** Whether a change writes no new value, so that a node with a full disk may still make it. */
-export function needsNoSpace(change: AtomicChange): boolean {
-  if (change.kind === "compareAndSet") return change.value === null;
-  if (change.kind !== "commands") return change.kind === "read";
-  return (decodeCalls(change.calls) ?? []).map(findDataCommand).every((one) =>
-    !one?.isWrite || one.mayDelete
-  );
 }
 
 /** About how many bytes a change carries. */
@@ -151,7 +150,7 @@ export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEf
     }
     case "increment": {
       const { amount, isWhole, ttlMs } = change;
-      const type = redisTypeOf(current ?? {});
+      const type = input.types.typeOf(current ?? {});
       if (type !== "string") throw new ImpossibleChange("not-a-number", `the key holds a Redis ${type}`);
       const sum = encodeUtf8(
         (isWhole ? addWhole : addDecimal)(answer === null ? "0" : decodeUtf8(answer), amount),
@@ -165,29 +164,13 @@ export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEf
 }
 
 function decideCommands(change: AtomicChange & { kind: "commands" }, input: ChangeInput): ChangeEffect {
-  const { name, current, hasSiblings, nowMs, runScript } = input;
-  const { protocol, seed, mayWrite, inputs = [], watched } = change;
-  const calls = decodeCalls(change.calls);
-  if (calls === null) throw new ImpossibleChange("bad-request", "the commands are damaged");
+  const { inputs = [], watched } = change;
   for (const { held } of inputs) checkContentType(held?.contentType);
   // A key that has expired was not written, but it has changed.
-  if (watched && (!input.isUnwritten(watched.context) || watched.exists !== (current !== null))) {
+  if (watched && (!input.isUnwritten(watched.context) || watched.exists !== (input.current !== null))) {
     return { answer: null };
   }
-  const keys = [[name, current] as const, ...inputs.map((one) => [one.name, one.held] as const)];
-  const space = new KeySpace({ keys, nowMs, seed, mayWrite, runScript });
-  try {
-    const answer = encodeEntries(runStep(space, calls, protocol as 2 | 3));
-    const key = space.key(name);
-    const { isChanged, isOverwritten: replacesAll } = key;
-    return isChanged || replacesAll && hasSiblings
-      ? { next: key.value(), replacesAll, answer }
-      : { replacesAll, answer };
-  } catch (error) {
-    throw error instanceof StepAborted ? new ImpossibleChange(error.code, error.message) : error;
-  } finally {
-    input.onWork?.(LIMITS.stepWork - space.workLeft);
-  }
+  return input.types.runStep(change, input);
 }
 
 /** @throws {ImpossibleChange} if no replica could decode a version with this content type */

@@ -2,16 +2,10 @@ import fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
-import type { KeyValue } from "../../datatypes/key_value.ts";
-import {
-  type AtomicChange,
-  type ChangeInput,
-  decideEffect,
-  ImpossibleChange,
-  needsNoSpace,
-  needsTime,
-} from "./change.ts";
+import type { KeyValue } from "../object/key_value.ts";
+import { type AtomicChange, type ChangeInput, decideEffect, ImpossibleChange, needsTime } from "./change.ts";
 import { commands, repliesOf } from "./testing/commands.ts";
+import { needsNoSpace, redisTypes } from "../../datatypes/redis_types.ts";
 
 const OLD = { value: encodeUtf8("old"), expiresMs: 7_000 };
 const NEW = encodeUtf8("new");
@@ -22,6 +16,7 @@ function decide(change: AtomicChange, current: KeyValue | null, more: Partial<Ch
     name: encodeUtf8("k"),
     hasSiblings: false,
     nowMs: 100,
+    types: redisTypes(),
     matches: () => true,
     isUnwritten: () => true,
   };

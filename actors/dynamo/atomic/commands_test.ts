@@ -10,12 +10,13 @@ import { shownValues, winningValue } from "../object/conflicts.ts";
 import { merge } from "../object/merge.ts";
 import type { StoredObject } from "../object/object.ts";
 import { type BatchKey, ChangeBatch, type ChangeSuccess } from "./batch.ts";
-import { type AtomicChange, needsNoSpace } from "./change.ts";
+import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
 import { commands, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, rewrite, termNumber, textsOf } from "./testing/versions.ts";
+import { needsNoSpace, redisTypes } from "../../datatypes/redis_types.ts";
 
-const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings" };
+const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings", types: redisTypes() };
 const NOW_MS = 100;
 
 /** Applies the changes as one batch. A text is a step of one command. A failure's reply is its code. */

@@ -2,7 +2,7 @@
 
 import { assert } from "../../../storage/util/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import type { KeyValue } from "../../datatypes/key_value.ts";
+import type { KeyValue } from "../object/key_value.ts";
 import { findValues, isLive } from "../object/conflicts.ts";
 import { merge } from "../object/merge.ts";
 import {

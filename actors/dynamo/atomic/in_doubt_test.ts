@@ -9,8 +9,14 @@ import { createVersion, type StoredObject } from "../object/object.ts";
 import { chooseWinner } from "../object/winner.ts";
 import { ChangeBatch } from "./batch.ts";
 import { createChange } from "./draft.ts";
+import { redisTypes } from "../../datatypes/redis_types.ts";
 
-const KEY = { key: Uint8Array.of(1), clusterId: "c".repeat(32), conflicts: "siblings" } as const;
+const KEY = {
+  key: Uint8Array.of(1),
+  clusterId: "c".repeat(32),
+  conflicts: "siblings",
+  types: redisTypes(),
+} as const;
 const dotOf = (store: number) => ({ writerId: `ff${store}`.padEnd(32, "0"), counter: 1 });
 
 /**

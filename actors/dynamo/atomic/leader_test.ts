@@ -14,6 +14,7 @@ import { createChange } from "./draft.ts";
 import { decideBatch, LATE, type LeaderHost, Leadership, type Setback, type Steps } from "./leader.ts";
 import { commands, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
+import { redisTypes } from "../../datatypes/redis_types.ts";
 
 const READ = { kind: "read" } as const;
 const ADD = { kind: "increment", amount: "1", isWhole: true } as const;
@@ -40,6 +41,7 @@ class ScriptedHost implements LeaderHost {
   readonly key = encodeUtf8("k");
   readonly clusterId = "c";
   readonly conflicts = "siblings";
+  readonly types = redisTypes();
   readonly leadership = Object.assign(new Leadership(), { term: termNumber(1) as string | null });
   term = termNumber(1);
   nowMs = 0;

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { assertEquals, assertMatch } from "./testing/assert.ts";
 import { formatDecimal, isTooLarge, parseUnits } from "./decimal.ts";
 
 Deno.test("decimal: numbers are added exactly, and texts that are not valid numbers are refused", () => {
