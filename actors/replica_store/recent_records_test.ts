@@ -5,6 +5,10 @@ import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { encodeUtf8, equalBytes } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { withMethod } from "../../storage/testing/with_method.ts";
+import { createTerm, termOf } from "../dynamo/atomic/term.ts";
+import { newDot, termNumber } from "../dynamo/atomic/testing/versions.ts";
+import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
+import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import { NO_TERM } from "../dynamo/object/winner.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { RECENT_BYTES, RecentRecords } from "./recent_records.ts";
@@ -107,13 +111,31 @@ const STEPS = fc.array(
   fc.record({
     kind: fc.constantFrom("keep", "write", "remove", "refused", "undurable", "drop", "salvage", "damage"),
     partition: fc.nat(1),
-    key: fc.constantFrom(...KEYS),
-  }),
+    key: fc.constantFrom(...KEYS, null),
+  }).map((step) => ({ ...step, key: step.key ?? termKeyOf(step.partition) })),
   { maxLength: 30, size: "max" },
 );
 
-/** Checks that `recall` returns what the engine holds, after each step of random histories. */
-function checkHistories(plant: (records: Records) => Partial<Records> = () => ({})): Promise<void> {
+function termRecord(above: number): Uint8Array {
+  const created = createTerm(null, termNumber(above), newDot(), 0);
+  assert(created.ok);
+  return encodeObject(created.object);
+}
+
+function checkRecords(records: Records, partition: number): void {
+  for (const key of KEYS) assertEquals(records.recall(partition, key), records.engine.get(partition, key));
+}
+
+function checkTerm(records: Records, partition: number): void {
+  const record = records.engine.get(partition, termKeyOf(partition));
+  assertEquals(records.recallTerm(partition, () => {}), termOf(record && decodeObject(record)));
+}
+
+/** Compares the memory with the engine, after each step of random histories. */
+function checkHistories(
+  check: typeof checkRecords,
+  plant: (records: Records) => Partial<Records> = () => ({}),
+): Promise<void> {
   const environment = new Simulation({ seed: 1 }).environment("n");
   const property = fc.asyncProperty(STEPS, async (steps) => {
     const engine = await openMemoryEngine({ ...environment, directory: "d", persist: false, sync: "always" });
@@ -131,7 +153,7 @@ function checkHistories(plant: (records: Records) => Partial<Records> = () => ({
     Object.assign(records, plant(records));
     for (const [index, next] of steps.entries()) {
       const { kind, partition, key } = step = next;
-      const record = kind === "remove" ? null : Uint8Array.of(index);
+      const record = kind === "remove" ? null : termRecord(index);
       try {
         if (kind === "keep") records.read(partition, key, true);
         else if (kind === "drop") await records.dropPartition(partition);
@@ -141,9 +163,7 @@ function checkHistories(plant: (records: Records) => Partial<Records> = () => ({
       } catch (error) {
         if (!(error instanceof EngineError)) throw error;
       }
-      for (const partition of [0, 1]) {
-        for (const key of KEYS) assertEquals(records.recall(partition, key), engine.get(partition, key));
-      }
+      for (const partition of [0, 1]) check(records, partition);
     }
   });
   return fc.assert(property, { seed: 1, numRuns: 200, endOnFailure: true });
@@ -151,7 +171,24 @@ function checkHistories(plant: (records: Records) => Partial<Records> = () => ({
 
 Deno.test("recent records: they equal the engine's after writes, removals, failures, drops and damage", () => {
   assertEquals(hashKey(KEYS[0]!), hashKey(KEYS[1]!));
-  return checkHistories();
+  return checkHistories(checkRecords);
+});
+
+Deno.test("terms in memory: they equal the engine's after writes, removals, failures, drops and damage", () => {
+  return checkHistories(checkTerm);
+});
+
+Deno.test("terms in memory: a store looks a term up once, however much it reads, and again after a restart", async () => {
+  const stage = await storeStage({
+    held: [{ partition: 0, key: KEY, record: objectOf("v".repeat(RECENT_BYTES / 2)) }],
+  });
+  for (let start = 0; start < 2; start++) {
+    const counts = countLookups(stage);
+    for (let id = 1; id <= 5; id++) await stage.read(Infinity, id, { isAtomic: true });
+    assertEquals(counts.others, 1);
+    await stage.crash();
+  }
+  await stage.stop();
 });
 
 const BUGS: Readonly<Record<string, (records: Records) => Partial<Records>>> = {
@@ -167,6 +204,9 @@ const BUGS: Readonly<Record<string, (records: Records) => Partial<Records>>> = {
 
 for (const [cause, plant] of Object.entries(BUGS)) {
   Deno.test(`planted bug: ${cause} leaves an old record among the recent ones`, async () => {
-    await assertRejects(() => checkHistories(plant), Error, "Property failed");
+    await assertRejects(() => checkHistories(checkRecords, plant), Error, "Property failed");
+  });
+  Deno.test(`planted bug: ${cause} leaves an old term in memory`, async () => {
+    await assertRejects(() => checkHistories(checkTerm, plant), Error, "Property failed");
   });
 }

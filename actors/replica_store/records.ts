@@ -2,8 +2,9 @@
  * Reads the records of an engine, and checks them before they are used. A read never throws: errors are logged, and
  * damaged records are also counted.
  *
- * The replica store also changes its engine only through this class, so that the records of `recent_records.ts` stay
- * equal to those of the engine.
+ * The replica store also changes its engine only through this class, so that the records of `recent_records.ts` and the
+ * terms in memory stay equal to those of the engine. A term enters the memory only by a read, and every event that may
+ * change its record removes it. If the disk damages the record unnoticed, the memory still has the promised term.
  */
 
 import { type Change, type Engine, isDamage } from "../../storage/engine/engine.ts";
@@ -11,6 +12,9 @@ import type { Log, LogFields } from "../../storage/env/environment.ts";
 import { type StoredObject, verifyValues } from "../dynamo/object/object.ts";
 import { decodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { termOf } from "../dynamo/atomic/term.ts";
+import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
+import type { Term } from "../dynamo/object/winner.ts";
 import { RecentRecords } from "./recent_records.ts";
 
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
@@ -25,6 +29,8 @@ export class Records {
   /** Whether the store is closed. A closed store reads no records. */
   isClosed = false;
   readonly #recent = new RecentRecords();
+  /** The terms by their partitions. Every atomic read and write needs one. */
+  readonly #terms = new Map<number, Term>();
 
   constructor(readonly engine: Engine, readonly log: Log) {}
 
@@ -54,16 +60,32 @@ export class Records {
     return record === undefined ? this.read(partition, key, isNeededAgain) : record;
   }
 
+  /** Returns the term of a partition; undefined if it cannot be read. Calls `onDamaged` if its record is damaged. */
+  recallTerm(partition: number, onDamaged: () => void): Term | undefined {
+    const known = this.isClosed ? undefined : this.#terms.get(partition);
+    if (known !== undefined) return known;
+    const record = this.recall(partition, termKeyOf(partition));
+    if (typeof record === "string") return undefined;
+    const object = record && this.decode(record);
+    if (record !== null && object === null) return void onDamaged();
+    const term = termOf(object);
+    this.#terms.set(partition, term);
+    return term;
+  }
+
   /** See {@link Engine.write}. Even if the promise rejects, the engine returns the new records from now on. */
   write(changes: readonly Change[]): Promise<void> {
     const durable = this.engine.write(changes);
-    for (const { partition, key, record } of changes) this.#recent.onWrite(partition, key, record);
+    for (const { partition, key, record } of changes) {
+      this.#recent.onWrite(partition, key, record);
+      if (isTermKey(key)) this.#terms.delete(partition);
+    }
     return durable;
   }
 
   /** See {@link Engine.dropPartition}. */
   dropPartition(partition: number): Promise<void> {
-    this.#recent.clear();
+    this.#forget();
     return this.engine.dropPartition(partition);
   }
 
@@ -72,7 +94,7 @@ export class Records {
     try {
       await this.engine.salvage?.(onLoss);
     } finally {
-      this.#recent.clear();
+      this.#forget();
     }
   }
 
@@ -91,7 +113,7 @@ export class Records {
   /** Logs and counts an event that should never happen. The next reads ask the engine, so that they see any damage. */
   alarm(message: string, fields: LogFields = {}): void {
     this.alarms++;
-    this.#recent.clear();
+    this.#forget();
     this.log.error(message, fields);
   }
 
@@ -100,5 +122,10 @@ export class Records {
     const fields = { error: String(error) };
     if (isDamage(error)) this.alarm(message, fields);
     else this.log.warn(message, fields);
+  }
+
+  #forget(): void {
+    this.#recent.clear();
+    this.#terms.clear();
   }
 }

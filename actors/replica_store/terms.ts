@@ -198,8 +198,7 @@ export class Terms {
 
   /** The term of a partition; undefined if it cannot be read. */
   #termOf(partition: number): Term | undefined {
-    const held = this.#read({ partition, key: termKeyOf(partition) });
-    return held === null ? undefined : termOf(held.object);
+    return this.#objects.recallTerm(partition, () => this.partitions.onDamaged(partition));
   }
 
   /** Returns null if the record cannot be read. A damaged record makes the partition incomplete. */
