@@ -34,12 +34,15 @@ export class ClusterClock {
   #members: readonly NodeId[] = [];
   /** The latest samples of each member. */
   readonly #samples = new Map<NodeId, ClockSample[]>();
+  /** The offset of each other member's clock, in ascending order. It is kept because every change needs the time. */
+  #offsetsMs: readonly number[] = [];
 
   constructor(readonly self: NodeId) {}
 
   setMembers(members: readonly NodeId[]): void {
     this.#members = members;
     for (const node of this.#samples.keys()) if (!members.includes(node)) this.#samples.delete(node);
+    this.#sortOffsets();
   }
 
   /** Records that a member's wall clock showed `wallMs` when this node's monotonic clock showed `nowMs`. */
@@ -52,6 +55,12 @@ export class ClusterClock {
     else if (last && next.offsetMs - last.offsetMs > MAX_DRIFT * (nowMs - last.heardAt)) {
       Object.assign(last, next);
     } else this.#samples.set(node, [...samples, next].slice(-SAMPLES));
+    this.#sortOffsets();
+  }
+
+  #sortOffsets(): void {
+    this.#offsetsMs = Array.from(this.#samples.values(), (samples) => samples.reduce(maxOffset, -Infinity))
+      .sort((a, b) => a - b);
   }
 
   /**
@@ -59,13 +68,15 @@ export class ClusterClock {
    * members, or if the median is earlier than 2020. `ownMs` is this node's wall clock, `nowMs` its monotonic clock.
    */
   wallMs(ownMs: number, nowMs: number): number | null {
-    const known = [...this.#samples.values()].map((samples) => samples.reduce(maxOffset, -Infinity));
-    known.push(ownMs - nowMs);
-    if (known.length <= this.#members.length / 2) return null;
-    known.sort((a, b) => a - b);
+    const others = this.#offsetsMs;
+    const own = ownMs - nowMs;
+    if (others.length + 1 <= this.#members.length / 2) return null;
     // Only two clocks are known, and they differ. Wait for a third one, which will show which of them is right.
-    if (known.length === 2 && this.#members.length > 2 && known[1]! - known[0]! > APART_MS) return null;
-    const medianMs = known[(known.length - 1) >> 1]! + nowMs;
+    if (others.length === 1 && this.#members.length > 2 && Math.abs(others[0]! - own) > APART_MS) return null;
+    // The median is this node's clock, or the nearer one of the two clocks around the middle if it is not between them.
+    const middle = others.length >> 1;
+    const below = middle > 0 ? others[middle - 1]! : -Infinity;
+    const medianMs = Math.max(below, Math.min(own, others[middle] ?? Infinity)) + nowMs;
     return medianMs < EARLIEST_MS ? null : medianMs;
   }
 }

@@ -1,3 +1,4 @@
+import fc from "fast-check";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { ClusterClock } from "./cluster_clock.ts";
 
@@ -93,4 +94,15 @@ Deno.test("cluster clock: it follows clocks that were set back within two second
     }
     assertEquals(clock.wallMs(TIME + 2_000, NOW + 2_000), TIME + 2_000);
   }
+});
+
+Deno.test("the time is the lower median of all clocks, also after members have left", () => {
+  const time = fc.integer({ min: TIME - 9, max: TIME + 9 });
+  fc.assert(fc.property(time, fc.array(time), fc.nat(10), (own, others, staying) => {
+    const median = (times: number[]) => [own, ...times].sort((a, b) => a - b)[times.length >> 1];
+    const clock = clockOf(Object.fromEntries(others.entries()));
+    assertEquals(clock.wallMs(own, NOW), median(others));
+    clock.setMembers(["self", ...Object.keys(others).slice(0, staying)]);
+    assertEquals(clock.wallMs(own, NOW), median(others.slice(0, staying)));
+  }));
 });
