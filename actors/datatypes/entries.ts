@@ -12,6 +12,7 @@
  */
 
 import { equalBytes, putBytes, putU32, u32At } from "../../storage/util/bytes.ts";
+import { Slab } from "../../storage/util/slab.ts";
 
 /** Counts the work of one step, so that the step can be stopped. A unit is about the time to look at one entry. */
 export interface WorkMeter {
@@ -34,6 +35,7 @@ const OFFSET_BYTES = 4;
 const CHUNK = 512;
 const SPLICE_UNITS = 16;
 const NO_ENTRIES = Uint8Array.of(FORMAT, 0, 0, 0, 0);
+const slab = new Slab(64 * 1024, 4 * 1024);
 const UNMETERED: WorkMeter = { spend() {} };
 
 /**
@@ -250,10 +252,10 @@ export class Entries {
   }
 }
 
-/** Encodes byte strings as one. {@link Entries.decode} reads them. */
+/** Encodes byte strings as one. {@link Entries.decode} reads them. Small encodings share a buffer (`slab.ts`). */
 export function encodeEntries(entries: readonly Uint8Array[]): Uint8Array {
   const dataAt = HEADER_BYTES + OFFSET_BYTES * entries.length;
-  const bytes = new Uint8Array(entries.reduce((sum, { length }) => sum + length, dataAt));
+  const bytes = slab.take(entries.reduce((sum, { length }) => sum + length, dataAt));
   bytes[0] = FORMAT;
   let [offsetAt, at] = [putU32(bytes, 1, entries.length), dataAt];
   for (const entry of entries) offsetAt = putU32(bytes, offsetAt, (at = putBytes(bytes, at, entry)) - dataAt);

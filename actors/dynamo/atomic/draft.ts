@@ -109,12 +109,15 @@ function buildChange(draft: ChangeDraft, keepsSiblings: boolean, dot: Dot, wallM
   // The request id is the store's own id, so that no retry marker can ever abandon the version.
   const write = { value: null, crc32c: 0, ...content, dot, requestId: dot.writerId };
   const writeTime = base && writeTimeOf(base);
-  return {
-    ...buildVersion(write, isRewrite && base ? base.wallMs : wallMs, base?.isOverwrite ?? replacesAll),
-    ballot: { term, serial: dot.counter },
-    ...(writeTime && { inherited: { wallMs: writeTime.wallMs, dot: writeTime.dot } }),
-    ...(keepsSiblings && { keepsSiblings }),
-    // A rewrite remembers the version that it repeats, so that the contexts of clients stay valid.
-    ...(isRewrite && { rewriteOf: winner ? originOf(winner) : NO_VERSION }),
-  };
+  const version = buildVersion(
+    write,
+    isRewrite && base ? base.wallMs : wallMs,
+    base?.isOverwrite ?? replacesAll,
+  );
+  if (writeTime) version.inherited = { wallMs: writeTime.wallMs, dot: writeTime.dot };
+  version.ballot = { term, serial: dot.counter };
+  if (keepsSiblings) version.keepsSiblings = true;
+  // A rewrite remembers the version that it repeats, so that the contexts of clients stay valid.
+  if (isRewrite) version.rewriteOf = winner ? originOf(winner) : NO_VERSION;
+  return version;
 }

@@ -14,7 +14,7 @@
 
 import { assert } from "../../../storage/util/assert.ts";
 import { ByteReader } from "../../../storage/util/byte_reader.ts";
-import { fromHex, putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
+import { putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
 import {
@@ -25,20 +25,23 @@ import {
   KEEPS_SIBLINGS,
   LATE_MARK,
   OVERWRITE,
+  putDigits,
   putId,
   putWriterId,
   REWRITE,
   SIBLING_BYTES,
+  termAt,
   TOMBSTONE,
   TYPED,
   VERSION,
   writerIdAt,
 } from "./layout.ts";
 import { type Dot, isCounter, type VersionVector } from "./version_vector.ts";
-import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
+import { isContentType, type NewSibling, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import type { EncodedObject, WriterId } from "./ids.ts";
-import { TERM_BYTES } from "./winner.ts";
+import { type Term, TERM_BYTES } from "./winner.ts";
 
+const NO_BYTES = new Uint8Array(0);
 const slab = new Slab(64 * 1024, 4 * 1024);
 
 /** Thrown when bytes are not the encoding of an object. */
@@ -112,10 +115,7 @@ function putOptions(bytes: Uint8Array, start: number, sibling: Sibling): number 
     for (let i = 0; i < contentType.length; i++) bytes[at++] = contentType.charCodeAt(i);
   }
   if (inherited !== undefined) at = putDot(bytes, putU64(bytes, at, inherited.wallMs), inherited.dot);
-  if (ballot !== undefined) {
-    bytes.set(fromHex(ballot.term)!, at);
-    at = putU64(bytes, at + TERM_BYTES, ballot.serial);
-  }
+  if (ballot !== undefined) at = putU64(bytes, putDigits(bytes, at, ballot.term), ballot.serial);
   return rewriteOf === undefined ? at : putDot(bytes, at, rewriteOf);
 }
 
@@ -187,26 +187,21 @@ function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: n
   if (tombstone && (valueBytes > 0 || crc32c > 0)) {
     throw new ObjectFormatError("the object has a tombstone that contains a value");
   }
-  const requestId = reader.hex(ID_BYTES);
-  if (flags <= TOMBSTONE) {
-    return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs };
-  }
-  if (flags < EXPIRES) {
-    return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, isOverwrite: true };
-  }
-  const options = {
-    ...(flags & OVERWRITE && { isOverwrite: true as const }),
-    ...(flags & KEEPS_SIBLINGS && { keepsSiblings: true as const }),
-    ...(flags & EXPIRES && { expiresMs: reader.u64() }),
-    ...(flags & TYPED && { contentType: reader.contentType() }),
-    ...(flags & INHERITS && { inherited: { wallMs: reader.u64(), dot: reader.dot() } }),
-    ...(flags & BALLOT && { ballot: { term: reader.hex(TERM_BYTES), serial: reader.u64() } }),
-    ...(flags & REWRITE && { rewriteOf: reader.dot() }),
-  };
+  // The request id of a change is the id of its writer, which the cache has.
+  const requestId = flags & BALLOT ? reader.writerId() : reader.hex(ID_BYTES);
+  const sibling: NewSibling = { dot, requestId, tombstone, value: NO_BYTES, crc32c, wallMs };
+  if (flags & EXPIRES) sibling.expiresMs = reader.u64();
+  if (flags & TYPED) sibling.contentType = reader.contentType();
+  if (flags & OVERWRITE) sibling.isOverwrite = true;
+  if (flags & INHERITS) sibling.inherited = { wallMs: reader.u64(), dot: reader.dot() };
+  if (flags & BALLOT) sibling.ballot = { term: reader.term(), serial: reader.u64() };
+  if (flags & KEEPS_SIBLINGS) sibling.keepsSiblings = true;
+  if (flags & REWRITE) sibling.rewriteOf = reader.dot();
   if (!(flags & BALLOT) && flags & (INHERITS | REWRITE | KEEPS_SIBLINGS)) {
     throw new ObjectFormatError("a sibling has the flags of a change, but no ballot");
   }
-  return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
+  sibling.value = reader.view(valueBytes);
+  return sibling;
 }
 
 function readDot(reader: ObjectReader, vector: VersionVector, writerIndex: number): Dot {
@@ -228,6 +223,10 @@ class ObjectReader extends ByteReader {
 
   writerId(): WriterId {
     return writerIdAt(this.source, this.advance(ID_BYTES));
+  }
+
+  term(): Term {
+    return termAt(this.source, this.advance(TERM_BYTES));
   }
 
   dot(): Dot {

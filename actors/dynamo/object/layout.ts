@@ -4,7 +4,7 @@
  */
 
 import type { RequestId, WriterId } from "./ids.ts";
-import { TERM_BYTES } from "./winner.ts";
+import { NO_TERM, type Term, TERM_BYTES } from "./winner.ts";
 
 /** The version of the encoding. It is the first byte of an object. */
 export const VERSION = 5;
@@ -69,11 +69,16 @@ function digitAt(id: string, at: number): number {
   return (code & 15) + 9 * (code >> 6);
 }
 
-/** Writes an id, and returns the position after it. This loop takes 50 ns; `fromHex` would take 390 ns. */
+/** Writes an id, and returns the position after it. */
 export function putId(bytes: Uint8Array, at: number, id: WriterId | RequestId): number {
   if (id.length !== ID_DIGITS) throw new RangeError(`an id must have ${ID_DIGITS} digits, not ${id.length}`);
-  for (let i = 0; i < ID_DIGITS; i += 2) {
-    bytes[at++] = digitAt(id, i) << 4 | digitAt(id, i + 1);
+  return putDigits(bytes, at, id);
+}
+
+/** Writes hex digits as bytes, and returns the position after them. An id takes 50 ns, and 390 ns with `fromHex`. */
+export function putDigits(bytes: Uint8Array, at: number, hex: string): number {
+  for (let i = 0; i < hex.length; i += 2) {
+    bytes[at++] = digitAt(hex, i) << 4 | digitAt(hex, i + 1);
   }
   return at;
 }
@@ -87,16 +92,36 @@ const seenWriters: WriterId[] = new Array(256).fill("0".repeat(ID_DIGITS));
 
 /** Reads a writer id. The same few writers occur again and again, so most ids come from the cache. */
 export function writerIdAt(bytes: Uint8Array, at: number): WriterId {
-  const slot = bytes[at + ID_BYTES - 1]!;
-  const seenAt = slot * ID_BYTES;
-  for (let i = 0; i < ID_BYTES; i++) {
-    if (bytes[at + i] !== seenIds[seenAt + i]) {
-      const id = bytes.subarray(at, at + ID_BYTES);
-      seenIds.set(id, seenAt);
-      return seenWriters[slot] = id.toHex();
+  return cachedHexAt(bytes, at, ID_BYTES, seenIds, seenWriters, bytes[at + ID_BYTES - 1]!);
+}
+
+/** The same cache for terms. The last bytes of a term's number and of its writer id select its slot. */
+const seenTermBytes = new Uint8Array(256 * TERM_BYTES);
+const seenTerms: Term[] = new Array(256).fill(NO_TERM);
+
+/** Reads a term. Most terms come from the cache. */
+export function termAt(bytes: Uint8Array, at: number): Term {
+  const last = at + TERM_BYTES - 1;
+  return cachedHexAt(bytes, at, TERM_BYTES, seenTermBytes, seenTerms, bytes[last - ID_BYTES]! ^ bytes[last]!);
+}
+
+function cachedHexAt(
+  bytes: Uint8Array,
+  at: number,
+  sizeBytes: number,
+  seenBytes: Uint8Array,
+  seenHex: string[],
+  slot: number,
+): string {
+  const seenAt = slot * sizeBytes;
+  for (let i = 0; i < sizeBytes; i++) {
+    if (bytes[at + i] !== seenBytes[seenAt + i]) {
+      const found = bytes.subarray(at, at + sizeBytes);
+      seenBytes.set(found, seenAt);
+      return seenHex[slot] = found.toHex();
     }
   }
-  return seenWriters[slot]!;
+  return seenHex[slot]!;
 }
 
 /** Writes a writer id, and returns the position after it. Most ids come from the cache, as in {@link writerIdAt}. */

@@ -109,6 +109,9 @@ export interface Sibling {
   readonly rewriteOf?: Dot;
 }
 
+/** A sibling that is being built. Assigning its optional fields is much faster than spreading them. */
+export type NewSibling = { -readonly [Field in keyof Sibling]: Sibling[Field] };
+
 /** Everything that a replica knows about one key. */
 export interface StoredObject {
   /** The version vector of the object. It includes all siblings, and all versions that are known to be replaced. */
@@ -288,8 +291,8 @@ export function buildVersion(
   { dot, requestId, value, crc32c, expiresMs, contentType }: Omit<Write, "context" | "wallMs">,
   wallMs: number,
   isOverwrite: boolean,
-): Sibling {
-  const version: { -readonly [Field in keyof Sibling]: Sibling[Field] } = {
+): NewSibling {
+  const version: NewSibling = {
     dot,
     requestId,
     tombstone: value === null,
