@@ -1,87 +1,77 @@
 /**
- * The coordinator handles every client request that reaches this node, from the listener or from another
+ * The coordinator handles every read, write and atomic change that reaches this node, from a port or from another
  * coordinator, until the sender has an answer.
  *
- * `get_operation.ts` and `put_operation.ts` define what a request does. `actors/dynamo/quorum/read_quorum.ts` and
- * `actors/dynamo/quorum/write_quorum.ts` define when it has succeeded. The actor here keeps the table of requests under
- * way, gives each request a number (its correlation id), passes messages between requests and replicas, and ends
- * requests whose deadline has passed. It never waits: answers arrive as messages, and each request is a state machine
- * (as in Dynamo, section 6.4).
+ * `get_operation.ts`, `put.ts` and `leader_router.ts` define what a call does. The actor here admits each call, runs
+ * it, and answers it once. It never waits: replies arrive as messages, and go to the table of operations
+ * (`operation.ts`). They also keep the table of peers up to date, which only this actor writes.
  */
 
 import { crc32c } from "../../storage/util/crc32c.ts";
-import type { Handlers, Ref } from "../runtime/messages.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { NumberMap } from "../../storage/util/number_map.ts";
 import { Recent } from "../../storage/util/recent.ts";
-import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
-import { type NodeId, type RequestId, STORE_PREFIX } from "../dynamo/object/ids.ts";
+import { sizeOfChange } from "../dynamo/atomic/change.ts";
+import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
+import { type NodeId, STORE_PREFIX } from "../dynamo/object/ids.ts";
+import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import { isStale } from "../dynamo/recovery/gc_rounds.ts";
 import { effectiveQuorum, type Quorum, type Ring } from "../dynamo/ring/ring.ts";
-import { type GcRounds, isStale } from "../dynamo/recovery/gc_rounds.ts";
-import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
-import type { Budget } from "../runtime/budget.ts";
-import { DeliveryOperation } from "./delivery.ts";
-import { LargeWrites } from "./large_writes.ts";
-import { PeerTable } from "./peer_table.ts";
-import { GetOperation } from "./get_operation.ts";
-import { PutOperation, type PutOperationOptions } from "./put_operation.ts";
-import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import {
+  type CallOutcome,
+  type ChangeCall,
   type CoordinatorProtocol,
+  definitely,
   type GetOutcome,
   type GetRequest,
-  NOT_FINAL,
+  type KeyCall,
+  type Origin,
   type OriginProtocol,
-  type PutOutcome,
   type PutRequest,
 } from "../messages/coordinator_protocol.ts";
-import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
-import { LeaderRead, LeaderWrite, Probe } from "./leader_operations.ts";
-import { majorityOf } from "../dynamo/atomic/reading.ts";
-import { isTermKey } from "../dynamo/object/stored_key.ts";
+import { MIN_LEFT_MS, PROBE_MS } from "../messages/timeouts.ts";
+import type { Handlers, Ref } from "../runtime/messages.ts";
+import { Admission, isLarge } from "./admission.ts";
+import type { Consistency, PlainConsistency } from "./consistency.ts";
+import { DeliveryOperation } from "./delivery.ts";
+import { GetOperation } from "./get_operation.ts";
+import { Handover } from "./handover.ts";
+import { Leader } from "./leader.ts";
+import { LeaderRouter } from "./leader_router.ts";
+import { Messenger } from "./messenger.ts";
+import { type OperationReply, Operations, perform, type Steps } from "./operation.ts";
+import type { CoordinatorOptions } from "./options.ts";
+import { PlainWrite } from "./plain_write.ts";
+import { put } from "./put.ts";
+import { SelfCheck } from "./self_check.ts";
 
-export interface CoordinatorOptions {
-  readonly node: NodeId;
-  /** The default R and W, and whether quorums are sloppy by default. The ring defines N. */
-  readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
-  readonly conflicts: ConflictPolicy;
-  /** The time that the members agree on, in milliseconds since the Unix epoch; null while it is unknown. */
-  readonly wallMs: () => number | null;
-  /** Called when the number of reachable members changes. `needed` is the smaller of the quorums R and W. */
-  readonly onReach: (reached: number, needed: number) => void;
-  /**
-   * Tombstones are garbage-collected in numbered rounds. This node refuses objects that were read or created before the
-   * round with the number `sealed`, because they could bring back a value whose tombstone is gone.
-   */
-  readonly gcRounds: Pick<GcRounds, "sealed">;
-  /** The budget for background work, such as read repair. It gets smaller when client requests take too long. */
-  readonly budget: Pick<Budget, "observe" | "trySpend">;
-}
-
-/** The time between two checks of the deadlines, while requests are under way. */
-const SWEEP_MS = 50;
-/** If the periodic check of request deadlines runs more than this late, the process was suspended or busy. */
-const HELD_UP_MS = 200;
-
-const STORED: WriteAnswer = { ok: true };
+const STORED: OperationReply = { kind: "write", answer: { ok: true } };
+const TOO_LATE = definitely("timeout", "the deadline passed before anything was done");
+const TOO_MANY = definitely(
+  "overloaded",
+  `this node has its limit of ${LIMITS.requestsInFlight} requests under way; try again`,
+);
 
 export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorProtocol> {
+  // These outlive a restart: a duplicate must stay a duplicate, and a stopping node must not ask to lead again.
+  const forwarded = new Recent<number, NodeId>(LIMITS.recentRequests);
+  const selfCheck = new SelfCheck(options);
+  options.peers.onSuitability(options.peers.self, selfCheck.judge());
   let isRestart = false;
   return {
     name: "coordinator",
-    reentrant: true, // so that it handles other messages while it delivers a hint
+    reentrant: true, // so that it handles other messages while an `ask` waits for a procedure
     async start(context) {
-      const manager = context.ref("ring_manager");
-      const { ring } = await manager.ask("current", {}, { timeoutMs: 10_000 });
-      const started = new Coordinator(options, context, ring);
+      const { ring } = await context.ref("ring_manager").ask("current", {}, { timeoutMs: 10_000 });
+      const messenger = new Messenger(options.peers, context, ring);
+      const started = new Coordinator(options, messenger, forwarded, selfCheck, isRestart);
       if (isRestart) {
-        // The gossiper reports only changes, so after a restart ask it which nodes are down.
-        const gossiper = context.ref("gossiper");
-        const news = await gossiper.ask("describe", {}, { timeoutMs: 1_000 }).catch(() => []);
-        for (const { node, liveness } of news) started.onLiveness(node, liveness);
-        // A restart loses all requests under way. Tell the listener, so that it answers their clients at once.
+        // A restart loses all calls in flight. Tell their senders, so that they need not wait for the deadlines.
         context.ref("listener").tell("abandoned", {});
+        for (const { id } of ring.members) {
+          if (id !== messenger.self) messenger.to(id).coordinator.tell("restarted", {});
+        }
       }
       isRestart = true;
       return started.handlers();
@@ -89,290 +79,214 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
   };
 }
 
-type InFlight = GetOperation | PutOperation | DeliveryOperation | LeaderRead | LeaderWrite | Probe;
-
-/** The part of the coordinator that a get or put under way uses. */
-export interface OperationHost {
-  readonly peers: PeerTable;
-  /** Sends the outcome of a request to its sender. Called once for each request. */
-  answer(request: GetOperation | PutOperation, outcome: GetOutcome | PutOutcome): void;
-  /** Gives a request a new number (`correlationId`). Late answers of replicas carry the old number, and are ignored. */
-  renew(request: GetOperation | PutOperation): void;
-}
-
 /** The state of the actor `coordinator`. */
-class Coordinator implements OperationHost {
-  readonly peers: PeerTable;
+class Coordinator {
+  readonly #context: NodeContext<CoordinatorProtocol>;
+  readonly #operations: Operations;
+  readonly #admission: Admission;
+  readonly #router: LeaderRouter;
+  readonly #handover: Handover;
   readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
-  /** A cached reference to the actor that sent the last answered request. Most requests come from the same actor. */
+  #callsInFlight = 0;
+  /** A cached reference to the actor that sent the last answered call. Most calls come from the same actor. */
   #receiver: Ref<OriginProtocol> | null = null;
-  readonly #inFlight = new NumberMap<InFlight>();
-  /** Reads that have already answered their clients, oldest first. They wait for slow replicas to do read repair. */
-  readonly #lingering = new Set<GetOperation>();
-  /** Maps the sender's number of each recently forwarded attempt to its request id, to detect duplicate messages. */
-  readonly #forwarded = new Recent<number, RequestId>(LIMITS.recentRequests);
-  readonly #large = new LargeWrites<InFlight>();
-  #nextCorrelationId: number;
   /** N, R and W, each limited to the number of members. */
-  #quorum: Quorum;
-  /** When the deadlines are checked next; infinite if no check is planned. */
-  #sweepDueAt = Infinity;
-  #wasHeldUp = false;
+  #quorum!: Quorum;
 
+  /** @param forwarded maps the correlation id of each call that another node has recently sent to that node */
   constructor(
     readonly options: CoordinatorOptions,
-    readonly context: NodeContext<CoordinatorProtocol>,
-    ring: Ring,
+    readonly messenger: Messenger,
+    readonly forwarded: Recent<number, NodeId>,
+    readonly selfCheck: SelfCheck,
+    isRestart: boolean,
   ) {
-    this.peers = new PeerTable(options, context, ring, () => this.#wasHeldUp || this.#isSweepLate());
-    this.#quorum = this.#quorumIn(ring);
-    this.#tellReach();
-    // Start the request numbers at a random value, so that a late answer from before a restart matches no new request.
-    this.#nextCorrelationId = 1 + context.environment.random.integer(2 ** 20) * 2 ** 32;
+    this.#context = messenger.context;
+    this.#operations = new Operations(messenger);
+    this.#admission = new Admission(this.#operations);
+    const leader = new Leader(options, this.#operations, this.#admission);
+    this.#router = new LeaderRouter(leader);
+    this.#handover = new Handover(leader, isRestart ? null : options.peers.suitabilityOf(messenger.self));
+    this.#useRing(messenger.ring);
+    this.#onBeat();
   }
 
   handlers(): Handlers<CoordinatorProtocol> {
+    const { messenger, messenger: { self, peers } } = this;
+    const { tracer } = this.#context;
+    const operations = this.#operations;
+    const promise = <T>(steps: Steps<T>) => new Promise<T>((resolve) => operations.run(steps, resolve));
+    const onReply = (correlationId: number, from: NodeId, reply: OperationReply) => {
+      peers.onHeard(from);
+      operations.onReply(correlationId, from, reply);
+    };
     return {
-      get: (request) => this.#onGet(request),
-      put: (request) => this.#onPut(request),
-      replicaRead: ({ correlationId, replica, answer }) => {
-        const request = this.#requestOf(correlationId, replica, answer, true);
-        if (request instanceof Probe) request.onAnswer();
-        else if (request === undefined || !("onReplicaRead" in request)) return;
-        else request.onReplicaRead(replica, this.#fresh(answer));
-        this.#settle(request);
+      get: (request) => this.#onGet(tracer.follow("read", request)),
+      put: (request) => {
+        if (!request.forwarded || this.#isNew(request)) this.#onPut(tracer.follow("write", request));
       },
+      change: (received) => {
+        const request = tracer.follow(received.change.kind, received);
+        this.#serve(request, request, this.#change(request));
+      },
+      apply: (request) => {
+        const { routed } = request;
+        if (this.#isNew(request)) this.#serve(request, routed, this.#router.deliver(routed.leader, routed));
+      },
+      expire: async (call) => (await promise(this.#readAtLeader(call))).ok,
+      deliver: (delivery) => promise(perform(new DeliveryOperation(delivery, messenger))),
+      reaches: ({ node }) => promise(this.#router.reaches(node)),
+      settle: ({ node }) => promise(this.#handover.settle(node)),
+
+      replicaRead: ({ correlationId, replica, answer }) =>
+        onReply(correlationId, replica, { kind: "read", answer: this.#fresh(answer) }),
       stored: ({ correlationIds, replica }) => {
-        for (const correlationId of correlationIds) this.#onReplicaWrote(correlationId, replica, STORED);
+        peers.onHeard(replica);
+        for (const correlationId of correlationIds) operations.onReply(correlationId, replica, STORED);
       },
       replicaWrote: ({ correlationId, replica, answer }) =>
-        this.#onReplicaWrote(correlationId, replica, answer),
-      created: ({ correlationId, answer }) => {
-        const request = this.#inFlight.get(correlationId);
-        if (!(request instanceof PutOperation)) return;
-        request.onCreated(answer);
-        this.#settle(request);
+        onReply(correlationId, replica, { kind: "write", answer }),
+      created: ({ correlationId, answer }) =>
+        operations.onReply(correlationId, self, { kind: "created", answer }),
+      stepDone: ({ correlationId, answer }) =>
+        operations.onReply(correlationId, self, { kind: "step", answer }),
+      answer: ({ correlationId, outcome }, from) =>
+        from && onReply(correlationId, from.node, { kind: "outcome", answer: outcome }),
+      probed: ({ from, sentAtUs }) => {
+        peers.onProbed(from, sentAtUs / 1_000);
+        operations.recheck();
       },
-      answer: ({ correlationId, outcome }, from) => {
-        const request = this.#inFlight.get(correlationId);
-        if (!(request instanceof PutOperation) || from === undefined) return;
-        request.onForwarded(from.node, outcome as PutOutcome);
-        this.#settle(request);
-      },
+
       ring: ({ ring }) => this.#onRing(ring),
-      deliver: (delivery) =>
-        new Promise((report) =>
-          this.#begin(new DeliveryOperation(delivery, this.#nextCorrelationId++, this.peers, report))
-        ),
-      readAsLeader: (received) =>
-        new Promise((report) => {
-          this.#counts.gets++;
-          const request = this.context.tracer.follow("read", received);
-          this.#begin(new LeaderRead(request, this.#nextCorrelationId++, this.peers, report));
-        }),
-      writeAsLeader: (received) =>
-        new Promise((report) => {
-          const isTerm = isTermKey(received.key);
-          if (!isTerm) this.#counts.puts++;
-          const request = this.context.tracer.follow(isTerm ? "take the term" : "write", received);
-          this.#begin(new LeaderWrite(request, this.#nextCorrelationId++, this.peers, report));
-        }),
-      reaches: ({ node }) =>
-        new Promise((report) => this.#begin(new Probe(node, this.#nextCorrelationId++, this.peers, report))),
       liveness: ({ node, liveness }) => {
-        this.onLiveness(node, liveness);
+        peers.onLiveness(node, liveness);
+        this.#tellReach();
         if (liveness === "down") this.#onPeerLost(node);
       },
-      peerBusy: ({ node }) => this.peers.onBusy(node, true),
+      suitability: ({ node, suitability }) => peers.onSuitability(node, suitability),
+      peerBusy: ({ node }) => peers.onBusy(node),
       peerLost: ({ node }) => this.#onPeerLost(node),
-      sweep: () => this.#onSweep(),
+      restarted: (_, from) => from && operations.onPeerLost(from.node),
+      storeReset: () => operations.onPeerLost(self),
+      drain: () => this.#onDrain(),
+      recheck: () => operations.recheck(),
+      tick: () => operations.onTick(),
+      beat: () => this.#onBeat(),
       describe: () => ({
-        inFlight: this.#inFlight.size,
+        inFlight: this.#callsInFlight,
         ...this.#counts,
         failures: { ...this.#counts.failures },
-        ...this.peers.counts,
+        ...messenger.counts,
       }),
     };
   }
 
-  // --- requests --------------------------------------------------------------------------------------------
+  // --- calls -----------------------------------------------------------------------------------------------
 
-  #onGet(received: GetRequest): void {
-    const request = this.context.tracer.follow("read", received);
-    const requestOptions = this.#admit(
-      request,
-      "R",
-      request.isLinearizable ? majorityOf(this.#quorum.n) : request.r || this.#quorum.r,
-      request.isLinearizable,
-    );
-    if (requestOptions !== null) {
-      if (request.isWatched) this.#askForNotices(request);
-      this.#begin(new GetOperation(request, requestOptions, this.#nextCorrelationId++, this, this.options));
-    }
+  /** Admits a call, runs its steps, and answers it. */
+  #serve(sender: Origin, call: KeyCall, steps: Steps<CallOutcome>): void {
+    const begunAt = this.messenger.now();
+    if (begunAt >= call.deadline) return this.#answer(sender, call, TOO_LATE);
+    if (this.#callsInFlight >= LIMITS.requestsInFlight) return this.#answer(sender, call, TOO_MANY);
+    this.#callsInFlight++;
+    this.#operations.run(steps, (outcome) => {
+      this.#callsInFlight--;
+      this.options.budget.observe(this.messenger.now() - begunAt);
+      this.#answer(sender, call, outcome);
+    });
+  }
+
+  #answer({ origin, correlationId, client }: Origin, { span }: KeyCall, outcome: CallOutcome): void {
+    const { failures } = this.#counts;
+    if (!outcome.ok) failures[outcome.code] = (failures[outcome.code] ?? 0) + 1;
+    else if ("values" in outcome && !("isWritten" in outcome)) this.#counts.gets++;
+    else this.#counts.puts++;
+    span?.set({ origin: origin.actor, ...(client && { client }) });
+    span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
+    if (this.#receiver?.address !== origin) this.#receiver = this.#context.ref(origin);
+    this.#receiver.tell("answer", { correlationId, outcome });
+  }
+
+  /**
+   * False if the network has duplicated a call of another node. Its client may have been told that the first message
+   * changed nothing, and the duplicate would make that answer false (found with simulator seed 9107195).
+   */
+  #isNew({ origin, correlationId }: Origin): boolean {
+    if (this.forwarded.get(correlationId) === origin.node) return false;
+    this.forwarded.set(correlationId, origin.node);
+    return true;
+  }
+
+  #onGet(request: GetRequest): void {
+    const consistency = request.isLinearizable
+      ? { kind: "majority" } as const
+      : this.#consistencyOf(request, "R", request.r || this.#quorum.r);
+    if ("ok" in consistency) this.#answer(request, request, consistency);
+    else this.#serve(request, request, this.#get(request, consistency));
+  }
+
+  /** Usually the owners agree. Otherwise only the leader can answer a linearizable read. */
+  *#get(request: GetRequest, consistency: Consistency): Steps<GetOutcome> {
+    if (request.isWatched) this.#askForNotices(request);
+    const get = new GetOperation(this.messenger, request, consistency, this.options);
+    const outcome = yield* perform(get);
+    get.repairReplicas(this.#operations);
+    return outcome === "not-final" ? yield* this.#readAtLeader(request) : outcome;
+  }
+
+  *#readAtLeader(call: KeyCall): Steps<GetOutcome> {
+    const outcome = yield* this.#change({ ...call, change: { kind: "read" }, createBy: call.deadline });
+    if (!outcome.ok) return { ...outcome, definite: true };
+    // The ports tell the outcome of a read from that of a change by its fields.
+    const { isWritten: _isWritten, answer: _answer, nowMs: _nowMs, ...read } = outcome;
+    return read;
   }
 
   /** Comes before the read, so that each owner either shows a write in its answer, or sends a notice of it. */
   #askForNotices({ key, origin: { actor: port } }: GetRequest): void {
     if (port !== "listener" && port !== "http") return;
-    for (const node of this.peers.preferenceListOf(key).recipients) {
-      if (!this.peers.isDown(node)) storeOf(this.context, node).tell("watch", { key, port });
+    for (const node of this.messenger.preferenceListOf(key).recipients) {
+      if (!this.options.peers.isDown(node)) storeOf(this.#context, node).tell("watch", { key, port });
     }
   }
 
-  #onPut(received: PutRequest): void {
-    const { requestId, forwarded, correlationId, value } = received;
-    if (forwarded) {
-      if (this.#forwarded.get(correlationId) === requestId) return;
-      this.#forwarded.set(correlationId, requestId);
-      // Check the value that another node has sent. `Kv` has checked the values that come from clients.
-      if (value !== null && crc32c(value) !== received.crc32c) {
-        return this.#send(received, refused("bad-request", "the value does not match its CRC-32C"));
-      }
-    }
-    if (requestId.startsWith(STORE_PREFIX)) {
-      return this.#send(received, refused("bad-request", `a request id must not begin with ${STORE_PREFIX}`));
-    }
-    const request = this.context.tracer.follow("write", received);
+  #onPut(request: PutRequest): void {
     if (request.attempt) request.span?.set({ retry: true });
-    const requestOptions = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
-    if (requestOptions === null) return;
-    const put = new PutOperation(request, requestOptions, this.#nextCorrelationId++, this);
-    this.#begin(put, this.#large.admit(put, value?.length ?? 0, forwarded));
+    const consistency = checkPut(request) ?? this.#consistencyOf(request, "W", request.w || this.#quorum.w);
+    if ("ok" in consistency) return this.#answer(request, request, consistency);
+    const write = new PlainWrite(
+      this.messenger,
+      request,
+      consistency,
+      this.#quorum.r,
+      this.options.conflicts,
+    );
+    // A forwarded write has had its turn at its sender, which would soon try another creator if it waited again.
+    if (request.forwarded || !isLarge(write.valueBytes)) return this.#serve(request, request, put(write));
+    const { creating, forwarding } = this.#admission;
+    const lane = write.preferenceList.replicas.includes(this.messenger.self) ? creating : forwarding;
+    this.#serve(request, request, lane.inTurn(write.valueBytes, request.deadline - MIN_LEFT_MS, put(write)));
   }
 
-  /** Returns the quorum that a request must meet. If the request cannot begin, sends a refusal and returns null. */
-  #admit(
+  #change(call: ChangeCall): Steps<AtomicOutcome> {
+    const steps = this.#router.route(call, this.#router.local.stalls.tick());
+    return this.#admission.forwarding.inTurn(sizeOfChange(call.change), call.deadline - MIN_LEFT_MS, steps);
+  }
+
+  #consistencyOf(
     request: GetRequest | PutRequest,
-    name: string,
+    name: "R" | "W",
     needed: number,
-    isMajority = false,
-  ): PutOperationOptions | null {
-    request.span?.set({ origin: request.origin.actor, ...(request.client && { client: request.client }) });
-    const refusal = this.#refusal(request.deadline, name, needed);
-    if (refusal !== null) {
-      this.#send(request, refusal);
-      return null;
+  ): PlainConsistency | Failure {
+    const { n } = this.#quorum;
+    if (!(needed >= 1)) return definitely("bad-request", `${name} must be at least 1`);
+    if (needed > n) {
+      const { ring } = this.messenger;
+      const size = n < ring.n ? ` (the cluster has ${ring.members.length} members)` : "";
+      return definitely("bad-request", `${name} = ${needed} is more than the ${n} replicas of a key${size}`);
     }
     request.span?.set({ needed });
-    const { sloppy = this.options.quorum.sloppy, patient = false } = request;
-    return {
-      needed,
-      isMajority,
-      sloppy: sloppy && !isMajority,
-      patient,
-      r: this.#quorum.r,
-      conflicts: this.options.conflicts,
-    };
-  }
-
-  #refusal(deadline: number, name: string, needed: number): Failure | null {
-    const { n } = this.#quorum;
-    if (this.peers.now() >= deadline) {
-      return refused("timeout", "the deadline passed before anything was done");
-    }
-    if (!(needed >= 1)) return refused("bad-request", `${name} must be at least 1`);
-    if (needed > n) {
-      const { ring } = this.peers;
-      const size = n < ring.n ? ` (the cluster has ${ring.members.length} members)` : "";
-      return refused("bad-request", `${name} = ${needed} is more than the ${n} replicas of a key${size}`);
-    }
-    if (this.#inFlight.size >= LIMITS.requestsInFlight) {
-      const [oldest] = this.#lingering;
-      if (oldest === undefined) {
-        const limit = `its limit of ${LIMITS.requestsInFlight} requests under way`;
-        return refused("overloaded", `this node has ${limit}; try again`);
-      }
-      this.#forget(oldest);
-    }
-    return null;
-  }
-
-  #begin(request: InFlight, isItsTurn = true): void {
-    this.#inFlight.set(request.correlationId, request);
-    if (isItsTurn) request.start();
-    this.#settle(request);
-    this.#armSweep();
-  }
-
-  /** Called after each event of a request. Removes an ended request. Restarts a request if its ring is outdated. */
-  #settle(request: InFlight): void {
-    if (request.settled) {
-      if (request instanceof GetOperation) request.repair();
-      this.#forget(request);
-    } else if (request instanceof GetOperation && request.answered) this.#lingering.add(request);
-    else if (request.outdated && this.peers.ring.epoch > request.preferenceList.epoch) {
-      request.request.span?.note("restarts", `ring ${this.peers.ring.epoch}`);
-      this.renew(request);
-      request.start();
-      this.#settle(request);
-    }
-  }
-
-  answer(request: GetOperation | PutOperation, outcome: GetOutcome | PutOutcome): void {
-    this.options.budget.observe(this.peers.now() - request.begunAt);
-    this.#send(request.request, outcome);
-  }
-
-  #send(request: GetRequest | PutRequest, outcome: GetOutcome | PutOutcome): void {
-    const { failures } = this.#counts;
-    if (!outcome.ok) {
-      if (outcome !== NOT_FINAL) failures[outcome.code] = (failures[outcome.code] ?? 0) + 1;
-    } else if ("requestId" in request) this.#counts.puts++;
-    else this.#counts.gets++;
-    if (request.span !== undefined) {
-      if (outcome.ok && "values" in outcome) request.span.set({ siblings: outcome.values.length });
-      request.span.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
-    }
-    const { origin, correlationId } = request;
-    if (this.#receiver?.address !== origin) this.#receiver = this.context.ref(origin);
-    this.#receiver.tell("answer", { correlationId, outcome });
-  }
-
-  renew(request: GetOperation | PutOperation | LeaderRead | LeaderWrite): void {
-    this.#inFlight.delete(request.correlationId);
-    request.correlationId = this.#nextCorrelationId++;
-    this.#inFlight.set(request.correlationId, request);
-  }
-
-  #forget(request: InFlight): void {
-    this.#inFlight.delete(request.correlationId);
-    if (this.#lingering.size > 0) this.#lingering.delete(request as GetOperation);
-    for (const next of this.#large.end(request)) this.#begin(next);
-  }
-
-  // --- answers of replicas ---------------------------------------------------------------------------------
-
-  #onReplicaWrote(correlationId: number, replica: NodeId, answer: WriteAnswer): void {
-    const request = this.#requestOf(correlationId, replica, answer);
-    if (request === undefined || !("onReplicaWrote" in request)) return;
-    request.onReplicaWrote(replica, answer);
-    this.#settle(request);
-  }
-
-  /** Finds the request to which a replica's answer belongs; undefined if no request needs the answer. */
-  #requestOf(
-    correlationId: number,
-    replica: NodeId,
-    answer: ReadAnswer | WriteAnswer,
-    isRead = false,
-  ): InFlight | undefined {
-    const request = this.#inFlight.get(correlationId);
-    const isForClient = request !== undefined && "begunAt" in request;
-    this.peers.onAnswer(replica, isForClient ? request.begunAt : null);
-    if (!isForClient) return request;
-    request.request.span?.note(
-      isRead && request instanceof PutOperation ? "read_answers" : "answers",
-      `${this.peers.nameOf(replica)} ${answer.ok ? "ok" : answer.code}`,
-    );
-    if (answer.ok || answer.code !== "wrong-epoch") return request;
-    const { epoch = request.preferenceList.epoch } = answer;
-    if (epoch === request.preferenceList.epoch) return request;
-    if (request instanceof PutOperation && request.isCreating) return undefined; // a late answer to an earlier read
-    if (epoch > request.preferenceList.epoch) {
-      request.outdated = true;
-      this.#settle(request);
-    } else this.peers.sendRing(replica); // the replica's ring is older; ask it again later
-    return undefined;
+    return { kind: request.sloppy ?? this.options.quorum.sloppy ? "sloppy" : "strict", needed };
   }
 
   /** Returns a replica's answer to a read, or `unavailable` if the answer may contain an already deleted value. */
@@ -385,65 +299,53 @@ class Coordinator implements OperationHost {
   // --- the cluster -----------------------------------------------------------------------------------------
 
   #onRing(ring: Ring): void {
-    const { clusterId, epoch } = this.peers.ring;
+    const { clusterId, epoch } = this.messenger.ring;
     if (ring.clusterId === clusterId && ring.epoch <= epoch) return;
-    this.peers.setRing(ring);
-    this.#quorum = this.#quorumIn(ring);
-    this.#tellReach();
-    for (const request of this.#inFlight.values()) this.#settle(request);
+    this.messenger.setRing(ring);
+    this.#useRing(ring);
+    this.#operations.onRing();
   }
 
-  #quorumIn(ring: Ring): Quorum {
+  #useRing(ring: Ring): void {
     const { r, w } = this.options.quorum;
-    return effectiveQuorum(ring, ring.n, r, w);
-  }
-
-  onLiveness(node: NodeId, liveness: Liveness): void {
-    this.peers.onLiveness(node, liveness);
+    this.#quorum = effectiveQuorum(ring, ring.n, r, w);
+    this.selfCheck.setRing(ring);
     this.#tellReach();
   }
 
   #onPeerLost(node: NodeId): void {
-    this.peers.onBusy(node, false);
-    for (const request of this.#inFlight.values()) {
-      request.onPeerLost(node);
-      this.#settle(request);
-    }
+    this.options.peers.onBroken(node);
+    this.#router.onPeerLost();
+    this.#operations.onPeerLost(node);
   }
 
   #tellReach(): void {
+    const { ring, peers } = this.messenger;
     const { r, w } = this.#quorum;
-    this.options.onReach(this.peers.reachable, Math.min(r, w));
+    this.options.onReach(ring.members.filter(({ id }) => !peers.isDown(id)).length, Math.min(r, w));
   }
 
-  // --- time ------------------------------------------------------------------------------------------------
-
-  #armSweep(): void {
-    if (this.#sweepDueAt < Infinity || this.#inFlight.size === 0 && this.peers.toProbe().length === 0) return;
-    this.#sweepDueAt = this.peers.now() + SWEEP_MS;
-    this.context.after(SWEEP_MS, "sweep", {});
+  #onBeat(): void {
+    const { peers } = this.options;
+    this.#context.after(PROBE_MS, "beat", {});
+    this.#router.local.stalls.tick();
+    this.selfCheck.onBeat(peers.onBeat());
+    for (const node of peers.toProbe()) this.messenger.probe(node);
+    this.#handover.moveTo(this.selfCheck.judge());
   }
 
-  #isSweepLate(): boolean {
-    return this.peers.now() - this.#sweepDueAt > HELD_UP_MS;
-  }
-
-  #onSweep(): void {
-    const now = this.peers.now();
-    this.#wasHeldUp = this.#isSweepLate();
-    this.#sweepDueAt = Infinity;
-    for (const node of this.peers.toProbe()) this.peers.probe(node);
-    for (const request of this.#inFlight.values()) {
-      request.onSweep(now);
-      this.#settle(request);
-      if (now < request.request.deadline) continue;
-      request.expire();
-      this.#forget(request);
-    }
-    this.#armSweep();
+  #onDrain(): { waiting: number; isHandedOver: boolean } {
+    this.selfCheck.isStopping = true;
+    this.#handover.moveTo(this.selfCheck.judge());
+    return { waiting: this.#callsInFlight, isHandedOver: !this.#handover.isInFlight };
   }
 }
 
-function refused(code: FailureCode, message: string): Failure {
-  return { ok: false, code, message, definite: true };
+function checkPut({ requestId, forwarded, value, crc32c: checksum }: PutRequest): Failure | null {
+  // `Kv` has checked the values that come from clients.
+  if (forwarded && value !== null && crc32c(value) !== checksum) {
+    return definitely("bad-request", "the value does not match its CRC-32C");
+  }
+  if (!requestId.startsWith(STORE_PREFIX)) return null;
+  return definitely("bad-request", `a request id must not begin with ${STORE_PREFIX}`);
 }

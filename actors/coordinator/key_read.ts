@@ -2,11 +2,11 @@
  * One read of a key: R replicas must answer (Dynamo, section 4.5). Client reads use this, and so do writes that must
  * first know what the replicas hold.
  *
- * While the replicas agree, it would be a waste of time to ask all N of them. So only R are asked at first. This node
- * is one of them if it is a replica, and the choice of the others rotates from read to read. The remaining replicas are
- * asked if an answer is late or missing. They are also asked if the answers differ, because then they may be stale,
- * too. If any member seems to be away, all replicas are asked at once. An answer is late if it takes much longer than
- * usual: see `PeerTable.timeoutMs`.
+ * While the replicas agree, it would be a waste of time to ask all N of them. So only R are asked at first: this node
+ * if it is a replica, and the fastest others. Equally fast ones take turns. The remaining replicas are asked if an
+ * answer is late or missing. They are also asked if the answers differ, because then they may be stale, too. If a
+ * replica seems to be away, all are asked at once. An answer is late if it takes much longer than usual: see
+ * `PeerView.hedgeMs`.
  *
  * An atomic read fetches the values from one replica, its source, and asks the others only for their versions. The
  * source is this node if it is a replica. If the source fails or is late, the next replica that is asked becomes a
@@ -19,48 +19,34 @@
 import type { ReplicaRead } from "../messages/key_requests.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { OpenSpan } from "../runtime/tracing.ts";
-import type { PeerTable } from "./peer_table.ts";
+import type { Messenger } from "./messenger.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
-import { carryMs, LOST_MS, Resend } from "./resend.ts";
-import { majorityOf } from "../dynamo/atomic/reading.ts";
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import { definitely, type KeyCall } from "../messages/coordinator_protocol.ts";
+import { carryMs, MIN_HEDGE_MS, PEER_TIMEOUT_MS } from "../messages/timeouts.ts";
+import { type Consistency, quorumSize } from "./consistency.ts";
+import { Resend } from "./resend.ts";
 
-/** The conditions under which a read succeeds. */
-export interface KeyReadOptions {
-  readonly needed: number;
-  /** Whether each list of owners needs a majority, whatever `needed` says. */
-  readonly isMajority?: boolean;
-  /** Whether a stand-in that holds a hint for the key may count towards R, in place of a replica that is down. */
-  readonly sloppy: boolean;
-  /**
-   * Whether to wait until the deadline for nodes that do not answer. By default, the read gives up after a second. A
-   * read of a majority always does: nothing is written yet, so the client can learn quickly that the call has failed.
-   */
-  readonly patient?: boolean;
-  /** For the read of a write: the size of the value. A large value gives the nodes more time to answer. */
-  readonly valueBytes?: number;
+/** How the read of a plain write differs from others. */
+interface ForWrite {
+  readonly withoutValues: boolean;
+  /** The size of the write's value. A large value gives the nodes more time to answer. */
+  readonly valueBytes: number;
 }
 
-/** How many of these owners must answer. While a cluster grows, a partition may have fewer than R or W owners. */
-export function quorumSize({ needed, isMajority }: KeyReadOptions, { length }: readonly NodeId[]): number {
-  return isMajority ? majorityOf(length) : Math.min(needed, length);
-}
-
-/** The shortest time that a read waits for the first R replicas before it also asks the remaining ones. */
-const LATE_MS = 25;
-/** A read asks the remaining replicas after this time at the latest, so that they can answer before the read fails. */
-const LATEST_MS = LOST_MS / 4;
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
 export class KeyRead {
   readonly preferenceList: PreferenceList;
   readonly quorum: ReadQuorum;
+  /** How many replicas must answer. */
+  readonly needed: number;
   readonly askedAt: number;
   /** The nodes that have answered this read. A node that is unavailable or overloaded does not count. */
   readonly heard: NodeId[] = [];
   readonly #read: ReplicaRead;
-  /** Decides when to repeat the read at nodes that have not answered. Null until the read has taken `LATE_MS`. */
+  /** Decides when to repeat the read at nodes that have not answered. Null until the read has taken `MIN_HEDGE_MS`. */
   #resend: Resend | null = null;
   #answerBytes = 0;
   /** How many replicas were too busy to answer. */
@@ -77,16 +63,19 @@ export class KeyRead {
   /** Whether the read has waited longer than answers usually take. */
   #isLate = false;
 
-  /** Starts the read. Asks R replicas, or all replicas if any member of the cluster seems to be down. */
+  /** Starts the read. A read of a majority is an atomic read. */
   constructor(
-    readonly peers: PeerTable,
-    question: Pick<ReplicaRead, "key" | "correlationId" | "deadline" | "withoutValues" | "isAtomic">,
-    readonly requestOptions: KeyReadOptions,
-    readonly span?: OpenSpan,
+    readonly messenger: Messenger,
+    readonly call: KeyCall,
+    correlationId: number,
+    readonly consistency: Consistency,
+    readonly forWrite?: ForWrite,
   ) {
-    const { partition, epoch, replicas } = this.preferenceList = peers.preferenceListOf(question.key);
-    const needed = quorumSize(requestOptions, replicas);
-    const { key, correlationId, deadline, withoutValues, isAtomic } = question;
+    const { key, deadline, span } = call;
+    const { partition, epoch, replicas } = this.preferenceList = messenger.preferenceListOf(key);
+    const needed = this.needed = quorumSize(consistency, replicas);
+    const withoutValues = forWrite?.withoutValues;
+    const isAtomic = consistency.kind === "majority";
     this.quorum = new ReadQuorum({ needed, replicas, ignoresValues: withoutValues });
     this.#sources = isAtomic ? [] : null;
     const read = {
@@ -95,15 +84,15 @@ export class KeyRead {
       deadline,
       partition,
       epoch,
-      from: peers.self,
+      from: messenger.self,
       withoutValues,
       isAtomic,
     };
     this.#read = span === undefined ? read : { ...read, trace: span.trace };
-    this.askedAt = peers.now();
-    this.#order = peers.inTurn(this.preferenceList);
+    this.askedAt = messenger.now();
+    this.#order = messenger.inTurn(this.preferenceList);
     this.#ask(needed);
-    if (!peers.areAllThere) this.#askOthers();
+    if (replicas.some(messenger.peers.isAway)) this.#askOthers();
   }
 
   /** Asks more replicas, until `count` of them were asked. */
@@ -114,7 +103,7 @@ export class KeyRead {
         this.#sources.push(replica);
       }
       if (this.#send(replica)) {
-        if (!this.peers.isDown(replica)) continue;
+        if (!this.messenger.peers.isDown(replica)) continue;
         this.quorum.doubt(replica);
       }
       this.#widen();
@@ -124,8 +113,8 @@ export class KeyRead {
 
   /** Asks a replica. If the request cannot be sent, counts the replica as failed and returns false. */
   #send(replica: NodeId): boolean {
-    if (this.peers.read(replica, this.#questionFor(replica))) return true;
-    this.#add(replica, { ok: false, code: this.peers.whyUnsent(replica) });
+    if (this.messenger.read(replica, this.#questionFor(replica))) return true;
+    this.#add(replica, { ok: false, code: this.messenger.peers.whyUnsent(replica) });
     return false;
   }
 
@@ -136,8 +125,7 @@ export class KeyRead {
 
   /** Whether the answer of a replica is still missing, and will probably come soon. */
   #isExpected(replica: NodeId): boolean {
-    return !this.#isLate && this.quorum.silent().includes(replica) && !this.peers.isDown(replica) &&
-      !this.peers.lost.has(replica);
+    return !this.#isLate && this.quorum.silent().includes(replica) && !this.messenger.peers.isAway(replica);
   }
 
   /**
@@ -152,16 +140,15 @@ export class KeyRead {
       const awaited = this.#hasEnoughVersions() ? this.quorum.lackingValues() : sources;
       if (awaited.some((one) => sources.includes(one) && this.#isExpected(one))) return;
       sources.push(replica);
-      this.span?.note("values_from", this.peers.nameOf(replica));
+      this.call.span?.note("values_from", this.messenger.nameOf(replica));
       if (!this.#send(replica)) this.#askOthers();
     }
   }
 
   /** Whether the answers so far would be enough if the read held their values. */
   #hasEnoughVersions(): boolean {
-    const { quorum, requestOptions, preferenceList } = this;
-    return quorum.enough() ||
-      quorum.answered + quorum.lackingValues().length >= quorumSize(requestOptions, preferenceList.replicas);
+    const { quorum, needed } = this;
+    return quorum.enough() || quorum.answered + quorum.lackingValues().length >= needed;
   }
 
   /** Called when an answer is missing or may never come. Asks the replicas that were not asked yet. */
@@ -171,6 +158,10 @@ export class KeyRead {
   }
 
   onAnswer(node: NodeId, answer: ReadAnswer): void {
+    this.call.span?.note(
+      this.forWrite ? "read_answers" : "answers",
+      `${this.messenger.nameOf(node)} ${answer.ok ? "ok" : answer.code}`,
+    );
     const isHeard = answer.ok || answer.code !== "unavailable" && answer.code !== "overloaded";
     if (isHeard && !this.heard.includes(node)) this.heard.push(node);
     if ("object" in answer && answer.object !== null) {
@@ -205,31 +196,32 @@ export class KeyRead {
     return this.quorum.settled(this.#order.length - this.#asked);
   }
 
-  /** Called after the client is answered. If one replica is stale, reads the remaining ones too, for read repair. */
+  /** Called when the client has its answer. If one replica is stale, reads the remaining ones too, for read repair. */
   lookForStale(): void {
     if (this.#asked < this.#order.length && this.quorum.repairs().length > 0) this.#askOthers();
   }
 
   /** Called periodically. If answers are late, asks the remaining replicas and repeats unanswered requests. */
-  onSweep(nowMs: number): void {
+  onTick(nowMs: number): void {
     const waitedMs = nowMs - this.askedAt;
-    if (waitedMs < LATE_MS) return;
+    if (waitedMs < MIN_HEDGE_MS) return;
     this.#isHopeful = false;
-    const timeoutMs = this.peers.timeoutMs(this.#order);
-    if (waitedMs >= Math.min(timeoutMs, LATEST_MS)) {
+    if (waitedMs >= this.messenger.peers.hedgeMs(this.#order[this.needed - 1]!)) {
+      // An unanswered probe makes the next reads avoid a late replica.
+      if (!this.#isLate) { for (const replica of this.quorum.silent()) this.messenger.ensureProbe(replica); }
       this.#isLate = true;
       this.#askOthers();
       this.#fetchValues();
     }
-    this.#resend ??= new Resend(this.askedAt, 0, timeoutMs);
+    this.#resend ??= new Resend(this.askedAt, 0, this.messenger.peers.resendMs(this.#order));
     this.#resend.expect(this.#answerBytes);
     if (!this.#resend.isDue(nowMs)) return;
     for (const replica of this.quorum.silent()) {
       this.quorum.doubt(replica);
-      this.span?.note("sent_again", this.peers.nameOf(replica));
-      this.peers.read(replica, this.#questionFor(replica));
+      this.call.span?.note("sent_again", this.messenger.nameOf(replica));
+      this.messenger.read(replica, this.#questionFor(replica));
     }
-    for (const standIn of this.quorum.silentStandIns()) this.peers.readHints(standIn, this.#read);
+    for (const standIn of this.quorum.silentStandIns()) this.messenger.readHints(standIn, this.#read);
     this.#widen();
   }
 
@@ -243,9 +235,10 @@ export class KeyRead {
 
   /** Whether a node has not answered for so long that this read no longer waits for it. */
   isLost(node: NodeId): boolean {
-    const timeoutMs = LOST_MS + carryMs(this.requestOptions.valueBytes ?? 0);
-    const { patient, isMajority } = this.requestOptions;
-    return this.peers.isLost(node, this.askedAt, timeoutMs) && (!patient || isMajority === true);
+    const timeoutMs = PEER_TIMEOUT_MS + carryMs(this.forWrite?.valueBytes ?? 0);
+    // An atomic read is never patient: nothing is written yet, so its client can learn of the failure quickly.
+    const isPatient = this.call.patient && this.consistency.kind !== "majority";
+    return this.messenger.peers.isLost(node, this.askedAt, timeoutMs) && !isPatient;
   }
 
   /** Whether at least one more node may still answer. */
@@ -253,28 +246,24 @@ export class KeyRead {
     return [...this.quorum.silent(), ...this.quorum.silentStandIns()].some((node) => !this.isLost(node));
   }
 
-  /** Whether R replicas could answer if none were too busy. Then the read fails as `overloaded`. */
-  get isOverloaded(): boolean {
-    return this.#busy > 0 &&
-      this.#busy + this.quorum.possible((node) => this.isLost(node)) >= this.requestOptions.needed;
-  }
-
-  /** The error message for a read that fails because fewer than R replicas can answer. */
-  get shortage(): string {
+  /** The failure of a read that fewer than R replicas can answer. It is `overloaded` if busy replicas are the cause. */
+  get shortage(): Failure {
+    const { needed, quorum: { answered }, preferenceList: { replicas } } = this;
     const possible = this.quorum.possible((node) => this.isLost(node));
-    const { replicas: { length } } = this.preferenceList;
-    return `only ${possible} of ${length} replicas can answer a read, and ${this.requestOptions.needed} must`;
+    const code = this.#busy > 0 && this.#busy + possible >= needed ? "overloaded" : "quorum-unmet";
+    const message = `only ${possible} of ${replicas.length} replicas can answer a read, and ${needed} must`;
+    return { ...definitely(code, message), answered, needed };
   }
 
   /** Asks the nodes that may hold hints, at most once. Returns whether any node was asked. */
   #widen(): boolean {
-    if (!this.requestOptions.sloppy || this.#isWide || this.quorum.enough()) return false;
+    if (this.consistency.kind !== "sloppy" || this.#isWide || this.quorum.enough()) return false;
     this.#isWide = true;
-    const asked = this.preferenceList.nearestHintHolders((id) => this.peers.isDown(id));
+    const asked = this.preferenceList.nearestHintHolders((id) => this.messenger.peers.isDown(id));
     this.quorum.widen(asked);
     for (const node of asked) {
-      this.span?.note("stand_ins", this.peers.nameOf(node));
-      if (!this.peers.readHints(node, this.#read)) this.quorum.add(node, SILENT);
+      this.call.span?.note("stand_ins", this.messenger.nameOf(node));
+      if (!this.messenger.readHints(node, this.#read)) this.quorum.add(node, SILENT);
     }
     return asked.length > 0;
   }

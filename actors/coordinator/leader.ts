@@ -1,242 +1,265 @@
 /**
- * The actor `leader` makes atomic changes. `actors/dynamo/atomic/leader.ts` has the rules, and explains why they are
- * safe. This file queues the changes of each key, and carries out the steps of each batch with the help of the
- * coordinator and the replica store. `leader_router.ts` finds the node that leads.
+ * Makes the atomic changes of the keys that this node leads. `actors/dynamo/atomic/leader.ts` has the rules, and
+ * explains why they are safe. This file queues the changes of each key, and carries out the steps of each batch.
+ * `leader_router.ts` finds the node that leads.
  */
 
 import { backoffMs } from "../../storage/util/backoff.ts";
-import { toHex } from "../../storage/util/bytes.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
-import { Recent } from "../../storage/util/recent.ts";
-import { sleep } from "../../storage/env/sleep.ts";
+import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
 import { redisTypes } from "../datatypes/redis_types.ts";
+import type { CreatedChange } from "../dynamo/atomic/batch.ts";
+import type { AtomicChange, DataTypes } from "../dynamo/atomic/change.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
 import {
   type AtomicOutcome,
   decideBatch,
+  LATE,
   type LeaderHost,
   Leadership,
   type Replicable,
   type Setback,
-  type Steps,
+  type StepResult,
   type WaitingChange,
 } from "../dynamo/atomic/leader.ts";
-import { needsTombstone } from "../dynamo/atomic/reading.ts";
+import { majorityOf, needsTombstone } from "../dynamo/atomic/reading.ts";
+import { isWorse } from "../dynamo/gossip/suitability.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
-import type { NodeId, RequestId } from "../dynamo/object/ids.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
 import { isItemKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
-import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
-import { validateKey } from "../kv/validate.ts";
 import { ScriptEngine } from "../lua/engine.ts";
-import { definitely, type LeaderRequest } from "../messages/coordinator_protocol.ts";
-import type { NodeActor, NodeContext } from "../messages/directory.ts";
-import type { LeaderProtocol, RoutedChange } from "../messages/leader_protocol.ts";
-import { AskError } from "../runtime/messages.ts";
-import { periodic } from "../runtime/periodic.ts";
-import { LeaderRouter } from "./leader_router.ts";
+import { definitely, type KeyCall, type RoutedChange } from "../messages/coordinator_protocol.ts";
+import { MIN_LEFT_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../messages/timeouts.ts";
+import { Stalls } from "../runtime/stalls.ts";
+import { type Admission, isLarge, NO_TURN } from "./admission.ts";
+import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
+import type { Messenger } from "./messenger.ts";
+import { type Operations, pauseUntil, perform, type Steps, until } from "./operation.ts";
+import type { CoordinatorOptions } from "./options.ts";
 
-export interface LeaderOptions {
-  readonly node: NodeId;
-  readonly ring: () => Ring;
-  readonly conflicts: ConflictPolicy;
-  /** The cluster's time: the median of the members' wall clocks. Null if this node does not know it yet. */
-  readonly wallMs: () => number | null;
-  /** Called when this node has replaced a value that had expired. Items do not count. */
-  readonly onExpired?: () => void;
-}
-
-/** How often the actor checks that the nodes which owe it an answer are still there. */
-const TICK_MS = 250;
 /** The most changes in one batch. A batch is applied without a pause, so it must not take long. */
 const BATCH_CHANGES = 256;
-/** The pause of a leader that has met another term again. */
-const PAUSE = { minMs: 4, maxMs: 200 };
-/** How long after its deadline a step still waits for the coordinator or the store. */
-const GRACE_MS = 250;
 
-export function leader(options: LeaderOptions): NodeActor<LeaderProtocol> {
-  return {
-    name: "leader",
-    reentrant: true,
-    start(context) {
-      const begun = new Recent<RequestId, true>(LIMITS.recentRequests);
-      const router: LeaderRouter = new LeaderRouter(options, context, (change) => batches.add(change));
-      const batches = new Batches(options, context, router);
-      return {
-        change: (change) => router.route(change),
-        apply: (change) => refusalOf(change, options.ring(), begun) ?? router.deliver(change.leader, change),
-        reaches: ({ node }) => router.reaches(node),
-        peerLost: ({ node }) => router.onPeerLost(node),
-        tick: periodic(context, "tick", () => router.watch(), () => TICK_MS),
-      };
-    },
-  };
-}
+const HANDED_OVER: Setback = { ...definitely("unavailable", "another owner leads now"), declined: "unable" };
 
-/**
- * Returns why this node neither makes nor passes on a change that another node has sent; null if it may.
- *
- * @param begun the request ids of the changes that have arrived recently. This change is added.
- */
-function refusalOf(change: RoutedChange, ring: Ring, begun: Recent<RequestId, true>): AtomicOutcome | null {
-  // Reject a duplicate message. The client may have been told that the first attempt changed nothing, and applying the
-  // duplicate would make that answer false (found with simulator seed 9107195).
-  if (begun.get(change.requestId)) {
-    return { ok: false, code: "timeout", message: "this change was tried before", definite: false };
-  }
-  begun.set(change.requestId, true);
-  if (ring.members.some(({ id }) => id === change.leader)) return validateKey(change.key);
-  return {
-    ...definitely("ring-changing", "the leader is not a member of this node's ring"),
-    declined: "unable",
-  };
-}
-
-type QueuedChange = WaitingChange & RoutedChange & { readonly deadline: number };
-
-/** Runs one batch of a key at a time. The changes that arrive meanwhile form the next batch. */
-class Batches {
-  /** The waiting changes of each key for which a batch is under way, by the key's hex digits. */
-  readonly #queues = new Map<string, QueuedChange[]>();
-  readonly #leaderships = new Map<number, Leadership>();
-  readonly #scripts: ScriptEngine;
+class QueuedChange implements WaitingChange {
+  readonly change: AtomicChange;
+  readonly #queuedAt: number;
 
   constructor(
-    readonly options: LeaderOptions,
-    readonly context: NodeContext<LeaderProtocol>,
-    readonly router: LeaderRouter,
+    readonly leader: Leader,
+    readonly routed: RoutedChange,
+    readonly done: (outcome: AtomicOutcome) => void,
   ) {
-    this.#scripts = new ScriptEngine(context.environment.clock);
+    this.change = routed.change;
+    this.#queuedAt = leader.stalls.tick();
   }
 
-  add(change: RoutedChange): Promise<AtomicOutcome> {
-    return new Promise((done) => {
-      const { router } = this;
-      const queuedAt = router.stalls.tick();
-      const queued = {
-        ...change,
-        deadline: queuedAt + change.timeoutMs,
-        done,
-        get createBy() {
-          return router.isStale(change, queuedAt) ? -Infinity : change.createBy;
-        },
-      };
-      const name = toHex(change.key);
-      const queue = this.#queues.get(name);
-      if (queue !== undefined) queue.push(queued);
-      else this.#run(name, [queued]).catch(this.context.crash);
-    });
-  }
-
-  async #run(name: string, queue: QueuedChange[]): Promise<void> {
-    this.#queues.set(name, queue);
-    while (queue.length > 0) {
-      const batch = queue.splice(0, BATCH_CHANGES);
-      const host = new BatchHost(this.options, this.context, redisTypes(this.#scripts.run), batch);
-      const leadership = this.#leaderships.get(host.partition) ?? new Leadership();
-      this.#leaderships.set(host.partition, leadership);
-      // A term without a majority would still spread by repair, and would depose the owner that is able to lead.
-      const shortage = leadership.term === null ? await this.router.findShortage(host.partition) : null;
-      if (shortage !== null) {
-        for (const { done } of batch) done(shortage);
-        continue;
-      }
-      const steps = decideBatch(host, leadership, batch);
-      for (let step = steps.next(); !step.done;) step = steps.next(await step.value);
-    }
-    this.#queues.delete(name);
+  get createBy(): number {
+    return this.leader.isStale(this.change, this.#queuedAt) ? -Infinity : this.routed.createBy;
   }
 }
 
-/** Carries out the steps of one batch. Each step yields a promise. */
+/** Runs one batch of a key at a time. The changes that arrive meanwhile form the next batch. */
+export class Leader {
+  /** What must wait because partitions pass to another leader, or to this one (`handover.ts`). */
+  held: "nothing" | "batches" | "terms" = "nothing";
+  batchesInFlight = 0;
+  readonly stalls: Stalls;
+  readonly types: DataTypes;
+  readonly messenger: Messenger;
+  /** A batch that has begun is empty here, and so takes no further changes. */
+  readonly #batches = new KeyQueue<QueuedChange[]>((turn) => this.operations.run(this.#decide(turn)));
+  readonly #leaderships: (Leadership | undefined)[] = [];
+
+  constructor(
+    readonly options: CoordinatorOptions,
+    readonly operations: Operations,
+    readonly admission: Admission,
+  ) {
+    this.messenger = operations.messenger;
+    const { clock } = this.messenger.context.environment;
+    this.stalls = new Stalls(clock);
+    this.types = redisTypes(new ScriptEngine(clock).run);
+  }
+
+  /** Whether a change may write, and this node has stalled since `begunAt`. Its client may have given up. */
+  isStale({ kind }: AtomicChange, begunAt: number): boolean {
+    return kind !== "read" && this.stalls.hasStalledSince(begunAt);
+  }
+
+  /** Queues a change, and calls `done` once with its outcome. */
+  add(routed: RoutedChange, done: (outcome: AtomicOutcome) => void): void {
+    const queued = new QueuedChange(this, routed, done);
+    const turn = this.#batches.join(routed.key, "write", [queued]);
+    const last = turn.before?.value;
+    if (last === undefined) this.operations.run(this.#decide(turn));
+    else if (last.length > 0 && last.length < BATCH_CHANGES) {
+      this.#batches.leave(turn);
+      last.push(queued);
+    }
+  }
+
+  *#decide(turn: Turn<QueuedChange[]>): Steps<void> {
+    if (this.held === "batches") yield* until(() => this.held !== "batches", Infinity);
+    const { partition, replicas } = this.messenger.preferenceListOf(turn.value[0]!.routed.key);
+    const batch: QueuedChange[] = [];
+    for (const queued of turn.value.splice(0)) {
+      if (this.hasHandedOver(queued.routed)) queued.done(HANDED_OVER);
+      else batch.push(queued);
+    }
+    if (batch.length > 0) {
+      this.batchesInFlight++;
+      const leadership = this.#leaderships[partition] ??= new Leadership();
+      // A term without a majority would still spread by repair, and would depose the owner that is able to lead.
+      const shortage = leadership.term === null ? yield* this.findShortage(replicas) : null;
+      if (shortage !== null) batch.forEach(({ done }) => done(shortage));
+      else yield* decideBatch(new BatchHost(this, partition, leadership, batch), leadership, batch);
+      if (--this.batchesInFlight === 0 && this.held === "batches") this.operations.recheck();
+    }
+    this.#batches.leave(turn);
+  }
+
+  /** Whether the sender of a change has chosen this node only because it has not heard of its handicap yet. */
+  hasHandedOver({ key, believed }: RoutedChange): boolean {
+    const { self, suitabilityOf } = this.messenger.peers;
+    return isWorse(suitabilityOf(self), believed) && this.messenger.leadersOf(key)[0] !== self;
+  }
+
+  /** Returns null as soon as this node has reached a majority of the owners; a refusal if it cannot. */
+  *findShortage(owners: readonly NodeId[]): Steps<Setback | null> {
+    const { messenger, messenger: { peers } } = this;
+    const probedAt = messenger.now();
+    const needed = majorityOf(owners.length);
+    const count = (verdict?: boolean) =>
+      owners.filter((id) => peers.reaches(id, probedAt) === verdict).length;
+    for (const id of owners) if (!peers.isFresh(id, probedAt)) messenger.ensureProbe(id);
+    yield* until(() => count(true) >= needed || count(undefined) === 0, probedAt + SEARCH_TIMEOUT_MS);
+    const answered = count(true);
+    if (answered >= needed) return null;
+    const message =
+      `${NEEDS_MAJORITY}: only ${answered} of ${owners.length} can be reached, and ${needed} must`;
+    return { ...definitely("quorum-unmet", message), answered, needed, declined: "unable" };
+  }
+}
+
+/** Carries out the steps of one batch. */
 class BatchHost implements LeaderHost {
   readonly key: Uint8Array;
   readonly clusterId: string;
   readonly conflicts: ConflictPolicy;
-  readonly partition: number;
-  readonly #request: Omit<LeaderRequest, "term">;
-  readonly #mayUseReserve: boolean;
+  readonly types: DataTypes;
+  readonly #messenger: Messenger;
+  readonly #call: KeyCall;
+  /** The bytes for which the batch has its turn, from the creation of a version to the end of its replication. */
+  #admittedBytes = 0;
 
   constructor(
-    readonly options: LeaderOptions,
-    readonly context: NodeContext<LeaderProtocol>,
-    readonly types: LeaderHost["types"],
-    batch: readonly QueuedChange[],
+    readonly leader: Leader,
+    readonly partition: number,
+    readonly leadership: Leadership,
+    readonly batch: readonly QueuedChange[],
   ) {
-    const { clusterId, partitions } = options.ring();
-    const key = this.key = batch[0]!.key;
-    this.clusterId = clusterId;
-    this.conflicts = options.conflicts;
-    this.partition = partitionOf(key, partitions);
-    this.#mayUseReserve = batch.some(({ mayUseReserve }) => mayUseReserve);
-    this.#request = {
-      key,
-      deadline: Math.max(...batch.map(({ deadline }) => deadline)),
-      patient: batch.every(({ patient }) => patient),
-      trace: batch.find(({ trace }) => trace)?.trace,
+    this.#messenger = leader.messenger;
+    this.key = batch[0]!.routed.key;
+    this.clusterId = leader.messenger.ring.clusterId;
+    this.conflicts = leader.options.conflicts;
+    this.types = leader.types;
+    this.#call = {
+      key: this.key,
+      deadline: batch.reduce((latest, { routed }) => Math.max(latest, routed.deadline), -Infinity),
+      patient: batch.every(({ routed }) => routed.patient),
+      trace: batch.find(({ routed }) => routed.trace)?.routed.trace,
     };
   }
 
   now(): number {
-    return this.context.environment.clock.now();
+    return this.#messenger.now();
   }
 
   wallMs(): number | null {
-    const wallMs = this.options.wallMs();
+    const wallMs = this.leader.options.wallMs();
     return wallMs === null ? null : Math.max(0, Math.trunc(wallMs));
   }
 
-  claimTerm(least: Term) {
-    const body = { partition: this.partition, least, mayUseReserve: this.#mayUseReserve };
-    return wait(this.context.ref("replica_store").ask("claimTerm", body, this.#timeout()));
+  *claimTerm(least: Term): Steps<StepResult<Replicable & { term: Term }>> {
+    const { leader, partition } = this;
+    if (leader.held === "terms" && this.leadership.term === null) {
+      yield* until(() => leader.held !== "terms", Infinity);
+    }
+    const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);
+    const send = (correlationId: number) =>
+      this.#store.tell("claimTerm", { correlationId, partition, least, mayUseReserve });
+    return yield* perform(new StoreStep<Replicable & { term: Term }>(this.#call.deadline, send));
   }
 
   read(term: Term) {
-    const body = { ...this.#request, term };
-    return wait(this.context.ref("coordinator").ask("readAsLeader", body, this.#timeout()));
+    return perform(
+      new LeaderRead(this.#messenger, this.#messenger.context.tracer.follow("read", this.#call), term),
+    );
   }
 
-  *create(draft: ChangeDraft, createBy: number) {
-    const body = { partition: this.partition, key: this.key, draft, createBy };
-    const created = yield* wait(
-      this.context.ref("replica_store").ask("createChange", body, this.#timeout()),
-    );
-    if (created.ok && needsTombstone(draft.read, draft.nowMs) && !isItemKey(this.key)) {
-      this.options.onExpired?.();
-    }
+  *create(draft: ChangeDraft, createBy: number): Steps<StepResult<Replicable & CreatedChange>> {
+    const { partition, key } = this;
+    const sizeBytes = sizeOfDraft(draft);
+    const send = (correlationId: number) =>
+      this.#store.tell("createChange", { correlationId, partition, key, draft, createBy });
+    const refusal = isLarge(sizeBytes) ? yield* this.#enter(sizeBytes, createBy) : null;
+    const created = refusal ??
+      (yield* perform(new StoreStep<Replicable & CreatedChange>(this.#call.deadline, send)));
+    if (!created.ok) this.#leave();
+    else if (needsTombstone(draft.read, draft.nowMs) && !isItemKey(key)) this.leader.options.onExpired?.();
     return created;
   }
 
-  write(what: "key" | "term", { object, record, gcRound }: Replicable, term: Term) {
-    const key = what === "key" ? this.key : termKeyOf(this.partition);
+  *write(
+    what: "key" | "term",
+    { object, record, gcRound }: Replicable,
+    term: Term,
+  ): Steps<StepResult<object>> {
+    const { tracer } = this.#messenger.context;
     // Only the write of a version waits for silent owners: if it fails, the change is in doubt.
-    const patient = what === "key" && this.#request.patient;
-    const body = { ...this.#request, key, term, patient, object: record ?? encodeObject(object), gcRound };
-    return wait(this.context.ref("coordinator").ask("writeAsLeader", body, this.#timeout()));
+    const call = what === "key"
+      ? tracer.follow("write", this.#call)
+      : tracer.follow("take the term", { ...this.#call, key: termKeyOf(this.partition), patient: false });
+    const written = yield* perform(
+      new LeaderWrite(this.#messenger, call, term, record ?? encodeObject(object), gcRound),
+    );
+    this.#leave();
+    return written;
   }
 
   *pause(attempt: number): Steps<void> {
-    const { clock, random } = this.context.environment;
-    yield sleep(clock, backoffMs(PAUSE, attempt, random.next()));
+    const { random } = this.#messenger.context.environment;
+    yield* pauseUntil(this.now() + backoffMs(RIVAL_BACKOFF, attempt, random.next()));
   }
 
-  #timeout() {
-    return { timeoutMs: Math.max(0, this.#request.deadline - this.now()) + GRACE_MS };
+  get #store() {
+    return this.#messenger.to(this.#messenger.self).store;
+  }
+
+  /** Waits for the turn of a large version. Returns null if the version may be created now. */
+  *#enter(sizeBytes: number, createBy: number): Steps<Setback | null> {
+    const { stalls, admission } = this.leader;
+    const begunAt = stalls.tick();
+    if (
+      !(yield* admission.creating.enter(sizeBytes, Math.min(createBy, this.#call.deadline - MIN_LEFT_MS)))
+    ) {
+      return this.now() >= createBy ? LATE : NO_TURN;
+    }
+    this.#admittedBytes = sizeBytes;
+    return stalls.hasStalledSince(begunAt) ? LATE : null;
+  }
+
+  #leave(): void {
+    if (this.#admittedBytes > 0) this.leader.admission.creating.leave(this.#admittedBytes);
+    this.#admittedBytes = 0;
   }
 }
 
-/** Waits for the answer of another actor of this node. A missing answer becomes a setback. */
-function* wait<T>(asked: Promise<T>): Steps<T | Setback> {
-  return (yield asked.catch((error): Setback => {
-    if (!(error instanceof AskError)) throw error;
-    const code = error.code === "overloaded" || error.code === "timeout" ? error.code : "unavailable";
-    return {
-      ok: false,
-      code,
-      message: `the ${error.to.actor} of the leader has not answered`,
-      definite: error.definite,
-    };
-  })) as T | Setback;
+/** About how large the object of a draft will be. */
+function sizeOfDraft({ next, read, replacesAll }: ChangeDraft): number {
+  const keptBytes = replacesAll ? 0 : read?.siblings.reduce((sum, { value }) => sum + value.length, 0) ?? 0;
+  return next === null || next === "same" ? keptBytes : Math.max(keptBytes, next.value.length);
 }

@@ -1,280 +1,288 @@
 /**
- * The cluster as the coordinator of this node sees it: the ring, how to send messages to the nodes, and which nodes
- * can be expected to answer.
+ * The one opinion of a node about its peers: which of them answer, and how fast.
  *
  * The gossiper reports members that are down, but only after some seconds. A request cannot wait that long. A node
- * that has answered nothing for a second after it was asked counts as lost. It is then probed regularly, to see
- * whether it is back. A node is only busy, and not silent, while large messages are flowing to it or from it.
+ * that has answered nothing for a second after a request counts as lost, until its next answer. Only bytes from a node
+ * count as an answer, and a part of a large message is enough.
+ *
+ * Speed is measured by probes alone. The answers to requests would mislead: they depend on the size of a value, and a
+ * node that gets no requests could never show that it has recovered. Each probe is weighted by the time since the last
+ * one. So a node that runs in short bursts stays slow, however many probes it answers in a burst.
  */
 
-import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
-import type { NodeId } from "../dynamo/object/ids.ts";
-import type { ReplicaStoreProtocol, VersionRequest } from "../messages/store_protocol.ts";
-import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
-import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
-import type { Ref } from "../runtime/messages.ts";
-import type { CoordinatorOptions } from "./coordinator.ts";
-import { Latencies } from "./latencies.ts";
-import { PreferenceList } from "../dynamo/ring/preference_list.ts";
+import type { Clock } from "../../storage/env/environment.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
-import type { CoordinatorProtocol, PutRequest } from "../messages/coordinator_protocol.ts";
-import { LOST_MS } from "./resend.ts";
-import type { NodeContext } from "../messages/directory.ts";
+import { type Suitability, SUITABLE } from "../dynamo/gossip/suitability.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { PeerView } from "../messages/peer_view.ts";
+import {
+  FRESH_MS,
+  HELD_UP_MS,
+  IDLE_PROBE_MS,
+  LATENCY_WINDOW_MS,
+  MAX_HEDGE_MS,
+  MIN_HEDGE_MS,
+  PEER_TIMEOUT_MS,
+  PROBE_MS,
+} from "../messages/timeouts.ts";
 
 /** An answer is late if it takes this many times as long as usual. */
 const TIMEOUT_PER_LATENCY = 4;
-/** The weight of a new measurement in the average response time of a node. */
-const WEIGHT = 1 / 8;
-/** The shortest time between two probes of the same node. */
-const PROBE_MS = 200;
-/** A node that has received a large message needs time to store it. Its silence counts only after this time. */
-const STORING_MS = 2_000;
-/** The key that a probe reads. Any key works, because only the fact that the node answers matters. */
-const ANY_KEY = Uint8Array.of(0);
+/** A node is slower than another one only if it needs this many times as long, plus `NOISE_MS`. */
+const SLOWER = 1.5;
+const NOISE_MS = 3;
 
-/** The coordinator's record of one node: references to its actors, and when it last answered. */
-interface PeerEntry {
-  readonly store: Ref<ReplicaStoreProtocol>;
-  readonly hints: Ref<HintStoreProtocol>;
-  readonly coordinator: Ref<CoordinatorProtocol>;
-  /** When the node last answered any message. */
-  answeredAt: number;
-  /** When a part of a large message last got through, to the node or from it. */
-  busyAt: number;
-  /** How long the node usually takes to answer a request: a moving average. */
-  usualMs: number;
-  probedAt: number;
-  /** When the connection to the node last broke. */
-  brokenAt: number;
+/** All times are those of the monotonic clock. */
+class PeerEntry {
+  /** Whether the gossiper believes the node to be down. */
+  isDown = false;
+  isLost = false;
+  suitability = SUITABLE;
+  /** Whether a request has needed the node since its last probe. */
+  isInUse = false;
+  heardAt = -Infinity;
+  /** When a part of a large message last got through. */
+  busyAt = -Infinity;
+  /** When the connection last broke or refused a probe; null if the node has answered since. */
+  brokenAt: number | null = null;
+  probedAt = -Infinity;
+  /** When the first probe since the node's last answer was sent; null if none was. */
+  owesSince: number | null = null;
+  latencyMs = 0;
+  /** The latest round trips, oldest first. */
+  readonly samples: { readonly at: number; readonly tookMs: number }[] = [];
 }
 
-export class PeerTable {
-  readonly self: NodeId;
-  /** The newest ring. Only `setRing` changes it. */
-  ring!: Ring;
-  /** The nodes that count as lost, because they were asked and did not answer: see {@link PeerTable.isLost}. */
-  readonly lost: Set<NodeId> = new Set();
-  readonly latencies: Latencies = new Latencies();
-  /** Counters for the node's status report (`CoordinatorStatus`). */
-  readonly counts = { forwarded: 0, failovers: 0, readRepairs: 0, repairsLeft: 0, hinted: 0, sloppyPuts: 0 };
-  /** The owners and stand-ins of each partition. An entry is computed when it is first used. */
-  #preferenceLists: (PreferenceList | undefined)[] = [];
-  readonly #peers = new Map<NodeId, PeerEntry>();
-  /** The nodes that the gossiper believes to be down. */
-  readonly #down = new Set<NodeId>();
-  /** Grows with each read, so that successive reads begin with different replicas. */
-  #turn = 0;
+const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
 
-  /** @param isHeldUp whether this process was just suspended or busy, so that answers may still be waiting unread */
-  constructor(
-    { node }: CoordinatorOptions,
-    readonly context: NodeContext<CoordinatorProtocol>,
-    ring: Ring,
-    readonly isHeldUp: () => boolean,
-  ) {
-    this.self = node;
-    this.setRing(ring);
-  }
+/** The table outlives a restart of the coordinator. The methods of {@link PeerView} change nothing. */
+export class PeerTable implements PeerView {
+  readonly #entries = new Map<NodeId, PeerEntry>();
+  #beatDueAt = Infinity;
+  /** When this process last woke from a pause. No peer is to blame for the silence before. */
+  #wokeAt = -Infinity;
 
-  /** The current time in monotonic milliseconds. */
-  now(): number {
-    return this.context.environment.clock.now();
-  }
+  constructor(readonly self: NodeId, readonly clock: Pick<Clock, "now">) {}
 
-  // --- the ring ----------------------------------------------------------------------------------------------
+  // --- questions ---------------------------------------------------------------------------------------------
 
-  /** Replaces the ring, and forgets everything about nodes that are not in it. */
-  setRing(ring: Ring): void {
-    this.ring = ring;
-    this.#preferenceLists = new Array(ring.partitions);
-    const members = new Set(ring.members.map(({ id }) => id));
-    for (const known of [this.#peers, this.#down, this.lost, this.latencies.measured]) {
-      for (const node of known.keys()) if (!members.has(node)) known.delete(node);
+  rank(nodes: readonly NodeId[]): readonly NodeId[] {
+    // An insertion sort, because "clearly slower" is no total order. Usually nothing moves, and nothing is copied.
+    let ranked = nodes;
+    for (let next = 1; next < nodes.length; next++) {
+      const node = nodes[next]!;
+      const maxMs = SLOWER * this.#costMs(node) + NOISE_MS;
+      for (let at = next; at > 0 && this.#costMs(ranked[at - 1]!) > maxMs; at--) {
+        ranked = ranked.toSpliced(at - 1, 2, node, ranked[at - 1]!);
+      }
     }
+    return ranked;
   }
 
-  /** The partition of a key and its owners, in the newest ring. */
-  preferenceListOf(key: Uint8Array): PreferenceList {
-    const partition = partitionOf(key, this.ring.partitions);
-    return this.#preferenceLists[partition] ??= new PreferenceList(this.ring, partition, this.self);
+  /** How long an answer of a node will probably take. */
+  #costMs(node: NodeId): number {
+    if (node === this.self) return -Infinity;
+    const { isDown, isLost, brokenAt, suitability, latencyMs, owesSince } = this.#find(node);
+    if (isDown || isLost || brokenAt !== null) return Infinity;
+    const silentMs = owesSince === null ? 0 : this.silentMs(node, owesSince);
+    return Math.max(latencyMs, silentMs, suitability.handicap === undefined ? 0 : PEER_TIMEOUT_MS);
   }
 
-  /** The replicas in the order in which the next read asks them. Successive reads begin with different replicas. */
-  inTurn({ orders }: PreferenceList): readonly NodeId[] {
-    const order = orders[this.#turn % orders.length]!;
-    this.#turn = (this.#turn + 1) % 0x1_0000;
-    return order;
+  answers(node: NodeId): boolean {
+    const { owesSince } = this.#find(node);
+    return !this.isAway(node) && (owesSince === null || this.silentMs(node, owesSince) < PEER_TIMEOUT_MS);
   }
 
-  /** The address of a node, for traces. */
-  nameOf(node: NodeId): string {
-    return this.ring.members.find(({ id }) => id === node)?.address ?? node;
+  latencyMs(node: NodeId): number {
+    return this.#find(node).latencyMs;
   }
 
-  // --- sending messages --------------------------------------------------------------------------------------
-  // The methods that return a boolean return false if the message was certainly not sent.
-
-  read(node: NodeId, read: ReplicaRead): boolean {
-    return this.#peer(node).store.tell("read", read) === "sent";
+  /** The shortest recent round trip to a node. Load hardly changes it, so it tells how far away the node is. */
+  distanceMs(node: NodeId): number {
+    const { samples } = this.#find(node);
+    return samples.length < 2 ? 0 : Math.min(...samples.map(({ tookMs }) => tookMs));
   }
 
-  /** Asks a node for the hints that it holds for a key. */
-  readHints(node: NodeId, read: ReplicaRead): boolean {
-    return this.#peer(node).hints.tell("read", read) === "sent";
+  hedgeMs(node: NodeId): number {
+    return Math.min(MAX_HEDGE_MS, Math.max(MIN_HEDGE_MS, TIMEOUT_PER_LATENCY * this.latencyMs(node)));
   }
 
-  /** Sends a replica an object to store. */
-  write(node: NodeId, write: ReplicaWrite): boolean {
-    return this.#peer(node).store.tell("write", write) === "sent";
+  /** How long to wait for these nodes before a request is sent again: a multiple of the fastest one's latency. */
+  resendMs(nodes: readonly NodeId[]): number {
+    const latenciesMs = nodes.filter((node) => node !== this.self).map((node) => this.latencyMs(node));
+    return Math.min(PEER_TIMEOUT_MS / 2, TIMEOUT_PER_LATENCY * Math.min(...latenciesMs));
   }
 
-  /** Sends a node an object to keep as a hint for `target`. */
-  keepHint(node: NodeId, target: NodeId, write: ReplicaWrite): boolean {
-    const isSent = this.#peer(node).hints.tell("keep", { ...write, target }) === "sent";
-    if (isSent) this.counts.hinted++;
-    return isSent;
-  }
-
-  /** Asks this node's replica store to create a version. If `target` is set, the hint store creates it as a hint. */
-  create(createVersion: VersionRequest, target: NodeId | null): boolean {
-    const { store, hints } = this.#peer(this.self);
-    if (target === null) return store.tell("createVersion", createVersion) === "sent";
-    const isSent = hints.tell("createVersion", { ...createVersion, target }) === "sent";
-    if (isSent) this.counts.hinted++;
-    return isSent;
-  }
-
-  forward(node: NodeId, request: PutRequest): boolean {
-    const isSent = this.#peer(node).coordinator.tell("put", request) === "sent";
-    if (isSent) this.counts.forwarded++;
-    return isSent;
-  }
-
-  sendRing(node: NodeId): void {
-    this.context.ref("ring_manager").tell("sendRing", { node });
-  }
-
-  #peer(node: NodeId): PeerEntry {
-    let peer = this.#peers.get(node);
-    if (peer === undefined) {
-      peer = {
-        store: this.context.ref({ node, actor: "replica_store" }),
-        hints: this.context.ref({ node, actor: "hint_store" }),
-        coordinator: this.context.ref({ node, actor: "coordinator" }),
-        answeredAt: -Infinity,
-        busyAt: -Infinity,
-        usualMs: 0,
-        probedAt: -Infinity,
-        brokenAt: -Infinity,
-      };
-      this.#peers.set(node, peer);
-    }
-    return peer;
-  }
-
-  // --- which nodes can be expected to answer -----------------------------------------------------------------
-
-  /** Whether all members can probably be reached. */
-  get areAllThere(): boolean {
-    return this.#down.size + this.lost.size === 0;
-  }
+  readonly suitabilityOf = (node: NodeId): Suitability => this.#find(node).suitability;
 
   isDown(node: NodeId): boolean {
-    return this.#down.has(node);
+    return this.#find(node).isDown;
   }
 
-  /** How many members can probably be reached: all except those that the gossiper believes to be down. */
-  get reachable(): number {
-    return this.ring.members.filter(({ id }) => !this.#down.has(id)).length;
+  /** Whether a request has found the node silent, and the node has not answered since. */
+  wasLost(node: NodeId): boolean {
+    return this.#find(node).isLost;
   }
 
-  /** Called when the gossiper's view of a node has changed. The node may be missing in `ring` if it is new. */
-  onLiveness(node: NodeId, liveness: Liveness): void {
-    if (liveness === "down" && node !== this.self) this.#down.add(node);
-    else if (this.#down.delete(node)) this.lost.delete(node);
-  }
+  /** Whether a node is down or lost. */
+  readonly isAway = (node: NodeId): boolean => {
+    const { isDown, isLost } = this.#find(node);
+    return isDown || isLost;
+  };
 
   /**
-   * Whether a node counts as lost: it has answered nothing for `timeoutMs` since it was asked. The node stays lost
-   * until its next answer. A request with a large value has a much longer timeout. It does not rely on the verdict of
-   * other requests, because large values can keep a node from answering for a second.
+   * Decides whether a node is lost: it has answered nothing for `timeoutMs` since it was asked. A request with a large
+   * value has a much longer timeout. It does not rely on the verdict of other requests, because large values can keep a
+   * node from answering for a second.
    */
-  isLost(node: NodeId, askedAt: number, timeoutMs: number = LOST_MS): boolean {
-    if (this.lost.has(node) && (timeoutMs < 2 * LOST_MS || this.#down.has(node))) return true;
+  isLost(node: NodeId, askedAt: number, timeoutMs: number = PEER_TIMEOUT_MS): boolean {
     if (node === this.self) return false;
-    const silentMs = this.silentMs(node, askedAt);
-    // Ping a silent node. If only this request was lost, the node answers the ping, and so does not count as failed.
-    if (silentMs >= PROBE_MS) this.probe(node);
-    if (silentMs >= timeoutMs) this.lost.add(node);
-    return silentMs >= timeoutMs;
+    const entry = this.#entry(node);
+    if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
+    entry.isInUse = true; // if only this request was lost, the node answers a probe
+    if (this.silentMs(node, askedAt) < timeoutMs) return false;
+    return entry.isLost = true;
+  }
+
+  /** Whether a node has answered since shortly before `sinceMs`, and nothing has spoken against it afterwards. */
+  isFresh(node: NodeId, sinceMs: number): boolean {
+    if (node === this.self) return true;
+    const { isDown, isLost, heardAt, brokenAt } = this.#find(node);
+    return !isDown && !isLost && brokenAt === null && heardAt >= sinceMs - FRESH_MS;
+  }
+
+  /** Whether a node that was probed at `probedAt` can be reached; undefined while that is open. */
+  reaches(node: NodeId, probedAt: number): boolean | undefined {
+    if (this.isFresh(node, probedAt)) return true;
+    const { isDown, brokenAt } = this.#find(node);
+    return isDown || brokenAt !== null && brokenAt >= probedAt || this.isLost(node, probedAt)
+      ? false
+      : undefined;
   }
 
   /** How long a node has answered nothing: the time since its last answer, or since `askedAt` if that was later. */
   silentMs(node: NodeId, askedAt: number): number {
-    if (this.isHeldUp()) return 0;
-    const { answeredAt, busyAt } = this.#peer(node);
-    return this.now() - Math.max(askedAt, answeredAt, busyAt + STORING_MS);
+    const now = this.clock.now();
+    return now - Math.max(askedAt, this.#find(node).heardAt, this.#awakeSince(now));
   }
 
-  /** Called when a part of a large message has got through (`isBusy`), or when the connection has broken. */
-  onBusy(node: NodeId, isBusy: boolean): void {
-    if (!isBusy && !this.#peers.has(node)) return;
-    this.#peer(node).busyAt = isBusy ? this.now() : -Infinity;
-    if (isBusy) this.lost.delete(node);
-    else this.#peer(node).brokenAt = this.now();
+  /** After a pause of this process, answers may still be waiting unread, and they may come before the timer. */
+  #awakeSince(now: number): number {
+    return now - this.#beatDueAt > HELD_UP_MS ? now : this.#wokeAt;
   }
 
   /** Why a message to this node could not be sent: the queue to a busy node is full, or there is no connection. */
   whyUnsent(node: NodeId): "overloaded" | "unavailable" {
-    return this.now() - this.#peer(node).busyAt < LOST_MS ? "overloaded" : "unavailable";
+    return this.clock.now() - this.#find(node).busyAt < PEER_TIMEOUT_MS ? "overloaded" : "unavailable";
   }
 
-  /** Called when a node has answered. `begunAt` is the time when the answered request began; null if it is unknown. */
-  onAnswer(node: NodeId, begunAt: number | null): void {
-    const peer = this.#peer(node);
-    peer.answeredAt = this.now();
-    if (begunAt !== null) peer.usualMs += (peer.answeredAt - begunAt - peer.usualMs) * WEIGHT;
-    if (this.lost.size > 0) this.lost.delete(node);
-  }
+  // --- probes ------------------------------------------------------------------------------------------------
 
-  /**
-   * How long to wait for these nodes before a request is retried or sent to other nodes. The wait is a multiple of the
-   * fastest node's usual response time, but at most half of the failure timeout `LOST_MS`.
-   */
-  timeoutMs(nodes: readonly NodeId[]): number {
-    let usualMs = Infinity;
-    for (const node of nodes) if (node !== this.self) usualMs = Math.min(usualMs, this.#peer(node).usualMs);
-    return usualMs === Infinity ? 0 : Math.min(LOST_MS / 2, TIMEOUT_PER_LATENCY * usualMs);
-  }
-
-  /** Sends a node a small read, to see whether it answers. */
-  probe(node: NodeId): void {
-    const now = this.now();
-    const peer = this.#peer(node);
-    if (now < peer.probedAt + PROBE_MS) return;
-    peer.probedAt = now;
-    this.ping(node, 0);
-  }
-
-  /** Sends a node a small read whose answer has the number `correlationId`. */
-  ping(node: NodeId, correlationId: number): boolean {
-    const { partition, epoch } = this.preferenceListOf(ANY_KEY);
-    const question = { key: ANY_KEY, partition, epoch, from: this.self, correlationId, withoutValues: true };
-    return this.read(node, { ...question, deadline: this.now() + LOST_MS });
+  /** Called by a timer of `PROBE_MS`. Returns whether this process was held up since the last call. */
+  onBeat(): boolean {
+    const now = this.clock.now();
+    this.#wokeAt = this.#awakeSince(now);
+    this.#beatDueAt = now + PROBE_MS;
+    return this.#wokeAt === now;
   }
 
   /**
-   * Whether a node has answered anything since `sinceMs`, and its connection has not broken afterwards. A part of a
-   * large message counts as an answer, because the node's other answers may wait behind it for many seconds.
+   * The nodes to probe in this beat: those that are in use or silent, and one idle node. A node that is down needs no
+   * probe, because the gossiper reports its return.
    */
-  hasAnswered(node: NodeId, sinceMs: number): boolean {
-    const { answeredAt, busyAt, brokenAt } = this.#peer(node);
-    const heardAt = Math.max(answeredAt, busyAt);
-    return heardAt >= sinceMs && heardAt > brokenAt;
+  toProbe(): NodeId[] {
+    const due: NodeId[] = [];
+    let idle: NodeId | null = null;
+    let idleSince = this.clock.now() - IDLE_PROBE_MS;
+    for (const [node, { isDown, isLost, isInUse, owesSince, brokenAt, probedAt }] of this.#entries) {
+      if (isDown || node === this.self) continue;
+      if (isInUse || isLost || owesSince !== null || brokenAt !== null) due.push(node);
+      else if (probedAt <= idleSince) [idle, idleSince] = [node, probedAt];
+    }
+    return idle === null ? due : [...due, idle];
   }
 
-  /** The unresponsive nodes to ping. Nodes that are down need no ping, because the gossiper reports their return. */
-  toProbe(): readonly NodeId[] {
-    return [...this.lost].filter((node) => !this.#down.has(node));
+  /** Whether a recent probe of this node is still on its way. */
+  isBeingProbed(node: NodeId): boolean {
+    const { owesSince, probedAt } = this.#find(node);
+    return owesSince !== null && this.clock.now() < probedAt + PROBE_MS;
+  }
+
+  onProbe(node: NodeId, isSent: boolean): void {
+    const entry = this.#entry(node);
+    const now = this.clock.now();
+    entry.isInUse = false;
+    entry.owesSince ??= now;
+    if (isSent) entry.probedAt = now;
+    else if (this.whyUnsent(node) === "unavailable") entry.brokenAt = now;
+  }
+
+  /** Called when a node has answered the probe that was sent at `sentAt`. */
+  onProbed(node: NodeId, sentAt: number): void {
+    this.onHeard(node);
+    const entry = this.#entry(node);
+    const { samples, heardAt: at } = entry;
+    if (node === this.self || sentAt > at || sentAt + 1 < this.#awakeSince(at)) return;
+    const tookMs = Math.min(at - sentAt, PEER_TIMEOUT_MS);
+    const last = samples.at(-1);
+    const weight = last === undefined ? 1 : Math.min(1 / 2, (at - last.at) / LATENCY_WINDOW_MS);
+    entry.latencyMs += (tookMs - entry.latencyMs) * weight;
+    samples.push({ at, tookMs });
+    while (samples.length > 2 && samples[0]!.at < at - LATENCY_WINDOW_MS) samples.shift();
+  }
+
+  // --- other events ------------------------------------------------------------------------------------------
+
+  /** Forgets everything about the nodes that are not among `members`. */
+  setMembers(members: readonly NodeId[]): void {
+    const kept = new Set(members).add(this.self);
+    for (const node of this.#entries.keys()) if (!kept.has(node)) this.#entries.delete(node);
+    for (const node of members) this.#entry(node);
+  }
+
+  onRequest(node: NodeId): void {
+    this.#entry(node).isInUse = true;
+  }
+
+  onHeard(node: NodeId): void {
+    const entry = this.#entry(node);
+    entry.heardAt = this.clock.now();
+    entry.isLost = false;
+    entry.brokenAt = entry.owesSince = null;
+  }
+
+  /** Called when a node has sent a part of a large message, or has confirmed a part. */
+  onBusy(node: NodeId): void {
+    this.onHeard(node);
+    this.#entry(node).busyAt = this.clock.now();
+  }
+
+  /** Called when the connection to a node has broken. */
+  onBroken(node: NodeId): void {
+    const entry = this.#entries.get(node);
+    if (entry === undefined) return;
+    entry.brokenAt = this.clock.now();
+    entry.busyAt = entry.probedAt = -Infinity;
+  }
+
+  onLiveness(node: NodeId, liveness: Liveness): void {
+    const entry = this.#entry(node);
+    const isDown = liveness === "down" && node !== this.self;
+    if (entry.isDown && !isDown) [entry.isLost, entry.owesSince] = [false, null];
+    entry.isDown = isDown;
+  }
+
+  onSuitability(node: NodeId, suitability: Suitability): void {
+    this.#entry(node).suitability = suitability;
+  }
+
+  #find(node: NodeId): Readonly<PeerEntry> {
+    return this.#entries.get(node) ?? UNKNOWN;
+  }
+
+  #entry(node: NodeId): PeerEntry {
+    let entry = this.#entries.get(node);
+    if (entry === undefined) this.#entries.set(node, entry = new PeerEntry());
+    return entry;
   }
 }

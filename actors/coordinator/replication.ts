@@ -11,30 +11,22 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { isTermKey } from "../dynamo/object/stored_key.ts";
 import type { ReplicaWrite } from "../messages/key_requests.ts";
 import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
-import type { OpenSpan } from "../runtime/tracing.ts";
-import { type KeyReadOptions, quorumSize } from "./key_read.ts";
-import type { PeerTable } from "./peer_table.ts";
+import type { KeyCall } from "../messages/coordinator_protocol.ts";
+import { carryMs, LATE_WRITE_MS, PEER_TIMEOUT_MS } from "../messages/timeouts.ts";
+import { type Consistency, quorumSize } from "./consistency.ts";
+import type { Messenger } from "./messenger.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
-import { carryMs, LOST_MS, Resend } from "./resend.ts";
+import { Resend } from "./resend.ts";
 import { type WriteFailure, WriteQuorum } from "../dynamo/quorum/write_quorum.ts";
 
-/** The object to replicate. `correlationId` is a request id, which the replicas repeat in their answers. */
-export type ReplicatedVersion = Pick<
-  ReplicaWrite,
-  "key" | "object" | "gcRound" | "correlationId" | "isAtomic"
->;
-
-/** The state of a write when its replication begins. */
-interface ReplicationOptions {
+/** The object to replicate. */
+export interface ReplicatedVersion extends Pick<ReplicaWrite, "object" | "gcRound"> {
   /** Whether this node's store has the object already. */
   readonly isStored: boolean;
   /** The owner for which this node keeps the object as a hint; null if this node does not stand in for an owner. */
   readonly standsInFor: NodeId | null;
-  readonly span: OpenSpan | undefined;
 }
 
-/** After a write has waited this long, the coordinator starts checking whether W acknowledgements are possible. */
-const LATE_MS = 100;
 const UNSENT = { ok: false, code: "unavailable", definite: true } as const;
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
 
@@ -42,38 +34,39 @@ export class Replication {
   readonly preferenceList: PreferenceList;
   readonly quorum: WriteQuorum;
   readonly #write: ReplicaWrite;
-  /** Decides when to resend the object to nodes that have not answered. Null until the write has taken `LATE_MS`. */
+  /** Decides when to resend the object to nodes that have not answered. Null until the write has taken `LATE_WRITE_MS`. */
   #resend: Resend | null = null;
   readonly #sentAt: number;
   /** True until a node is unreachable, late or refuses. Until then, `outcome` assumes that W nodes will acknowledge. */
   #isHopeful: boolean;
 
   constructor(
-    readonly peers: PeerTable,
-    version: ReplicatedVersion,
-    readonly requestOptions: KeyReadOptions,
-    readonly options: ReplicationOptions,
+    readonly messenger: Messenger,
+    readonly call: KeyCall,
+    correlationId: number,
+    consistency: Consistency,
+    { object, gcRound, isStored, standsInFor }: ReplicatedVersion,
   ) {
-    const { sloppy } = requestOptions;
-    const { isStored, standsInFor, span } = options;
-    const { partition, epoch, replicas, others, recipients } = this.preferenceList = peers.preferenceListOf(
-      version.key,
-    );
-    const { key, object, gcRound, correlationId, isAtomic } = version;
+    const { peers } = messenger;
+    const { key, span } = call;
+    const sloppy = consistency.kind === "sloppy";
+    const isAtomic = consistency.kind === "majority";
+    this.preferenceList = messenger.preferenceListOf(key);
+    const { partition, epoch, replicas, others, recipients } = this.preferenceList;
     const write = { key, object, gcRound, correlationId, partition, epoch, from: peers.self, isAtomic };
     this.#write = span === undefined ? write : { ...write, trace: span.trace };
-    const quorum = { needed: quorumSize(requestOptions, replicas), replicas, sloppy };
+    const quorum = { needed: quorumSize(consistency, replicas), replicas, sloppy };
     this.quorum = new WriteQuorum(
       others.length === 0
         ? quorum
-        : { ...quorum, others: { needed: quorumSize(requestOptions, others), replicas: others } },
+        : { ...quorum, others: { needed: quorumSize(consistency, others), replicas: others } },
     );
     if (standsInFor !== null) this.quorum.standIn(peers.self, standsInFor);
-    this.#sentAt = peers.now();
-    this.#isHopeful = peers.areAllThere;
+    this.#sentAt = messenger.now();
+    this.#isHopeful = !recipients.some(peers.isAway);
     for (const replica of recipients) {
-      if (this.#isAway(replica)) this.quorum.doubt(replica);
-      if (isStored && replica === peers.self || peers.write(replica, this.#write)) continue;
+      if (!this.#isHopeful && this.#isAway(replica)) this.quorum.doubt(replica);
+      if (isStored && replica === peers.self || messenger.write(replica, this.#write)) continue;
       this.#isHopeful = false;
       this.quorum.doubt(replica);
       this.quorum.add(replica, { ...UNSENT, code: peers.whyUnsent(replica) });
@@ -90,6 +83,11 @@ export class Replication {
   }
 
   onAnswer(node: NodeId, answer: WriteAnswer): void {
+    this.call.span?.note("answers", `${this.messenger.nameOf(node)} ${answer.ok ? "ok" : answer.code}`);
+    this.#add(node, answer);
+  }
+
+  #add(node: NodeId, answer: WriteAnswer): void {
     this.quorum.add(node, answer);
     if (answer.ok) return;
     this.#isHopeful = false;
@@ -102,37 +100,41 @@ export class Replication {
    * its store has lost data, and its earlier acknowledgement of this write no longer counts.
    */
   onPeerLost(node: NodeId): void {
-    if (node === this.peers.self) this.quorum.forget(node);
-    this.onAnswer(node, LOST);
+    if (node === this.messenger.peers.self) this.quorum.forget(node);
+    this.#add(node, LOST);
   }
 
   /** Called periodically. If acknowledgements are late, resends the object to the nodes that have not answered. */
-  onSweep(nowMs: number): void {
-    if (nowMs < this.#sentAt + LATE_MS) return;
+  onTick(nowMs: number): void {
+    if (nowMs < this.#sentAt + LATE_WRITE_MS) return;
     this.#isHopeful = false;
     const { length } = this.#write.object;
-    this.#resend ??= new Resend(this.#sentAt, length, this.peers.timeoutMs(this.preferenceList.recipients));
+    this.#resend ??= new Resend(
+      this.#sentAt,
+      length,
+      this.messenger.peers.resendMs(this.preferenceList.recipients),
+    );
     if (!this.#resend.isDue(nowMs)) return;
     for (const replica of this.quorum.silent()) {
       this.quorum.doubt(replica);
-      this.options.span?.note("sent_again", this.peers.nameOf(replica));
-      this.peers.write(replica, this.#write);
+      this.call.span?.note("sent_again", this.messenger.nameOf(replica));
+      this.messenger.write(replica, this.#write);
     }
     for (const [standIn, replica] of this.quorum.silentStandIns()) {
-      this.peers.keepHint(standIn, replica, this.#write);
+      this.messenger.keepHint(standIn, replica, this.#write);
     }
     this.#findStandIns(true);
   }
 
   /** Whether a node has not answered for so long that this write no longer waits for it. */
   #isLost(node: NodeId): boolean {
-    const timeoutMs = LOST_MS + carryMs(this.#write.object.length);
-    return this.peers.isLost(node, this.#sentAt, timeoutMs) && !this.requestOptions.patient;
+    const timeoutMs = PEER_TIMEOUT_MS + carryMs(this.#write.object.length);
+    return this.messenger.peers.isLost(node, this.#sentAt, timeoutMs) && !this.call.patient;
   }
 
   /** Whether a node is down, or has stopped answering although the gossiper has not noticed that yet. */
   #isAway(node: NodeId): boolean {
-    return this.peers.isDown(node) || this.peers.lost.has(node) && this.#isLost(node);
+    return this.messenger.peers.isDown(node) || this.messenger.peers.wasLost(node) && this.#isLost(node);
   }
 
   /**
@@ -140,7 +142,7 @@ export class Replication {
    * replica gets another stand-in if its first one has not answered.
    */
   #findStandIns(impatient = false): void {
-    const { peers } = this;
+    const { messenger } = this;
     for (const replica of this.quorum.wanting(impatient)) {
       if (isTermKey(this.#write.key)) return;
       while (true) {
@@ -151,8 +153,8 @@ export class Replication {
         );
         if (standIn === undefined) return;
         this.quorum.standIn(standIn, replica);
-        this.options.span?.note("stand_ins", `${peers.nameOf(standIn)} for ${peers.nameOf(replica)}`);
-        if (peers.keepHint(standIn, replica, this.#write)) break;
+        this.call.span?.note("stand_ins", `${messenger.nameOf(standIn)} for ${messenger.nameOf(replica)}`);
+        if (messenger.keepHint(standIn, replica, this.#write)) break;
         this.quorum.add(standIn, UNSENT);
       }
     }

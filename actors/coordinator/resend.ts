@@ -7,21 +7,9 @@
  */
 
 import { backoffMs } from "../../storage/util/backoff.ts";
+import { carryMs, PEER_TIMEOUT_MS, RESEND_MS } from "../messages/timeouts.ts";
 
-/** The delay before an unanswered request is first sent again. Each further delay is twice as long. */
-const RESEND_BACKOFF = { minMs: 250, maxMs: Infinity };
-/** The slowest network speed that timeouts allow for, in bytes per millisecond: 1 MiB per second. */
-const SLOWEST = 2 ** 20 / 1_000;
-
-export function carryMs(sizeBytes: number): number {
-  return sizeBytes / SLOWEST;
-}
-
-/**
- * A node counts as unreachable if it answers nothing for this long after a request. Requests that need this node for
- * their quorum then fail at once, so that the client can try another coordinator.
- */
-export const LOST_MS = 1_000;
+const RESEND_BACKOFF = { minMs: RESEND_MS, maxMs: Infinity };
 
 /**
  * Chooses the leases of one sender's atomic changes. If a node dies, callers wait for the end of their leases, so a
@@ -33,7 +21,7 @@ export class ChangeLeases {
 
   /** The length of the next lease for a change of this size, in milliseconds. Infinity: until its deadline. */
   leaseMs(sizeBytes: number): number {
-    return this.#isSlow ? Infinity : LOST_MS + carryMs(sizeBytes);
+    return this.#isSlow ? Infinity : PEER_TIMEOUT_MS + carryMs(sizeBytes);
   }
 
   onLate(): void {
@@ -41,7 +29,7 @@ export class ChangeLeases {
   }
 
   onSuccess(tookMs: number): void {
-    if (tookMs < LOST_MS / 2) this.#isSlow = false;
+    if (tookMs < PEER_TIMEOUT_MS / 2) this.#isSlow = false;
   }
 }
 

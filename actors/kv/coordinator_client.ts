@@ -11,6 +11,7 @@ import type {
   PutRequestOptions,
 } from "../messages/coordinator_protocol.ts";
 import { newRequestPrefix, REQUEST_PREFIX_BYTES, type RequestId } from "../dynamo/object/ids.ts";
+import type { AtomicChange } from "../dynamo/atomic/change.ts";
 import { ID_BYTES } from "../dynamo/object/layout.ts";
 import { putU16, putU32, toHex } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
@@ -26,7 +27,7 @@ export type SubmitGetOptions = GetRequestOptions & Pick<GetRequest, "isWatched">
 export interface SubmitPutOptions
   extends
     Omit<PutRequestOptions, "context">,
-    Partial<Pick<PutBody, "context" | "requestId" | "crc32c" | "attempt" | "createBy" | "isImport">> {}
+    Partial<Pick<PutBody, "context" | "requestId" | "crc32c" | "attempt" | "createBy">> {}
 
 /** How all requests of one {@link CoordinatorClient} are made. */
 export interface PortOptions {
@@ -100,14 +101,13 @@ export class CoordinatorClient {
       w: options.w ?? 0,
       sloppy: isStrict ? false : options.sloppy,
       patient: options.patient ?? isPatient,
-      replace: options.replace,
+      kind: options.kind ?? "put",
       ttlMs: options.ttlMs,
       expiresMs: options.expiresMs,
       contentType: options.contentType,
       requestId: options.requestId ?? this.requestId(),
       attempt: options.attempt,
       createBy: options.createBy,
-      isImport: options.isImport,
       forwarded: false, // only coordinators forward writes, whatever a client has sent
       origin: this.context.self.address,
       correlationId: number,
@@ -116,6 +116,23 @@ export class CoordinatorClient {
       client: trace && pending.client,
     });
     if (result !== "sent") this.#pending.refuse(number, result);
+  }
+
+  submitChange(key: Uint8Array, change: AtomicChange, createBy: number, pending: PendingRequest): void {
+    const trace = pending.trace ?? this.context.tracer.begin();
+    const correlationId = this.#pending.open(pending);
+    const result = this.#coordinator.tell("change", {
+      key,
+      change,
+      createBy,
+      correlationId,
+      trace,
+      patient: this.manner.isPatient ?? false,
+      origin: this.context.self.address,
+      deadline: pending.deadline,
+      client: trace && pending.client,
+    });
+    if (result !== "sent") this.#pending.refuse(correlationId, result);
   }
 
   /** The deadline of a request that begins now, on the local monotonic clock. */

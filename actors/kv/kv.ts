@@ -14,7 +14,6 @@ import {
   definitely,
   type GetOutcome,
   type GetRequestOptions,
-  NOT_FINAL,
   type OriginProtocol,
   type PutOutcome,
   type PutRequestOptions,
@@ -24,12 +23,10 @@ import {
   type ClientContext,
   CoordinatorClient,
   type PortOptions,
-  type SubmitGetOptions,
   type SubmitPutOptions,
 } from "./coordinator_client.ts";
 import type { AtomicChange } from "../dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
-import type { LeaderProtocol } from "../messages/leader_protocol.ts";
 import { Coalescer, type Done } from "./coalescer.ts";
 import type {
   ItemsRequest,
@@ -43,7 +40,6 @@ import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { sleepUntil } from "../../storage/env/sleep.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { AskError, type AskKind, type Body, type Ref } from "../runtime/messages.ts";
-import type { Traced } from "../runtime/tracing.ts";
 import type { RequestMetrics } from "./request_metrics.ts";
 import { validateChecksum, validateCollection, validateKey, validateValue } from "./validate.ts";
 import { ContextSeal } from "./context_seal.ts";
@@ -91,19 +87,10 @@ export type ChangeOptions = Omit<Requester<never>, "answer"> & Pick<GetRequestOp
 const NO_OPTIONS = {};
 const LINEARIZABLE = { isLinearizable: true };
 const WATCHED = { isLinearizable: true, isWatched: true };
-/** How long after the deadline of a change its answer may still arrive. */
-const LEADER_GRACE_MS = 750;
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
 const NO_QUORUM_OPTIONS = definitely("bad-request", "a linearizable read takes neither r nor sloppy");
 const STOPPING = definitely("stopping", "this node is stopping");
 const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or does not come from this cluster");
-
-/** Turns the leader's answer into that of a read. The native port tells the two apart by their fields. */
-function asRead(outcome: AtomicOutcome): GetOutcome {
-  if (!outcome.ok) return { ...outcome, definite: true };
-  const { isWritten: _isWritten, answer: _answer, nowMs: _nowMs, ...read } = outcome;
-  return read;
-}
 
 /** A read or write under way. It counts its outcome, seals the context, and answers the requester. */
 class KvRequest implements PendingRequest {
@@ -139,7 +126,6 @@ export class Kv {
   isDraining = false;
   readonly #coordinator: CoordinatorClient;
   readonly #lister: Ref<KeyListerProtocol>;
-  readonly #leader: Ref<LeaderProtocol>;
   readonly #seal: ContextSeal;
   readonly #reads = new Coalescer<GetOutcome>();
   readonly #watchedReads = new Coalescer<GetOutcome>();
@@ -149,7 +135,6 @@ export class Kv {
   constructor(readonly context: KvContext, readonly options: KvOptions) {
     this.#coordinator = new CoordinatorClient(context, options);
     this.#lister = context.ref("key_lister");
-    this.#leader = context.ref("leader");
     this.#seal = new ContextSeal(options.sealKeys);
   }
 
@@ -169,7 +154,7 @@ export class Kv {
     else if (options === undefined) this.#queueGet(key, request);
     else if (!options.isLinearizable) this.#coordinator.submitGet(key, options, request);
     else if (options.r || options.sloppy) request.answer(NO_QUORUM_OPTIONS);
-    else this.#readFinal(key, options, request);
+    else this.#coordinator.submitGet(key, options, request);
   }
 
   /**
@@ -182,7 +167,7 @@ export class Kv {
     if (refusal !== null) return request.answer(refusal);
     this.#watchers.add(key, watcher, this.context.environment.clock.now());
     const send = (answer: Done<GetOutcome>) =>
-      this.#readFinal(key, WATCHED, {
+      this.#coordinator.submitGet(key, WATCHED, {
         deadline: this.#coordinator.deadlineOf(NO_OPTIONS),
         isWrite: false,
         answer,
@@ -209,7 +194,7 @@ export class Kv {
       validateChecksum(value, options.crc32c) ?? validateCollection(value, options.contentType) ??
       (options.context && context === null ? BAD_CONTEXT : null);
     if (refusal !== null) request.answer(refusal);
-    else if (options.replace && !this.options.clientsManageWrites) {
+    else if (options.kind === "set" && !this.options.clientsManageWrites) {
       this.#queuePut(key, value, options, request);
     } else this.#coordinator.submitPut(key, value, context, options, request);
   }
@@ -311,21 +296,10 @@ export class Kv {
     const send = (answer: Done<GetOutcome>) => {
       const deadline = this.#coordinator.deadlineOf(NO_OPTIONS);
       const pending = { deadline, isWrite: false, answer };
-      if (this.options.isStrict) this.#readFinal(key, LINEARIZABLE, pending);
+      if (this.options.isStrict) this.#coordinator.submitGet(key, LINEARIZABLE, pending);
       else this.#coordinator.submitGet(key, NO_OPTIONS, pending);
     };
     this.#reads.run(key, send, true, (outcome) => request.answer(outcome));
-  }
-
-  /** A linearizable read. Usually the owners agree, and the coordinator answers. Otherwise the leader does. */
-  #readFinal(key: Uint8Array, options: SubmitGetOptions, pending: PendingRequest<GetOutcome>): void {
-    const { deadline, trace, client } = pending;
-    const answer = (outcome: GetOutcome) => {
-      if (outcome !== NOT_FINAL) return pending.answer(outcome);
-      this.#askLeader(key, { kind: "read" }, deadline, pending)
-        .then((final) => pending.answer(asRead(final)), this.context.crash);
-    };
-    this.#coordinator.submitGet(key, options, { deadline, trace, client, isWrite: false, answer });
   }
 
   /** Send a write that replaces all values of a key, after the earlier such writes. */
@@ -338,7 +312,7 @@ export class Kv {
     this.#writes.run(key, send, false, (outcome) => request.answer(outcome));
   }
 
-  /** Send an atomic change to the actor `leader`. */
+  /** Send an atomic change to the coordinator. */
   async #askLeader(
     key: Uint8Array,
     change: AtomicChange,
@@ -346,26 +320,22 @@ export class Kv {
     from: Pick<PendingRequest, "trace" | "client"> = NO_OPTIONS,
     leaseEnd = Infinity,
   ): Promise<AtomicOutcome> {
-    const { tracer, self, environment: { clock } } = this.context;
-    const timeoutMs = Math.max(0, Math.min(LIMITS.deadlineMs, Math.floor(deadline - clock.now())));
-    const { span } = tracer.follow<Traced>(change.kind, { trace: from.trace ?? tracer.begin() });
-    span?.set({ origin: self.address.actor, ...(from.client && { client: from.client }) });
-    const createBy = Math.min(leaseEnd, clock.now() + timeoutMs);
-    const body = { key, change, patient: this.options.isPatient ?? false, timeoutMs, createBy };
-    let outcome: AtomicOutcome;
-    try {
-      // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
-      const traced = span ? { ...body, trace: span.trace } : body;
-      outcome = await this.#leader.ask("change", traced, { timeoutMs: timeoutMs + LEADER_GRACE_MS });
-    } catch (error) {
-      if (!(error instanceof AskError)) throw error;
-      const { definite } = error;
-      // The actor may have passed the change on before it crashed.
-      if (!definite && change.kind !== "read") await sleepUntil(clock, createBy);
-      const code = definite ? "unavailable" : "timeout";
-      outcome = { ok: false, code, message: "this node could not make the change", definite };
+    const createBy = Math.min(leaseEnd, deadline);
+    const { trace, client } = from;
+    const outcome = await new Promise<PutOutcome>((answer) =>
+      this.#coordinator.submitChange(key, change, createBy, {
+        deadline,
+        trace,
+        client,
+        isWrite: change.kind !== "read",
+        answer,
+      })
+    ) as AtomicOutcome;
+    // The coordinator may have passed the change on before it crashed.
+    if (!outcome.ok && !outcome.definite && outcome.code === "unavailable") {
+      await sleepUntil(this.context.environment.clock, createBy);
+      return { ...outcome, code: "timeout" };
     }
-    span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
     return outcome;
   }
 

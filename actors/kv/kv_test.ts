@@ -23,7 +23,7 @@ function created(options: Partial<KvOptions> = {}) {
 Deno.test("writes that replace all values of a key run one after the other; a write that is still waiting at its deadline fails", async () => {
   const { kv, clock, sent } = created();
   const put = (value: string) =>
-    kv.putAsync(null, encodeUtf8("k"), encodeUtf8(value), { replace: true, timeoutMs: 100 });
+    kv.putAsync(null, encodeUtf8("k"), encodeUtf8(value), { kind: "set", timeoutMs: 100 });
   const outcomes = [put("1"), put("2"), put("3")];
   await clock.advance(60);
   assertEquals(sent.length, 1);
@@ -75,7 +75,7 @@ Deno.test("queued writes of a key take turns, and get no seal if their clients s
   const { kv, clock, sent, metrics } = created({ sealKeys: () => [KEY] });
   const outcomes: unknown[] = [];
   const reply = { ignoresContext: true, answer: (outcome: unknown) => outcomes.push(outcome) };
-  for (const value of ["1", "2", "3"]) kv.put(null, KEY, encodeUtf8(value), { replace: true }, reply);
+  for (const value of ["1", "2", "3"]) kv.put(null, KEY, encodeUtf8(value), { kind: "set" }, reply);
   for (const at of [0, 1, 2]) {
     assertEquals(sent.length, at + 1);
     kv.onAnswer({ correlationId: sent[at]!.correlationId, outcome: WRITTEN });
@@ -87,7 +87,7 @@ Deno.test("queued writes of a key take turns, and get no seal if their clients s
 
 Deno.test("the write of a client that manages its writes is sent at once, with the client's id, attempt and deadline", () => {
   const { kv, sent } = created({ clientsManageWrites: true });
-  const chosen = { replace: true, requestId: "ab".repeat(16), attempt: 7, createBy: 50, isImport: true };
+  const chosen = { kind: "set", requestId: "ab".repeat(16), attempt: 7, createBy: 50, isImport: true };
   const body = { ...chosen, forwarded: true, asStandIn: true };
   for (const _ of [1, 2]) kv.put(null, KEY, KEY, body, { deadline: 99, answer() {} });
   assertEquals(sent.length, 2);

@@ -7,6 +7,7 @@ import type { GetOutcome, PutOutcome } from "../messages/coordinator_protocol.ts
 import type { FailureCode } from "../dynamo/quorum/failure.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Random } from "../../storage/env/environment.ts";
+import { PORT_GRACE_MS } from "../messages/timeouts.ts";
 import { NumberMap } from "../../storage/util/number_map.ts";
 import type { TellResult } from "../runtime/messages.ts";
 
@@ -23,9 +24,6 @@ export interface PendingRequest<T = GetOutcome | PutOutcome> {
   /** Gets the outcome, exactly once. */
   answer(outcome: T): void;
 }
-
-/** How long after its deadline a request still waits for the coordinator's answer. After that, it fails. */
-const GRACE_MS = 250;
 
 export class PendingRequests {
   readonly #open = new NumberMap<PendingRequest>();
@@ -62,7 +60,7 @@ export class PendingRequests {
 
   /** Fail all requests whose deadline has passed. */
   sweep(now: number): void {
-    this.#failUntil(now - GRACE_MS, "timeout", "no answer before the deadline");
+    this.#failUntil(now - PORT_GRACE_MS, "timeout", "no answer before the deadline");
   }
 
   /** Fail the requests whose deadline is `latest` or earlier. */

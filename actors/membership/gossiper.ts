@@ -18,6 +18,9 @@ import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { type Gossip, isBehind } from "../dynamo/gossip/rumour.ts";
 import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { isEquallySuitable, type Suitability } from "../dynamo/gossip/suitability.ts";
+import type { PeerView } from "../messages/peer_view.ts";
+import { HANDOVER_MS } from "../messages/timeouts.ts";
 import { publish } from "../messages/subscribers.ts";
 
 /** When the ring changes, this node gossips at once to at most this many new members. The others get gossip later. */
@@ -41,6 +44,7 @@ export interface GossiperOptions extends ProcessStart {
   readonly gcRounds: GcRounds;
   readonly trust: TrustKeeper;
   readonly clocks: ClusterClock;
+  readonly peers: Pick<PeerView, "suitabilityOf">;
   /** Milliseconds since anything was received from a member. Infinite if the member is not connected. */
   readonly silentMs: (node: NodeId) => number;
   /** Called when another process uses the id of this node, so that this process must stop. */
@@ -52,6 +56,7 @@ export function gossiper(options: GossiperOptions): NodeActor<GossiperProtocol> 
   let membership: Membership | null = null;
   return {
     name: "gossiper",
+    reentrant: true, // so that it gossips on while an announcement waits for its replies
     async start(context) {
       const manager = context.ref("ring_manager");
       const { ring } = await manager.ask("current", {}, { timeoutMs: 10_000 });
@@ -59,6 +64,7 @@ export function gossiper(options: GossiperOptions): NodeActor<GossiperProtocol> 
       const { node: self, startNumber, bootId: boot, heartbeat } = options;
       const own = { self, startNumber, boot, random, ...heartbeat };
       membership ??= new Membership(own, ringDigest(ring), clock.now());
+      membership.announce(options.peers.suitabilityOf(self));
       return new Gossiper(options, context, membership, ring).handlers();
     },
   };
@@ -80,6 +86,12 @@ class Gossiper {
       gossip: (body, from) => {
         if (from !== undefined) this.#onGossip(from.node, body);
       },
+      urgentGossip: (body, from) => {
+        if (from === undefined) return false;
+        this.#onGossip(from.node, body);
+        return this.context.ref("coordinator").ask("settle", { node: from.node }, { timeoutMs: HANDOVER_MS });
+      },
+      announce: ({ suitability, members }) => this.#announce(suitability, members),
       round: () => this.#onRound(),
       peerConnected: ({ node }) => this.#onAccepted(node),
       ring: ({ ring }) => this.#onRing(ring),
@@ -130,7 +142,9 @@ class Gossiper {
     for (const announcement of addresses) this.options.addresses.onHeard(announcement);
     const gossip = decodeGossip(message);
     if (gossip === null) return;
+    const believed = gossip.rumours.map(({ node }) => this.membership.suitabilityOf(node));
     const { answer, changes } = this.membership.onGossip(from, gossip, this.#now());
+    gossip.rumours.forEach(({ node }, at) => this.#publishSuitability(node, believed[at]!));
     if (answer !== null) this.#send(from, answer);
     this.#publish(changes);
     this.#compareRings(from, gossip);
@@ -150,13 +164,38 @@ class Gossiper {
     }
   }
 
+  /** Tells `members` at once, because nodes that disagree about a leader take the term from each other. */
+  async #announce(suitability: Suitability, members: readonly NodeId[]): Promise<null> {
+    this.membership.announce(suitability);
+    if (this.membership.isDuplicate) return null;
+    await Promise.allSettled(members.map((node) => {
+      const body = this.#wrap(this.membership.greet(node));
+      return this.context.ref({ node, actor: "gossiper" }).ask("urgentGossip", body, {
+        timeoutMs: HANDOVER_MS,
+      });
+    }));
+    return null;
+  }
+
+  #publishSuitability(node: NodeId, believed: Suitability): void {
+    const { handicap, distanceMs } = this.membership.suitabilityOf(node);
+    const suitability = { handicap, distanceMs };
+    if (!isEquallySuitable(suitability, believed)) {
+      publish(this.context, "suitability", { node, suitability });
+    }
+  }
+
   #send(to: NodeId, gossip: Gossip): void {
-    this.context.ref({ node: to, actor: "gossiper" }).tell("gossip", {
+    this.context.ref({ node: to, actor: "gossiper" }).tell("gossip", this.#wrap(gossip));
+  }
+
+  #wrap(gossip: Gossip): GossiperProtocol["gossip"][0] {
+    return {
       message: encodeGossip(gossip),
       wallMs: Math.trunc(this.context.environment.clock.wall()),
       gcRounds: this.options.gcRounds.report(),
       addresses: this.options.addresses.toTell(),
-    });
+    };
   }
 
   #publish(changes: readonly LivenessChange[]): void {

@@ -4,7 +4,7 @@
 
 import type { Traced } from "../runtime/tracing.ts";
 import type { VersionAnswer } from "./store_protocol.ts";
-import type { ReplicaWrite } from "./key_requests.ts";
+import type { PeerProbe, ReplicaWrite } from "./key_requests.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Shown } from "../dynamo/object/conflicts.ts";
@@ -20,6 +20,7 @@ import {
   hex,
   instant,
   type LaidOut,
+  type Layout,
   noneAs,
   nullable,
   option,
@@ -36,12 +37,12 @@ import {
   u8,
   word,
 } from "../../storage/util/binary.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
+import { flag as isTrue, hexId, type ProtocolOf, record } from "../../storage/util/schema.ts";
+import { type AtomicChange, timeToLive } from "../dynamo/atomic/change_layout.ts";
+import type { Suitability } from "../dynamo/gossip/suitability.ts";
 import { type Failure, FAILURE_CODES } from "../dynamo/quorum/failure.ts";
 import type { ReplyAddress } from "./directory.ts";
-import type { StepResult } from "../dynamo/atomic/leader.ts";
-import type { MajorityReading } from "../dynamo/atomic/reading.ts";
-import type { Term } from "../dynamo/object/winner.ts";
+import type { AtomicOutcome, StepResult } from "../dynamo/atomic/leader.ts";
 
 /** A read that met its quorum. If `values` is empty, the key does not exist. */
 export interface GetSuccess extends Shown {
@@ -70,6 +71,7 @@ export interface PutSuccess {
 export type GetOutcome = GetSuccess | Failure;
 /** The outcome of a write or delete. */
 export type PutOutcome = PutSuccess | Failure;
+export type CallOutcome = GetOutcome | PutOutcome | AtomicOutcome;
 
 /** The sender of a request, which gets the outcome. */
 export interface Origin {
@@ -77,27 +79,44 @@ export interface Origin {
   readonly origin: ReplyAddress;
   /** A number that the sender chooses. It is sent back with the outcome, so that the sender can find its request. */
   readonly correlationId: number;
-}
-
-/** The fields that the coordinator gets with every request, in addition to the request's body. */
-interface Received extends Origin, Traced {
-  /** Whether to wait until the deadline for nodes that do not answer. By default, the wait ends after a second. */
-  readonly patient?: boolean;
-  /** The time at which the sender stops waiting, on the local monotonic clock. */
-  readonly deadline: number;
   /** `host:port` of the client. Only set for a traced request of the native protocol. */
   readonly client?: string | undefined;
 }
 
+/** What all calls for one key have in common. */
+export interface KeyCall extends Traced {
+  readonly key: Uint8Array;
+  /** Whether to wait until the deadline for nodes that do not answer. By default, the wait ends after a second. */
+  readonly patient?: boolean;
+  /** The time at which the sender stops waiting, on the local monotonic clock. */
+  readonly deadline: number;
+}
+
+export interface ChangeCall extends KeyCall {
+  readonly change: AtomicChange;
+  /** The end of the change's lease, on the local monotonic clock. */
+  readonly createBy: number;
+}
+
+/** A change whose leader is chosen. */
+export interface RoutedChange extends ChangeCall {
+  readonly patient: boolean;
+  /** The node that is to make the change. If it is not the receiver, the receiver passes the change on. */
+  readonly leader: NodeId;
+  /** What the sender knew of the leader when it chose. */
+  readonly believed: Suitability;
+  /** Whether the leader may take a term although its disk is full or slow, because no other owner is able to lead. */
+  readonly mayUseReserve: boolean;
+}
+
+export interface ForwardedChange extends Origin {
+  readonly routed: RoutedChange;
+}
+
+type Received = Origin & KeyCall;
 export type GetRequest = Received & LaidOut<typeof getBody>;
-
-/** The outcome of a linearizable read whose value is not final yet. The sender must ask the leader. */
-export const NOT_FINAL: Failure = definitely("unavailable", "the value of the key is not final yet");
-
 export type PutBody = LaidOut<typeof putBody>;
 export type PutRequest = Received & PutBody;
-/** The fields that reads and writes have in common. */
-export type ClientRequest = Received & Pick<PutBody, "key" | "sloppy">;
 
 /** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
 const sloppy = option(16, 8);
@@ -107,7 +126,7 @@ export const getBody = struct({
   sloppy,
   /**
    * Whether to read a majority of the owners, and to answer only with a value that is final
-   * (`actors/dynamo/atomic/reading.ts`). Otherwise the coordinator's outcome is {@link NOT_FINAL}.
+   * (`actors/dynamo/atomic/reading.ts`).
    */
   isLinearizable: option(1),
   /** Whether the sender wants a notice of the next write of the key (`net/client/watch.ts`). */
@@ -124,12 +143,20 @@ const contentType = checked(
   "a content type that is not valid",
 );
 
-/** A time to live, in milliseconds. */
-export const timeToLive = checked(
-  u64,
-  (ms) => ms >= 1 && ms <= LIMITS.ttlMs,
-  `a time to live that is not 1 to ${LIMITS.ttlMs} ms`,
-);
+/**
+ * - `put` replaces the versions that its context covers.
+ * - `set` replaces every write that was acknowledged before it (`actors/coordinator/put.ts`).
+ * - `import` is a `put` that imports a sibling. `LIMITS.importedSiblings` and `LIMITS.importedObjectBytes` apply.
+ */
+export type WriteKind = "put" | "set" | "import";
+
+const WRITE_FLAGS = { put: 0, set: 256, import: 65536 };
+const writeKind: Layout<WriteKind> = {
+  mask: WRITE_FLAGS.set | WRITE_FLAGS.import,
+  flagsOf: (_, kind) => WRITE_FLAGS[kind],
+  write() {},
+  read: (_, flags) => flags! & WRITE_FLAGS.set ? "set" : flags! & WRITE_FLAGS.import ? "import" : "put",
+};
 
 export const putBody = struct({
   flags: u32,
@@ -138,14 +165,7 @@ export const putBody = struct({
   forwarded: flag(4),
   /** Whether the receiver must create the new version as a stand-in, although it does not own the key. */
   asStandIn: option(32),
-  /**
-   * Whether the write replaces every write that was acknowledged before it. To do this, the coordinator asks R replicas
-   * for their version vectors, and uses the merged vector as the context. The merged vector is sure to cover all
-   * acknowledged writes only if R + W > N and quorums are strict. A sloppy write goes on even if fewer than R answer.
-   */
-  replace: option(256),
-  /** Whether the write imports a sibling. `LIMITS.importedSiblings` and `LIMITS.importedObjectBytes` then apply. */
-  isImport: option(65536),
+  kind: writeKind,
   /** How many replicas must acknowledge the write; 0 means the configured W. */
   w: u8,
   /** The id of the write. All attempts of a write have the same id. It must not begin with `STORE_PREFIX`. */
@@ -169,8 +189,8 @@ export const putBody = struct({
   /** The media type of the value, as the client gave it. */
   contentType: optional(2048, contentType),
   /**
-   * Set if `context` comes from a read of the replicas, and the write is to replace all values of the key. It is the
-   * latest creation time that the read has found, or 0. The coordinator sets it for `replace`.
+   * For a `set` whose coordinator has read the replicas: the latest creation time that the read has found, or 0.
+   * `context` then covers the versions that it has found.
    */
   afterMs: optional(32768, u64),
   key: sized(u16),
@@ -180,7 +200,7 @@ export const putBody = struct({
   value: nullable(1, "null", rest),
 });
 
-export const getSuccess = published<GetSuccess>()(struct({
+export const getSuccessFields = {
   ok: constant(true),
   flags: u8,
   isDeleted: option(1),
@@ -197,13 +217,14 @@ export const getSuccess = published<GetSuccess>()(struct({
       value: sized(u32),
     }),
   ),
-}));
+};
+export const getSuccess = published<GetSuccess>()(struct(getSuccessFields));
 
 export const putSuccess = published<PutSuccess>()(
   struct({ ok: constant(true), flags: u8, sloppy: option(1), context: rest }),
 );
 
-export const failure = published<Failure>()(struct({
+export const failureFields = {
   ok: constant(false),
   code: word(FAILURE_CODES),
   flags: u8,
@@ -212,10 +233,11 @@ export const failure = published<Failure>()(struct({
   answered: optional(2, u8),
   needed: optional(2, u8),
   message: sentence,
-}));
+};
+export const failure = published<Failure>()(struct(failureFields));
 
 export type OriginProtocol = {
-  answer: [{ correlationId: number; outcome: GetOutcome | PutOutcome }, void];
+  answer: [{ correlationId: number; outcome: CallOutcome }, void];
 };
 
 /** The messages that every actor accepts that listens for clients on a network port. */
@@ -226,21 +248,29 @@ export type PortProtocol = OriginProtocol & {
   abandoned: [Record<never, never>, void];
 };
 
-/** A step of the leader that needs a majority of the key's owners. */
-export interface LeaderRequest extends Traced {
-  readonly key: Uint8Array;
-  readonly term: Term;
-  /** When the leader stops waiting, on the local monotonic clock. */
-  readonly deadline: number;
-  /** Whether to wait until the deadline for nodes that do not answer. */
-  readonly patient: boolean;
-}
+/** The rare messages between coordinators. The others have binary layouts. */
+export const COORDINATOR_MESSAGES = {
+  /** Say whether this node can reach `node`. This takes about a second at most. */
+  reaches: { body: record({ node: hexId(16) }), reply: isTrue },
+  /** The sender has crashed, and has lost the calls that it had got. */
+  restarted: { body: record({}) },
+};
 
-export type CoordinatorProtocol = OriginProtocol & {
+export type CoordinatorProtocol = OriginProtocol & ProtocolOf<typeof COORDINATOR_MESSAGES> & {
   /** Read a key. The coordinator sends the outcome with the message `answer`. */
   get: [GetRequest, void];
   /** Write or delete a key. The coordinator sends the outcome with the message `answer`. */
   put: [PutRequest, void];
+  /** Let the key's leader make a change. Answered with `answer`. Never sent to a peer. */
+  change: [Origin & ChangeCall, void];
+  /** Make a change at this node, or pass it on to a leader that the sender cannot reach. Answered with `answer`. */
+  apply: [ForwardedChange, void];
+  /** Let the key's leader delete its value if that has expired. False if no leader could. Never sent to a peer. */
+  expire: [KeyCall, boolean];
+  /** The result of `replica_store.claimTerm` or `createChange`. Never sent to a peer. */
+  stepDone: [{ correlationId: number; answer: StepResult<object> }, void];
+  /** The answer to `replica_store.probe`. */
+  probed: [PeerProbe, void];
   /** A replica's answer to `replica_store.read`. */
   replicaRead: [{ correlationId: number; replica: NodeId; answer: ReadAnswer }, void];
   /**
@@ -253,25 +283,31 @@ export type CoordinatorProtocol = OriginProtocol & {
   created: [{ correlationId: number; answer: VersionAnswer }, void];
   /** The ring has changed. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
-  /**
-   * The connection to a member broke. Messages may be lost. If `node` is this node, its replica store has restarted and
-   * has lost data. Never sent to a peer.
-   */
+  /** This node's replica store has restarted, and has lost data. Never sent to a peer. */
+  storeReset: [Record<never, never>, void];
+  /** The connection to a member broke. Messages may be lost. Never sent to a peer. */
   peerLost: [{ node: NodeId }, void];
   /** Much data is flowing to or from a member, and its answers have to wait behind it. Never sent to a peer. */
   peerBusy: [{ node: NodeId }, void];
   /** The gossiper's view of a member has changed. A member that is down also counts as lost. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
-  /** See `LeaderHost.read`. Never sent to a peer. */
-  readAsLeader: [LeaderRequest, StepResult<MajorityReading>];
-  /** See `LeaderHost.write`. Never sent to a peer. */
-  writeAsLeader: [LeaderRequest & Pick<ReplicaWrite, "object" | "gcRound">, StepResult<object>];
-  /** Find out whether a node answers. This takes about a second at most. Never sent to a peer. */
-  reaches: [{ node: NodeId }, boolean];
+  /** Another member has announced how suitable it is as a leader. Never sent to a peer. */
+  suitability: [{ node: NodeId; suitability: Suitability }, void];
+  /** Reply when `node` may take the partitions that are now its due (`handover.ts`). Never sent to a peer. */
+  settle: [{ node: NodeId }, boolean];
+  /**
+   * The node is stopping: hand over what it leads. Replies at once, with the number of unanswered calls, and whether
+   * the other members know. The coordinator still serves every call. Never sent to a peer.
+   */
+  drain: [Record<never, never>, { waiting: number; isHandedOver: boolean }];
   /** Send a hint to its recipients, and return the result. Never sent to a peer. */
   deliver: [Delivery, HintFate];
   /** Check the deadlines of all requests. Sent by the coordinator's own timer. */
-  sweep: [Record<never, never>, void];
+  tick: [Record<never, never>, void];
+  /** Probe peers, and judge this node. Sent by the coordinator's own timer. */
+  beat: [Record<never, never>, void];
+  /** An `ask` of the coordinator has ended, and a procedure may wait for that. The coordinator sends this to itself. */
+  recheck: [Record<never, never>, void];
   describe: [Record<never, never>, CoordinatorStatus];
 };
 
@@ -319,7 +355,7 @@ export interface GetRequestOptions
 /** The fields of a write that a caller can choose. */
 type Chosen =
   | "w"
-  | "replace"
+  | "kind"
   | "ttlMs"
   | "expiresMs"
   | "contentType";

@@ -15,7 +15,6 @@ import type { CollectorProtocol } from "./collector_protocol.ts";
 import type { CoordinatorProtocol, OriginProtocol, PortProtocol } from "./coordinator_protocol.ts";
 import type { GossiperProtocol } from "./gossiper_protocol.ts";
 import type { HandoffProtocol, HintStoreProtocol } from "./handoff_protocol.ts";
-import type { LeaderProtocol } from "./leader_protocol.ts";
 import type { KeyListerProtocol } from "./listing_protocol.ts";
 import type { HttpProtocol, ListenerProtocol, PeersProtocol } from "./network_protocol.ts";
 import type { OperatorActorProtocol } from "./operator_protocol.ts";
@@ -40,7 +39,6 @@ export type NodeDirectory = {
   access: AccessProtocol;
   coordinator: CoordinatorProtocol;
   key_lister: KeyListerProtocol;
-  leader: LeaderProtocol;
   operator: OperatorActorProtocol;
   listener: ListenerProtocol;
   http: HttpProtocol;

@@ -1,3 +1,4 @@
+import type { Suitability } from "../dynamo/gossip/suitability.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { announcement, MAX_ANNOUNCED } from "../dynamo/gossip/addresses.ts";
@@ -5,21 +6,25 @@ import { GOSSIP_BYTES } from "../dynamo/gossip/gossip_codec.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
 import { bytes, flag, integer, list, optional, type ProtocolOf, record } from "../../storage/util/schema.ts";
 
+const body = record({
+  /** The gossip about the members, encoded by `actors/dynamo/gossip/gossip_codec.ts`. */
+  message: bytes(GOSSIP_BYTES),
+  /** The time on the sender's clock. */
+  wallMs: integer(0),
+  /** The sender's progress in the garbage collection of tombstones, which runs in numbered rounds. */
+  gcRounds: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
+  addresses: optional(list(announcement, MAX_ANNOUNCED)),
+});
+
 export const GOSSIPER_MESSAGES = {
-  gossip: {
-    body: record({
-      /** The gossip about the members, encoded by `actors/dynamo/gossip/gossip_codec.ts`. */
-      message: bytes(GOSSIP_BYTES),
-      /** The time on the sender's clock. */
-      wallMs: integer(0),
-      /** The sender's progress in the garbage collection of tombstones, which runs in numbered rounds. */
-      gcRounds: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
-      addresses: optional(list(announcement, MAX_ANNOUNCED)),
-    }),
-  },
+  gossip: { body },
+  /** Gossip with the sender's new suitability. The reply is that of `coordinator.settle`. */
+  urgentGossip: { body, reply: flag },
 };
 
 export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
+  /** Spread this node's new suitability. Replies when `members` have replied or failed to. Never sent to a peer. */
+  announce: [{ suitability: Suitability; members: readonly NodeId[] }, null];
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
   /** A member has accepted this node's connection. Never sent to a peer. */

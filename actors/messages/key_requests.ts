@@ -22,8 +22,18 @@ import {
 import type { Traced } from "../runtime/tracing.ts";
 import { gcRound } from "../dynamo/quorum/answers.ts";
 
+/** The correlation id of a write that wants no answer, such as a read repair. */
+export const NO_REPLY = 0;
+
+/** A probe, and also its answer, which repeats the time on the prober's monotonic clock. */
+export const peerProbe = struct({
+  sentAtUs: inHeader(({ number }) => number),
+  from: inHeader(({ sender }) => sender),
+});
+export type PeerProbe = LaidOut<typeof peerProbe>;
+
 const request = {
-  /** The number by which the coordinator finds its request when the answer arrives. 0 means "do not answer". */
+  /** The number by which the coordinator finds its request when the answer arrives, or {@link NO_REPLY}. */
   correlationId: inHeader(({ number }) => number),
   from: inHeader(({ sender }) => sender),
   partition: u16,

@@ -26,12 +26,10 @@ import {
   text,
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { ReplicaRead, ReplicaWrite } from "./key_requests.ts";
+import type { PeerProbe, ReplicaRead, ReplicaWrite } from "./key_requests.ts";
 import type { ReadAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
 import type { Loss } from "../dynamo/recovery/incomplete.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
-import type { Replicable, StepResult } from "../dynamo/atomic/leader.ts";
-import type { CreatedChange } from "../dynamo/atomic/batch.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 
@@ -98,14 +96,12 @@ export interface VersionRequest extends Placement, Traced {
   readonly ttlMs?: number | undefined;
   /** When the value expires, in milliseconds since the Unix epoch. */
   readonly expiresMs?: number | undefined;
-  /** Whether the write also overwrites values that the client has not read. Set only if the key has one replica. */
-  readonly replace?: boolean | undefined;
+  /** A `set` without `afterMs` replaces all that the store holds. The key then has only this replica. */
+  readonly kind: "put" | "set" | "import";
   /** The media type of the value. */
   readonly contentType?: string | undefined;
   /** Set if the write is to replace all values: the latest creation time that its read of the replicas has found. */
   readonly afterMs?: number | undefined;
-  /** Whether the write imports a sibling, so that the higher limits for imports apply. */
-  readonly isImport?: boolean | undefined;
   /** All retries of the client's write have the same id. */
   readonly requestId: RequestId;
   /** The number of this attempt; 0 unless an earlier attempt may have created a version. */
@@ -203,17 +199,17 @@ export type ReplicaStoreProtocol = ControlProtocol & WatchProtocol & {
   /** Create a version. Answered with `coordinator.created`, then with `stored` when durable. Never sent to a peer. */
   createVersion: [VersionRequest, void];
   /**
-   * See `LeaderHost.claimTerm`. With `mayUseReserve`, a full or slow disk takes the term, too. Never sent to a peer.
+   * See `LeaderHost.claimTerm`. With `mayUseReserve`, a full or slow disk takes the term, too. Answered with
+   * `coordinator.stepDone`. Never sent to a peer.
    */
-  claimTerm: [
-    { partition: number; least: Term; mayUseReserve: boolean },
-    StepResult<Replicable & { term: Term }>,
-  ];
-  /** See `LeaderHost.create`. From `createBy` on (monotonic clock), the store refuses. Never sent to a peer. */
+  claimTerm: [{ correlationId: number; partition: number; least: Term; mayUseReserve: boolean }, void];
+  /** See `LeaderHost.create`. Answered with `coordinator.stepDone`. Never sent to a peer. */
   createChange: [
-    { partition: number; key: Uint8Array; draft: ChangeDraft; createBy: number },
-    StepResult<Replicable & CreatedChange>,
+    { correlationId: number; partition: number; key: Uint8Array; draft: ChangeDraft; createBy: number },
+    void,
   ];
+  /** Give a sign of life. Answered with `coordinator.probed`. */
+  probe: [PeerProbe, void];
   /** Use this ring from now on. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
   /** Mark all partitions as incomplete, because the data directory may be an old backup. Never sent to a peer. */

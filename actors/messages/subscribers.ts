@@ -8,6 +8,7 @@
  */
 
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
+import type { Suitability } from "../dynamo/gossip/suitability.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { ActorContext } from "../runtime/actor.ts";
@@ -20,6 +21,8 @@ export interface Topics {
   ring: { ring: Ring };
   /** A member has become alive, suspect or down. The gossiper publishes this. */
   liveness: { node: NodeId; liveness: Liveness };
+  /** Another member has announced how suitable it is as a leader. The gossiper publishes this. */
+  suitability: { node: NodeId; suitability: Suitability };
   /** A member has accepted this node's connection. The actor `peers` publishes this. */
   peerConnected: { node: NodeId };
   /** The connection to a member broke, or could not be opened. The actor `peers` publishes this. */
@@ -37,8 +40,9 @@ const SUBSCRIBERS: { readonly [T in keyof Topics]: readonly Subscriber<T>[] } = 
   // `peers` comes first, so that the other actors can reach a new member.
   ring: ["peers", "replica_store", "gossiper", "coordinator"],
   liveness: ["coordinator", "handoff"],
+  suitability: ["coordinator"],
   peerConnected: ["gossiper"],
-  peerLost: ["coordinator", "leader", "key_lister"],
+  peerLost: ["coordinator", "key_lister"],
 };
 
 /** Sends a change to all subscribers of its topic. */

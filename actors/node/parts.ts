@@ -1,6 +1,7 @@
 /** Connects the actors of a node with each other and with its journal. */
 
 import { Access } from "../admin/access.ts";
+import { PeerTable } from "../coordinator/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
@@ -51,6 +52,8 @@ export interface NodeServices {
   readonly budget: Budget;
   readonly gcRounds: GcRounds;
   readonly access: Access;
+  /** Only the coordinator gets the table. The other actors get it as a `PeerView`. */
+  readonly peers: PeerTable;
   readonly state: NodeState;
   readonly tracer: Tracer;
   readonly system: NodeSystem;
@@ -105,7 +108,8 @@ export function createServices(
     }
   };
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
-  const services: NodeServices = { ...prepared, state, gcRounds, budget, tracer, system, access };
+  const peers = new PeerTable(node, env.clock);
+  const services: NodeServices = { ...prepared, peers, state, gcRounds, budget, tracer, system, access };
   return services;
 }
 
@@ -118,7 +122,6 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     ...storeOptions(services),
     peers: networkActors.peers,
     listeners: networkActors.listeners,
-    leader: { node, ring, conflicts, wallMs, onExpired: networkActors.onExpired },
     gossiper: gossiperOptions(services),
     expirer: { wallMs, budget: expiryBudget(budget, reserve, env.clock) },
     refiller: { node, budget, exchangeSteps: tuning.exchangeSteps },
@@ -128,7 +131,10 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     collector: { node, ring, gcRounds, gcEveryMs: tuning.gcEveryMs, gcWaitMs: tuning.gcWaitMs },
     access,
     coordinator: {
-      node,
+      peers: services.peers,
+      isReady: () => wallMs() !== null && state.trust.now.isConfirmed,
+      isDiskSlow: () => false,
+      onExpired: networkActors.onExpired,
       conflicts,
       wallMs,
       budget: {
@@ -197,6 +203,7 @@ function gossiperOptions(services: NodeServices): NodeParts["gossiper"] {
   return {
     node,
     bootId,
+    peers: services.peers,
     clocks,
     gcRounds,
     trust,

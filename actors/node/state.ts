@@ -260,12 +260,14 @@ export async function drain(state: NodeState, system: NodeSystem, drainMs: numbe
   state.condition = "draining";
   const { clock } = state.environment;
   const ports = state.ports.map((name) => system.ref(name));
+  const coordinator = system.ref("coordinator");
   const until = clock.now() + drainMs;
   while (clock.now() < until) {
     const drained = await Promise.all(
       ports.map((port) => port.ask("drain", {}, { timeoutMs: drainMs }).catch(() => ({ waiting: 0 }))),
     );
-    if (drained.every(({ waiting }) => waiting === 0)) return;
+    const own = await coordinator.ask("drain", {}, { timeoutMs: drainMs }).catch(() => null);
+    if (own === null || own.isHandedOver && [own, ...drained].every(({ waiting }) => waiting === 0)) return;
     await sleep(clock, DRAIN_POLL_MS);
   }
 }

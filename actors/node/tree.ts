@@ -2,18 +2,18 @@
  * The supervision tree of a node: its actors, in the order in which they start. They stop in reverse order.
  *
  * If an actor crashes, only this actor is restarted. It gets its state from the disk and from the actors that start
- * before it. The gossiper is the exception: its state in memory survives the restart, because its heartbeat counter
- * must never decrease. After too many restarts, the process ends.
+ * before it. Two exceptions survive in memory: the state of the gossiper, whose heartbeat counter must never decrease,
+ * and what the coordinator knows about the peers. After too many restarts, the process ends.
  */
 
 import type { AnyActorSpec } from "../runtime/actor.ts";
 import { type Access, access } from "../admin/access.ts";
-import { coordinator, type CoordinatorOptions } from "../coordinator/coordinator.ts";
+import { coordinator } from "../coordinator/coordinator.ts";
+import type { CoordinatorOptions } from "../coordinator/options.ts";
 import { gossiper, type GossiperOptions } from "../membership/gossiper.ts";
 import { handoff, type HandoffOptions } from "../repair/handoff.ts";
 import { hintStore, type HintStoreOptions } from "../replica_store/hint_store.ts";
 import { keyLister, type KeyListerOptions } from "../coordinator/key_lister.ts";
-import { leader, type LeaderOptions } from "../coordinator/leader.ts";
 import { operator } from "../admin/operator.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { collector, type CollectorOptions } from "../repair/collector.ts";
@@ -45,7 +45,6 @@ export interface NodeParts {
   readonly access: Access;
   readonly coordinator: CoordinatorOptions;
   readonly keyLister: KeyListerOptions;
-  readonly leader: LeaderOptions;
   readonly operator: OperatorOptions;
   readonly listeners: readonly AnyActorSpec<NodeDirectory>[];
 }
@@ -68,9 +67,8 @@ export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
       rebalancer(parts.rebalancer), // drives membership changes until they are complete
       collector(parts.collector), // removes tombstones when no node has a copy of the deleted value any more
       access(parts.access), // the users of the cluster and their rights
-      coordinator(parts.coordinator), // handles client requests
+      coordinator(parts.coordinator), // reads, writes and atomic changes
       keyLister(parts.keyLister), // lists the keys of the whole cluster
-      leader(parts.leader), // makes changes that depend on the present value of a key
       operator(parts.operator), // status, explain, membership changes
       ...parts.listeners, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/redis/redis_port.ts
     ],

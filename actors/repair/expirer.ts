@@ -44,7 +44,6 @@ async function lookAll(
 
 /** Lets the leader read one key. If the key stays, a later search finds it again. */
 export async function expire(context: NodeContext<ExpirerProtocol>, key: Uint8Array): Promise<void> {
-  const createBy = context.environment.clock.now() + ASK.timeoutMs;
-  const read = { key, change: { kind: "read" }, patient: false, createBy, ...ASK } as const;
-  await context.ref("leader").ask("change", read, ASK).catch(() => null);
+  const deadline = context.environment.clock.now() + ASK.timeoutMs;
+  await context.ref("coordinator").ask("expire", { key, deadline }, ASK).catch(() => null);
 }

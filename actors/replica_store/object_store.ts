@@ -12,7 +12,8 @@ import type { StoredObject } from "../dynamo/object/object.ts";
 import type { Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Space, type Waiter } from "./commit_groups.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
-import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
+import type { StepResult } from "../dynamo/atomic/leader.ts";
+import { NO_REPLY, type PeerProbe, type ReplicaRead, type ReplicaWrite } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
 import { Records } from "./records.ts";
 import type { NodeContext } from "../messages/directory.ts";
@@ -89,7 +90,7 @@ export class ObjectStore extends Records {
 
   answerWrite({ correlationId, from, span }: Waiter, answer: WriteAnswer): void {
     span?.end(answer.ok ? null : answer.code);
-    if (correlationId === 0) return;
+    if (correlationId === NO_REPLY) return;
     this.#coordinator(from).tell("replicaWrote", { correlationId, replica: this.node, answer });
   }
 
@@ -106,7 +107,7 @@ export class ObjectStore extends Records {
       span?.end();
       const correlationIds = stored.get(from);
       if (correlationIds !== undefined) correlationIds.push(correlationId);
-      else if (correlationId !== 0) stored.set(from, [correlationId]);
+      else if (correlationId !== NO_REPLY) stored.set(from, [correlationId]);
     }
     for (const [node, correlationIds] of stored) {
       this.#coordinator(node).tell("stored", { correlationIds, replica: this.node });
@@ -116,6 +117,15 @@ export class ObjectStore extends Records {
   /** Tells this node's coordinator that a version was created, or why no version was created. */
   answerCreated(correlationId: number, answer: VersionAnswer): void {
     this.#coordinator(this.node).tell("created", { correlationId, answer });
+  }
+
+  /** Gives this node's coordinator the result of a leader's step. */
+  answerStep(correlationId: number, answer: StepResult<object>): void {
+    this.#coordinator(this.node).tell("stepDone", { correlationId, answer });
+  }
+
+  answerProbe({ from, sentAtUs }: PeerProbe): void {
+    this.#coordinator(from).tell("probed", { from: this.node, sentAtUs });
   }
 
   #coordinator(node: NodeId): Ref<CoordinatorProtocol> {

@@ -22,7 +22,12 @@ import { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 import { Partitions } from "./partitions.ts";
 import type { ExpiryStep, ReplicaStoreProtocol, ReplicaStoreStatus } from "../messages/store_protocol.ts";
-import type { ReplicaRead, ReplicaRequest, ReplicaWrite } from "../messages/key_requests.ts";
+import {
+  NO_REPLY,
+  type ReplicaRead,
+  type ReplicaRequest,
+  type ReplicaWrite,
+} from "../messages/key_requests.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { RemovalProtocol } from "../messages/removal_protocol.ts";
 import { type Incoming, Merger } from "./merger.ts";
@@ -67,7 +72,7 @@ const SHORT_BYTES = 1_024;
 /**
  * A leader gets no acknowledgement when it creates a version. It sends the object to its own store, like to all others.
  */
-const NOBODY_WAITS: Waiter = { correlationId: 0, from: "" };
+const NOBODY_WAITS: Waiter = { correlationId: NO_REPLY, from: "" };
 
 class ReplicaStore {
   readonly #objects: ObjectStore;
@@ -108,7 +113,7 @@ class ReplicaStore {
     );
     // This store may have lost data. Tell the coordinator not to count the store's earlier acknowledgements towards W.
     if (options.trust.now.missing !== "nothing") {
-      context.ref("coordinator").tell("peerLost", { node });
+      context.ref("coordinator").tell("storeReset", {});
     }
     const { damageAtOpen } = engine;
     if (damageAtOpen.length > 0) {
@@ -131,8 +136,9 @@ class ReplicaStore {
       read: (body) => this.#onRead(tracer.follow("read the replica", body)),
       write: (body) => this.#onWrite(tracer.follow("write the replica", body)),
       createVersion: (body) => this.#creator.create(tracer.follow("create the version", body), this.#storage),
-      claimTerm: (body) => this.#terms.claim(body),
-      createChange: (body) => this.#terms.createChange(body),
+      claimTerm: (body) => this.#objects.answerStep(body.correlationId, this.#terms.claim(body)),
+      createChange: (body) => this.#objects.answerStep(body.correlationId, this.#terms.createChange(body)),
+      probe: (probe) => this.#objects.answerProbe(probe),
       ring: ({ ring }) => partitions.takeRing(ring),
       inspect: ({ key, partition }) => this.#inspect(partition, key),
       progress: ({ isBrief }) => partitions.progress(isBrief),
@@ -346,7 +352,7 @@ class ReplicaStore {
       readCounter(body.object, objects.dots.writerId) <= objects.dots.issued;
     const incoming = isFastPath ? null : objects.accept(body, refusal);
     if (incoming === null && !isFastPath) return;
-    const isRepair = body.correlationId === 0;
+    const isRepair = body.correlationId === NO_REPLY;
     const local = isRepair
       ? objects.read(body.partition, body.key)
       : objects.recall(body.partition, body.key);

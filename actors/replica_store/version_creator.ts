@@ -111,7 +111,8 @@ export class VersionCreator {
     const { dots } = store;
     const { partition, requestId, attempt, correlationId, span } = body;
     const held = local === null ? null : store.decode(local);
-    const seen: CausalContext = body.replace && held !== null ? { vector: held.vector } : given;
+    const replacesHeld = body.kind === "set" && body.afterMs === undefined;
+    const seen: CausalContext = replacesHeld && held !== null ? { vector: held.vector } : given;
     const { vector: context, own } = seen;
     if (local !== null && held === null) {
       this.#refuse(body, "unreadable", "the local replica of the key is damaged");
@@ -132,7 +133,7 @@ export class VersionCreator {
     const created = createVersion(held, {
       context: replacedBy(conflicts, context, held),
       own,
-      afterMs: body.replace ? 0 : body.afterMs,
+      afterMs: replacesHeld ? 0 : body.afterMs,
       value: body.value,
       crc32c: body.crc32c,
       requestId,
@@ -140,7 +141,7 @@ export class VersionCreator {
       wallMs: this.options.wallMs() ?? clock.wall(),
       expiresMs,
       contentType: body.contentType,
-      isImport: body.isImport,
+      isImport: body.kind === "import",
       dot: dots.next(),
     });
     if (!created.ok) {

@@ -155,7 +155,7 @@ Deno.test("version creator: a new version becomes a sibling of the values that t
 
 Deno.test("version creator: from the end of its lease on, a write is definitely refused", async () => {
   const outcomeOf = async (createBy: number) => {
-    const { answer, written } = await createAt(objectOf("held"), { createBy, replace: true });
+    const { answer, written } = await createAt(objectOf("held"), { createBy, kind: "set" });
     return [answer.ok || [answer.code, answer.definite], written.length];
   };
   assertEquals(await outcomeOf(NOW_MS + 0.5), [true, 1]);
@@ -207,7 +207,7 @@ Deno.test("version creator: expiry times use the common clock of the members, an
 
 Deno.test("version creator: an overwrite replaces all values of the key, and also works for a new key", async () => {
   for (const local of [null, objectOf("held")]) {
-    const { written: [object] } = await createAt(local, { replace: true });
+    const { written: [object] } = await createAt(local, { kind: "set" });
     assertEquals(object!.siblings.map(({ value }) => value), [VALUE]);
   }
 });

@@ -1,6 +1,7 @@
 import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
-import { carryMs, type ChangeLeases } from "../../actors/coordinator/resend.ts";
+import type { ChangeLeases } from "../../actors/coordinator/resend.ts";
+import { carryMs } from "../../actors/messages/timeouts.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";

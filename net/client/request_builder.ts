@@ -98,8 +98,7 @@ export class RequestBuilder {
       crc32c: value ? crc32c(value) : 0,
       context: context && context.length > 0 ? context : null,
       w,
-      ...(replace && { replace }),
-      ...(isImport && { isImport }),
+      kind: replace ? "set" : isImport ? "import" : "put",
       ...(ttlMs !== undefined && value !== null && { ttlMs }),
       ...(expiresAtMs !== undefined && value !== null && { expiresMs: expiresAtMs }),
       ...(contentType !== undefined && value !== null && { contentType }),
@@ -122,7 +121,7 @@ export class RequestBuilder {
     return this.#submit(this.calls, options, done, {
       kind: "write",
       key: body.key,
-      retries: retries ?? new Retries(body.value?.length ?? 0, body.replace),
+      retries: retries ?? new Retries(body.value?.length ?? 0, body.kind === "set"),
       // `body` is encoded at once, so each attempt may change it. That is faster than a copy.
       send: (channel, header, attempt) =>
         channel.send(PUT, withTrace(header, options), Object.assign(body, attempt)),

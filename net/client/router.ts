@@ -23,7 +23,7 @@ import { NumberMap } from "../../storage/util/number_map.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
-import { carryMs } from "../../actors/coordinator/resend.ts";
+import { carryMs } from "../../actors/messages/timeouts.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";

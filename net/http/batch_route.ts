@@ -117,7 +117,7 @@ function parseOperations(body: unknown) {
       if (bytes !== null) return bytes;
       throw refusal("bad-request", `[${at}]: expected ${name} as text, or ${name}_base64`);
     };
-    const replaced = context === undefined ? { replace: true } : { context: parseContext(context) };
+    const replaced = context === undefined ? { kind: "set" as const } : { context: parseContext(context) };
     const lifetime = ttl === undefined ? {} : { ttlMs: ttl * 1000 };
     const options = { ...replaced, ...contentTypeOf(contentType), ...lifetime };
     return { at, op, key: bytes("key"), value: op === "put" ? bytes("value") : null, options };

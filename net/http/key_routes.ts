@@ -234,7 +234,7 @@ async function write(
   const conditions = parsePreconditions(headers);
   const trace = readTraceHeader(headers);
   if (conditions.ifMatch === undefined && conditions.ifNoneMatch === undefined) {
-    const replaced = given === undefined ? { replace: true } : { context: parseContext(given) };
+    const replaced = given === undefined ? { kind: "set" as const } : { context: parseContext(given) };
     const outcome = await kv.putAsync(user, key, value, { ...options, ...replaced, ...trace });
     if (!outcome.ok) return failed(outcome);
     const sloppy = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};

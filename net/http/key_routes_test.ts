@@ -20,7 +20,7 @@ Deno.test("a key is written, read and deleted, and every answer has the new cont
   assertEquals([missing.status, missing.headers[CONTEXT]], [404, "00"]);
   const written = await send("PUT", "/v1/keys/a?w=3&timeout=70&strict=true&ttl=2", { body: "x" });
   assertEquals([written.status, written.headers[CONTEXT]], [204, "01"]);
-  assertEquals(store.last, { w: 3, timeoutMs: 70, sloppy: false, ttlMs: 2000, replace: true });
+  assertEquals(store.last, { w: 3, timeoutMs: 70, sloppy: false, ttlMs: 2000, kind: "set" });
   const found = await send("GET", "/v1/keys/a");
   assertEquals([found.status, found.text, found.headers[CONTEXT]], [200, "x", "01"]);
   assertEquals([typeof found.headers["etag"], written.headers["etag"]], ["string", undefined]);
@@ -131,7 +131,7 @@ Deno.test("If-Match and If-None-Match: a write happens only if the value is the 
 Deno.test("if another client writes after a condition was checked, the condition is checked again", async () => {
   const { send, store } = begin();
   const put = async (headers: Record<string, string>) => {
-    store.onPut = () => void store.putAsync(null, encodeUtf8("a"), encodeUtf8("theirs"), { replace: true });
+    store.onPut = () => void store.putAsync(null, encodeUtf8("a"), encodeUtf8("theirs"), { kind: "set" });
     const { status } = await send("PUT", "/v1/keys/a", { body: "mine", headers });
     return [status, (await send("GET", "/v1/keys/a")).text];
   };
@@ -152,7 +152,7 @@ Deno.test("a conditional write that always loses gives up at its deadline, and s
   );
   const interfere = () => {
     nowMs += 10;
-    void store.putAsync(null, encodeUtf8("a"), encodeUtf8("theirs"), { replace: true });
+    void store.putAsync(null, encodeUtf8("a"), encodeUtf8("theirs"), { kind: "set" });
     store.onPut = interfere;
   };
   interfere();

@@ -3,7 +3,8 @@
  * A faulty peer could otherwise crash an actor, or make it store a record that nobody can read or deliver.
  */
 
-import type { PutRequest } from "../../actors/messages/coordinator_protocol.ts";
+import { validateKey, validateValue } from "../../actors/kv/validate.ts";
+import type { ForwardedChange, PutRequest } from "../../actors/messages/coordinator_protocol.ts";
 import type { ReplicaRequest } from "../../actors/messages/key_requests.ts";
 import type { TreeProtocol } from "../../actors/messages/tree_protocol.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
@@ -12,6 +13,7 @@ import type { Body, Envelope } from "../../actors/runtime/messages.ts";
 
 /** Returns a description of what is wrong with a peer's message, or null. `partitions` is the partition count. */
 export function checkPeerMessage({ to: { actor }, kind, body }: Envelope, partitions: number): string | null {
+  if (actor === "coordinator" && kind === "apply") return faultOfChange(body as ForwardedChange);
   if (actor === "coordinator") return kind === "put" ? faultOfPut(body as PutRequest) : null;
   if (actor !== "replica_store" && actor !== "hint_store") return null;
   if (kind === "read" || kind === "write" || kind === "keep") {
@@ -30,6 +32,10 @@ function faultOfPut({ forwarded, key, value, crc32c }: PutRequest): string | nul
   if (!forwarded) return "a write is not marked as forwarded";
   if (!isKey(key)) return "a key is empty or too long";
   return value === null && crc32c !== 0 ? "a delete has a checksum" : null;
+}
+
+function faultOfChange({ routed: { key, change } }: ForwardedChange): string | null {
+  return (validateKey(key) ?? ("value" in change ? validateValue(change.value) : null))?.message ?? null;
 }
 
 function isKey({ length }: Uint8Array): boolean {

@@ -85,7 +85,7 @@ export class PeerSession {
     const correlationId = (body as { readonly correlationId?: number } | null)?.correlationId;
     const reply = (kind: string, fields: object) =>
       this.options.send({ to: this.#peer, from: to, kind, body: { correlationId, ...fields } });
-    if (to.actor === "coordinator" && kind === "put") {
+    if (to.actor === "coordinator" && (kind === "put" || kind === "apply")) {
       const message = `node ${to.node}: ${result}`;
       reply("answer", { outcome: { ok: false, code, definite: true, message } });
     } else if (STORES.has(to.actor) && kind === "read") {

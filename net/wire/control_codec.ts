@@ -56,7 +56,7 @@ export class ControlCodec {
       to: to.actor,
       kind,
       from: from.actor,
-      body: convertLease(trace ? withoutTrace(body as Traced) : body, (atMs) => writer.stampOf(atMs)),
+      body: trace ? withoutTrace(body as Traced) : body,
     };
     const written = writeMessage(writer, CONTROL, { number, remainingMs, trace }, control);
     if (written && ask !== undefined) {
@@ -83,10 +83,7 @@ export class ControlCodec {
       to: { node: self, actor: to },
       from: { node: sender, actor: from },
       kind,
-      body: traced(
-        frame,
-        convertLease(schema(schemas.body, body), (stamp) => frame.instantOf(stamp)) as object,
-      ),
+      body: traced(frame, schema(schemas.body, body) as object),
       ...(number > 0 ? { ask: number - 1 } : {}),
       ...(remainingMs > 0 ? { deadline: sentAt + remainingMs } : {}),
     };
@@ -111,12 +108,6 @@ export class ControlCodec {
   #forgetLate(now: number): void {
     for (const [key, { deadline }] of this.#asked) if (deadline <= now) this.#asked.delete(key);
   }
-}
-
-/** The field `createBy` of a body travels as a time on the receiver's clock, like `instant` in a binary layout. */
-function convertLease(body: unknown, convert: (time: number) => number): unknown {
-  const leased = body as { readonly createBy?: number } | null;
-  return leased?.createBy === undefined ? body : { ...leased, createBy: convert(leased.createBy) };
 }
 
 function withoutTrace({ trace: _, ...body }: Traced): object {

@@ -3,7 +3,7 @@
 import { ACCESS_MESSAGES } from "../../actors/messages/access_protocol.ts";
 import { GOSSIPER_MESSAGES } from "../../actors/messages/gossiper_protocol.ts";
 import { HINT_STORE_MESSAGES } from "../../actors/messages/handoff_protocol.ts";
-import { LEADER_MESSAGES } from "../../actors/messages/leader_protocol.ts";
+import { COORDINATOR_MESSAGES } from "../../actors/messages/coordinator_protocol.ts";
 import { OPERATOR_MESSAGES } from "../../actors/messages/operator_protocol.ts";
 import { COLLECTOR_MESSAGES } from "../../actors/messages/collector_protocol.ts";
 import { REPLICA_STORE_MESSAGES } from "../../actors/messages/store_protocol.ts";
@@ -22,7 +22,7 @@ export const CONTROL = {
   replica_store: { ...REPLICA_STORE_MESSAGES, ...TREE_MESSAGES, ...REMOVAL_MESSAGES, ...WATCH_MESSAGES },
   collector: COLLECTOR_MESSAGES,
   operator: OPERATOR_MESSAGES,
-  leader: LEADER_MESSAGES,
+  coordinator: COORDINATOR_MESSAGES,
   listener: NOTICE_MESSAGES,
   http: NOTICE_MESSAGES,
   redis_port: REDIS_PORT_MESSAGES,

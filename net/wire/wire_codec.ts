@@ -1,5 +1,5 @@
 import type { CoordinatorProtocol, PutRequest } from "../../actors/messages/coordinator_protocol.ts";
-import type { Keep } from "../../actors/messages/key_requests.ts";
+import type { Keep, PeerProbe } from "../../actors/messages/key_requests.ts";
 import type { ReplicaStoreProtocol } from "../../actors/messages/store_protocol.ts";
 import type { Address, Body, Envelope, Kind } from "../../actors/runtime/messages.ts";
 import { type ControlCodec, remaining } from "./control_codec.ts";
@@ -7,7 +7,19 @@ import { type Frame, WireError } from "./frames/frame.ts";
 import type { FrameWriter } from "./frames/frame_writer.ts";
 import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
 import { readMessage, traced, writeMessage } from "./messages/message.ts";
-import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
+import {
+  APPLIED,
+  APPLY,
+  KEEP,
+  PROBE,
+  PROBED,
+  READ,
+  READ_ANSWER,
+  READ_HINT,
+  STORED,
+  WRITE,
+  WRITE_ANSWER,
+} from "./messages/replicas.ts";
 import { DONE, FAILED, GOT, PUT } from "./messages/key_messages.ts";
 import type { ActorName, ReplyAddress } from "../../actors/messages/directory.ts";
 
@@ -66,6 +78,10 @@ export class EnvelopeCodec {
       const body = envelope.body as Body<ReplicaStoreProtocol, "write">;
       return writeMessage(writer, WRITE, { number: body.correlationId, trace: body.trace }, body);
     }
+    if (actor === REPLICA_STORE && kind === "probe") {
+      const body = envelope.body as PeerProbe;
+      return writeMessage(writer, PROBE, { number: body.sentAtUs }, body);
+    }
     return this.control.encode(writer, envelope);
   }
 
@@ -77,8 +93,21 @@ export class EnvelopeCodec {
         const header = { number, remainingMs: remaining(deadline, this.now()), trace };
         return writeMessage(writer, PUT, header, body);
       }
-      case "answer":
-        return writeOutcome(writer, envelope.body as Body<CoordinatorProtocol, "answer">);
+      case "apply": {
+        const { correlationId: number, routed } = envelope.body as Body<CoordinatorProtocol, "apply">;
+        const header = { number, remainingMs: remaining(routed.deadline, this.now()), trace: routed.trace };
+        return writeMessage(writer, APPLY, header, routed);
+      }
+      case "answer": {
+        const body = envelope.body as Body<CoordinatorProtocol, "answer">;
+        const { correlationId: number, outcome } = body;
+        const isOfLeader = "isWritten" in outcome || "declined" in outcome;
+        return isOfLeader ? writeMessage(writer, APPLIED, { number }, outcome) : writeOutcome(writer, body);
+      }
+      case "probed": {
+        const body = envelope.body as PeerProbe;
+        return writeMessage(writer, PROBED, { number: body.sentAtUs }, body);
+      }
       case "replicaRead": {
         const { correlationId, answer } = envelope.body as Body<CoordinatorProtocol, "replicaRead">;
         return writeMessage(writer, READ_ANSWER, { number: correlationId }, answer);
@@ -135,6 +164,16 @@ export class EnvelopeCodec {
         const put = { ...readMessage(PUT, frame), origin: peer, correlationId, deadline };
         return this.#toCoordinator(peer, "put", traced(frame, put));
       }
+      case APPLY.number: {
+        const routed = traced(frame, readMessage(APPLY, frame));
+        return this.#toCoordinator(peer, "apply", { routed, correlationId, origin: peer });
+      }
+      case APPLIED.number:
+        return this.#toCoordinator(peer, "answer", { correlationId, outcome: readMessage(APPLIED, frame) });
+      case PROBE.number:
+        return { to: this.#store, from: peer, kind: "probe", body: readMessage(PROBE, frame) };
+      case PROBED.number:
+        return this.#toCoordinator(peer, "probed", readMessage(PROBED, frame));
       case DONE.number:
         return this.#toCoordinator(peer, "answer", { correlationId, outcome: readMessage(DONE, frame) });
       case GOT.number:

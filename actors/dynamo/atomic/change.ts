@@ -5,62 +5,12 @@
 
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import {
-  bytes,
-  flag,
-  type Infer,
-  integer,
-  list,
-  nullable,
-  optional,
-  record,
-  tagged,
-  text,
-} from "../../../storage/util/schema.ts";
+import type { AtomicChange } from "./change_layout.ts";
 import { expiryOf, type KeyValue } from "../object/key_value.ts";
 import { isContentType } from "../object/object.ts";
 import { formatDecimal, isTooLarge, parseInt64, parseUnits } from "../../../storage/util/decimal.ts";
 
-const value = bytes(LIMITS.valueBytes);
-const expiresMs = optional(integer(0));
-const ttlMs = optional(integer(1, LIMITS.ttlMs));
-const contentType = optional(text(255, 1));
-
-export const changeSchema = tagged("kind", {
-  /** Change nothing, and return the values. This is the linearizable read. */
-  read: {},
-  /**
-   * Write `value` (null deletes the key) if the key holds what the caller has seen, according to its `context`. If the
-   * caller has seen no value, the key must have none. Otherwise nothing is written, and the values are returned.
-   */
-  compareAndSet: { value: nullable(value), context: bytes(LIMITS.frameBytes), ttlMs, expiresMs, contentType },
-  /**
-   * Add `amount`, such as `-1.5`, to the value (0 if missing). With `isWhole`, both must be 64-bit integers. `ttlMs`
-   * applies only if the increment creates the key.
-   */
-  increment: { amount: text(1024), isWhole: flag, ttlMs },
-  /** Run Redis commands as one step (`actors/datatypes/step.ts`). The answer is `encodeEntries` of their replies. */
-  commands: {
-    /** The result of `encodeCalls`. */
-    calls: bytes(LIMITS.stepBytes),
-    /** The version of the Redis protocol in which the replies are written. */
-    protocol: integer(2, 3),
-    seed: integer(0, 0xffff_ffff),
-    /** False if the commands must not write, for example because their user may only read. */
-    mayWrite: flag,
-    /** The other keys that the commands read, as the Redis port has found them. */
-    inputs: optional(list(
-      record({
-        name: bytes(LIMITS.storedKeyBytes),
-        held: nullable(record({ value, expiresMs, contentType })),
-      }),
-      LIMITS.msgpackItems,
-    )),
-    /** What WATCH has seen of the key. If the key has changed since, no command runs, and the answer is null. */
-    watched: optional(record({ context: bytes(LIMITS.frameBytes), exists: flag })),
-  },
-});
-export type AtomicChange = Infer<typeof changeSchema>;
+export type { AtomicChange };
 
 /** The data types that are built on plain values. The leader passes them in, so these rules know no Redis command. */
 export interface DataTypes {

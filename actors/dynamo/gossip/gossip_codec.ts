@@ -6,7 +6,7 @@ import { type Gossip, gossip, MAX_RUMOURS } from "./rumour.ts";
 
 const FORMAT = 1;
 const HEAD_BYTES = 15;
-const RUMOUR_BYTES = 41;
+const RUMOUR_BYTES = 44;
 export const GOSSIP_BYTES: number = gossipBytes(MAX_RUMOURS);
 
 export function gossipBytes(rumours: number): number {

@@ -39,6 +39,7 @@ import type { Random } from "../../../storage/env/environment.ts";
 import { type DetectorOptions, FailureDetector } from "./failure_detector.ts";
 import { type GossipPeer, pickPeers } from "./pick_peers.ts";
 import { compareRumours, type Gossip, type Liveness, MAX_RUMOURS, type Rumour } from "./rumour.ts";
+import { isEquallySuitable, type Suitability, SUITABLE } from "./suitability.ts";
 
 export type LivenessChange = Pick<Rumour, "node" | "liveness">;
 
@@ -115,6 +116,16 @@ export class Membership {
 
   outlive(startNumber: number): void {
     if (startNumber > this.#self.startNumber) this.#self = { ...this.#self, startNumber, incarnation: 0 };
+  }
+
+  /** Changes what this node says about itself. The new heartbeat makes the new rumour win. */
+  announce({ handicap, distanceMs }: Suitability): void {
+    this.#self = { ...this.#self, handicap, distanceMs, heartbeat: this.#self.heartbeat + 1 };
+  }
+
+  /** What another member has last said about itself. */
+  suitabilityOf(node: NodeId): Suitability {
+    return this.#peers.get(node)?.rumour ?? SUITABLE;
   }
 
   /** Returns whether a member is alive, suspect or down; null if the node is no member. New members count as alive. */
@@ -240,7 +251,7 @@ export class Membership {
     }
     // Hearing of a member for the first time (`startNumber` is 0) does not count as a change of its state.
     const isChanged = startNumber > 0 && (!isSameStart || rumour.incarnation > incarnation);
-    const isTold = isChanged || rumour.liveness !== liveness;
+    const isTold = isChanged || rumour.liveness !== liveness || !isEquallySuitable(rumour, peer.rumour);
     // The member refuted a suspicion, but is suspected again. Restart the timeout after which it is declared down.
     if (isChanged && rumour.liveness === "suspect") peer.suspectMs = this.#attendedMs;
     if (isTold) this.#change(peer, rumour);

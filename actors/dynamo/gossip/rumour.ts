@@ -1,5 +1,6 @@
 /** A rumour is a report about one member that nodes pass on by gossip. */
 
+import { suitabilityFields } from "./suitability.ts";
 import type { RingDigest } from "../ring/ring_codec.ts";
 import {
   array,
@@ -34,6 +35,7 @@ const rumour = struct({
   /** The member itself raises this number in every gossip round. */
   heartbeat: u64,
   liveness: word(LIVENESS),
+  ...suitabilityFields,
 });
 export type Rumour = LaidOut<typeof rumour>;
 

@@ -54,7 +54,7 @@ export class FakeStore implements Pick<Kv, "getAsync" | "putAsync" | "change"> {
     this.#beforeWrite();
     this.last = options;
     const { writes, values } = this.#keys.get(toHex(key)) ?? { writes: 0, values: [] };
-    const seen = options.replace ? writes : options.context?.[0] ?? 0;
+    const seen = options.kind === "set" ? writes : options.context?.[0] ?? 0;
     if (seen > writes) return Promise.resolve(definitely("bad-context", "the context is damaged"));
     const at = writes + 1;
     const kept = values.filter((one) => one.at > seen);
@@ -79,7 +79,7 @@ export class FakeStore implements Pick<Kv, "getAsync" | "putAsync" | "change"> {
     const isWritten = change.context.length === 0 ? values.length === 0 : change.context[0] === writes;
     const outcome =
       await (isWritten
-        ? this.putAsync(user, key, change.value, { replace: true, ...(trace && { trace }) })
+        ? this.putAsync(user, key, change.value, { kind: "set", ...(trace && { trace }) })
         : this.getAsync(user, key));
     return outcome.ok ? { values: [], ...outcome, isWritten, answer: null, nowMs: 0 } : outcome;
   }

@@ -9,11 +9,9 @@ import {
   getSuccess,
   putBody,
   putSuccess,
-  timeToLive,
 } from "../../../actors/messages/coordinator_protocol.ts";
-import { isContentType } from "../../../actors/dynamo/object/object.ts";
+import { clientChange } from "../../../actors/dynamo/atomic/change_layout.ts";
 import {
-  checked,
   constant,
   flag,
   instant,
@@ -23,12 +21,10 @@ import {
   rest,
   sized,
   struct,
-  text,
   u16,
   u32,
   u64,
   u8,
-  variants,
 } from "../../../storage/util/binary.ts";
 import { message } from "./message.ts";
 
@@ -44,26 +40,6 @@ export const FAILED = message(20, "failed", failure);
 /** Tells a client that a key may have been written since its `get` with `isWatched`. */
 export const NOTICE = message(23, "notice", struct({ key: rest }));
 
-/** The atomic changes that a client may send (`actors/dynamo/atomic/change.ts`). */
-const clientChange = variants(
-  struct({ kind: constant("read") }),
-  struct({
-    kind: constant("compareAndSet"),
-    flags: u8,
-    ttlMs: optional(2, timeToLive),
-    expiresMs: optional(4, u64),
-    contentType: optional(8, checked(text(u8), isContentType, "a content type that is not valid")),
-    context: sized(u32),
-    value: nullable(1, "null", rest),
-  }),
-  struct({
-    kind: constant("increment"),
-    flags: u8,
-    isWhole: flag(1),
-    ttlMs: optional(2, timeToLive),
-    amount: text(u8),
-  }),
-);
 export type ClientChange = LaidOut<typeof clientChange>;
 
 /** The fields of a `ChangeSuccess` that a client gets. `got` has the context, and any values that are shown. */

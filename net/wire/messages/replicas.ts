@@ -3,9 +3,34 @@
  * file, so that the client can import `key_messages.ts` without loading code of the replica store.
  */
 
-import { keep, replicaRead, replicaWrite } from "../../../actors/messages/key_requests.ts";
+import { keep, peerProbe, replicaRead, replicaWrite } from "../../../actors/messages/key_requests.ts";
 import { readAnswer, writeAnswer } from "../../../actors/dynamo/quorum/answers.ts";
-import { array, u64 } from "../../../storage/util/binary.ts";
+import { atomicChange } from "../../../actors/dynamo/atomic/change_layout.ts";
+import type { AtomicOutcome } from "../../../actors/dynamo/atomic/leader.ts";
+import { suitabilityFields } from "../../../actors/dynamo/gossip/suitability.ts";
+import {
+  failureFields,
+  getSuccessFields,
+  type RoutedChange,
+} from "../../../actors/messages/coordinator_protocol.ts";
+import {
+  array,
+  flag,
+  hex,
+  inHeader,
+  instant,
+  type Layout,
+  nullable,
+  optional,
+  sized,
+  struct,
+  u16,
+  u32,
+  u64,
+  u8,
+  variants,
+  word,
+} from "../../../storage/util/binary.ts";
 import { message } from "./message.ts";
 
 export const READ = message(32, "read", replicaRead);
@@ -22,3 +47,33 @@ export const READ_HINT = message(37, "read-hint", replicaRead);
  * writes.
  */
 export const STORED = message(38, "stored", array(null, u64));
+export const PROBE = message(39, "probe", peerProbe);
+export const PROBED = message(40, "probed", peerProbe);
+
+const routedChange: Layout<RoutedChange> = struct({
+  deadline: inHeader(({ deadline }) => deadline),
+  flags: u8,
+  patient: flag(1),
+  mayUseReserve: flag(2),
+  createBy: instant,
+  leader: hex(16),
+  believed: struct(suitabilityFields),
+  key: sized(u16),
+  change: atomicChange,
+});
+
+const atomicOutcome = variants(
+  struct({
+    ...getSuccessFields,
+    isWritten: flag(8),
+    nowMs: nullable(16, "follows", u64),
+    writtenMs: optional(32, u64),
+    answer: nullable(64, "follows", sized(u32)),
+  }),
+  struct({ declined: word(["unable", "full"]), ...failureFields }),
+) as Layout<AtomicOutcome>;
+
+/** An atomic change on its way to its leader. */
+export const APPLY = message(41, "apply", routedChange);
+/** The leader has decided the change, or has declined it. Other failures travel as `failed`. */
+export const APPLIED = message(42, "applied", atomicOutcome);

@@ -1,0 +1,90 @@
+/**
+ * How a node judges its own suitability as a leader (`actors/dynamo/gossip/suitability.ts`).
+ *
+ * Its peers could not tell whether it is slow or far away: both make its answers late. The node itself can, because
+ * only a slow node's timers are late. The judgement gets worse at once, and better only after `RECOVERY_MS`. So a node
+ * that recovers whenever it leads nothing does not pass its partitions back and forth all the time.
+ */
+
+import { majorityOf } from "../dynamo/atomic/reading.ts";
+import { FAR_MS, type Handicap, type Suitability } from "../dynamo/gossip/suitability.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import { RECOVERY_MS } from "../messages/timeouts.ts";
+import type { CoordinatorOptions } from "./options.ts";
+
+/** A node is slow if it was held up before `SLOW_BEATS` of its last `BEATS` beats. One long pause is not enough. */
+const BEATS = 10;
+const SLOW_BEATS = 3;
+/** The distance is the median over at most this many of the node's partitions. */
+const MAX_PARTITIONS = 15;
+
+export class SelfCheck {
+  isStopping = false;
+  #hasStarted = false;
+  /** For each recent beat, whether the process was held up before it. */
+  readonly #beats: boolean[] = [];
+  #slowUntil = -Infinity;
+  #slowDiskUntil = -Infinity;
+  #distanceMs = 0;
+  #distanceUntil = -Infinity;
+  /** The owners of some of this node's partitions. */
+  #ownerLists: (readonly NodeId[])[] = [];
+
+  constructor(readonly options: Pick<CoordinatorOptions, "peers" | "isReady" | "isDiskSlow">) {}
+
+  setRing(ring: Ring): void {
+    this.#ownerLists = [];
+    for (
+      let partition = 0;
+      partition < ring.partitions && this.#ownerLists.length < MAX_PARTITIONS;
+      partition++
+    ) {
+      const owners = preferenceList(ring, partition).map(({ id }) => id);
+      if (owners.includes(this.options.peers.self)) this.#ownerLists.push(owners);
+    }
+  }
+
+  onBeat(wasHeldUp: boolean): void {
+    const now = this.options.peers.clock.now();
+    if (this.#beats.push(wasHeldUp) > BEATS) this.#beats.shift();
+    if (wasHeldUp && this.#beats.filter(Boolean).length >= SLOW_BEATS) this.#slowUntil = now + RECOVERY_MS;
+    if (this.options.isDiskSlow()) this.#slowDiskUntil = now + RECOVERY_MS;
+    const measuredMs = this.#measureDistance();
+    const isNearer = isMuchMore(this.#distanceMs, measuredMs);
+    if (isNearer ? now >= this.#distanceUntil : isMuchMore(measuredMs, this.#distanceMs)) {
+      this.#distanceMs = measuredMs;
+    }
+    if (!isNearer) this.#distanceUntil = now + RECOVERY_MS;
+  }
+
+  judge(): Suitability {
+    return { handicap: this.#findHandicap(), distanceMs: this.#distanceMs || undefined };
+  }
+
+  #findHandicap(): Handicap | undefined {
+    const now = this.options.peers.clock.now();
+    if (this.isStopping) return "stopping";
+    if (now < this.#slowDiskUntil) return "slow-disk";
+    if (now < this.#slowUntil) return "slow";
+    this.#hasStarted ||= this.options.isReady();
+    return this.#hasStarted ? undefined : "starting";
+  }
+
+  /** Returns 0 for a distance that is too short to matter. */
+  #measureDistance(): number {
+    const { peers } = this.options;
+    // The first test spares a cluster in one room the sorting.
+    if (this.#ownerLists.every((owners) => owners.every((id) => peers.latencyMs(id) < FAR_MS / 4))) return 0;
+    const middleOf = (all: number[]) => all.sort((a, b) => a - b)[majorityOf(all.length) - 1]!;
+    const distanceMs = middleOf(
+      this.#ownerLists.map((owners) => middleOf(owners.map((id) => peers.distanceMs(id)))),
+    );
+    return distanceMs > FAR_MS / 2 ? Math.ceil(distanceMs) : 0;
+  }
+}
+
+/** Smaller differences are not announced. They cannot make one of two equally distant owners look far. */
+function isMuchMore(aMs: number, bMs: number): boolean {
+  return aMs > 1.25 * bMs + FAR_MS / 4;
+}

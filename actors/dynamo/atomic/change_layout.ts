@@ -1,0 +1,96 @@
+/** The kinds of atomic changes, and their bytes. `change.ts` says what they do. */
+
+import {
+  array,
+  boolean,
+  checked,
+  constant,
+  flag,
+  type LaidOut,
+  type Layout,
+  nullable,
+  optional,
+  rest,
+  sized,
+  struct,
+  text,
+  u16,
+  u32,
+  u64,
+  u8,
+  variants,
+} from "../../../storage/util/binary.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { isContentType } from "../object/object.ts";
+
+/** A time to live, in milliseconds. */
+export const timeToLive = checked(
+  u64,
+  (ms) => ms >= 1 && ms <= LIMITS.ttlMs,
+  `a time to live that is not 1 to ${LIMITS.ttlMs} ms`,
+);
+
+const ttlMs = optional(2, timeToLive);
+const expiresMs = optional(4, u64);
+const contentType = optional(8, checked(text(u8), isContentType, "a content type that is not valid"));
+
+/** Change nothing, and return the values. This is the linearizable read. */
+const read = struct({ kind: constant("read") });
+
+/**
+ * Write `value` (null deletes the key) if the key holds what the caller has seen, according to its `context`. If the
+ * caller has seen no value, the key must have none. Otherwise nothing is written, and the values are returned.
+ */
+const compareAndSet = struct({
+  kind: constant("compareAndSet"),
+  flags: u8,
+  ttlMs,
+  expiresMs,
+  contentType,
+  context: sized(u32),
+  value: nullable(1, "null", rest),
+});
+
+/**
+ * Add `amount`, such as `-1.5`, to the value (0 if missing). With `isWhole`, both must be 64-bit integers. `ttlMs`
+ * applies only if the increment creates the key.
+ */
+const increment = struct({
+  kind: constant("increment"),
+  flags: u8,
+  isWhole: flag(1),
+  ttlMs,
+  amount: text(u8),
+});
+
+const input = struct({
+  flags: u8,
+  name: sized(u16),
+  held: nullable(1, "follows", struct({ flags: u8, expiresMs, contentType, value: sized(u32) })),
+});
+
+/** Run Redis commands as one step (`actors/datatypes/step.ts`). The answer is `encodeEntries` of their replies. */
+const commands = struct({
+  kind: constant("commands"),
+  flags: u8,
+  /** False if the commands must not write, for example because their user may only read. */
+  mayWrite: flag(1),
+  /** The version of the Redis protocol in which the replies are written. */
+  protocol: checked(u8, (version) => version === 2 || version === 3, "a Redis protocol other than 2 and 3"),
+  seed: u32,
+  /** What WATCH has seen of the key. If the key has changed since, no command runs, and the answer is null. */
+  watched: optional(2, struct({ exists: boolean, context: sized(u32) })),
+  /** The other keys that the commands read, as the Redis port has found them. */
+  inputs: optional(4, array(u32, input)),
+  /** The result of `encodeCalls`. */
+  calls: rest,
+});
+
+/** A decoder leaves absent fields out, although its type allows them to be undefined. */
+type Decoded<T> = T extends Uint8Array ? T : { [K in keyof T]: Decoded<Exclude<T[K], undefined>> };
+
+/** The changes that a client may send. */
+export const clientChange = variants(read, compareAndSet, increment);
+
+export type AtomicChange = Decoded<LaidOut<typeof clientChange> | LaidOut<typeof commands>>;
+export const atomicChange = variants(read, compareAndSet, increment, commands) as Layout<AtomicChange>;

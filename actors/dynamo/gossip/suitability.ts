@@ -1,0 +1,71 @@
+/**
+ * Which owner should lead a partition. The paper has no leaders, but it also prefers fast nodes (section 5).
+ *
+ * The problem: the first owner may be stopping, slow, or on another continent.
+ *
+ * The naive attempt: each node chooses the owner that answers it fastest. Then the nodes disagree, and their leaders
+ * take the term from each other.
+ *
+ * The idea: each member judges only itself, and gossip spreads its judgement. So all nodes sort the owners by the same
+ * figures, without an election. A disagreement ends with the next gossip, and terms keep it safe meanwhile.
+ */
+
+import { constant, noneAs, u16, variants } from "../../../storage/util/binary.ts";
+
+/** The reasons for which a member would rather not lead, from the lightest to the heaviest. */
+export const HANDICAPS = ["starting", "slow", "slow-disk", "stopping"] as const;
+/** Why a member would rather not lead. */
+export type Handicap = typeof HANDICAPS[number];
+
+/** What a member says about itself. */
+export interface Suitability {
+  /** Absent if the member is well. */
+  readonly handicap?: Handicap | undefined;
+  /** The round trip in which it reaches a majority of the owners of its typical partition. Absent if that is short. */
+  readonly distanceMs?: number | undefined;
+}
+
+/** The layouts of the fields of a {@link Suitability}. */
+export const suitabilityFields = {
+  handicap: { ...variants(...[undefined, ...HANDICAPS].map((one) => constant(one))), isOptional: true },
+  distanceMs: noneAs(u16, undefined, 0),
+};
+
+/** An owner is far if its distance is more than twice that of the nearest healthy owner, plus this. */
+export const FAR_MS = 30;
+
+/**
+ * Sorts owners by their claim to lead. Equally suitable owners keep their order.
+ *
+ * @example
+ * ```ts
+ * import { rankLeaders, type Suitability } from "./suitability.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const said: Suitability[] = [{ handicap: "stopping" }, { distanceMs: 140 }, { distanceMs: 30 }, { distanceMs: 20 }];
+ * assertEquals(rankLeaders([0, 1, 2, 3], (owner) => said[owner]!), [2, 3, 1, 0]);
+ * ```
+ */
+export function rankLeaders<T>(owners: readonly T[], suitabilityOf: (owner: T) => Suitability): readonly T[] {
+  if (owners.every((owner) => !isWorse(suitabilityOf(owner), SUITABLE))) return owners;
+  const healthy = owners.map(suitabilityOf).filter(({ handicap }) => handicap === undefined);
+  const maxMs = 2 * Math.min(...healthy.map(({ distanceMs = 0 }) => distanceMs)) + FAR_MS;
+  const costOf = (one: Suitability) => 2 * weightOf(one) + Number((one.distanceMs ?? 0) > maxMs);
+  return owners.toSorted((a, b) => costOf(suitabilityOf(a)) - costOf(suitabilityOf(b)));
+}
+
+/** A member that is well and near. */
+export const SUITABLE: Suitability = {};
+
+/** Whether `a` gives a member a weaker claim than `b`. */
+export function isWorse(a: Suitability, b: Suitability): boolean {
+  return a.handicap === b.handicap ? (a.distanceMs ?? 0) > (b.distanceMs ?? 0) : weightOf(a) > weightOf(b);
+}
+
+export function isEquallySuitable(a: Suitability, b: Suitability): boolean {
+  return !isWorse(a, b) && !isWorse(b, a);
+}
+
+function weightOf({ handicap }: Suitability): number {
+  return handicap === undefined ? 0 : 1 + HANDICAPS.indexOf(handicap);
+}

@@ -1,0 +1,19 @@
+import type { Suitability } from "../dynamo/gossip/suitability.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+
+/** A node's opinion about its peers. Every actor may read it. Only the coordinator writes it (`peer_table.ts`). */
+export interface PeerView {
+  /**
+   * Sorts nodes in the order in which to ask them: this node, then the fastest, and last those that do not answer.
+   * Nodes that are about equally fast keep their order.
+   */
+  rank(nodes: readonly NodeId[]): readonly NodeId[];
+  /** False if a node is down, or has answered nothing for `PEER_TIMEOUT_MS` since a request or a probe. */
+  answers(node: NodeId): boolean;
+  /** The average round trip to a node's store, in milliseconds; 0 until it is measured. */
+  latencyMs(node: NodeId): number;
+  /** How long a read waits for this node before it also asks another one, in milliseconds. */
+  hedgeMs(node: NodeId): number;
+  /** What a member, which may be this node, has last said about itself. */
+  suitabilityOf(node: NodeId): Suitability;
+}

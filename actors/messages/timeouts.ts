@@ -1,0 +1,101 @@
+/** The times of the request path, in milliseconds. The assertions at the end say how they depend on each other. */
+
+import { assert } from "../../storage/util/assert.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { STALL_MS } from "../dynamo/atomic/reading.ts";
+
+// --- timers ------------------------------------------------------------------------------------------------------
+
+/** The coordinator checks its operations this often. Each of their times may be exceeded by this much. */
+export const TICK_MS = 50;
+/** The coordinator probes a peer this often while it uses the peer, or while the peer is silent. */
+export const PROBE_MS = 200;
+/** It probes the other peers in turn, each at most this often. */
+export const IDLE_PROBE_MS = 2_000;
+/** If a timer fires this late, the process was suspended or busy. */
+export const HELD_UP_MS = 150;
+
+// --- peers -------------------------------------------------------------------------------------------------------
+
+/** A peer counts as reachable without a probe if it has answered within this time. */
+export const FRESH_MS = 300;
+/**
+ * A peer is lost if it answers nothing for this long after a request. Requests that need it for their quorum then fail
+ * at once, so that the client can try another coordinator.
+ */
+export const PEER_TIMEOUT_MS = 1_000;
+/** The average and the minimum of a peer's round trips cover about this much time. */
+export const LATENCY_WINDOW_MS = 2_000;
+
+/** The time that a message needs on the slowest network that the timeouts allow for: 1 MiB per second. */
+export function carryMs(sizeBytes: number): number {
+  return sizeBytes / 2 ** 20 * 1_000;
+}
+
+// --- reads and writes --------------------------------------------------------------------------------------------
+
+/** The shortest and the longest time that a read waits for its first replicas before it also asks the others. */
+export const MIN_HEDGE_MS = 25;
+export const MAX_HEDGE_MS = 250;
+/** After a write has waited this long, the coordinator starts checking whether W acknowledgements are possible. */
+export const LATE_WRITE_MS = 100;
+/** The delay before an unanswered request is first sent again. Each further delay is twice as long. */
+export const RESEND_MS = 250;
+/** How long a read still waits for slow replicas after the client has its answer, to repair them. */
+export const LINGER_MS = 250;
+/** If this node lacks versions that the client has seen, a write waits this long to fetch them from other replicas. */
+export const CATCH_UP_MS = 100;
+/** How long a node may take to create the version of a write, not counting the time to transfer the value. */
+export const ATTEMPT_MS = 400;
+/** The same for a node that answers no messages at all, and so is probably down. */
+export const SILENT_ATTEMPT_MS = 150;
+/** A large write stops waiting for its turn when it has only this much time left. Later it would end in doubt. */
+export const MIN_LEFT_MS = 2_000;
+
+// --- atomic changes ----------------------------------------------------------------------------------------------
+
+/** If a leader has not answered a probe after this time, the search for a relay to it begins. */
+export const SEARCH_AFTER_MS = 200;
+/** How long a member may take to say whether it reaches a leader. */
+export const SEARCH_TIMEOUT_MS = 4_000;
+/** If no owner is able to lead, a change asks them again after this pause, for at most `RETRY_FOR_MS`. */
+export const RETRY_MS = 100;
+export const RETRY_FOR_MS = 1_000;
+/** The pause of a leader that has met another term again. */
+export const RIVAL_BACKOFF = { minMs: 4, maxMs: 200 };
+/** A node waits at most this long for the changes in flight before it gives up partitions, or takes them over. */
+export const HANDOVER_MS = 1_000;
+/** A node that was slow or far away asks for its partitions only after it has been better for this long. */
+export const RECOVERY_MS = 10_000;
+
+// --- after the deadline ------------------------------------------------------------------------------------------
+
+/** How long after its deadline a change still waits for its leader, whose failure may be definite. */
+export const LEADER_GRACE_MS = 250;
+/** How long after its deadline a call still waits for the actor that has it. */
+export const PORT_GRACE_MS = 400;
+
+assert(
+  MIN_HEDGE_MS <= MAX_HEDGE_MS && MAX_HEDGE_MS <= RESEND_MS,
+  "a read asks other replicas before it asks again",
+);
+assert(LATE_WRITE_MS <= RESEND_MS, "a write is late before it is sent again");
+assert(4 * RESEND_MS <= PEER_TIMEOUT_MS, "a lost message is sent again long before its peer is lost");
+assert(4 * PROBE_MS <= PEER_TIMEOUT_MS, "a peer gets several probes before it is lost");
+assert(PROBE_MS < FRESH_MS && FRESH_MS < PEER_TIMEOUT_MS, "probes keep a peer fresh while it is in use");
+assert(PROBE_MS + HELD_UP_MS < PEER_TIMEOUT_MS, "a node notices its own pause before it blames a peer");
+assert(2 * TICK_MS < SILENT_ATTEMPT_MS, "a silent creator gets a probe before it is given up");
+assert(SILENT_ATTEMPT_MS < ATTEMPT_MS && ATTEMPT_MS < PEER_TIMEOUT_MS, "a write tries another creator early");
+assert(
+  SEARCH_AFTER_MS < PEER_TIMEOUT_MS && 2 * PEER_TIMEOUT_MS <= SEARCH_TIMEOUT_MS,
+  "a relay has time to probe",
+);
+assert(2 * HANDOVER_MS + LATENCY_WINDOW_MS < RECOVERY_MS, "leaders do not flap");
+assert(
+  LEADER_GRACE_MS + 2 * TICK_MS < PORT_GRACE_MS,
+  "the actor that knows more about a failure answers first",
+);
+assert(
+  Math.max(PEER_TIMEOUT_MS, STALL_MS) + HANDOVER_MS + MIN_LEFT_MS < LIMITS.defaultDeadlineMs,
+  "a call with the default deadline outlasts the loss of its leader",
+);
