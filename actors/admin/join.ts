@@ -226,7 +226,7 @@ async function ask(
   planned: Planned,
 ): Promise<JoinOutcome> {
   const { options, replicaStore, ringManager, candidacy: { claim } } = self;
-  const { member, directory, others, conflicts, gcRounds, addresses } = options;
+  const { member, directory, others, conflicts, addresses } = options;
   // Only an empty node can join. If the store is empty, make it refuse client writes, so that it stays empty.
   const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
   if (holdsData) {
@@ -249,13 +249,13 @@ async function ask(
     const message = `${known} has admitted this node, which cannot move there: ${installed.message}`;
     return refusal(IN_DOUBT, message);
   }
-  gcRounds.learnFrom(admitted.collection);
+  await options.onAdmitted(admitted.collection);
   const joined = await currentRing(self);
   return { ok: true, epoch: joined.epoch, members: addresses.located(joined.members) };
 }
 
 async function alreadyJoined(
-  { node, others, addresses }: OperatorOptions,
+  { node, others, addresses, onLocated }: OperatorOptions,
   { clusterId, epoch, members, change, removed }: Ring,
   known: string,
   replaces: NodeId | null,
@@ -271,6 +271,6 @@ async function alreadyJoined(
   }
   // The ring may list an outdated address for the member at `known`. Ask that member for its id, to update the entry.
   const found = await others.identify(known).catch(() => null);
-  if (found !== null) await learnAddress({ others, addresses }, found);
+  if (found !== null) await learnAddress({ others, onLocated }, found);
   return { ok: true, epoch, members: addresses.located(members) };
 }

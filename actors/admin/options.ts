@@ -5,7 +5,7 @@ import type { Addresses, Announcement } from "../dynamo/gossip/addresses.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Budget } from "../runtime/budget.ts";
-import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
+import type { GcRoundsView, RoundsReport } from "../dynamo/recovery/gc_rounds.ts";
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { Member } from "../dynamo/ring/ring.ts";
 import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
@@ -22,13 +22,17 @@ export interface OperatorOptions {
   readonly node: NodeId;
   readonly version: string;
   readonly conflicts: ConflictPolicy;
-  readonly gcRounds: Pick<GcRounds, "report" | "learnFrom">;
+  readonly gcRounds: GcRoundsView;
+  /** Gives the registrar the GC rounds of the member that has admitted this node. Resolves when they are in force. */
+  onAdmitted(report: RoundsReport): Promise<void>;
   readonly quorum: HealthFacts["quorum"];
   readonly member: Member;
   readonly directory: string;
   readonly flags: HealthFacts["flags"];
   readonly dashboard: string | null;
-  readonly addresses: Pick<Addresses, "of" | "located" | "onIntroduced">;
+  readonly addresses: Pick<Addresses, "of" | "located">;
+  /** Gives the registrar the address of a member. Resolves when `addresses` has it. */
+  onLocated(announcement: Announcement): Promise<void>;
   readonly seeds: readonly string[];
   /**
    * Saves and loads this node's pending join request, as the address of the node that was asked; null if there is none.

@@ -31,10 +31,10 @@ export async function probe(others: Pick<OtherNodes, "identify">, { id, address 
 
 /** Saves the address that a member has announced, if the member answers there. */
 export async function learnAddress(
-  { others, addresses }: Pick<OperatorOptions, "others" | "addresses">,
+  { others, onLocated }: Pick<OperatorOptions, "others" | "onLocated">,
   found: Announcement,
 ): Promise<void> {
-  if (await probe(others, { id: found.node, address: found.address }) === null) addresses.onIntroduced(found);
+  if (await probe(others, { id: found.node, address: found.address }) === null) await onLocated(found);
 }
 
 /** Returns the message for a node that the member at `by` does not reach at `address`. */

@@ -7,7 +7,7 @@
 import type { Handlers } from "../runtime/messages.ts";
 import type { ProcessStart } from "../dynamo/gossip/facts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
+import type { GcRoundsView } from "../dynamo/recovery/gc_rounds.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { ringDigest } from "../dynamo/ring/ring_codec.ts";
 import type { Addresses } from "../dynamo/gossip/addresses.ts";
@@ -16,12 +16,13 @@ import { type LivenessChange, Membership, untilNextRoundMs } from "../dynamo/gos
 import { decodeGossip, encodeGossip } from "../dynamo/gossip/gossip_codec.ts";
 import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { type Gossip, isBehind } from "../dynamo/gossip/rumour.ts";
-import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
+import type { TrustView } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { isEquallySuitable, type Suitability } from "../dynamo/gossip/suitability.ts";
 import type { PeerView } from "../messages/peer_view.ts";
 import { HANDOVER_MS } from "../messages/timeouts.ts";
 import { publish } from "../messages/subscribers.ts";
+import type { GossipNews } from "../messages/registrar_protocol.ts";
 
 /** When the ring changes, this node gossips at once to at most this many new members. The others get gossip later. */
 const MAX_GREETED = 64;
@@ -33,16 +34,17 @@ export interface GossiperOptions extends ProcessStart {
   readonly node: NodeId;
   /** How many members get a message in each gossip round, and the milliseconds between two rounds. */
   readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
-  readonly onStart: (node: NodeId, start: ProcessStart) => void;
+  /** Passes news to the registrar. Resolves when they are in force. */
+  readonly onHeard: (heard: GossipNews) => Promise<void>;
   /**
    * Called when gossip reports another process with this node's id and the same or a higher start number (a counter of
    * process starts). The disk was probably restored from an older copy. The node must then raise its start number, and
    * send the gossiper the message `outlive`.
    */
   readonly onForgotten: (start: ProcessStart) => void;
-  readonly addresses: Addresses;
-  readonly gcRounds: GcRounds;
-  readonly trust: TrustKeeper;
+  readonly addresses: Pick<Addresses, "toTell">;
+  readonly gcRounds: GcRoundsView;
+  readonly trust: TrustView;
   readonly clocks: ClusterClock;
   readonly peers: Pick<PeerView, "suitabilityOf">;
   /** Milliseconds since anything was received from a member. Infinite if the member is not connected. */
@@ -83,12 +85,10 @@ class Gossiper {
 
   handlers(): Handlers<GossiperProtocol> {
     return {
-      gossip: (body, from) => {
-        if (from !== undefined) this.#onGossip(from.node, body);
-      },
-      urgentGossip: (body, from) => {
+      gossip: (body, from) => from && this.#onGossip(from.node, body),
+      urgentGossip: async (body, from) => {
         if (from === undefined) return false;
-        this.#onGossip(from.node, body);
+        await this.#onGossip(from.node, body);
         return this.context.ref("coordinator").ask("settle", { node: from.node }, { timeoutMs: HANDOVER_MS });
       },
       announce: ({ suitability, members }) => this.#announce(suitability, members),
@@ -131,24 +131,23 @@ class Gossiper {
     this.#publish(changes);
   }
 
-  #onGossip(
+  async #onGossip(
     from: NodeId,
     { message, wallMs, gcRounds, addresses = [] }: GossiperProtocol["gossip"][0],
-  ): void {
-    const { onStart, onForgotten, onDuplicate } = this.options;
+  ): Promise<void> {
+    const { onHeard, onForgotten, onDuplicate } = this.options;
     this.options.clocks.hear(from, wallMs, this.#now());
-    this.options.gcRounds.hear(from, gcRounds);
-    void this.options.trust.note({ kind: "comparedRounds" });
-    for (const announcement of addresses) this.options.addresses.onHeard(announcement);
     const gossip = decodeGossip(message);
+    const starts =
+      gossip?.rumours.map(({ node, startNumber, boot: bootId }) => ({ node, startNumber, bootId })) ?? [];
+    // Wait, so that the answer does not report GC rounds as sure that this message has put in doubt.
+    await onHeard({ from, gcRounds, addresses, starts });
     if (gossip === null) return;
-    const believed = gossip.rumours.map(({ node }) => this.membership.suitabilityOf(node));
     const { answer, changes } = this.membership.onGossip(from, gossip, this.#now());
-    gossip.rumours.forEach(({ node }, at) => this.#publishSuitability(node, believed[at]!));
+    for (const { node } of gossip.rumours) if (node !== this.options.node) this.#publishSuitability(node);
     if (answer !== null) this.#send(from, answer);
     this.#publish(changes);
     this.#compareRings(from, gossip);
-    for (const { node, startNumber, boot: bootId } of gossip.rumours) onStart(node, { startNumber, bootId });
     const { isDuplicate, laterStart } = this.membership;
     if (isDuplicate) onDuplicate();
     else if (laterStart !== null) onForgotten(laterStart);
@@ -177,7 +176,9 @@ class Gossiper {
     return null;
   }
 
-  #publishSuitability(node: NodeId, believed: Suitability): void {
+  /** Compares with the table of peers, so that the next gossip makes up for news that a crash has lost. */
+  #publishSuitability(node: NodeId): void {
+    const believed = this.options.peers.suitabilityOf(node);
     const { handicap, distanceMs } = this.membership.suitabilityOf(node);
     const suitability = { handicap, distanceMs };
     if (!isEquallySuitable(suitability, believed)) {

@@ -46,7 +46,7 @@ const rumour = (node: NodeId, more: Partial<Rumour> = {}): Rumour => ({
   ...more,
 });
 
-async function begin(ring = RING) {
+async function begin(ring = RING, recorded = Promise.resolve()) {
   /** Everything that the gossiper told other actors and its node, in order. */
   const told: string[] = [];
   const sent: { readonly to: NodeId; readonly body: GossiperProtocol["gossip"][0] }[] = [];
@@ -77,14 +77,18 @@ async function begin(ring = RING) {
     startNumber: 2,
     bootId: BOOT,
     heartbeat: { fanout: 2, intervalMs: ROUND_MS },
-    onStart: (node, heard) => void told.push(`${short(node)} has ${start(heard)}`),
+    onHeard({ from, addresses, starts }) {
+      note("rounds of")(from);
+      for (const { address } of addresses) told.push(`address ${address}`);
+      for (const heard of starts) told.push(`${short(heard.node)} has ${start(heard)}`);
+      return recorded;
+    },
     onForgotten: (heard) => void told.push(`forgotten: ${start(heard)}`),
     onDuplicate: () => void told.push("duplicate"),
     addresses: {
-      onHeard: ({ address }: { address: string }) => void told.push(`address ${address}`),
       toTell: () => [{ node: SELF, startNumber: 2, address: "127.0.0.1:9" }],
-    } as never,
-    gcRounds: { hear: note("rounds of"), report: () => ROUNDS } as never,
+    },
+    gcRounds: { ...ROUNDS, report: () => ROUNDS },
     trust: testTrust(),
     clocks: {
       hear: (node: NodeId, wallMs: number) => void told.push(`clock of ${short(node)} ${wallMs}`),
@@ -259,5 +263,19 @@ Deno.test("gossiper: a silent member becomes suspect, and later down; when it re
     "b2 is alive",
     "handoff is told",
   ]);
+  await stop();
+});
+
+Deno.test("gossiper: it answers a message only when the registrar has recorded it", async () => {
+  const recorded = Promise.withResolvers<void>();
+  const { clock, hear, message, sent, stop } = await begin(RING, recorded.promise);
+  const answers = () => sent().filter(({ gossip }) => gossip.isAnswer).length;
+  sent();
+  const hearing = hear(B, message({ isAnswer: false, rumours: [rumour(B)] }));
+  await clock.advance(10);
+  assertEquals(answers(), 0);
+  recorded.resolve();
+  await hearing;
+  assertEquals(answers(), 1);
   await stop();
 });

@@ -26,7 +26,7 @@ import type { Refusal } from "../dynamo/ring/refusal.ts";
 import { isLeaving } from "../dynamo/ring/moves.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { decodeRing, encodeRing, ringDigest } from "../dynamo/ring/ring_codec.ts";
-import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
+import type { TrustRef } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { publish } from "../messages/subscribers.ts";
 
@@ -34,11 +34,11 @@ export interface RingManagerOptions {
   readonly node: NodeId;
   load(): Acceptor;
   /** Says whether this member may vote on the next ring. It may not if its disk could have lost an earlier vote. */
-  readonly trust: TrustKeeper;
+  readonly trust: TrustRef;
   /** Saves the ring and this node's vote on the next ring. Resolves when both are durable. */
   save(vote: Uint8Array): Promise<void>;
-  /** Called when the ring or this node's vote on the next ring has changed, before other local actors are told. */
-  readonly onCurrent: (current: CurrentRing) => void;
+  /** Called when the ring or this node's vote on the next ring has changed. Other actors are told when it resolves. */
+  readonly onCurrent: (current: CurrentRing) => Promise<void>;
   readonly onRemoved: (wasLeaving: boolean) => void;
 }
 
@@ -52,7 +52,7 @@ const FORGETFUL = noVote("it cannot save a vote on its disk now");
 const UNFENCED = noVote("its store does not say whether it holds data");
 
 export function ringManager(options: RingManagerOptions): NodeActor<RingManagerProtocol> {
-  return { name: "ring_manager", start: (context) => new RingManager(options, context).handlers() };
+  return { name: "ring_manager", start: (context) => new RingManager(options, context).start() };
 }
 
 const UNABLE: Refusal = { ok: false, code: "unavailable", message: "this node cannot save a new ring now" };
@@ -71,14 +71,14 @@ class RingManager {
   constructor(readonly options: RingManagerOptions, readonly context: NodeContext<RingManagerProtocol>) {
     this.#vote = options.load();
     this.#fencedAt = context.environment.clock.now();
-    options.onCurrent(this.#current());
+  }
+
+  async start(): Promise<Handlers<RingManagerProtocol>> {
+    await this.options.onCurrent(this.#current());
     // This actor may be restarting after a crash. So tell the replica store again whether to block client writes, and
     // send the current ring to the other actors again.
     this.#setFence();
-    publish(context, "ring", { ring: this.#vote.ring });
-  }
-
-  handlers(): Handlers<RingManagerProtocol> {
+    publish(this.context, "ring", { ring: this.#vote.ring });
     return {
       current: () => this.#current(),
       sendRing: ({ node }) => {
@@ -169,7 +169,7 @@ class RingManager {
     assertVoteKept(before, vote);
     if (!await this.#save(vote)) return false;
     this.#vote = vote;
-    this.options.onCurrent(this.#current());
+    await this.options.onCurrent(this.#current());
     if (before.fenced !== vote.fenced) {
       this.#fencedAt = this.context.environment.clock.now();
       this.#setFence();

@@ -30,7 +30,7 @@ type StoreProtocol = {
 async function begin(ring = RING) {
   let disk = encodeAcceptor(createAcceptor(ring));
   const world = { isFull: false, isBroken: false, holdsData: false, writesBlocked: false };
-  const more = { isCrashing: false, saves: 0 };
+  const more = { isCrashing: false, saves: 0, registered: Promise.resolve() };
   /** Everything that the ring manager told other actors and its node, in order. */
   const told: string[] = [];
   const write = async () => {
@@ -52,8 +52,10 @@ async function begin(ring = RING) {
       disk = vote;
       more.saves++;
     },
-    onCurrent: ({ ring, writesBlocked }) =>
-      void told.push(`node ${ring.epoch}${writesBlocked ? " fenced" : ""}`),
+    onCurrent({ ring, writesBlocked }) {
+      told.push(`node ${ring.epoch}${writesBlocked ? " fenced" : ""}`);
+      return more.registered;
+    },
     onRemoved: (wasLeaving) => void told.push(wasLeaving ? "left" : "removed"),
   });
   const hear = (name: string) => ({ ring }: { ring: Ring }) => void told.push(`${name} ${ring.epoch}`);
@@ -85,6 +87,7 @@ async function begin(ring = RING) {
     world,
     trust,
     more,
+    toldSoFar: told,
     ref,
     /** Returns everything that the ring manager told other actors and its node since the last call. */
     async told(): Promise<string[]> {
@@ -290,5 +293,20 @@ Deno.test("ring manager: an error that does not come from the disk makes it rest
   assertEquals(await outcome(prepare(1)), "!crashed");
   await pass();
   assertEquals(await outcome(ref.ask("restoreVote", ringDigest(RING), ASK)), "!crashed");
+  await stop();
+});
+
+Deno.test("ring manager: other actors hear of a ring only when the registrar has it, also after a restart", async () => {
+  const { more, learn, restart, told, toldSoFar, pass, stop } = await begin();
+  await told();
+  for (const cause of [() => learn(unchanged(RING)), restart]) {
+    const registered = Promise.withResolvers<void>();
+    more.registered = registered.promise;
+    await cause();
+    await pass();
+    assertEquals(toldSoFar, ["node 2"]);
+    registered.resolve();
+    assertEquals((await told()).includes("peers 2"), true);
+  }
   await stop();
 });

@@ -22,9 +22,14 @@ import type { RedisPortProtocol } from "./redis_port_protocol.ts";
 import type { AntiEntropyProtocol, ExpirerProtocol, RefillerProtocol } from "./repair_protocol.ts";
 import type { RebalancerProtocol, RingManagerProtocol } from "./ring_protocol.ts";
 import type { ReplicaStoreProtocol } from "./store_protocol.ts";
+import type { RegistrarProtocol } from "./registrar_protocol.ts";
+
+/** A timer of a chore has fired (`actors/node/housekeeper.ts`). */
+export type HousekeeperProtocol = { due: [{ task: () => void }, void] };
 
 /** The actors of a node, in the order in which they start. */
 export type NodeDirectory = {
+  registrar: RegistrarProtocol;
   ring_manager: RingManagerProtocol;
   replica_store: ReplicaStoreProtocol;
   hint_store: HintStoreProtocol;
@@ -40,6 +45,7 @@ export type NodeDirectory = {
   coordinator: CoordinatorProtocol;
   key_lister: KeyListerProtocol;
   operator: OperatorActorProtocol;
+  housekeeper: HousekeeperProtocol;
   listener: ListenerProtocol;
   http: HttpProtocol;
   redis_port: RedisPortProtocol;

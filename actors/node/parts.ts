@@ -4,8 +4,7 @@ import { Access } from "../admin/access.ts";
 import { PeerTable } from "../coordinator/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
-import { joinRequestStore, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
-import type { ProcessStart } from "../dynamo/gossip/facts.ts";
+import { joinRequestStore, loadVote, saveVote } from "./data_directory.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { expiryBudget, type Reclaimer } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
@@ -15,7 +14,6 @@ import { SecretFile } from "./secret_file.ts";
 import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import { Budget } from "../runtime/budget.ts";
-import { GcRounds, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import { processMetrics } from "../../storage/env/real/process.ts";
@@ -27,9 +25,11 @@ import { Tracer } from "../runtime/tracing.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
 import type { NodeDirectory, NodeSystem } from "../messages/directory.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
-import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import type { Tuning } from "./tuning.ts";
+import { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
+import type { TakeStep } from "../dynamo/recovery/gc_rounds.ts";
+import { openRegister, trustRef } from "./registrar.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
@@ -37,10 +37,7 @@ export const VERSION = "0.1.0";
 /** The key under which the node's journal stores the table of users. */
 const USERS = "users";
 
-const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
-const MISSED_ROUND = "tombstones were collected without this joining node: it fetches all data again";
-
-/** The objects that the actors of a node share. */
+/** The objects from which a node is wired. No actor gets them all; ARCHITECTURE.md says which actor writes which. */
 export interface NodeServices {
   readonly settings: Settings;
   readonly env: Environment;
@@ -50,7 +47,8 @@ export interface NodeServices {
   readonly openEngine: EngineOpener | undefined;
   readonly reserve: Reserve;
   readonly budget: Budget;
-  readonly gcRounds: GcRounds;
+  readonly registrar: NodeParts["registrar"];
+  readonly clocks: ClusterClock;
   readonly access: Access;
   /** Only the coordinator gets the table. The other actors get it as a `PeerView`. */
   readonly peers: PeerTable;
@@ -61,7 +59,7 @@ export interface NodeServices {
 
 /** The parts of a node that use the network. `net/server/socket_actors.ts` provides them. */
 export interface NetworkActors
-  extends Pick<NodeParts, "peers" | "listeners">, Pick<OperatorOptions, "dashboard" | "others"> {
+  extends Pick<NodeParts, "peers" | "listeners" | "chores">, Pick<OperatorOptions, "dashboard" | "others"> {
   readonly secrets: Omit<OperatorOptions["secrets"], "save">;
   /** Called with the duration of each client request, for the metrics. */
   onRequest(elapsedMs: number): void;
@@ -80,23 +78,15 @@ export function createServices(
   authority: () => string | null,
 ): NodeServices {
   const { settings, env, journal } = prepared;
-  const state = new NodeState(settings, env, journal, start.address, start.ring, start.version, {
-    onMoved: (member) => dial(system, member),
-    onOlderCopy: () => onOlderCopy(services),
-  });
-  const { nodeId: node, bootId, address } = state.facts;
-  const members = () => state.ring.members.map(({ id }) => id);
-  const { trust } = state;
-  const gcRounds = new GcRounds({
-    node,
-    members,
-    trust,
-    known: loadRounds(journal, state.ring) ?? NO_ROUNDS,
-    save: (rounds) => trust.save([roundsFact(state.ring, rounds)]),
-  });
+  const { identity: node, bootId } = journal;
+  const { address, version } = start;
   const budget = new Budget(env.clock);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
   const system: NodeSystem = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
+  const { register, registrar } = openRegister(journal, start, system);
+  const clocks = new ClusterClock(node);
+  const state = new NodeState(settings, env, journal, address, register, version, clocks);
+  const members = () => state.ring.members.map(({ id }) => id);
   const save = async (users: Uint8Array) => {
     try {
       await journal.set(USERS, users);
@@ -109,16 +99,21 @@ export function createServices(
   };
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
   const peers = new PeerTable(node, env.clock);
-  const services: NodeServices = { ...prepared, peers, state, gcRounds, budget, tracer, system, access };
-  return services;
+  return { ...prepared, peers, state, registrar, clocks, budget, tracer, system, access };
+}
+
+function stepTaker({ system }: NodeServices): TakeStep<"announce" | "close" | "seal"> {
+  return async (step, round) => await (await system.call("registrar", "step", { step, round })).saved;
 }
 
 export function createParts(services: NodeServices, networkActors: NetworkActors): NodeParts {
-  const { settings, access, budget, gcRounds, state, reserve, env, tuning } = services;
-  const { wallMs, facts: { nodeId: node } } = state;
+  const { settings, access, budget, state, reserve, env, tuning } = services;
+  const { wallMs, register: { gcRounds }, facts: { nodeId: node } } = state;
   const { conflicts, quorum } = settings;
   const ring = () => state.ring;
   return {
+    registrar: services.registrar,
+    chores: [reserve, ...networkActors.chores],
     ...storeOptions(services),
     peers: networkActors.peers,
     listeners: networkActors.listeners,
@@ -128,11 +123,18 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     antiEntropy: { node, ring, budget, exchangeSteps: tuning.exchangeSteps },
     handoff: { node, ring, budget },
     rebalancer: { node, ring },
-    collector: { node, ring, gcRounds, gcEveryMs: tuning.gcEveryMs, gcWaitMs: tuning.gcWaitMs },
+    collector: {
+      node,
+      ring,
+      gcRounds,
+      takeStep: stepTaker(services),
+      gcEveryMs: tuning.gcEveryMs,
+      gcWaitMs: tuning.gcWaitMs,
+    },
     access,
     coordinator: {
       peers: services.peers,
-      isReady: () => wallMs() !== null && state.trust.now.isConfirmed,
+      isReady: () => wallMs() !== null && state.register.trust.now.isConfirmed,
       isDiskSlow: () => false,
       onExpired: networkActors.onExpired,
       conflicts,
@@ -156,9 +158,11 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
 function storeOptions(
   services: NodeServices,
 ): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
-  const { settings: { conflicts }, journal, gcRounds, state } = services;
-  const { trust, wallMs, facts: { nodeId: node } } = state;
-  const common = { node, conflicts, wallMs, gcRounds, current: () => state.current, trust };
+  const { settings: { conflicts }, journal, state, system } = services;
+  const { register, wallMs, facts: { nodeId: node } } = state;
+  const { gcRounds } = register;
+  const trust = trustRef(register, system);
+  const common = { node, conflicts, wallMs, gcRounds, current: () => register.current, trust };
   let reclaimer: Reclaimer | null = null;
   return {
     ringManager: {
@@ -166,20 +170,15 @@ function storeOptions(
       load: () => loadVote(journal),
       trust,
       save: (vote) => saveVote(journal, vote),
-      onCurrent: (current) => {
-        const isOtherCluster = current.ring.clusterId !== state.ring.clusterId;
-        state.current = current;
-        if (isOtherCluster) gcRounds.enter();
-        void trust.note({ kind: "ring", ...state.placeInRing(), isOtherCluster });
-      },
+      onCurrent: (current) => system.call("registrar", "current", current),
       onRemoved: (wasLeaving) => onRemoved(services, wasLeaving),
     },
     replicaStore: {
       ...common,
       leafKeys: services.tuning.leafKeys,
       longHistory: services.tuning.longHistory,
-      async open() {
-        const opened = await openStore(services);
+      async open(owner) {
+        const opened = await openStore(services, owner);
         reclaimer = opened.reclaimer;
         return opened.engine;
       },
@@ -191,15 +190,16 @@ function storeOptions(
     hintStore: {
       ...common,
       hintBytes: services.tuning.hintBytes,
-      open: () => openHintStore(services),
+      open: (owner) => openHintStore(services, owner),
+      takeStep: stepTaker(services),
       space: services.reserve,
     },
   };
 }
 
 function gossiperOptions(services: NodeServices): NodeParts["gossiper"] {
-  const { settings: { heartbeat }, journal, gcRounds, state, system } = services;
-  const { addresses, clocks, trust, facts: { nodeId: node, bootId } } = state;
+  const { settings: { heartbeat }, journal, clocks, state, system } = services;
+  const { register: { addresses, gcRounds, trust }, facts: { nodeId: node, bootId } } = state;
   return {
     node,
     bootId,
@@ -211,10 +211,8 @@ function gossiperOptions(services: NodeServices): NodeParts["gossiper"] {
     heartbeat,
     startNumber: journal.startNumber,
     silentMs: (member) => state.silentMs(member),
-    onStart: (member, seen) => {
-      if (member !== node && state.facts.isMember(member)) state.starts.onHeard(member, seen);
-    },
-    onForgotten: (known) => void onForgotten(services, known),
+    onHeard: (heard) => system.call("registrar", "heard", heard),
+    onForgotten: (start) => void system.ref("registrar").tell("forgotten", start),
     onDuplicate: () => end(state, system, duplicate(state)),
   };
 }
@@ -223,9 +221,9 @@ function operatorOptions(
   services: NodeServices,
   { dashboard, others, secrets, status }: NetworkActors,
 ): NodeParts["operator"] {
-  const { settings, env, isSimulated, access, journal, budget, gcRounds, state, system } = services;
+  const { settings, env, isSimulated, access, journal, budget, state, system } = services;
   const { conflicts, quorum, seeds, path: directory } = settings;
-  const { addresses, member, facts: { nodeId: node } } = state;
+  const { register: { addresses, gcRounds }, member, facts: { nodeId: node } } = state;
   const secretFile = new SecretFile(env.disk, settings.secretPath);
   const clockAheadMs = () => {
     const clusterMs = state.wallMs();
@@ -251,6 +249,8 @@ function operatorOptions(
     secrets: { ...secrets, save: (step) => secretFile.save(step) },
     runtime: () => state.metrics(system, { clockAheadMs: clockAheadMs(), ...status() }),
     process: () => isSimulated ? null : processMetrics(),
+    onAdmitted: (report) => system.call("registrar", "admitted", report),
+    onLocated: (announcement) => system.call("registrar", "located", announcement),
     onCandidacy: (candidacy) => state.candidacy = candidacy,
   };
 }
@@ -281,22 +281,6 @@ function createBackupSource({ settings, env, journal, state, system }: NodeServi
 
 // --- news about this node from other members -------------------------------------------------------------------
 
-/** Connect to a member now, unless this node is connected to it at its present address. */
-export function dial(system: NodeSystem, node: NodeId): void {
-  system.ref("peers").tell("heard", { node });
-}
-
-/** Make the replica store give up its data, because the data directory has turned out to be an older copy. */
-function onOlderCopy({ env, journal, gcRounds, state, system }: NodeServices): void {
-  const facts = { startNumber: journal.startNumber, tombstoneRound: gcRounds.announced };
-  env.log.error(state.trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
-  gcRounds.forgetReports();
-  const told = system.ref("replica_store").tell("loseAll", {});
-  // The store must handle `loseAll` before it serves data again. If the store's mailbox is full, crash the store: a
-  // restart also marks its partitions as outdated.
-  if (told === "overloaded") system.crash("replica_store", new Error(OLDER_COPY));
-}
-
 /** Stop this node, because it is no longer in the ring. */
 export function onRemoved({ state, system }: NodeServices, wasLeaving: boolean): void {
   if (wasLeaving) void depart(state, system);
@@ -305,32 +289,4 @@ export function onRemoved({ state, system }: NodeServices, wasLeaving: boolean):
 
 export function duplicate({ facts }: NodeState): string {
   return `another process uses the id ${facts.nodeId} of this node`;
-}
-
-/**
- * Called when a member remembers a run of this node that the node's journal has no record of. The data directory is
- * then an older copy. So the node fetches all data again, and no longer votes on ring changes.
- */
-export async function onForgotten(
-  { env, journal, state, system }: NodeServices,
-  start: ProcessStart,
-): Promise<void> {
-  const { startNumber, bootId } = start;
-  // Several members may report the same earlier run of this node. Handle each run (`bootId`) only once.
-  const isKnown = journal.pastBootIds.includes(bootId) && journal.startNumber > startNumber;
-  if (isKnown || state.learning.has(bootId)) return;
-  state.learning.add(bootId);
-  try {
-    // Do not mark the partitions as outdated again for a run from before this node last fetched all data. A needless
-    // mark is harmful: if two owners both have outdated copies, they merge these copies, and deleted values come back.
-    if (!journal.hasOutlived(startNumber)) await state.trust.note({ kind: "forgotStart" });
-    await journal.outlive(start);
-    system.ref("gossiper").tell("outlive", { startNumber: journal.startNumber });
-    for (const { id } of state.ring.members) dial(system, id);
-  } catch (error) {
-    // The other members refuse this node's handshakes until the save succeeds. Each refusal retries the save.
-    env.log.error("cannot save that the directory is an older copy; trying again", { error: String(error) });
-  } finally {
-    state.learning.delete(bootId);
-  }
 }

@@ -13,6 +13,7 @@ import type { Engine, Pace, ReclaimOptions } from "../../storage/engine/engine.t
 import type { Budget, Throttle } from "../runtime/budget.ts";
 import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
+import type { EngineOwner } from "../replica_store/options.ts";
 
 /** How often the reclaimer checks whether it has work. */
 const LOOK_MS = 1_000;
@@ -54,7 +55,7 @@ export function expiryBudget(budget: Budget, reserve: Reserve, clock: Clock): Th
   };
 }
 
-/** Frees the dead space of one store, until the store is closed or {@link Reclaimer.stop} is called. */
+/** Frees the dead space of one store, until the store's actor stops or crashes. */
 export class Reclaimer {
   #timer: Timer | null = null;
   #isStopped = false;
@@ -67,9 +68,11 @@ export class Reclaimer {
     readonly environment: Pick<Environment, "clock" | "log">,
     readonly engine: Engine,
     readonly reserve: Reserve,
+    readonly owner: EngineOwner,
   ) {
     this.#last = { endMs: environment.clock.now(), tookMs: 0 };
     this.#wait();
+    owner.onStop(() => this.#stop());
   }
 
   /** Starts a thorough pass soon, because the store has dropped the partitions that it has handed over. */
@@ -77,14 +80,17 @@ export class Reclaimer {
     this.#hasHandedOver = true;
   }
 
-  stop(): void {
+  #stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
   }
 
   #wait(): void {
     if (this.#isStopped) return;
-    this.#timer = this.environment.clock.after(LOOK_MS, () => void this.#look().then(() => this.#wait()));
+    this.#timer = this.environment.clock.after(
+      LOOK_MS,
+      () => void this.#look().then(() => this.#wait(), this.owner.crash),
+    );
   }
 
   #chooseMode(): Mode {
@@ -104,7 +110,7 @@ export class Reclaimer {
       await engine.reclaim?.(mode);
       this.#hasFailed = false;
     } catch (error) {
-      if (this.#isStopped || engine.stats().refusing === "closed") return this.stop();
+      if (this.#isStopped || engine.stats().refusing === "closed") return this.#stop();
       if (!this.#hasFailed) {
         log.warn("freeing disk space failed; it is tried again later", { reason: String(error) });
       }

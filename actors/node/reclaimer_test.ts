@@ -6,6 +6,7 @@ import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { Reclaimer } from "./reclaimer.ts";
 import { Reserve } from "../../storage/env/reserve.ts";
+import { boom, oneForOne, puppet, stage } from "../runtime/testing/stage.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -14,8 +15,26 @@ Deno.test("reclaimer: after a pass that was paused for an hour, the next one beg
   const environment = simulation.environment("n1");
   let passes = 0;
   const engine: Pick<Engine, "reclaim"> = { reclaim: () => sleep(environment.clock, HOUR_MS * ++passes) };
-  const reclaimer = new Reclaimer(environment, engine as Engine, new Reserve(environment, "data", 0));
+  new Reclaimer(environment, engine as Engine, new Reserve(environment, "data", 0), {
+    onStop: () => {},
+    crash: boom,
+  });
   await simulation.runFor(HOUR_MS + 340_000);
   assertEquals(passes, 2);
-  reclaimer.stop();
+});
+
+Deno.test("reclaimer: a bug in it restarts the store's actor, and it ends with that actor", async () => {
+  const diary: string[] = [];
+  const store = puppet("store", diary, {
+    begin(context, instance) {
+      const engine: Pick<Engine, "reclaim"> = { reclaim: () => Promise.resolve(void diary.push("pass")) };
+      const reserve = { needsSpace: instance > 1, measureRoom: (): number => boom() };
+      new Reclaimer(context.environment, engine as Engine, reserve as Reserve, context);
+    },
+  });
+  const { system, clock } = await stage(oneForOne(store));
+  await clock.advance(2_500);
+  await system.stop();
+  await clock.advance(10_000);
+  assertEquals(diary, ["store 1 up", "store 1 down", "store 2 up", "pass", "store 2 down"]);
 });

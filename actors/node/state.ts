@@ -1,26 +1,19 @@
-import { Addresses, type Announcement } from "../dynamo/gossip/addresses.ts";
-import { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
+import type { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
 import type { Candidacy, RuntimeMetrics } from "../admin/options.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { CurrentRing } from "../messages/ring_protocol.ts";
 import { HASH_NAME, type Member, type Ring } from "../dynamo/ring/ring.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { holdsNothing } from "../membership/rebalancer.ts";
-import { parseAddress } from "../../storage/env/address.ts";
-import { loadAddress, saveAddress } from "./saved_addresses.ts";
-import type { About, Facts, NodeFacts } from "../dynamo/gossip/facts.ts";
+import type { About, NodeFacts } from "../dynamo/gossip/facts.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
-import { Starts } from "./starts.ts";
-import { loadRounds } from "./data_directory.ts";
-import { atStart, type PlaceInRing } from "../dynamo/recovery/trust.ts";
-import { JournalTrustKeeper } from "./trust_keeper.ts";
 import { savedTrust } from "./trust_record.ts";
 import type { Settings } from "./options.ts";
 import type { NodeSystem, PortName } from "../messages/directory.ts";
+import type { Register } from "./registrar.ts";
 
 /**
  * If a member reports for this long that another process has this node's id, this node stops. At first the report may
@@ -35,23 +28,13 @@ const STARTING_MS = 15_000;
  */
 const MOVED = "moved: reads do not count this node until it has connected to every member";
 
-/** The changes of a node's state that its actors must act on. */
-export interface StateCallbacks {
-  /** Called when a member has a new address. */
-  readonly onMoved: (node: NodeId) => void;
-  /** Called when the data directory turns out to be an older copy. */
-  readonly onOlderCopy: () => void;
-}
-
 /** The identity and the state of a node: what it read from its journal at the start, and what has changed since. */
 export class NodeState {
-  /** The ring, as the ring manager last reported it. */
-  current: CurrentRing;
   /** The connection that each member has opened to this node. The listener writes this map. */
   readonly incoming = new Map<NodeId, { readonly lastReadAt: number }>();
   /** This node's attempts to join a cluster. The actor `operator` writes them. Null until it has started. */
   candidacy: Readonly<Candidacy> | null = null;
-  /** Whether this node reaches too few members to serve reads or writes. */
+  /** Whether this node reaches too few members to serve reads or writes. The coordinator writes this. */
   isCutOff = false;
   /** Why the node stopped by itself; null if it did not. */
   stopReason: string | null = null;
@@ -61,15 +44,8 @@ export class NodeState {
   ports: readonly PortName[] = ["listener"];
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
-  readonly trust: JournalTrustKeeper;
-  /** Boot ids of this node's earlier runs that were missing from its restored journal, and are being saved now. */
-  readonly learning = new Set<string>();
-  /** The members that refuse this node, because they do not reach it at its new address. */
+  /** The members that refuse this node, because they do not reach it at its new address. `peers` writes this. */
   readonly notReachedBy = new Set<NodeId>();
-  /** Remembers the boot ids of the other nodes, to detect a node that restarts from an older copy of its disk. */
-  readonly starts: Starts;
-  readonly addresses: Addresses;
-  readonly clocks: ClusterClock;
   readonly environment: Environment;
   readonly facts: NodeFacts;
   readonly member: Member;
@@ -83,16 +59,13 @@ export class NodeState {
     environment: Environment,
     journal: NodeJournal,
     address: string,
-    ring: Ring,
+    readonly register: Register,
     version: ProtocolVersion,
-    { onMoved, onOlderCopy }: StateCallbacks,
+    readonly clocks: Pick<ClusterClock, "wallMs">,
   ) {
     const { clock } = environment;
-    this.clocks = new ClusterClock(journal.identity);
     this.environment = environment;
     this.#journal = journal;
-    this.current = { ring, writesBlocked: false };
-    const starts = this.starts = new Starts(journal);
     this.#startedAt = clock.now();
     this.member = { id: journal.identity, address, zone: settings.zone, weight: settings.weight };
     const current = () => this.ring;
@@ -123,36 +96,10 @@ export class NodeState {
       get epoch() {
         return current().epoch;
       },
-      startForgottenBy: (theirs) => starts.forgottenBy(theirs),
+      startForgottenBy: (theirs) => register.starts.forgottenBy(theirs),
       isRemoved: (id) => current().removed.includes(id),
       isMember: (id) => current().members.some((member) => member.id === id),
     };
-    const own = (): Announcement => ({
-      node: this.facts.nodeId,
-      startNumber: this.facts.startNumber,
-      address,
-    });
-    this.addresses = new Addresses({
-      own,
-      ring: current,
-      load: (node) => loadAddress(journal, node),
-      save: (announcement) => saveAddress(journal, announcement),
-      onMoved,
-    });
-    saveAddress(journal, own());
-    const found = {
-      ...this.placeInRing(),
-      isCopy: journal.isCopy,
-      hasRounds: loadRounds(journal, ring) !== null,
-    };
-    this.trust = new JournalTrustKeeper(atStart(savedTrust(journal), found), journal, onOlderCopy);
-  }
-
-  /** Returns the other members of the current ring, and whether this node is joining. */
-  placeInRing(): PlaceInRing {
-    const { members, change } = this.ring;
-    const others = members.map(({ id }) => id).filter((id) => id !== this.member.id);
-    return { others, gone: change?.gone ?? [], isJoining: change?.joining === this.member.id };
   }
 
   /** Returns the time of the cluster, the median of the members' clocks. Null while it is not known. */
@@ -160,11 +107,6 @@ export class NodeState {
     const { clock } = this.environment;
     return this.clocks.wallMs(clock.wall(), clock.now());
   };
-
-  /** Record the address that a member has announced in its handshake. */
-  onIntroduced({ nodeId: node, startNumber, address }: Facts): void {
-    if (parseAddress(address) !== null) this.addresses.onIntroduced({ node, startNumber, address });
-  }
 
   /** Whether the member `node` has reported for {@link DUPLICATE_MS} that another process uses this node's id. */
   isDuplicate(node: NodeId, code: string | undefined): boolean {
@@ -179,7 +121,7 @@ export class NodeState {
   }
 
   get ring(): Ring {
-    return this.current.ring;
+    return this.register.current.ring;
   }
 
   /** Returns how long ago a member last sent something; infinite if it has no connection to this node. */
@@ -201,7 +143,7 @@ export class NodeState {
       clusterId: this.ring.clusterId,
       ...(this.settings.conflicts === "last-write-wins" && { isLastWriteWins: true }),
       refusing: this.whyRefusingWrites() ?? joining ?? cutOff,
-      members: this.ring.members.map((one) => ({ address: this.addresses.of(one), zone: one.zone })),
+      members: this.ring.members.map((one) => ({ address: this.register.addresses.of(one), zone: one.zone })),
     };
   }
 
@@ -221,7 +163,7 @@ export class NodeState {
     others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "certificates" | "traces">,
   ): RuntimeMetrics {
     const { deadLetters, remoteLost, perActor } = system.stats();
-    const { isConfirmed, mayVote } = this.trust.now;
+    const { isConfirmed, mayVote } = this.register.trust.now;
     const isMoved = this.#journal.isCopy;
     return {
       isStopping: this.condition !== null,

@@ -14,7 +14,7 @@ import { Reclaimer, storePace } from "./reclaimer.ts";
 import { reserveDisk } from "../../storage/env/reserve.ts";
 import type { NodeServices } from "./parts.ts";
 import { holdsClientData } from "../replica_store/client_data.ts";
-import { trustInStore } from "../dynamo/recovery/trust.ts";
+import type { EngineOwner } from "../replica_store/options.ts";
 
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
 const STORE = "store";
@@ -62,11 +62,14 @@ export type EngineOpener = (
  *
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
-export async function openStore(services: NodeServices): Promise<{ engine: Engine; reclaimer: Reclaimer }> {
-  const { settings: { path, engine: name, memoryBytes }, journal, reserve, state: { trust } } = services;
+export async function openStore(
+  services: NodeServices,
+  owner: EngineOwner,
+): Promise<{ engine: Engine; reclaimer: Reclaimer }> {
+  const { settings: { path, engine: name, memoryBytes }, journal, reserve, system } = services;
   const memory = dataMemory(memoryBytes, journal.identity);
   const sizes = { ...memory, ...fileSizes(reserve.wantedBytes, memory.memtableBytes) };
-  const opened = await openAndReport(services, "data", sizes, async (engine) => {
+  const opened = await openAndReport(services, owner, "data", sizes, async (engine) => {
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
       const [data, own] = [storeDirectory(path, name), journalDirectory(path)];
@@ -76,10 +79,10 @@ export async function openStore(services: NodeServices): Promise<{ engine: Engin
       );
     }
     const { facts, ...known } = compareId(journal, STORE, engine);
-    const found = trustInStore(trust.now, { damage: engine.damageAtOpen, partitions, ...known });
+    const store = { damage: engine.damageAtOpen, partitions, facts, ...known };
     // Save a new store's id and the mark "writes are missing" atomically. If a crash saved only the id, the node would
     // mistake the new, empty store for a complete one.
-    const saved = trust.note({ kind: "storeChecked", ...found }, facts);
+    const { saved, ...found } = await system.call("registrar", "storeOpened", store);
     // Wait for the save only if the store is new or may have lost data. An intact store opens even if saving fails.
     if (facts.length > 0 || found.missing !== "nothing" || found.outdated.length > 0) await saved;
   });
@@ -92,10 +95,13 @@ export async function openStore(services: NodeServices): Promise<{ engine: Engin
  *
  * @throws {Error} when the directory has hints of another engine
  */
-export function openHintStore(services: NodeServices): Promise<{ engine: Engine; lossy: boolean }> {
+export function openHintStore(
+  services: NodeServices,
+  owner: EngineOwner,
+): Promise<{ engine: Engine; lossy: boolean }> {
   const { journal, settings } = services;
   const sizes = { ...hintsMemory(settings.memoryBytes), segmentBytes: HINT_SEGMENT_BYTES };
-  return openAndReport(services, "hints", sizes, async (engine) => {
+  return openAndReport(services, owner, "hints", sizes, async (engine) => {
     const { facts, hadStore, isTheSame } = compareId(journal, HINTS, engine);
     await journal.setAll(facts);
     const isDamaged = engine.damageAtOpen.some(({ kind }) => kind === "corrupt");
@@ -105,7 +111,8 @@ export function openHintStore(services: NodeServices): Promise<{ engine: Engine;
 
 /** Opens a storage engine. Before clients can write, calls `note`, which records the store's state in the journal. */
 async function openAndReport<T>(
-  { settings, env, reserve, budget, system, openEngine: open = openEngine }: NodeServices,
+  { settings, env, reserve, budget, openEngine: open = openEngine }: NodeServices,
+  owner: EngineOwner,
   store: StoreKind,
   sizes: Readonly<Record<string, number>>,
   note: (engine: Engine) => Promise<T>,
@@ -126,8 +133,7 @@ async function openAndReport<T>(
   }, store);
   try {
     const noted = await note(engine);
-    const reclaimer = new Reclaimer(env, engine, reserve);
-    void system.terminated.then(() => reclaimer.stop());
+    const reclaimer = new Reclaimer(env, engine, reserve, owner);
     return { engine, reclaimer, ...noted };
   } catch (error) {
     await engine.close().catch(() => {});

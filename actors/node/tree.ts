@@ -2,8 +2,9 @@
  * The supervision tree of a node: its actors, in the order in which they start. They stop in reverse order.
  *
  * If an actor crashes, only this actor is restarted. It gets its state from the disk and from the actors that start
- * before it. Two exceptions survive in memory: the state of the gossiper, whose heartbeat counter must never decrease,
- * and what the coordinator knows about the peers. After too many restarts, the process ends.
+ * before it. Three actors keep state in memory: the gossiper, because its heartbeat counter must never decrease; the
+ * registrar, because a doubt must hold even if it could not be saved; and the coordinator, whose table of peers other
+ * actors read. After too many restarts, the process ends.
  */
 
 import type { AnyActorSpec } from "../runtime/actor.ts";
@@ -26,11 +27,13 @@ import { replicaStore } from "../replica_store/replica_store.ts";
 import { ringManager, type RingManagerOptions } from "../membership/ring_manager.ts";
 import type { SupervisorSpec } from "../runtime/supervisor.ts";
 import type { NodeDirectory } from "../messages/directory.ts";
+import { type Chore, housekeeper } from "./housekeeper.ts";
 
 /** The process ends if actors restart more than `restarts` times within `withinMs`. */
 export const INTENSITY = { restarts: 10, withinMs: 30_000 } as const;
 
 export interface NodeParts {
+  readonly registrar: AnyActorSpec<NodeDirectory>;
   readonly ringManager: RingManagerOptions;
   readonly replicaStore: ReplicaStoreOptions;
   readonly peers: AnyActorSpec<NodeDirectory>;
@@ -46,6 +49,7 @@ export interface NodeParts {
   readonly coordinator: CoordinatorOptions;
   readonly keyLister: KeyListerOptions;
   readonly operator: OperatorOptions;
+  readonly chores: readonly Chore[];
   readonly listeners: readonly AnyActorSpec<NodeDirectory>[];
 }
 
@@ -55,6 +59,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
     strategy: "one-for-one",
     intensity: INTENSITY,
     children: [
+      parts.registrar, // writes the state that many actors read: registrar.ts
       ringManager(parts.ringManager), // the ring, and votes on the next one
       replicaStore(parts.replicaStore), // this node's copies of its partitions, in a storage engine
       hintStore(parts.hintStore), // writes for members that are away, in a storage engine of its own
@@ -70,6 +75,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
       coordinator(parts.coordinator), // reads, writes and atomic changes
       keyLister(parts.keyLister), // lists the keys of the whole cluster
       operator(parts.operator), // status, explain, membership changes
+      housekeeper(parts.chores), // the disk reserve, the check of the own address, the export of traces
       ...parts.listeners, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/redis/redis_port.ts
     ],
   };

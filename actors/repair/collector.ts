@@ -41,7 +41,7 @@
 
 import { assert } from "../../storage/util/assert.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
+import type { GcRoundsView, TakeStep } from "../dynamo/recovery/gc_rounds.ts";
 import { type Hashes, NO_HASHES, type RemovableKey } from "../messages/removal_protocol.ts";
 import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
@@ -61,7 +61,8 @@ import {
 export interface CollectorOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
-  readonly gcRounds: GcRounds;
+  readonly gcRounds: GcRoundsView;
+  readonly takeStep: TakeStep<"announce" | "seal">;
   /** The pause between two rounds. Default: {@link GC_EVERY_MS}. */
   readonly gcEveryMs?: number | undefined;
   /** How long a round waits for earlier requests. Default: {@link GC_WAIT_MS}. */
@@ -79,15 +80,15 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
     // Make the actor reentrant, so that a request that times out fails only its handler and does not crash the actor.
     reentrant: true,
     start(context) {
-      const { gcEveryMs = GC_EVERY_MS, gcRounds } = options;
+      const { gcEveryMs = GC_EVERY_MS, takeStep } = options;
       const one = new Collector(options, context);
       const pauseMs = () => gcEveryMs * (0.75 + context.environment.random.next() / 2);
       return {
         look: periodic(context, "look", () => one.lead(), pauseMs),
         list: ({ epoch }) => one.list(epoch),
-        announce: (step) => one.step(step, () => gcRounds.announce(step.round)),
+        announce: (step) => one.step(step, () => takeStep("announce", step.round)),
         close: (step) => one.step(step, () => one.close(step.round)),
-        seal: (step) => one.step(step, () => gcRounds.seal(step.round)),
+        seal: (step) => one.step(step, () => takeStep("seal", step.round)),
         collect: (step) => one.collect(step),
         describe: () => one.describe(),
       };

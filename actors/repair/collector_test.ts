@@ -115,7 +115,14 @@ async function begin(
       oneForOne(
         store,
         hints,
-        collector({ node, ring: () => world.ring, gcRounds, gcEveryMs: LOOK_MS, gcWaitMs: WAIT_MS }),
+        collector({
+          node,
+          ring: () => world.ring,
+          gcRounds,
+          takeStep: (step, round) => gcRounds[step](round),
+          gcEveryMs: LOOK_MS,
+          gcWaitMs: WAIT_MS,
+        }),
       ),
     );
   }

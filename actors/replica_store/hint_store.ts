@@ -23,10 +23,10 @@ import { encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
-import { isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { isStale, type TakeStep } from "../dynamo/recovery/gc_rounds.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { ObjectStore } from "./object_store.ts";
-import type { ReplicaStoreOptions } from "./options.ts";
+import type { EngineOwner, ReplicaStoreOptions } from "./options.ts";
 import type { Keep, ReplicaRead, ReplicaRequest } from "../messages/key_requests.ts";
 import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
 import { VersionCreator } from "./version_creator.ts";
@@ -44,6 +44,7 @@ import type {
   HintStoreStatus,
 } from "../messages/handoff_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import type { TrustView } from "../dynamo/recovery/trust.ts";
 
 /**
  * Whether the store needs a new writer id (its id in version vectors) after it drops a hint. `issued` is the number of
@@ -53,11 +54,13 @@ export function mustRenew(issued: number): boolean {
   return issued > 0;
 }
 
-type Shared = "node" | "current" | "conflicts" | "wallMs" | "trust" | "gcRounds" | "space";
+type Shared = "node" | "current" | "conflicts" | "wallMs" | "gcRounds" | "space";
 
 export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
+  readonly trust: TrustView;
+  readonly takeStep: TakeStep<"close">;
   /** Opens the storage engine. `lossy` is true if hints that were acknowledged earlier may be missing. */
-  open(): Promise<{ readonly engine: Engine; readonly lossy: boolean }>;
+  open(owner: EngineOwner): Promise<{ readonly engine: Engine; readonly lossy: boolean }>;
   /** Limits the bytes of all hints together. Default: `LIMITS.hintBytes`. */
   readonly hintBytes?: number | undefined;
 }
@@ -69,7 +72,7 @@ export function hintStore(options: HintStoreOptions): NodeActor<HintStoreProtoco
   return {
     name: "hint_store",
     async start(context) {
-      const { engine, lossy } = await options.open();
+      const { engine, lossy } = await options.open(context);
       const store = new HintStore(options, context, engine, lossy);
       context.onStop(() => store.close());
       await store.onCount();
@@ -137,9 +140,9 @@ class HintStore {
       },
       left: () => ({ epoch: this.#ring.epoch, count: this.#hints.usage?.count ?? null }),
       close: async ({ round }) => {
-        const { gcRounds } = this.options;
+        // This actor takes no hint between the check and the end of the step.
         const hasOlder = await this.#hints.hasAny(({ gcRound }) => isStale(gcRound, round));
-        return { isClosed: !hasOlder && await gcRounds.close(round) };
+        return { isClosed: !hasOlder && await this.options.takeStep("close", round) };
       },
       describe: () => this.#describe(),
     };

@@ -63,6 +63,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
   const heard: string[] = [];
   const taught: NodeId[] = [];
   const read: ReadAnswer[] = [];
+  const gcRounds = collection();
   const store = hintStore({
     node: NODE,
     open: async () => ({ engine: await newEngine(), lossy: false }),
@@ -70,7 +71,8 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     conflicts: "siblings",
     wallMs: () => null,
     trust: testTrust(),
-    gcRounds: collection(),
+    gcRounds,
+    takeStep: (_, round) => gcRounds.close(round),
     ...more,
   });
   const ears: ActorSpec<Ears> = {

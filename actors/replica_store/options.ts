@@ -4,19 +4,23 @@ import type { Engine } from "../../storage/engine/engine.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
-import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
+import type { GcRoundsView } from "../dynamo/recovery/gc_rounds.ts";
 import type { Space } from "./commit_groups.ts";
 import type { SenderBudget } from "./sender.ts";
-import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
+import type { TrustRef } from "../dynamo/recovery/trust.ts";
+import type { NodeContext } from "../messages/directory.ts";
+
+/** The actor that opens an engine. Background work on the engine ends with this actor, and a bug in it crashes it. */
+export type EngineOwner = Pick<NodeContext, "onStop" | "crash">;
 
 export interface ReplicaStoreOptions {
   readonly node: NodeId;
-  /** Opens the storage engine. If the engine may have lost data, this function reports that to the `TrustKeeper`. */
-  open(): Promise<Engine>;
+  /** Opens the storage engine. If the engine may have lost data, this function reports that to the registrar. */
+  open(owner: EngineOwner): Promise<Engine>;
   /** Tracks whether the data directory may lack writes or hold deleted data. The store reports losses and repairs. */
-  readonly trust: TrustKeeper;
+  readonly trust: TrustRef;
   /** This node's progress in tombstone collection. The store needs it to refuse objects that could undo a delete. */
-  readonly gcRounds: GcRounds;
+  readonly gcRounds: GcRoundsView;
   /** Returns the newest ring, and whether client writes must wait until the members have agreed on the next ring. */
   readonly current: () => CurrentRing;
   readonly conflicts: ConflictPolicy;

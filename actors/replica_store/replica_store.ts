@@ -56,7 +56,7 @@ export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaSto
   return {
     name: "replica_store",
     async start(context) {
-      const store = new ReplicaStore(options, context, await options.open());
+      const store = new ReplicaStore(options, context, await options.open(context));
       context.onStop(() => store.close());
       return store.handlers();
     },

@@ -25,6 +25,8 @@ export interface ActorSpec<P extends Protocol, D extends Directory = Directory> 
   readonly name: Serving<D, P>;
   /** How many messages may wait in the mailbox. Default `LIMITS.mailbox`. */
   readonly mailboxCapacity?: number;
+  /** Whether the messages that wait at a crash stay in the mailbox, for the restarted actor. Default false. */
+  readonly keepsMailbox?: boolean;
   /**
    * Whether the actor handles further messages while an async handler is still running. Set this for a stateless actor
    * that waits for other actors. If a handler of a reentrant actor rejects with an `AskError`, the actor does not

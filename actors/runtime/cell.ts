@@ -263,7 +263,7 @@ export class Cell implements Child, Runnable {
   #end(instance: Instance, reason: unknown): void {
     if (!instance.alive) return;
     instance.end(reason);
-    this.#flush();
+    if (!this.#spec.keepsMailbox) this.#flush();
   }
 
   /** Empty the mailbox. Senders that wait for a reply get an error. Other messages are counted as dead letters. */

@@ -12,7 +12,20 @@ import { Asks, RemoteAsker } from "./asks.ts";
 import type { AnyActorSpec } from "./actor.ts";
 import { type ActorStats, Cell, type Host } from "./cell.ts";
 import type { Environment } from "../../storage/env/environment.ts";
-import type { Address, Directory, Envelope, Name, RefMaker, TellResult, Transport } from "./messages.ts";
+import {
+  type Address,
+  AskError,
+  type AskErrorCode,
+  type Body,
+  type Directory,
+  type Envelope,
+  type Kind,
+  type Name,
+  type RefMaker,
+  type Reply,
+  type TellResult,
+  type Transport,
+} from "./messages.ts";
 import { DeadLetters } from "./mailbox.ts";
 import { ActorRef } from "./ref.ts";
 import { Scheduler } from "./scheduler.ts";
@@ -102,6 +115,28 @@ export class ActorSystem<D extends Directory = Directory> {
 
   /** Return a ref to an actor. A string names an actor of this node. Messages sent through the ref have no sender. */
   readonly ref: RefMaker<D> = ((to: string | Address) => new ActorRef(this.#host, to)) as RefMaker<D>;
+
+  /**
+   * Send a message to an actor of this node, and wait until it is handled. Unlike `ask`, a call has no timeout, and is
+   * handled even if its sender has crashed since. Call only an actor that never waits, or two actors may deadlock.
+   */
+  call<N extends Name<D>, K extends Kind<D[N]>>(
+    actor: N,
+    kind: K,
+    body: Body<D[N], K>,
+  ): Promise<Reply<D[N], K>> {
+    return new Promise((answer, reject) => {
+      const to = { node: this.#host.node, actor };
+      const fail = (code: AskErrorCode) => reject(new AskError(code, to, kind));
+      const result = this.#accept(to, {
+        kind,
+        body,
+        from: undefined,
+        asker: { waiting: () => true, answer, fail },
+      });
+      if (result !== "sent") fail(result);
+    });
+  }
 
   /** The transport to other nodes; undefined if there is none yet. */
   get transport(): Transport | undefined {

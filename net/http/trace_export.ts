@@ -6,7 +6,7 @@
  * No request waits for the exporter. If the collector is too slow or cannot be reached, spans are dropped and counted.
  */
 
-import type { Environment, Timer } from "../../storage/env/environment.ts";
+import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
 import type { Attribute, Span, TraceExportStatus, Tracer } from "../../actors/runtime/tracing.ts";
 
 /** The address where Jaeger and OpenTelemetry's collector take traces by default. */
@@ -23,7 +23,7 @@ export interface TraceExportOptions {
   /** The collector's address: `http://HOST[:PORT]/PATH`, or the same with `https`. */
   readonly endpoint: string;
   readonly tracer: Tracer;
-  readonly environment: Pick<Environment, "clock" | "fetch" | "log">;
+  readonly environment: Pick<Environment, "fetch" | "log">;
 }
 
 export class TraceExport {
@@ -31,6 +31,7 @@ export class TraceExport {
   #waiting: Span[] = [];
   /** The timer for sending the next batch of spans. Null if no spans are waiting or being sent. */
   #timer: Timer | null = null;
+  #timers: Pick<Clock, "after"> | null = null;
   #exported = 0;
   #dropped = 0;
 
@@ -47,10 +48,21 @@ export class TraceExport {
     return { exported: this.#exported, dropped: this.#dropped };
   }
 
+  /** Sends the spans in batches until `stop`. At other times they wait. */
+  keep(timers: Pick<Clock, "after">): void {
+    this.#timers = timers;
+    if (this.#waiting.length > 0) this.#plan();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = this.#timers = null;
+  }
+
   /** Take no more spans, and send the waiting ones. Called when the node stops. */
   async close(): Promise<void> {
     this.options.tracer.onSpan = null;
-    this.#timer?.cancel();
+    this.stop();
     if (this.#waiting.length > 0) await this.#send(LAST_TIMEOUT_MS);
   }
 
@@ -64,7 +76,7 @@ export class TraceExport {
   }
 
   #plan(): void {
-    this.#timer ??= this.options.environment.clock.after(PERIOD_MS, () => void this.#send());
+    this.#timer ??= this.#timers && this.#timers.after(PERIOD_MS, () => this.#send());
   }
 
   async #send(timeoutMs = TIMEOUT_MS): Promise<void> {

@@ -18,7 +18,7 @@ import { TraceExport } from "../http/trace_export.ts";
 import { RedisTls } from "../redis/redis_tls.ts";
 import { listen } from "../native/listener.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
-import { watchOwnAddress, whyAddressIsTaken } from "./own_address.ts";
+import { whyAddressIsTaken } from "./own_address.ts";
 import { createNetworkActors, type Ports } from "./socket_actors.ts";
 import { identify } from "../wire/greet.ts";
 import { drain, DRAIN_MS, LEFT, type NodeState, REMOVED } from "../../actors/node/state.ts";
@@ -195,7 +195,7 @@ async function serve(
   { http: httpOptions, resp, tracing }: NodeOptions,
   native: Pick<Ports, "socket" | "openNetwork">,
 ): Promise<Ports> {
-  const { settings, env, reserve, budget, state, tracer, system } = services;
+  const { settings, env, budget, state, tracer, system } = services;
   const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
   const traces = tracing === undefined ? null : createTraceExport(tracing, env, tracer);
   const openHttp = openHttpOf(httpOptions);
@@ -207,9 +207,6 @@ async function serve(
   }
   const ports = { ...native, resp, redisTls, http, openHttp, traces };
   await system.start(nodeTree(createParts(services, createNetworkActors(services, ports))));
-  reserve.keep();
-  if (state.settings.advertise !== undefined) watchOwnAddress(state, system);
-  void system.terminated.then(() => reserve.stop());
   void system.terminated.then(() => budget.close());
   env.log.info("serving", {
     address: state.facts.address,

@@ -8,11 +8,12 @@
 
 import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { end, type NodeState } from "../../actors/node/state.ts";
-import type { Environment, Timer } from "../../storage/env/environment.ts";
+import type { Clock, Environment } from "../../storage/env/environment.ts";
 import { errorMessage } from "../../actors/runtime/supervisor.ts";
 import { OTHER_SECRET } from "../../storage/env/real/system_calls.ts";
 import { HandshakeRefused, identify } from "../wire/greet.ts";
 import type { NodeSystem } from "../../actors/messages/directory.ts";
+import type { Chore } from "../../actors/node/housekeeper.ts";
 
 /** The time between two checks of a running node that has not reached itself yet. */
 const CHECK_MS = 5_000;
@@ -32,12 +33,12 @@ export async function whyAddressIsTaken(
 }
 
 /** Connects to this node's advertised address until a node answers. Stops this node if that is another node. */
-export function watchOwnAddress(state: NodeState, system: NodeSystem): void {
+export function watchOwnAddress(state: NodeState, system: NodeSystem): Chore {
   const { environment, facts: { address, bootId } } = state;
-  let timer: Timer | null = environment.clock.after(CHECK_MS, () => void check(true));
-  const check = async (isFirst: boolean) => {
+  let running: Pick<Clock, "after"> | null = null;
+  const check = async (timers: Pick<Clock, "after">, isFirst: boolean) => {
     const answer = await identify(environment, address).catch(errorMessage);
-    if (timer === null) return;
+    if (timers !== running) return;
     if (typeof answer !== "string") {
       if (answer.bootId !== bootId) end(state, system, taken(address, answer));
       return;
@@ -48,12 +49,15 @@ export function watchOwnAddress(state: NodeState, system: NodeSystem): void {
         why: answer,
       });
     }
-    timer = environment.clock.after(CHECK_MS, () => void check(false));
+    timers.after(CHECK_MS, () => check(timers, false));
   };
-  void system.terminated.then(() => {
-    timer?.cancel();
-    timer = null;
-  });
+  return {
+    keep(timers) {
+      running = timers;
+      timers.after(CHECK_MS, () => check(timers, true));
+    },
+    stop: () => running = null,
+  };
 }
 
 function taken(address: string, facts: Facts | null): string {

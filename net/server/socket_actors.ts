@@ -24,17 +24,18 @@ import type { Refused } from "../wire/messages/handshake_messages.ts";
 import { CONTROL } from "../wire/registry.ts";
 import { secureNetworkOf } from "../wire/secured.ts";
 import {
-  dial,
   duplicate,
   type NetworkActors,
   type NodeServices,
-  onForgotten,
   onRemoved,
   VERSION,
 } from "../../actors/node/parts.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
-import type { NodeActor } from "../../actors/messages/directory.ts";
+import type { NodeActor, NodeSystem } from "../../actors/messages/directory.ts";
+import { trustRef } from "../../actors/node/registrar.ts";
+import { parseAddress } from "../../storage/env/address.ts";
+import { watchOwnAddress } from "./own_address.ts";
 
 /** The ports of a node, and its connection to a collector of traces. */
 export interface Ports {
@@ -55,7 +56,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
   const { env, access, state, system } = services;
   const { socket, http: httpPort, openHttp, traces } = ports;
   const metrics = new RequestMetrics();
-  const { facts } = state;
+  const { facts, register } = state;
   const others = otherPorts(services, ports, metrics);
   state.ports = ["listener", ...others.map(({ name }) => name)];
   const control = new ControlCodec(CONTROL, () => env.clock.now());
@@ -69,13 +70,16 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
   };
   const checkAddress = async ({ nodeId: id, address }: Facts): Promise<Refused | null> => {
     const member = state.ring.members.find((one) => one.id === id);
-    if (member === undefined || state.addresses.of(member) === address) return null;
+    if (member === undefined || register.addresses.of(member) === address) return null;
     const why = await probe(otherNodes, { id, address });
     return why === null ? null : { code: NOT_REACHED, message: notReached(facts.address, address, why) };
   };
   return {
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
     others: otherNodes,
+    chores: [state.settings.advertise === undefined ? null : watchOwnAddress(state, system), traces].filter((
+      chore,
+    ) => chore !== null),
     onRequest: (elapsedMs) => metrics.durations.observe(elapsedMs),
     secrets: {
       names: () => secureNetworkOf(env)?.secretNames ?? [],
@@ -91,9 +95,9 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
       facts,
       control,
       currentRing: () => state.ring,
-      addressOf: (member) => state.addresses.of(member),
+      addressOf: (member) => register.addresses.of(member),
       checkAddress,
-      onIntroduced: (member) => state.onIntroduced(member),
+      onIntroduced: (member) => locate(system, member),
       setTransport: (transport) => system.setTransport(transport),
       onBusy,
       onPeer: (member, event, code, forgotten = null) => {
@@ -102,10 +106,10 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         }
         if (code === NOT_REACHED) state.notReachedBy.add(member);
         else state.notReachedBy.delete(member);
-        if (forgotten !== null) void onForgotten(services, forgotten);
+        if (forgotten !== null) system.ref("registrar").tell("forgotten", forgotten);
         // A node that was removed from the cluster while it was down finds out when a member refuses its connection.
         if (code === "removed") onRemoved(services, isLeaving(state.ring, facts.nodeId));
-        if (event === "connected") void state.trust.note({ kind: "accepted", member });
+        if (event === "connected") void trustRef(register, system).note({ kind: "accepted", member });
       },
     }),
     listeners: [
@@ -118,10 +122,10 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         send: (envelope) => system.transport?.send(envelope) ?? false,
         checkAddress,
         onIntroduced: async (peer) => {
-          state.onIntroduced(peer);
-          if (facts.isMember(peer.nodeId)) await state.starts.onIntroduced(peer);
+          locate(system, peer);
+          await (await system.call("registrar", "introduced", peer)).saved;
         },
-        onPeer: (member) => dial(system, member),
+        onPeer: (node) => void system.ref("peers").tell("heard", { node }),
         onBusy,
         isCurrent: (user) => access.isCurrent(user),
         metrics,
@@ -143,6 +147,11 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
       ...others,
     ],
   };
+}
+
+/** Tells the registrar the address that a member has announced in its handshake. */
+function locate(system: NodeSystem, { nodeId: node, startNumber, address }: Facts): void {
+  if (parseAddress(address) !== null) system.ref("registrar").tell("located", { node, startNumber, address });
 }
 
 type OtherPort = NodeActor<HttpProtocol> | NodeActor<RedisPortProtocol>;

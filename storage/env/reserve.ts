@@ -17,7 +17,14 @@
  * complete. On a small disk, it reserves only half of the disk, so that there is space for values.
  */
 
-import { type Disk, DiskError, type DiskFile, type Environment, type Timer } from "./environment.ts";
+import {
+  type Clock,
+  type Disk,
+  DiskError,
+  type DiskFile,
+  type Environment,
+  type Timer,
+} from "./environment.ts";
 import { listDirectory, sizeOf } from "./tree_disk.ts";
 import { backoffMs } from "../util/backoff.ts";
 
@@ -42,6 +49,8 @@ export class Reserve {
   /** How many bytes of a new reserve file were written so far; 0 if no such file is being made. */
   #madeBytes = 0;
   #timer: Timer | null = null;
+  /** The timers for the background work. Null before `keep` and after `stop`. */
+  #timers: Pick<Clock, "after"> | null = null;
   #failures = 0;
   /** Whether the reserve file exists. It may be empty. */
   #isMade = false;
@@ -167,7 +176,9 @@ export class Reserve {
     return this.keptBytes < this.wantedBytes && this.#isMade;
   }
 
-  keep(): void {
+  /** Makes the reserve file in the background, and keeps it complete until `stop`. */
+  keep(timers: Pick<Clock, "after">): void {
+    this.#timers = timers;
     if (this.keptBytes < this.fullBytes) this.#timer ??= this.#after(0);
   }
 
@@ -182,7 +193,7 @@ export class Reserve {
 
   stop(): void {
     this.#timer?.cancel();
-    this.#timer = null;
+    this.#timer = this.#timers = null;
     this.#discardMade();
   }
 
@@ -215,8 +226,8 @@ export class Reserve {
     }
   }
 
-  #after(delayMs: number): Timer {
-    return this.environment.clock.after(delayMs, () => {
+  #after(delayMs: number): Timer | null {
+    return this.#timers && this.#timers.after(delayMs, () => {
       this.#timer = null;
       this.#tick();
     });

@@ -58,7 +58,7 @@ Deno.test("reserve: disk space is reserved in steps, and a restarted node keeps 
   const { simulation, environment, disk } = machine();
   const reserve = new Reserve(environment, "data", 3 * MIB);
   assertEquals(reserve.keptBytes, 0);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(30);
   assertEquals([reserve.keptBytes, disk.usedBytes], [0, 2 * MIB]);
   await simulation.runFor(100);
@@ -66,7 +66,7 @@ Deno.test("reserve: disk space is reserved in steps, and a restarted node keeps 
   simulation.killNode(NODE);
   const again = new Reserve(simulation.environment(NODE), "data", 3 * MIB);
   assertEquals(again.keptBytes, 3 * MIB);
-  again.keep();
+  again.keep(again.environment.clock);
   await simulation.runFor(100);
   assertEquals(disk.usedBytes, 3 * MIB);
 });
@@ -74,7 +74,7 @@ Deno.test("reserve: disk space is reserved in steps, and a restarted node keeps 
 Deno.test("disk space reserve: if its configured size is 0, no disk space is reserved", async () => {
   const { simulation, environment, disk } = machine();
   const reserve = new Reserve(environment, "data", 0);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(LATER_MS);
   assertEquals([reserve.keptBytes, disk.usedBytes], [0, 0]);
   assertEquals(reserve.onFull(10), false);
@@ -84,7 +84,7 @@ Deno.test("reserve: if the disk has too little space, nothing is reserved, and a
   const { simulation, environment, disk, room } = largeMachine();
   room(2 * MIB);
   const reserve = new Reserve(environment, "data", 3 * MIB);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(500);
   assertEquals([reserve.keptBytes, disk.usedBytes], [0, 0]);
   room(4 * MIB);
@@ -96,7 +96,7 @@ Deno.test("reserve: while the reserve of disk space is still incomplete, any wri
   const { simulation, environment, disk, room } = largeMachine();
   room(4 * MIB);
   const reserve = new Reserve(environment, "data", 4 * MIB);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(50);
   assertEquals(disk.usedBytes, 3 * MIB);
   assertEquals(write(diskOf(reserve, environment), "data/x.log", 2 * MIB), 2 * MIB);
@@ -106,7 +106,7 @@ Deno.test("reserve: while the reserve of disk space is still incomplete, any wri
 Deno.test("reserve: on a full disk, the node's own writes may use the reserved space, but writes of clients may not", async () => {
   const { simulation, environment, disk, room } = machine();
   const reserve = new Reserve(environment, "data", MIB);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(100);
   room(0);
   const own = diskOf(reserve, environment);
@@ -125,7 +125,7 @@ Deno.test("reserve: on a full disk, the node's own writes may use the reserved s
 Deno.test("reserve: after writes have used reserved disk space, the reserve grows back as soon as the disk has room", async () => {
   const { simulation, environment, disk, room } = machine();
   const reserve = new Reserve(environment, "data", MIB);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(100);
   room(0);
   assertEquals(write(diskOf(reserve, environment), "data/own", 10_000), 10_000);
@@ -146,11 +146,11 @@ Deno.test("disk space reserve: on a read-only disk or in a missing directory, no
   const { simulation, environment, disk } = machine();
   disk.faults.readOnly = true;
   const reserve = new Reserve(environment, "data", MIB);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(LATER_MS);
   assertEquals([reserve.keptBytes, reserve.onFull(1)], [0, false]);
   const elsewhere = new Reserve(environment, "none", MIB);
-  elsewhere.keep();
+  elsewhere.keep(elsewhere.environment.clock);
   await simulation.runFor(LATER_MS);
   assertEquals(elsewhere.keptBytes, 0);
   elsewhere.stop();
@@ -159,7 +159,7 @@ Deno.test("disk space reserve: on a read-only disk or in a missing directory, no
 async function madeReserve(sizeBytes: number) {
   const made = machine();
   const reserve = new Reserve(made.environment, "data", sizeBytes);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await made.simulation.runFor(100);
   return { ...made, reserve };
 }
@@ -203,7 +203,7 @@ Deno.test("reserve: if the free space is unknown, values are refused while a par
   const { simulation, environment, room } = machine();
   const disk = withMethod(environment.disk, "space", () => null);
   const reserve = new Reserve({ ...environment, disk }, "data", MIB);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(100);
   room(0);
   write(reserveDisk(disk, reserve), "data/all", MIB);
@@ -220,7 +220,7 @@ Deno.test("reserve: a flood of writes on a full disk does not measure the free s
     return environment.disk.space(directory);
   });
   const reserve = new Reserve({ ...environment, disk }, "data", MIB);
-  reserve.keep();
+  reserve.keep(reserve.environment.clock);
   await simulation.runFor(100);
   room(0);
   measurements = 0;

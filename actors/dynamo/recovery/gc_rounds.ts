@@ -63,6 +63,12 @@ function assertOrderKept(before: Rounds, after: Rounds): void {
   assert(isOrdered(after) || !isOrdered(before), "the steps of tombstone collection are out of order");
 }
 
+/** A node's progress in tombstone collection, for reading. */
+export type GcRoundsView = Pick<GcRounds, keyof Rounds | "report">;
+
+/** Asks the registrar to take a step of a round. Resolves to true when the step is saved and in force. */
+export type TakeStep<Step> = (step: Step, round: number) => Promise<boolean>;
+
 export class GcRounds {
   #rounds: Rounds;
   /** How often this node has entered another cluster. */

@@ -270,10 +270,26 @@ export function trustInStore(
   };
 }
 
-/** Holds the trust of one node, and saves each change of it. */
-export interface TrustKeeper {
+/** The trust of one node, for reading. */
+export interface TrustView {
   /** Says how far the node may rely on its data directory. An event updates this value before the save ends. */
   readonly now: Trust;
+}
+
+/** The events that other actors report to the registrar. It finds the remaining ones itself. */
+export type ReportedEvent = Extract<
+  TrustEvent,
+  { kind: "accepted" | "voteRestored" | "storeChecked" | "lostWrites" | "refilled" | "outdated" }
+>;
+
+/** The trust of one node, for an actor that reports events. */
+export interface TrustRef extends TrustView {
+  /** Sends an event to the registrar, so `now` changes later. Resolves when it is saved, and rejects if that fails. */
+  note(event: ReportedEvent): Promise<void>;
+}
+
+/** Holds the trust of one node, and saves each change of it. Only the registrar has it. */
+export interface TrustKeeper extends TrustView {
   /** Updates `now` for an event, and saves the result. If saving fails, the promise rejects. */
   note(event: TrustEvent): Promise<void>;
 }

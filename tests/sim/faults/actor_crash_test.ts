@@ -16,6 +16,7 @@ const QUORUM = { n: 3, r: 2, w: 2 };
 const SOON: NodeInternals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 
 const ACTORS = [
+  "registrar",
   "ring_manager",
   "replica_store",
   "peers",

@@ -1,0 +1,225 @@
+/**
+ * The registrar is the only writer of the register: the ring in use, the trust, the GC rounds, and the starts and
+ * addresses of the members. Other actors read the register directly, because the stores need it for every request.
+ *
+ * These facts have one writer because they change together. A node that enters another cluster must forget its GC
+ * rounds in the same step, and a missed round must end the trust before the node catches up.
+ *
+ * A lost message could bring deleted values back. So the mailbox has no limit, and both the mailbox and the register
+ * survive a restart of the actor. No handler waits, so a disk that hangs delays no doubt. A message may still be late:
+ *
+ * - The ring manager, the gossiper, the listener, the collector and the hint store wait for the reply before their next
+ *   step. For them, a late registrar is like a slow disk.
+ * - The actor `peers` does not wait. For its news, a late registrar is like a slow network.
+ * - The replica store acts on its own doubts at once, and reports them for its next start. Its report that it has
+ *   checked all partitions may cross the news of an older copy. The registrar then ignores the report.
+ */
+
+import { Addresses } from "../dynamo/gossip/addresses.ts";
+import type { ProcessStart } from "../dynamo/gossip/facts.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { GcRounds, type GcRoundsView, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
+import {
+  atStart,
+  type PlaceInRing,
+  trustInStore,
+  type TrustRef,
+  type TrustView,
+} from "../dynamo/recovery/trust.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { NodeActor, NodeContext, NodeSystem } from "../messages/directory.ts";
+import type { GossipNews, RegistrarProtocol } from "../messages/registrar_protocol.ts";
+import type { CurrentRing } from "../messages/ring_protocol.ts";
+import type { Handlers } from "../runtime/messages.ts";
+import { loadRounds, roundsFact } from "./data_directory.ts";
+import type { NodeJournal } from "./node_journal.ts";
+import { loadAddress, saveAddress } from "./saved_addresses.ts";
+import { Starts } from "./starts.ts";
+import { JournalTrustKeeper } from "./trust_keeper.ts";
+import { savedTrust } from "./trust_record.ts";
+
+const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
+const MISSED_ROUND = "tombstones were collected without this joining node: it fetches all data again";
+
+/** The registrar's state, as other actors may read it. */
+export interface Register {
+  /** The ring, as the ring manager last reported it. */
+  readonly current: CurrentRing;
+  readonly trust: TrustView;
+  /** How often this process has learned that its data directory is an older copy. */
+  readonly olderCopies: number;
+  readonly gcRounds: GcRoundsView;
+  readonly starts: Pick<Starts, "forgottenBy">;
+  readonly addresses: Pick<Addresses, "of" | "located" | "toTell">;
+}
+
+/** Reads the register from the journal. Returns it together with the actor that writes it. */
+export function openRegister(
+  journal: NodeJournal,
+  { ring, address }: { readonly ring: Ring; readonly address: string },
+  system: Pick<NodeSystem, "ref">,
+): { readonly register: Register; readonly registrar: NodeActor<RegistrarProtocol> } {
+  const one = new Registrar(journal, ring, address, system);
+  return {
+    register: one,
+    registrar: {
+      name: "registrar",
+      mailboxCapacity: Infinity,
+      keepsMailbox: true,
+      start: (context) => one.start(context),
+    },
+  };
+}
+
+/** Returns a reference that reads the trust from the register, and sends events to the registrar. */
+export function trustRef(register: Register, system: NodeSystem): TrustRef {
+  return {
+    get now() {
+      return register.trust.now;
+    },
+    note(event) {
+      const { olderCopies } = register;
+      const saving = system.call("registrar", "note", { event, olderCopies }).then(({ saved }) => saved);
+      saving.catch(() => {}); // a sender need not wait: the next event saves again
+      return saving;
+    },
+  };
+}
+
+class Registrar implements Register {
+  current: CurrentRing;
+  olderCopies = 0;
+  readonly trust: JournalTrustKeeper;
+  readonly gcRounds: GcRounds;
+  readonly starts: Starts;
+  readonly addresses: Addresses;
+  /** Boot ids of this node's earlier runs that were missing from its restored journal, and are being saved now. */
+  readonly #learning = new Set<string>();
+  /** A save may outlast this instance of the actor, so messages that follow a save go through `system`. */
+  #context!: NodeContext<RegistrarProtocol>;
+
+  constructor(
+    readonly journal: NodeJournal,
+    ring: Ring,
+    address: string,
+    readonly system: Pick<NodeSystem, "ref">,
+  ) {
+    const node = journal.identity;
+    this.current = { ring, writesBlocked: false };
+    this.starts = new Starts(journal);
+    const own = () => ({ node, startNumber: journal.startNumber, address });
+    this.addresses = new Addresses({
+      own,
+      ring: () => this.current.ring,
+      load: (member) => loadAddress(journal, member),
+      save: (announcement) => saveAddress(journal, announcement),
+      onMoved: (member) => this.#dial(member),
+    });
+    saveAddress(journal, own());
+    const known = loadRounds(journal, ring);
+    const found = { ...this.#placeInRing(), isCopy: journal.isCopy, hasRounds: known !== null };
+    this.trust = new JournalTrustKeeper(
+      atStart(savedTrust(journal), found),
+      journal,
+      () => this.#onOlderCopy(),
+    );
+    this.gcRounds = new GcRounds({
+      node,
+      members: () => this.current.ring.members.map(({ id }) => id),
+      trust: this.trust,
+      known: known ?? NO_ROUNDS,
+      save: (rounds) => this.trust.save([roundsFact(this.current.ring, rounds)]),
+    });
+  }
+
+  start(context: NodeContext<RegistrarProtocol>): Handlers<RegistrarProtocol> {
+    this.#context = context;
+    const { trust, gcRounds, starts, addresses } = this;
+    return {
+      current: (current) => this.#onCurrent(current),
+      note: ({ event, olderCopies }) => {
+        const hasCrossed = event.kind === "storeChecked" && olderCopies !== this.olderCopies;
+        return { saved: hasCrossed ? trust.save([]) : trust.note(event) };
+      },
+      storeOpened: ({ facts, ...store }) => {
+        const found = trustInStore(trust.now, store);
+        return { ...found, saved: trust.note({ kind: "storeChecked", ...found }, facts) };
+      },
+      step: ({ step, round }) => ({ saved: gcRounds[step](round) }),
+      admitted: (report) => gcRounds.learnFrom(report),
+      heard: (heard) => this.#onHeard(heard),
+      located: (announcement) => addresses.onIntroduced(announcement),
+      introduced: (peer) => ({
+        saved: this.#isOtherMember(peer.nodeId) ? starts.onIntroduced(peer) : Promise.resolve(),
+      }),
+      forgotten: (start) => void this.#onForgotten(start),
+    };
+  }
+
+  #isOtherMember(node: NodeId): boolean {
+    return node !== this.journal.identity && this.current.ring.members.some(({ id }) => id === node);
+  }
+
+  #placeInRing(): PlaceInRing {
+    const { members, change } = this.current.ring;
+    const node = this.journal.identity;
+    const others = members.map(({ id }) => id).filter((id) => id !== node);
+    return { others, gone: change?.gone ?? [], isJoining: change?.joining === node };
+  }
+
+  /** Connect to a member now, unless this node is connected to it at its present address. */
+  #dial(node: NodeId): void {
+    this.system.ref("peers").tell("heard", { node });
+  }
+
+  #onCurrent(current: CurrentRing): void {
+    const isOtherCluster = current.ring.clusterId !== this.current.ring.clusterId;
+    this.current = current;
+    if (isOtherCluster) this.gcRounds.enter();
+    void this.trust.note({ kind: "ring", ...this.#placeInRing(), isOtherCluster });
+  }
+
+  #onHeard({ from, gcRounds, addresses, starts }: GossipNews): void {
+    this.gcRounds.hear(from, gcRounds);
+    void this.trust.note({ kind: "comparedRounds" });
+    for (const announcement of addresses) this.addresses.onHeard(announcement);
+    for (const start of starts) if (this.#isOtherMember(start.node)) this.starts.onHeard(start.node, start);
+  }
+
+  /** Make the replica store give up its data. It serves none until it has done so, or has restarted. */
+  #onOlderCopy(): void {
+    const facts = { startNumber: this.journal.startNumber, tombstoneRound: this.gcRounds.announced };
+    this.#context.log.error(this.trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
+    this.olderCopies++;
+    this.gcRounds.forgetReports();
+    this.#context.announce("replica_store", "loseAll", {});
+  }
+
+  /**
+   * Called when a member remembers a run of this node that the node's journal has no record of. The data directory is
+   * then an older copy. So the node fetches all data again, and no longer votes on ring changes.
+   */
+  async #onForgotten(start: ProcessStart): Promise<void> {
+    const { journal } = this;
+    const { startNumber, bootId } = start;
+    // Several members may report the same earlier run of this node. Handle each run (`bootId`) only once.
+    const isKnown = journal.pastBootIds.includes(bootId) && journal.startNumber > startNumber;
+    if (isKnown || this.#learning.has(bootId)) return;
+    this.#learning.add(bootId);
+    try {
+      // Do not mark the partitions as outdated again for a run from before this node last fetched all data. A needless
+      // mark is harmful: if two owners both have outdated copies, they merge them, and deleted values come back.
+      if (!journal.hasOutlived(startNumber)) await this.trust.note({ kind: "forgotStart" });
+      await journal.outlive(start);
+      this.system.ref("gossiper").tell("outlive", { startNumber: journal.startNumber });
+      for (const { id } of this.current.ring.members) this.#dial(id);
+    } catch (error) {
+      // The other members refuse this node's handshakes until the save succeeds. Each refusal retries the save.
+      this.#context.log.error("cannot save that the directory is an older copy; trying again", {
+        error: String(error),
+      });
+    } finally {
+      this.#learning.delete(bootId);
+    }
+  }
+}
