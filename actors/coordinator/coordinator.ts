@@ -38,6 +38,7 @@ import { DeliveryOperation } from "./delivery.ts";
 import { GetOperation } from "./get_operation.ts";
 import { Handover } from "./handover.ts";
 import { Leader } from "./leader.ts";
+import { StoreStep } from "./leader_operations.ts";
 import { LeaderRouter } from "./leader_router.ts";
 import { Messenger } from "./messenger.ts";
 import { type OperationReply, Operations, perform, type Steps } from "./operation.ts";
@@ -64,6 +65,11 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
     reentrant: true, // so that it handles other messages while an `ask` waits for a procedure
     async start(context) {
       const { ring } = await context.ref("ring_manager").ask("current", {}, { timeoutMs: 10_000 });
+      // The gossiper reports only changes, and a crash loses the mailbox. So ask it which nodes are down.
+      const news = isRestart
+        ? await context.ref("gossiper").ask("describe", {}, { timeoutMs: 1_000 }).catch(() => [])
+        : [];
+      for (const { node, liveness } of news) options.peers.onLiveness(node, liveness);
       const messenger = new Messenger(options.peers, context, ring);
       const started = new Coordinator(options, messenger, forwarded, selfCheck, isRestart);
       if (isRestart) {
@@ -168,6 +174,7 @@ class Coordinator {
       peerLost: ({ node }) => this.#onPeerLost(node),
       restarted: (_, from) => from && operations.onPeerLost(from.node),
       storeReset: () => operations.onPeerLost(self),
+      storeStopped: () => operations.expire((operation) => operation instanceof StoreStep),
       drain: () => this.#onDrain(),
       recheck: () => operations.recheck(),
       tick: () => operations.onTick(),

@@ -127,6 +127,13 @@ export class Operations {
     return () => ids.every((id) => this.#waiting.get(id) === undefined);
   }
 
+  /** Ends operations before their deadline, because their replies will not come. */
+  expire(isChosen: (operation: Operation<unknown>) => boolean): void {
+    for (const task of this.#waiting.values()) {
+      if (isChosen(task.operation)) this.#settle(task, task.operation.expire());
+    }
+  }
+
   onReply(correlationId: number, from: NodeId, reply: OperationReply): void {
     const task = this.#waiting.get(correlationId);
     if (task === undefined) return;

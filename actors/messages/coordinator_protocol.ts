@@ -283,6 +283,8 @@ export type CoordinatorProtocol = OriginProtocol & ProtocolOf<typeof COORDINATOR
   created: [{ correlationId: number; answer: VersionAnswer }, void];
   /** The ring has changed. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
+  /** This node's replica store has ended. Its successor creates no change under its terms. Never sent to a peer. */
+  storeStopped: [Record<never, never>, void];
   /** This node's replica store has restarted, and has lost data. Never sent to a peer. */
   storeReset: [Record<never, never>, void];
   /** The connection to a member broke. Messages may be lost. Never sent to a peer. */

@@ -58,6 +58,7 @@ export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaSto
     async start(context) {
       const store = new ReplicaStore(options, context, await options.open(context));
       context.onStop(() => store.close());
+      context.onStop(() => void context.ref("coordinator").tell("storeStopped", {}));
       return store.handlers();
     },
   };
