@@ -30,7 +30,7 @@ import { isItemKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 import { ScriptEngine } from "../lua/engine.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../messages/coordinator_protocol.ts";
-import { MIN_LEFT_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../messages/timeouts.ts";
+import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../messages/timeouts.ts";
 import { Stalls } from "../runtime/stalls.ts";
 import { type Admission, isLarge, NO_TURN } from "./admission.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
@@ -42,6 +42,8 @@ import type { CoordinatorOptions } from "./options.ts";
 const BATCH_CHANGES = 256;
 
 const HANDED_OVER: Setback = { ...definitely("unavailable", "another owner leads now"), declined: "unable" };
+
+type Created = StepResult<Replicable & CreatedChange>;
 
 class QueuedChange implements WaitingChange {
   readonly change: AtomicChange;
@@ -200,16 +202,15 @@ class BatchHost implements LeaderHost {
     );
   }
 
-  *create(draft: ChangeDraft, createBy: number): Steps<StepResult<Replicable & CreatedChange>> {
-    const { partition, key } = this;
+  *create(draft: ChangeDraft, createBy: number): Steps<Created> {
     const sizeBytes = sizeOfDraft(draft);
-    const send = (correlationId: number) =>
-      this.#store.tell("createChange", { correlationId, partition, key, draft, createBy });
-    const refusal = isLarge(sizeBytes) ? yield* this.#enter(sizeBytes, createBy) : null;
-    const created = refusal ??
-      (yield* perform(new StoreStep<Replicable & CreatedChange>(this.#call.deadline, send)));
+    const created = yield* isLarge(sizeBytes)
+      ? this.#createInTurn(draft, createBy, sizeBytes)
+      : this.#createNow(draft, createBy);
     if (!created.ok) this.#leave();
-    else if (needsTombstone(draft.read, draft.nowMs) && !isItemKey(key)) this.leader.options.onExpired?.();
+    else if (needsTombstone(draft.read, draft.nowMs) && !isItemKey(this.key)) {
+      this.leader.options.onExpired?.();
+    }
     return created;
   }
 
@@ -239,17 +240,27 @@ class BatchHost implements LeaderHost {
     return this.#messenger.to(this.#messenger.self).store;
   }
 
-  /** Waits for the turn of a large version. Returns null if the version may be created now. */
-  *#enter(sizeBytes: number, createBy: number): Steps<Setback | null> {
+  #createNow(draft: ChangeDraft, createBy: number): Steps<Created> {
+    const { partition, key } = this;
+    const send = (correlationId: number) =>
+      this.#store.tell("createChange", { correlationId, partition, key, draft, createBy });
+    return perform(new StoreStep<Replicable & CreatedChange>(this.#call.deadline, send));
+  }
+
+  /** A large version waits for its turn, and then for room in the journal, which other leaders fill, too. */
+  *#createInTurn(draft: ChangeDraft, createBy: number, sizeBytes: number): Steps<Created> {
     const { stalls, admission } = this.leader;
     const begunAt = stalls.tick();
-    if (
-      !(yield* admission.creating.enter(sizeBytes, Math.min(createBy, this.#call.deadline - MIN_LEFT_MS)))
-    ) {
-      return this.now() >= createBy ? LATE : NO_TURN;
+    const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);
+    if (yield* admission.creating.enter(sizeBytes, deadline)) {
+      this.#admittedBytes = sizeBytes;
+      do {
+        const created = stalls.hasStalledSince(begunAt) ? LATE : yield* this.#createNow(draft, createBy);
+        if (created.ok || created.isLate || created.code !== "overloaded") return created;
+        yield* pauseUntil(this.now() + RETRY_MS);
+      } while (this.now() < deadline);
     }
-    this.#admittedBytes = sizeBytes;
-    return stalls.hasStalledSince(begunAt) ? LATE : null;
+    return this.now() >= createBy ? LATE : NO_TURN;
   }
 
   #leave(): void {

@@ -5,6 +5,9 @@
  * If an owner seems to be down or does not answer, the next healthy node keeps the object for it as a hint
  * (`actors/repair/handoff.ts`). A sloppy write can count this stand-in in place of the owner. A strict write also
  * leaves hints, but never counts them. A term leaves no hints: its leader sends it again to an owner that it needs.
+ *
+ * The sender of a plain write can repeat it, but nobody may repeat an atomic change. So for a change, a replica that is
+ * too busy has not failed: it gets the object again a little later.
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -36,6 +39,8 @@ export class Replication {
   readonly #write: ReplicaWrite;
   /** Decides when to resend the object to nodes that have not answered. Null until the write has taken `LATE_WRITE_MS`. */
   #resend: Resend | null = null;
+  /** The nodes that were too busy for an atomic change. No copy is on its way to them, so its size adds no delay. */
+  #busy: { readonly nodes: Set<NodeId>; readonly resend: Resend } | null = null;
   readonly #sentAt: number;
   /** True until a node is unreachable, late or refuses. Until then, `outcome` assumes that W nodes will acknowledge. */
   #isHopeful: boolean;
@@ -69,7 +74,7 @@ export class Replication {
       if (isStored && replica === peers.self || messenger.write(replica, this.#write)) continue;
       this.#isHopeful = false;
       this.quorum.doubt(replica);
-      this.quorum.add(replica, { ...UNSENT, code: peers.whyUnsent(replica) });
+      this.#record(replica, { ...UNSENT, code: peers.whyUnsent(replica) });
     }
     this.#findStandIns();
   }
@@ -87,8 +92,16 @@ export class Replication {
     this.#add(node, answer);
   }
 
+  #record(node: NodeId, answer: WriteAnswer): void {
+    if (answer.ok || answer.code !== "overloaded" || !this.#write.isAtomic) {
+      return this.quorum.add(node, answer);
+    }
+    this.#busy ??= { nodes: new Set(), resend: new Resend(this.messenger.now()) };
+    this.#busy.nodes.add(node);
+  }
+
   #add(node: NodeId, answer: WriteAnswer): void {
-    this.quorum.add(node, answer);
+    this.#record(node, answer);
     if (answer.ok) return;
     this.#isHopeful = false;
     if (answer.code === "unavailable" || answer.code === "unreadable") this.quorum.doubt(node);
@@ -108,6 +121,10 @@ export class Replication {
   onTick(nowMs: number): void {
     if (nowMs < this.#sentAt + LATE_WRITE_MS) return;
     this.#isHopeful = false;
+    const busy = this.#busy;
+    for (const replica of busy?.resend.isDue(nowMs) ? this.quorum.silent() : []) {
+      if (busy!.nodes.has(replica) && this.messenger.write(replica, this.#write)) busy!.nodes.delete(replica);
+    }
     const { length } = this.#write.object;
     this.#resend ??= new Resend(
       this.#sentAt,

@@ -1,0 +1,134 @@
+/** Members that are neither well nor dead: slow, far away, stopping, or busy with large values. */
+
+import { Handover } from "../../../actors/coordinator/handover.ts";
+import { until } from "../../../actors/coordinator/operation.ts";
+import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import type { Client } from "../../../net/client/client.ts";
+import { simulated } from "../../../net/redis/testing/simulated.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { machine, onStage, type Stage } from "../stage.ts";
+import { isAtRest } from "./under_load.ts";
+
+const CALLS = {
+  get: (client: Client, n: number) => client.get(`plain${n % 50}`),
+  "linearizable get": (client: Client, n: number) => client.get(`counter${n % 50}`, { linearizable: true }),
+  set: (client: Client, n: number) => client.set(`plain${n % 50}`, "v"),
+  increment: (client: Client, n: number) => client.increment(`counter${n % 50}`),
+};
+type CallName = keyof typeof CALLS;
+
+/** Begins a call every 13 ms, so that a pause delays its full share of the calls. Returns the p90 of each kind. */
+async function measure({ world, sleep }: Stage, client: Client): Promise<Record<CallName, number>> {
+  const { clock } = world.environment("harness");
+  const p90s = {} as Record<CallName, number>;
+  for (const name of Object.keys(CALLS) as CallName[]) {
+    const times: Promise<number>[] = [];
+    for (let n = 0; n < 200; n++) {
+      const begunAt = clock.now();
+      times.push(CALLS[name](client, n).then(() => clock.now() - begunAt));
+      await sleep(13);
+    }
+    p90s[name] = (await Promise.all(times)).sort((a, b) => a - b)[180]!;
+  }
+  return p90s;
+}
+
+Deno.test("a member that runs only 100 ms of every 600 at most doubles the p90 of calls at a good node", () =>
+  onStage({ nodes: 3 }, async (stage) => {
+    const { cluster, world, sleep } = stage;
+    await using client = await cluster.connect({ to: [0] });
+    const calm = await measure(stage, client);
+    let isSlow = true;
+    const slowing = (async () => {
+      while (isSlow) {
+        world.pauseNode(machine(2));
+        await sleep(500);
+        world.resumeNode(machine(2));
+        await sleep(100);
+      }
+    })();
+    await sleep(3_000);
+    const beside = await measure(stage, client);
+    isSlow = false;
+    await slowing;
+    for (const name of Object.keys(CALLS) as CallName[]) {
+      assert(beside[name] <= 2 * calm[name], `${name}: ${beside[name]} ms instead of ${calm[name]}`);
+    }
+  }));
+
+/** The round trips between the zones a, b and c. Node `i` is in zone `i % 3`. */
+const ROUND_TRIPS_MS = [[0, 20, 140], [20, 0, 150], [140, 150, 0]];
+
+Deno.test("calls from two near zones do not wait for the third, far one", () =>
+  onStage({ nodes: 1, machines: 6, node: { zone: "a" } }, async (stage) => {
+    await using client = await stage.cluster.connect({ to: [0] });
+    for (let index = 1; index < 6; index++) {
+      await stage.cluster.start(index, { zone: "abc"[index % 3]!, seeds: [stage.cluster.node(0).address] });
+      await stage.until(() => isAtRest(client, index + 1));
+    }
+    for (let from = 0; from < 6; from++) {
+      for (let to = 0; to < 6; to++) {
+        const link = stage.world.network.link(machine(from), machine(to));
+        if (from % 3 !== to % 3) link.delayMinMs = link.delayMaxMs = ROUND_TRIPS_MS[from % 3]![to % 3]! / 2;
+      }
+    }
+    await stage.sleep(5_000);
+    const p90s = await measure(stage, client);
+    const { get, set, increment } = p90s;
+    assert(get <= 25 && p90s["linearizable get"] <= 25 && set <= 50 && increment <= 90, JSON.stringify(p90s));
+  }));
+
+/** Restarts node 3 gracefully, several times, while the others take increments. Returns the failures. */
+async function restartUnderIncrements(): Promise<string[]> {
+  const failures: string[] = [];
+  await onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+    let isOver = false;
+    const workers = Array.from({ length: 16 }, async (_, n) => {
+      await using client = await cluster.connect({ to: [n % 2] });
+      while (!isOver) {
+        await client.increment(`counter${n % 11}`).catch((error) => failures.push(String(error)));
+      }
+    });
+    for (let round = 0; round < 6; round++) {
+      // A new term overtakes a version most easily if the links of the old leader are the slower ones.
+      const isSlow = (from: number) => (from === 2) === (round % 2 === 0);
+      for (const from of [0, 1, 2]) {
+        for (const to of [0, 1, 2]) {
+          world.network.link(machine(from), machine(to)).delayMaxMs = isSlow(from) ? 20 : 2;
+        }
+      }
+      await sleep(1_000);
+      await cluster.stop(2);
+      await sleep(300);
+      await cluster.start(2);
+    }
+    await sleep(1_000);
+    isOver = true;
+    await Promise.all(workers);
+  });
+  return failures;
+}
+
+Deno.test("a graceful restart fails no atomic call at the other nodes, neither when the node goes nor when it returns", async () => {
+  assertEquals(await restartUnderIncrements(), []);
+});
+
+for (const [method, what] of [["finishBatches", "stopping"], ["settle", "returning"]] as const) {
+  Deno.test(
+    `planted bug: a ${what} node does not wait for the changes in flight, and some end in doubt`,
+    async () => {
+      substituteMethod(Handover.prototype, method, () => () => until(() => true, 0));
+      assert((await restartUnderIncrements()).length > 0);
+    },
+  );
+}
+
+Deno.test("64 concurrent writes of 4 MiB succeed, and so does a one-byte APPEND to each of them", () =>
+  simulated(1, async (connect) => {
+    const clients = await Promise.all(Array.from({ length: 64 }, () => connect(0)));
+    const value = "x".repeat(4 << 20);
+    const all = async (command: string, argument: string) =>
+      new Set(await Promise.all(clients.map((redis, n) => redis.ask(`${command} large${n} ${argument}`))));
+    assertEquals(await all("SET", value), new Set(["OK"]));
+    assertEquals(await all("APPEND", "y"), new Set([value.length + 1]));
+  }));
