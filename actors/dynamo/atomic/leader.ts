@@ -31,7 +31,7 @@
  * An answer without a write, such as "the name is taken", needs the same care. The value on which it rests may be at a
  * minority, and may lose later. So the leader first makes it final (`reading.ts`; compare CASSANDRA-12126).
  *
- * The functions here are generators without I/O. The actor `leader` and the model in `tests/models/` both drive them.
+ * The functions here are generators without I/O. The coordinator and the model in `tests/models/` both drive them.
  */
 
 import { canExpire } from "../object/conflicts.ts";
