@@ -170,6 +170,9 @@ class Coordinator {
         if (liveness === "down") this.#onPeerLost(node);
       },
       suitability: ({ node, suitability }) => peers.onSuitability(node, suitability),
+      peerLate: ({ node }) => {
+        if (node !== self) messenger.ensureProbe(node);
+      },
       peerBusy: ({ node }) => peers.onBusy(node),
       peerLost: ({ node }) => this.#onPeerLost(node),
       restarted: (_, from) => from && operations.onPeerLost(from.node),

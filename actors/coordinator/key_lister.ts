@@ -1,6 +1,7 @@
 /**
  * The key lister lists the keys of the whole cluster, some keys per message. It does for a range of keys what a read
- * does for one key: it asks R owners of each partition, and merges their answers.
+ * does for one key: it asks the R fastest owners of each partition, and merges their answers. If an answer is late, it
+ * also asks the next owner.
  *
  * Values can be large, and deleted keys can be many. So the owners first leave out their deleted keys, and only one of
  * them sends objects. The others send hashes. The objects have no values, unless the caller wants items. Usually all
@@ -22,7 +23,9 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { type ReadKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { Questions } from "../kv/pending_requests.ts";
-import { type StoreListRequest, TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { TREE_ITEMS } from "../messages/tree_protocol.ts";
+import type { PeerView } from "../messages/peer_view.ts";
+import { LIST_RETRY_FOR_MS, LIST_TIMEOUT_MS, RETRY_MS } from "../messages/timeouts.ts";
 import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { justAfter } from "../../storage/keys/neighbours.ts";
 import { sleep } from "../../storage/env/sleep.ts";
@@ -57,7 +60,7 @@ import {
 import { isOfItems, itemRange, type KeyRange, rangesAfter, reversed, startingAt } from "./range.ts";
 
 export interface KeyListerOptions {
-  readonly node: NodeId;
+  readonly peers: Pick<PeerView, "rank" | "answers" | "hedgeMs">;
   readonly ring: () => Ring;
   readonly r: number;
   readonly conflicts: ConflictPolicy;
@@ -68,13 +71,6 @@ export interface KeyListerOptions {
 const MAX_REQUESTS = 64;
 const MAX_WAITING = 16_384;
 const MAX_PARTITIONS = TREE_ITEMS;
-/** If an owner has not answered after this time, another one is asked. */
-const ASK_MS = 1_000;
-/** If too few owners of a partition can answer, the lister keeps retrying for this long: they may be restarting. */
-const TIMEOUT_MS = 2_000;
-const PAUSE_MS = 100;
-/** An owner that has not answered is avoided for this long. */
-const AVOID_MS = 10_000;
 const NOTHING: KeyBatch<never> = { keys: [], next: null };
 /** This key is read only to learn whether an owner's copy of a partition is complete. Any key works. */
 const ANY_KEY = Uint8Array.of(0);
@@ -116,8 +112,6 @@ class KeyLister {
   readonly questions = new Questions();
   #requests = 0;
   readonly #waiting: (() => void)[] = [];
-  /** Maps owners that did not answer to the time when they were asked. */
-  readonly #failures = new Map<NodeId, number>();
 
   constructor(readonly options: KeyListerOptions, readonly context: NodeContext<KeyListerProtocol>) {}
 
@@ -199,13 +193,13 @@ class KeyLister {
       keys.push(...found.keys);
       next = found.next;
       if (next.after !== null) least = Math.min(4 * perRead, MAX_LISTED);
-      if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition);
+      if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition, isStrict);
     }
     return { ok: true, keys: keys.map(listed), next: null };
   }
 
-  /** Finds the empty partitions, starting at the partition `from`. One query per owner covers all its partitions. */
-  async #emptyPartitions(from: number): Promise<ReadonlySet<number>> {
+  /** Finds the partitions from `from` on that are empty at a quorum. One query per owner covers all its partitions. */
+  async #emptyPartitions(from: number, isStrict: boolean): Promise<ReadonlySet<number>> {
     const ring = this.options.ring();
     const partitions = Array.from({ length: ring.partitions }, (_, partition) => partition)
       .slice(from, from + MAX_PARTITIONS);
@@ -213,23 +207,31 @@ class KeyLister {
       partitions.flatMap((partition) => preferenceList(ring, partition).map(({ id }) => ({ id, partition }))),
       ({ id }) => id,
     );
-    const digests = new Map(partitions.map((partition) => [partition, [] as (Uint8Array | null)[]]));
-    await Promise.all([...owned].map(async ([owner, places]) => {
-      const asked = { epoch: ring.epoch, partitions: places.map(({ partition }) => partition) };
-      const answers = this.#hasFailed(owner)
-        ? null
-        : await this.#ask(owner, places[0]!.partition, (store, requestOptions) =>
-          Promise.all([
-            store.ask("standing", {}, requestOptions),
-            store.ask("treeRoots", asked, requestOptions),
-          ]));
+    const askDigests = async (owner: NodeId) => {
+      if (!this.options.peers.answers(owner)) return null;
+      const asked = { epoch: ring.epoch, partitions: owned.get(owner)!.map(({ partition }) => partition) };
+      const answers = await this.#ask(owner, asked.partitions[0]!, (store, requestOptions) =>
+        Promise.all([
+          store.ask("standing", {}, requestOptions),
+          store.ask("treeRoots", asked, requestOptions),
+        ]));
+      if (answers === null) return null;
       // An owner with incomplete data may lack keys. So none of that owner's partitions counts as empty.
-      const isUsable = answers?.[0].incomplete.length === 0;
-      for (const [i, { partition }] of places.entries()) {
-        digests.get(partition)!.push(isUsable ? answers[1].digests[i] ?? null : null);
-      }
+      const digests = answers[0].incomplete.length === 0 ? answers[1].digests : [];
+      return new Map(asked.partitions.map((partition, i) => [partition, digests[i]]));
+    };
+    const queries = new Map<NodeId, ReturnType<typeof askDigests>>();
+    const askOnce = (owner: NodeId) => {
+      if (!queries.has(owner)) queries.set(owner, askDigests(owner));
+      return queries.get(owner)!;
+    };
+    const empty = new Set<number>();
+    await Promise.all(partitions.map(async (partition) => {
+      const answers = await this.#askQuorum(ring, { partition, isStrict }, askOnce);
+      if ("ok" in answers) return;
+      if (isEmpty(answers.map((digests) => digests.get(partition) ?? null))) empty.add(partition);
     }));
-    return new Set(partitions.filter((partition) => isEmpty(digests.get(partition)!)));
+    return empty;
   }
 
   async #readAll(
@@ -260,13 +262,13 @@ class KeyLister {
   /** Reads a range of keys from a quorum of its owners. If this fails, tries again for a while. */
   async #read(task: ReadTask): Promise<Fetched | Failure> {
     const { clock } = this.context.environment;
-    const until = Math.min(task.deadline, clock.now() + TIMEOUT_MS);
+    const until = Math.min(task.deadline, clock.now() + LIST_RETRY_FOR_MS);
     for (;;) {
       const begunMs = this.options.wallMs();
       const part = await this.#tryToRead(task);
       if (!("ok" in part)) return { part, begunMs };
       if (clock.now() >= until) return part;
-      await sleep(clock, PAUSE_MS);
+      await sleep(clock, RETRY_MS);
     }
   }
 
@@ -286,38 +288,56 @@ class KeyLister {
     return "ok" in all ? all : mergePages(all, range.reverse);
   }
 
-  /** Returns the pages of a quorum. The first page has objects. The others have them only if `withDeleted` is set. */
-  async #askOwners(
-    ring: Ring,
-    { partition, range, most, isStrict, withValues }: ReadTask,
-    withDeleted: boolean,
-  ): Promise<OwnerPage[] | Failure> {
-    const owners = preferenceList(ring, partition).map(({ id }) => id);
-    const needed = isStrict ? majorityOf(owners.length) : Math.min(this.options.r, owners.length);
+  /** Returns the pages of a quorum. At least one page has objects. All have them if `withDeleted` is set. */
+  #askOwners(ring: Ring, task: ReadTask, withDeleted: boolean): Promise<OwnerPage[] | Failure> {
+    const { partition, range, most, withValues } = task;
     const request = { partition, epoch: ring.epoch, ...range, most, withDeleted };
-    const waiting = this.#ranked(owners);
-    // The next owner takes the place of one that fails.
-    const pageOf = async (shows: StoreListRequest["shows"]): Promise<OwnerPage[]> => {
-      for (let owner = waiting.shift(); owner !== undefined; owner = waiting.shift()) {
-        const page = await this.#ask(
-          owner,
-          partition,
-          (store, requestOptions) => store.ask("listKeys", { ...request, shows }, requestOptions),
-        );
-        if (page?.ok) return [page];
-      }
-      return [];
-    };
-    const shown = withValues ? "objects" : "outlines";
-    const asked = Array.from({ length: needed }, (_, i) => pageOf(i === 0 || withDeleted ? shown : "hashes"));
-    const pages = (await Promise.all(asked)).flat();
-    return pages.length < needed ? shortage(partition, pages.length, needed, owners.length) : pages;
+    return this.#askQuorum(ring, task, async (owner, onlyConfirms) => {
+      const shows = onlyConfirms && !withDeleted ? "hashes" : withValues ? "objects" : "outlines";
+      const page = await this.#ask(
+        owner,
+        partition,
+        (store, requestOptions) => store.ask("listKeys", { ...request, shows }, requestOptions),
+      );
+      return page?.ok ? page : null;
+    });
   }
 
-  /** The order in which the owners are asked: first this node, last those that have failed. */
-  #ranked(owners: readonly NodeId[]): NodeId[] {
-    const rank = (owner: NodeId) => this.#hasFailed(owner) ? 2 : owner === this.options.node ? 0 : 1;
-    return [...owners].sort((a, b) => rank(a) - rank(b));
+  /**
+   * Asks the fastest owners that suffice, and one more for each that is late or fails (`ask` returns null). Returns the
+   * first answers that make a quorum. The owners with `onlyConfirms` are too few to make one by themselves.
+   */
+  #askQuorum<T>(
+    ring: Ring,
+    { partition, isStrict }: Pick<ReadTask, "partition" | "isStrict">,
+    ask: (owner: NodeId, onlyConfirms: boolean) => Promise<T | null>,
+  ): Promise<T[] | Failure> {
+    const { context, options: { peers, r } } = this;
+    const owners = peers.rank(preferenceList(ring, partition).map(({ id }) => id));
+    const needed = isStrict ? majorityOf(owners.length) : Math.min(r, owners.length);
+    const { promise, resolve } = Promise.withResolvers<T[] | Failure>();
+    const answers: T[] = [];
+    let [asked, ended] = [0, 0];
+    const askNext = (onlyConfirms = false) => {
+      if (asked === owners.length || answers.length === needed) return;
+      const owner = owners[asked++]!;
+      let isReplaced = false;
+      const hedge = context.environment.clock.after(peers.hedgeMs(owner), () => {
+        context.ref("coordinator").tell("peerLate", { node: owner });
+        isReplaced = true;
+        askNext();
+      });
+      ask(owner, onlyConfirms).then((answer) => {
+        hedge.cancel();
+        if (answers.length === needed) return;
+        if (answer !== null) answers.push(answer);
+        else if (!isReplaced) askNext();
+        if (answers.length === needed) resolve(answers);
+        else if (++ended === asked) resolve(shortage(partition, answers.length, needed, owners.length));
+      }, context.crash);
+    };
+    for (let at = 0; at < needed; at++) askNext(at > 0);
+    return promise;
   }
 
   /**
@@ -332,20 +352,14 @@ class KeyLister {
   ): Promise<T | null> {
     try {
       const store = storeOf(this.context, owner);
-      const requestOptions = { timeoutMs: ASK_MS, signal: this.questions.signalOf(owner) };
+      const requestOptions = { timeoutMs: LIST_TIMEOUT_MS, signal: this.questions.signalOf(owner) };
       const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, requestOptions);
       const [before, answer, after] = await Promise.all([inspect(), ask(store, requestOptions), inspect()]);
-      this.#failures.delete(owner);
       return isComplete(before, after) ? answer : null;
     } catch (error) {
       if (!(error instanceof AskError)) throw error;
-      this.#failures.set(owner, this.#now());
       return null;
     }
-  }
-
-  #hasFailed(owner: NodeId): boolean {
-    return this.#now() - (this.#failures.get(owner) ?? -Infinity) < AVOID_MS;
   }
 
   #now(): number {

@@ -178,7 +178,7 @@ export function lookahead(looked: number, found: number, missing: number): numbe
   return Math.max(1, Math.min(expected, 2 * looked, MAX_AT_ONCE));
 }
 
-/** Whether all owners say that the partition has no keys. A digest is null if its owner has not answered. */
+/** Whether all these owners say that the partition has no keys. A digest is null if its owner cannot tell. */
 export function isEmpty(digests: readonly (Uint8Array | null)[]): boolean {
   return digests.every((digest) => digest !== null && decodeDigest(digest).keys === 0);
 }

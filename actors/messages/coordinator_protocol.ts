@@ -291,6 +291,8 @@ export type CoordinatorProtocol = OriginProtocol & ProtocolOf<typeof COORDINATOR
   peerLost: [{ node: NodeId }, void];
   /** Much data is flowing to or from a member, and its answers have to wait behind it. Never sent to a peer. */
   peerBusy: [{ node: NodeId }, void];
+  /** A member's answer to another actor is late: probe the member now. Never sent to a peer. */
+  peerLate: [{ node: NodeId }, void];
   /** The gossiper's view of a member has changed. A member that is down also counts as lost. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
   /** Another member has announced how suitable it is as a leader. Never sent to a peer. */

@@ -27,6 +27,8 @@ export interface Topics {
   peerConnected: { node: NodeId };
   /** The connection to a member broke, or could not be opened. The actor `peers` publishes this. */
   peerLost: { node: NodeId };
+  /** A member's answer to a Redis port is late. The port publishes this. */
+  peerLate: { node: NodeId };
 }
 
 /** The name of an actor whose protocol has the message of the topic `T`. */
@@ -43,6 +45,7 @@ const SUBSCRIBERS: { readonly [T in keyof Topics]: readonly Subscriber<T>[] } = 
   suitability: ["coordinator"],
   peerConnected: ["gossiper"],
   peerLost: ["coordinator", "key_lister"],
+  peerLate: ["coordinator"],
 };
 
 /** Sends a change to all subscribers of its topic. */

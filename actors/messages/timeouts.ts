@@ -58,7 +58,7 @@ export const MIN_LEFT_MS = 2_000;
 export const SEARCH_AFTER_MS = 200;
 /** How long a member may take to say whether it reaches a leader. */
 export const SEARCH_TIMEOUT_MS = 4_000;
-/** If no owner is able to lead, a change asks them again after this pause, for at most `RETRY_FOR_MS`. */
+/** The pause before a change or a listing asks the owners again. A change does so for at most `RETRY_FOR_MS`. */
 export const RETRY_MS = 100;
 export const RETRY_FOR_MS = 1_000;
 /** The pause of a leader that has met another term again. */
@@ -67,6 +67,15 @@ export const RIVAL_BACKOFF = { minMs: 4, maxMs: 200 };
 export const HANDOVER_MS = 1_000;
 /** A node that was slow or far away asks for its partitions only after it has been better for this long. */
 export const RECOVERY_MS = 10_000;
+
+// --- listings and published messages -----------------------------------------------------------------------------
+
+/** How long an owner may take to list a page of keys. Another owner is asked much earlier: `PeerView.hedgeMs`. */
+export const LIST_TIMEOUT_MS = 1_000;
+/** If too few owners of a partition can list it, they may be restarting. They are asked again for this long. */
+export const LIST_RETRY_FOR_MS = 2_000;
+/** How long publishers still wait for a member after its answer is late. */
+export const PUBLISH_TIMEOUT_MS = 1_050;
 
 // --- after the deadline ------------------------------------------------------------------------------------------
 
@@ -90,6 +99,9 @@ assert(
   SEARCH_AFTER_MS < PEER_TIMEOUT_MS && 2 * PEER_TIMEOUT_MS <= SEARCH_TIMEOUT_MS,
   "a relay has time to probe",
 );
+assert(MAX_HEDGE_MS < LIST_TIMEOUT_MS, "a listing asks another owner before it gives one up");
+assert(LIST_TIMEOUT_MS + RETRY_MS < LIST_RETRY_FOR_MS, "a listing outlasts a lost message");
+assert(PEER_TIMEOUT_MS < PUBLISH_TIMEOUT_MS, "a member that hangs holds publishers up only once");
 assert(2 * HANDOVER_MS + LATENCY_WINDOW_MS < RECOVERY_MS, "leaders do not flap");
 assert(
   LEADER_GRACE_MS + 2 * TICK_MS < PORT_GRACE_MS,

@@ -150,7 +150,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       quorum,
       onReach: (reached, needed) => state.isCutOff = reached < needed,
     },
-    keyLister: { node, ring, r: quorum.r, conflicts, wallMs },
+    keyLister: { peers: services.peers, ring, r: quorum.r, conflicts, wallMs },
     operator: operatorOptions(services, networkActors),
   };
 }

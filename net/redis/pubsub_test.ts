@@ -7,7 +7,8 @@ import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { idOf } from "../testing/harness.ts";
 import { PUBSUB } from "./pubsub_commands.ts";
-import { MessageRelay, TIMEOUT_MS } from "./relay.ts";
+import { PUBLISH_TIMEOUT_MS } from "../../actors/messages/timeouts.ts";
+import { MessageRelay } from "./relay.ts";
 import { BarePorts } from "./testing/ports.ts";
 import type { Answer, RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
@@ -254,7 +255,7 @@ async function publishThroughFaults(): Promise<void> {
         await cluster.sleep(20);
       }
     }));
-    await cluster.sleep(TIMEOUT_MS);
+    await cluster.sleep(PUBLISH_TIMEOUT_MS);
     for (const [at, subscriber] of subscribers.entries()) {
       const payloads = await unread(subscriber) as string[];
       for (const index of [0, 1]) {
@@ -285,9 +286,11 @@ async function overtake(): Promise<void> {
   await onStage(async ({ ports, connect, wait }) => {
     const [publisher, subscriber] = [await connect(1), await connect(2)];
     await subscriber.ask("SUBSCRIBE c");
-    ports.delaysOf = ({ body }) => [(body as Partial<PublishedBatch>).serial === 1 ? 2 * TIMEOUT_MS : 1];
+    ports.delaysOf = (
+      { body },
+    ) => [(body as Partial<PublishedBatch>).serial === 1 ? 2 * PUBLISH_TIMEOUT_MS : 1];
     await publisher.pipeline(["PUBLISH c first", "PUBLISH c second"]);
-    await wait(3 * TIMEOUT_MS);
+    await wait(3 * PUBLISH_TIMEOUT_MS);
     const payloads = await unread(subscriber);
     assertEquals(payloads, ["second"], `got ${payloads}`);
   });
@@ -370,7 +373,7 @@ Deno.test("a node that hangs, is cut off or dies holds publishers up once, and g
         waitedMs += simulation.now() - began;
         await cluster.sleep(500);
       }
-      assert(waitedMs < 1.5 * TIMEOUT_MS, `the publisher waited for ${waitedMs} ms`);
+      assert(waitedMs < 1.5 * PUBLISH_TIMEOUT_MS, `the publisher waited for ${waitedMs} ms`);
       assertEquals(await unread(healthy), numbers(30));
       await comeBack();
       await cluster.sleep(5_000);
@@ -389,7 +392,7 @@ Deno.test("a node that pauses for three seconds loses no message", async () => {
     cluster.simulation!.pauseNode("node3");
     for (const i of numbers(20)) await Promise.all([publisher.ask(`PUBLISH c ${i}`), cluster.sleep(100)]);
     cluster.simulation!.resumeNode("node3");
-    await cluster.sleep(2 * TIMEOUT_MS);
+    await cluster.sleep(2 * PUBLISH_TIMEOUT_MS);
     assertEquals(await unread(subscriber), numbers(20));
   });
 });
@@ -401,7 +404,7 @@ async function openLater(): Promise<void> {
     const publisher = await connect(1);
     for (const _ of numbers(5)) {
       await publisher.pipeline(["PUBLISH c x", "PUBSUB NUMSUB c"]);
-      await wait(TIMEOUT_MS);
+      await wait(PUBLISH_TIMEOUT_MS);
     }
     assertEquals(ports.sent.filter(({ to }) => to.node === idOf(2)).length, 1);
     await ports.start(2);
@@ -448,8 +451,9 @@ Deno.test("the queue for a silent member is limited: PUBLISH is refused at first
     assertEquals(replies.filter((reply) => reply !== 0), [
       `-TRYAGAIN ${LIMITS.relayBytes} bytes of published messages wait for another node`,
     ]);
+    ports.silent.add(idOf(2));
     for (const _ of numbers(3)) assertEquals(await publish(), 0);
-    await wait(20 * TIMEOUT_MS);
+    await wait(20 * PUBLISH_TIMEOUT_MS);
     assertEquals(ports.sent.flatMap(({ body }) => (body as PublishedBatch).messages).length, fitting + 1);
   });
 });

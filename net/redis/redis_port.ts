@@ -19,6 +19,7 @@ import { Recent } from "../../storage/util/recent.ts";
 import type { RedisTls } from "./redis_tls.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./store.ts";
+import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { MessageRelay } from "./relay.ts";
 import { ScriptEngine } from "../../actors/lua/engine.ts";
 import { ScriptCache } from "./script_cache.ts";
@@ -51,6 +52,7 @@ export interface RedisPortOptions {
   readonly node: NodeId;
   readonly version: string;
   readonly ring: () => Ring;
+  readonly peers: Pick<PeerView, "answers" | "hedgeMs">;
   /** The address at which clients and other nodes reach this node, `host:port`. */
   readonly address: string;
   /** Whether clients must log in. */
@@ -167,8 +169,9 @@ export class RedisServer {
       ({ remote, unreadBytes }) =>
         log.warn("closed a Redis subscriber that reads too slowly", { remote, unreadBytes }),
     );
-    this.relay = new MessageRelay(context, () => this.#others());
-    this.scripts = new ScriptCache(context, () => this.#others(), new ScriptEngine(environment.clock));
+    this.relay = new MessageRelay(context, options.peers, () => this.#others());
+    const answering = () => this.#others().filter((node) => options.peers.answers(node));
+    this.scripts = new ScriptCache(context, answering, new ScriptEngine(environment.clock));
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
     const isEverywhere = host === "0.0.0.0" || host === "::";
     this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };

@@ -6,8 +6,8 @@
  * or deliver it after this node has given up waiting. So the batches have rising numbers, and a member ignores a batch
  * unless its number is the highest so far. No batch is sent again.
  *
- * A member that leaves a batch unanswered for {@link TIMEOUT_MS} is late. It still gets its batches, but publishers
- * do not wait for it until it answers in time again. Messages that do not fit its queue are dropped.
+ * Publishers do not wait for a member that does not answer ({@link PeerView.answers}). The member still gets its
+ * batches. Messages that do not fit its queue are dropped.
  *
  * A member without a Redis port says so in its first answer, and gets nothing more. If it is restarted with a port, it
  * sends every member an empty batch before it confirms its first subscription.
@@ -22,13 +22,14 @@ import {
   type SubscriptionQuery,
   type SubscriptionReport,
 } from "../../actors/messages/redis_port_protocol.ts";
+import type { PeerView } from "../../actors/messages/peer_view.ts";
+import { publish } from "../../actors/messages/subscribers.ts";
+import { PUBLISH_TIMEOUT_MS } from "../../actors/messages/timeouts.ts";
 import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** How long publishers wait for a member's answer to a batch. */
-export const TIMEOUT_MS = 1_000;
 /** A batch takes no further message when it has this size. */
 const BATCH_BYTES = 1024 * 1024;
 /** The memory that a waiting message takes besides its channel and its payload. */
@@ -36,7 +37,8 @@ const MESSAGE_OVERHEAD_BYTES = 512;
 /** For how many senders a port remembers the last batch. Each restart of a member's port makes a new sender. */
 const MAX_SENDERS = 4 * LIMITS.members;
 
-type RelayContext = Pick<NodeContext, "ref" | "environment" | "crash">;
+type RelayContext = Pick<NodeContext, "ref" | "environment" | "crash" | "announce">;
+type Peers = Pick<PeerView, "answers" | "hedgeMs">;
 
 /** A message in the queue of a member. */
 interface Waiting {
@@ -51,7 +53,11 @@ export class MessageRelay {
   readonly #received = new Map<number, { readonly serial: number; readonly receivers: readonly number[] }>();
 
   /** @param others returns the other members of the cluster */
-  constructor(readonly context: RelayContext, readonly others: () => readonly NodeId[]) {}
+  constructor(
+    readonly context: RelayContext,
+    readonly peers: Peers,
+    readonly others: () => readonly NodeId[],
+  ) {}
 
   /**
    * Send a message to all other members. Each result is the number of receivers at one member.
@@ -59,7 +65,7 @@ export class MessageRelay {
    */
   send(message: Publication): Promise<number>[] {
     const links = this.#ports();
-    if (links.some((link) => link.isFull && !link.isLate)) {
+    if (links.some((link) => link.isFull && link.answers)) {
       throw new ReplyError(`TRYAGAIN ${LIMITS.relayBytes} bytes of published messages wait for another node`);
     }
     const kept = { ...message, channel: unshared(message.channel), payload: unshared(message.payload) };
@@ -94,13 +100,13 @@ export class MessageRelay {
     return receivers;
   }
 
-  /** Forget former members, and find out whether late members answer again. */
+  /** Forget former members, and introduce this port to those that have missed its batches. */
   sweep(): void {
     if (this.#links.size === 0) return;
     const members = new Set(this.others());
     for (const [node, link] of this.#links) {
       if (!members.has(node)) this.#links.delete(node);
-      else if (link.isLate && link.hasPort) link.flush();
+      else if (link.hasPort && !link.isIntroduced) link.flush();
     }
   }
 
@@ -112,7 +118,7 @@ export class MessageRelay {
   }
 
   #link(node: NodeId): Link {
-    const link = new Link(this.context, node);
+    const link = new Link(this.context, this.peers, node);
     this.#links.set(node, link);
     return link;
   }
@@ -122,8 +128,8 @@ export class MessageRelay {
 class Link {
   /** False if the member has answered that it has no Redis port. */
   hasPort = true;
-  /** Whether the member has left its last batch or survey unanswered. */
-  isLate = false;
+  /** Whether the member has answered a batch, and so knows that this node has a Redis port. */
+  isIntroduced = false;
   readonly #port;
   readonly #sender: number;
   #serial = 0;
@@ -133,14 +139,17 @@ class Link {
   readonly #awaited = new Set<Waiting>();
   /** Resolves when the batch that is on its way is answered or given up. Null if there is no such batch. */
   #sending: Promise<void> | null = null;
-  #isIntroduced = false;
   /** How many batches the member has sent to this node. */
   #heardCount = 0;
 
-  constructor(readonly context: RelayContext, node: NodeId) {
+  constructor(readonly context: RelayContext, readonly peers: Peers, readonly node: NodeId) {
     const { random } = context.environment;
     this.#port = context.ref({ node, actor: "redis_port" });
     this.#sender = random.integer(2 ** 21) * 2 ** 32 + random.integer(2 ** 32);
+  }
+
+  get answers(): boolean {
+    return this.peers.answers(this.node);
   }
 
   get isFull(): boolean {
@@ -153,22 +162,21 @@ class Link {
       const waiting = { message, settle };
       this.#queue.force(waiting);
       this.#queuedBytes += sizeOf(message);
-      if (this.isLate) settle(0);
-      else this.#awaited.add(waiting);
+      if (this.answers) this.#awaited.add(waiting);
+      else settle(0);
       this.flush();
     });
   }
 
   async introduce(): Promise<void> {
-    if (this.#isIntroduced || this.isLate) return;
+    if (this.isIntroduced) return;
     this.flush();
-    await this.#sending;
+    if (this.answers) await this.#sending;
   }
 
   async survey(query: SubscriptionQuery): Promise<SubscriptionReport | null> {
-    return this.isLate
-      ? null
-      : await this.#answerOf(this.#port.ask("subscriptions", query, { timeoutMs: TIMEOUT_MS }));
+    if (!this.answers) return null;
+    return await this.#answerOf(this.#port.ask("subscriptions", query, { timeoutMs: LIMITS.peerSilentMs }));
   }
 
   onHeard(): void {
@@ -200,7 +208,7 @@ class Link {
     const answer = await this.#answerOf(
       this.#port.ask("published", body, { timeoutMs: LIMITS.peerSilentMs }),
     );
-    this.#isIntroduced ||= answer !== null;
+    this.isIntroduced ||= answer !== null;
     for (const [at, waiting] of batch.entries()) {
       waiting.settle(answer?.receivers[at] ?? 0);
       this.#awaited.delete(waiting);
@@ -211,19 +219,19 @@ class Link {
   async #answerOf<T>(asked: Promise<T>): Promise<T | null> {
     const heardCount = this.#heardCount;
     const { promise, resolve, reject } = Promise.withResolvers<T | AskError | null>();
-    const timer = this.context.environment.clock.after(TIMEOUT_MS, () => resolve(null));
+    const { context, context: { environment: { clock } }, node } = this;
+    let timer = clock.after(this.peers.hedgeMs(node), () => {
+      publish(context, "peerLate", { node });
+      timer = clock.after(PUBLISH_TIMEOUT_MS, () => resolve(null));
+    });
     asked.then(resolve, (error) => error instanceof AskError ? resolve(error) : reject(error));
     const answer = await promise;
     timer.cancel();
-    if (answer !== null && !(answer instanceof AskError)) {
-      this.isLate = false;
-      return answer;
-    }
+    if (answer !== null && !(answer instanceof AskError)) return answer;
     const isPortless = answer instanceof AskError && answer.code === "dead";
     // If the member has sent a batch meanwhile, it has opened its port after this answer.
     if (isPortless && heardCount === this.#heardCount) this.hasPort = false;
-    this.isLate = !isPortless;
-    if (this.isLate) {
+    if (!isPortless) {
       for (const { settle } of this.#awaited) settle(0);
       this.#awaited.clear();
     }

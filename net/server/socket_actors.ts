@@ -158,7 +158,7 @@ type OtherPort = NodeActor<HttpProtocol> | NodeActor<RedisPortProtocol>;
 
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
-  { settings, env, isSimulated, access, state }: NodeServices,
+  { peers, settings, env, isSimulated, access, state }: NodeServices,
   { openNetwork, http: httpPort, resp, redisTls }: Ports,
   metrics: RequestMetrics,
 ): readonly OtherPort[] {
@@ -175,6 +175,7 @@ function otherPorts(
       node,
       endpoint: { host: resp.host ?? "127.0.0.1", port: resp.port },
       tls: redisTls,
+      peers,
       isOrdered: resp.ordered ?? false,
       network: openNetwork,
       ring: () => state.ring,

@@ -3,6 +3,7 @@
 import type { Access } from "../../../actors/admin/access.ts";
 import { RequestMetrics } from "../../../actors/kv/request_metrics.ts";
 import type { NodeDirectory, NodeSystem } from "../../../actors/messages/directory.ts";
+import { MIN_HEDGE_MS } from "../../../actors/messages/timeouts.ts";
 import type { Envelope } from "../../../actors/runtime/messages.ts";
 import { ActorSystem } from "../../../actors/runtime/system.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
@@ -18,6 +19,8 @@ export class BarePorts {
   readonly sent: Envelope[] = [];
   /** Returns after how many milliseconds each copy of a message arrives. */
   delaysOf: (envelope: Envelope) => readonly number[] = () => [1];
+  /** The nodes that count as not answering. These nodes have no coordinator that would find it out. */
+  readonly silent = new Set<string>();
   readonly #systems = new Map<string, NodeSystem>();
   readonly #ring;
 
@@ -37,6 +40,7 @@ export class BarePorts {
       version: "1",
       ring: () => this.#ring,
       address: addressOf(number),
+      peers: { answers: (peer) => !this.silent.has(peer), hedgeMs: () => MIN_HEDGE_MS },
       hasUsers: true,
       access: this.access,
       sealKeys: () => [],
