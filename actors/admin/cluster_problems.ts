@@ -6,7 +6,7 @@ import { isGone, receiversOf } from "../dynamo/ring/moves.ts";
 import { ownersOf, type Ring, underReplicated } from "../dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
-import { counted, follow, replaceAt, restoreVotes, resume, run, startAgain } from "./advice.ts";
+import { counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
 import { adviseReplacement, startFurtherNode } from "./server_command.ts";
 import type { Finding, Problem, ProblemCode } from "../messages/verdict.ts";
 import { degraded, type HealthFacts, judgeReachability } from "./health_facts.ts";
@@ -20,6 +20,21 @@ const HINTS_MS = 60_000;
 const DISK_PROBLEMS: readonly ProblemCode[] = ["disk-full", "poisoned"];
 
 const NO_VOTE = "has no vote on membership changes, because its data directory may have lost an earlier vote";
+
+const SLOW = {
+  "slow": {
+    code: "member-slow",
+    state: "is slow: its process is held up again and again",
+    command: "vmstat 1 5",
+    purpose: "see whether it lacks processor time or memory",
+  },
+  "slow-disk": {
+    code: "disk-slow",
+    state: "has a slow disk: a sync hangs, or takes more than a second",
+    command: "iostat -x 1 5",
+    purpose: "see whether the disk is overloaded or broken",
+  },
+} as const;
 
 export function members(facts: HealthFacts): Finding[] {
   const { ring, address: own } = facts;
@@ -49,6 +64,19 @@ export function members(facts: HealthFacts): Finding[] {
       ...way === "down" && canChangeMembers(facts) ? [empty, replace, remove] : [],
     ];
     return [{ ...degraded("member-down", message, help), member: address }];
+  });
+}
+
+/** Names this node like any other member, so that the dashboard joins the reports of all members into one. */
+export function slowMembers(facts: HealthFacts): Finding[] {
+  return facts.ring.members.flatMap(({ id, address }) => {
+    const handicap = facts.handicaps.get(id);
+    if (handicap !== "slow" && handicap !== "slow-disk" || judgeReachability(facts, id) !== "alive") {
+      return [];
+    }
+    const { code, state, command, purpose } = SLOW[handicap];
+    const help = runOn(address, command, `${purpose} (restart no other member meanwhile)`);
+    return [{ ...degraded(code, `${address} ${state}`, [help]), member: address }];
   });
 }
 

@@ -1,4 +1,4 @@
-/** Checks this node's health periodically. Tracks how long each problem lasts. Logs problems that break requests. */
+/** Checks this node's health periodically. Tracks how long each problem lasts. Logs failures and slow members. */
 
 import type { CoordinatorStatus } from "../messages/coordinator_protocol.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
@@ -7,6 +7,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
+import { AskError } from "../runtime/messages.ts";
 import { askSettings } from "./moving.ts";
 import { ASK, type Operator, type RuntimeMetrics } from "./options.ts";
 import { findProblems } from "./problems.ts";
@@ -17,6 +18,8 @@ import type { PeerStatus } from "../messages/network_protocol.ts";
 export const LOOK_MS = 5_000;
 /** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
 const REPORT = { timeoutMs: 300 };
+/** How long a health check waits for the stores if the disk is slow. */
+const STORES_MS = 100;
 /** The maximum number of members that one health check asks for their problems, unless this node has lost its vote. */
 const MAX_ASKED = 10;
 
@@ -32,6 +35,8 @@ export interface HealthCheck {
   readonly verdict: Verdict;
 }
 
+type Stores = Awaited<ReturnType<typeof askStores>>;
+
 type Observations = Omit<HealthCheck, "verdict">;
 
 type Counts = HealthFacts["requests"];
@@ -45,7 +50,10 @@ export class Health {
   readonly #memory = new Memory();
   /** The request counters at the last two health checks. Failures are counted from the older of these checks. */
   #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
+  #stores: Stores | null = null;
   #failingSince: number | null = null;
+  /** The addresses of the members that the log has called slow, each with the message. */
+  readonly #slow = new Map<string | null, string>();
 
   constructor(readonly self: Operator) {}
 
@@ -54,23 +62,21 @@ export class Health {
    * other members for their settings, and whether they may vote on membership changes.
    */
   async look({ asksOthers = false } = {}): Promise<HealthCheck> {
-    const { context, options, ringManager, replicaStore } = this.self;
-    const [current, store, hints, coordinator, news, links] = await Promise.all([
-      ringManager.ask("current", {}, ASK),
-      replicaStore.ask("describe", {}, ASK),
-      context.ref("hint_store").ask("describe", {}, ASK),
+    const { context, options } = this.self;
+    const [{ store, hints, lacking }, coordinator, news, links] = await Promise.all([
+      this.#describeStores(),
       context.ref("coordinator").ask("describe", {}, ASK),
       context.ref("gossiper").ask("describe", {}, ASK),
       context.ref("peers").ask("describe", {}, ASK),
     ]);
-    const [runtime, process] = [options.runtime(), options.process()];
+    const [current, runtime, process] = [options.current(), options.runtime(), options.process()];
     const seen = { current, store, hints, coordinator, news, links, runtime, process };
     const asked = asksOthers ? this.#membersToAsk(seen) : [];
     const [reports, settings] = await Promise.all([
       this.#reports(asked),
       askSettings(this.self, asked, REPORT),
     ]);
-    const facts = { ...this.#factsOf(seen, await this.#incomplete(seen), reports), settings };
+    const facts = { ...this.#factsOf(seen, findIncomplete(current, lacking), reports), settings };
     return {
       ...seen,
       verdict: this.#memory.verdictFor(findProblems(facts), context.environment.clock.now()),
@@ -80,6 +86,7 @@ export class Health {
   async watch(): Promise<void> {
     const { coordinator, verdict, news, links } = await this.look();
     this.#sendRingToSilent(news, links);
+    this.#logSlowMembers(verdict);
     this.#counts = [this.#counts[1], countRequests(coordinator)];
     const { log, environment: { clock } } = this.self.context;
     const failing = verdict.problems.filter(({ severity }) => severity === "failing");
@@ -91,6 +98,21 @@ export class Health {
     } else if (failing.length === 0 && this.#failingSince !== null) {
       log.info("requests are served again", { afterMs: Math.round(clock.now() - this.#failingSince) });
       this.#failingSince = null;
+    }
+  }
+
+  #logSlowMembers({ problems }: Verdict): void {
+    const { log } = this.self.context;
+    for (const { code, member, message, help } of problems) {
+      if (code !== "member-slow" && code !== "disk-slow" || this.#slow.get(member) === message) continue;
+      this.#slow.set(member, message);
+      log.warn("a member is slow", { member, problem: message, ...help[0] });
+    }
+    for (const member of this.#slow.keys()) {
+      // A slow member that goes down has not recovered.
+      if (problems.some((problem) => problem.member === member)) continue;
+      this.#slow.delete(member);
+      log.info("a member is no longer slow", { member });
     }
   }
 
@@ -124,13 +146,26 @@ export class Health {
     return new Map(answers.flat());
   }
 
-  async #incomplete({ current: { ring }, store }: Observations): Promise<ReadonlySet<number>> {
-    if (store.suspects + store.incomplete === 0) return new Set();
-    const { outdated, losses } = await this.self.replicaStore.ask("listIncomplete", {}, ASK);
-    // Do not report partitions that move in a membership change: they are incomplete only until they are copied.
-    const moving = new Set(ring.change?.motions.map(({ partition }) => partition));
-    const lost = losses.map(({ partition }) => partition).filter((one) => !moving.has(one));
-    return new Set([...outdated, ...lost]);
+  /**
+   * A store answers nothing while a step of tombstone collection waits for the disk. So if the disk is slow, the
+   * stores' last answers replace those that do not come.
+   */
+  #describeStores(): Promise<Stores> {
+    const { context: { environment: { clock } }, options: { peers, node } } = this.self;
+    const fallback = () => peers.suitabilityOf(node).handicap === "slow-disk" ? this.#stores : null;
+    const { promise, resolve, reject } = Promise.withResolvers<Stores>();
+    const check = () => {
+      const last = fallback();
+      if (last !== null) resolve(last);
+      else timer = clock.after(STORES_MS, check);
+    };
+    let timer = clock.after(STORES_MS, check);
+    askStores(this.self).then((stores) => resolve(this.#stores = stores), (error) => {
+      const last = fallback();
+      if (last !== null && error instanceof AskError) resolve(last);
+      else reject(error);
+    });
+    return promise.finally(() => timer.cancel());
   }
 
   #factsOf(
@@ -154,6 +189,7 @@ export class Health {
       ring: members === ring.members ? ring : { ...ring, members },
       quorum,
       reach: new Map(news.filter((view) => view.node !== node).map((view) => [view.node, reachOf(view)])),
+      handicaps: new Map(members.map(({ id }) => [id, options.peers.suitabilityOf(id).handicap])),
       notReachedBy: runtime.notReachedBy,
       isStopping,
       asks: candidacy.misplaced !== null
@@ -180,6 +216,23 @@ export class Health {
       requests: since(this.#counts[0], countRequests(coordinator)),
     };
   }
+}
+
+async function askStores({ context, replicaStore }: Operator) {
+  const [store, hints] = await Promise.all([
+    replicaStore.ask("describe", {}, ASK),
+    context.ref("hint_store").ask("describe", {}, ASK),
+  ]);
+  const isComplete = store.suspects + store.incomplete === 0;
+  return { store, hints, lacking: isComplete ? null : await replicaStore.ask("listIncomplete", {}, ASK) };
+}
+
+function findIncomplete({ ring }: CurrentRing, lacking: Stores["lacking"]): ReadonlySet<number> {
+  if (lacking === null) return new Set();
+  // Do not report partitions that move in a membership change: they are incomplete only until they are copied.
+  const moving = new Set(ring.change?.motions.map(({ partition }) => partition));
+  const lost = lacking.losses.map(({ partition }) => partition).filter((one) => !moving.has(one));
+  return new Set([...lacking.outdated, ...lost]);
 }
 
 function countRequests({ gets, puts, failures }: CoordinatorStatus): Counts {

@@ -3,6 +3,7 @@
 import type { Access } from "./access.ts";
 import type { Addresses, Announcement } from "../dynamo/gossip/addresses.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import type { PeerView } from "../messages/peer_view.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Budget } from "../runtime/budget.ts";
 import type { GcRoundsView, RoundsReport } from "../dynamo/recovery/gc_rounds.ts";
@@ -13,7 +14,7 @@ import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import type { Backups } from "./backups.ts";
 import type { OwnSecrets } from "./secret_change.ts";
 import type { HandshakeRefusal, HealthFacts } from "./health_facts.ts";
-import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
+import type { CurrentRing, RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "../messages/operator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
@@ -21,6 +22,9 @@ import type { NodeContext } from "../messages/directory.ts";
 export interface OperatorOptions {
   readonly node: NodeId;
   readonly version: string;
+  readonly peers: PeerView;
+  /** The ring for reports. The ring manager answers nothing while it saves a vote, and the disk may hang. */
+  readonly current: () => CurrentRing;
   readonly conflicts: ConflictPolicy;
   readonly gcRounds: GcRoundsView;
   /** Gives the registrar the GC rounds of the member that has admitted this node. Resolves when they are in force. */
@@ -70,6 +74,7 @@ type RuntimeStatus =
   | "openHttp"
   | "certificates"
   | "space"
+  | "syncs"
   | "traces"
   | "messages"
   | "actors";

@@ -20,6 +20,7 @@ import {
   noVotingMajority,
   othersWithoutVote,
   RECONNECT_MS,
+  slowMembers,
   tooFewMembers,
 } from "./cluster_problems.ts";
 
@@ -49,6 +50,7 @@ export function findProblems(facts: HealthFacts): Finding[] {
     certificateExpires(facts),
     unconfirmed(facts),
     ...members(facts),
+    ...slowMembers(facts),
     noMajority(facts),
     changeWaits(facts),
     damaged(facts),

@@ -87,6 +87,10 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
     access: { users: access.users.length, ageMs: access.ageMs },
     secrets,
     connections: { clients: listener.clients, peers: links.filter(({ connected }) => connected).length },
+    roundTrips: options.addresses.located(ring.members).flatMap(({ id, address }) => {
+      const latencyMs = options.peers.latencyMs(id);
+      return latencyMs > 0 && options.peers.answers(id) ? [{ address, latencyMs }] : [];
+    }),
     ...figures,
   };
 }
@@ -164,7 +168,7 @@ export async function clusterState(self: Operator, ring: Ring): Promise<ClusterS
 /** Returns an overview of the cluster. Asks some members for status reports, and waits at most `WAIT_MS` for them. */
 export async function overview(self: Operator, reports: Reports): Promise<Overview> {
   const { context: { ref, environment: { clock } }, options: { node } } = self;
-  const ring = await currentRing(self);
+  const { ring } = self.options.current();
   const state = await clusterState(self, ring);
   const asked = reports.choose(state.members, clock.now()).map(async (id) => {
     const operator = ref({ node: id, actor: "operator" });

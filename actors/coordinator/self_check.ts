@@ -49,7 +49,8 @@ export class SelfCheck {
     const now = this.options.peers.clock.now();
     if (this.#beats.push(wasHeldUp) > BEATS) this.#beats.shift();
     if (wasHeldUp && this.#beats.filter(Boolean).length >= SLOW_BEATS) this.#slowUntil = now + RECOVERY_MS;
-    if (this.options.isDiskSlow()) this.#slowDiskUntil = now + RECOVERY_MS;
+    // After a pause of the process, a sync may look old only because its end has not been handled yet.
+    if (!wasHeldUp && this.options.isDiskSlow()) this.#slowDiskUntil = now + RECOVERY_MS;
     const measuredMs = this.#measureDistance();
     const isNearer = isMuchMore(this.#distanceMs, measuredMs);
     if (isNearer ? now >= this.#distanceUntil : isMuchMore(measuredMs, this.#distanceMs)) {

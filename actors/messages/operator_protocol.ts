@@ -104,6 +104,13 @@ export type NodeStatus = {
   readonly certificates: readonly CertificateStatus[];
   /** The space on the disk of the data directory; null if it is unknown. The reserve counts as used. */
   readonly space: DiskSpace | null;
+  /** The disk's syncs: those that have ended, in the buckets of the metrics, and the age of the oldest in flight. */
+  readonly syncs: {
+    readonly durations: { readonly counts: readonly number[]; readonly sumS: number };
+    readonly oldestMs: number;
+  };
+  /** The average round trip to each other member that answers. */
+  readonly roundTrips: readonly { readonly address: string; readonly latencyMs: number }[];
   /**
    * `serving`, or a code for why the node does not serve normally: `draining`, `misplaced` (it belongs in another
    * cluster), `joining`, `ring-changing`, `incomplete` (it may lack acknowledged writes), `moving`, `under-replicated`,

@@ -12,6 +12,8 @@ export const TICK_MS = 50;
 export const PROBE_MS = 200;
 /** It probes the other peers in turn, each at most this often. */
 export const IDLE_PROBE_MS = 2_000;
+/** A node probes its disk this often, unless a sync is in flight. */
+export const DISK_PROBE_MS = 2_000;
 /** If a timer fires this late, the process was suspended or busy. */
 export const HELD_UP_MS = 150;
 
@@ -102,6 +104,10 @@ assert(
 assert(MAX_HEDGE_MS < LIST_TIMEOUT_MS, "a listing asks another owner before it gives one up");
 assert(LIST_TIMEOUT_MS + RETRY_MS < LIST_RETRY_FOR_MS, "a listing outlasts a lost message");
 assert(PEER_TIMEOUT_MS < PUBLISH_TIMEOUT_MS, "a member that hangs holds publishers up only once");
+assert(
+  2 * (DISK_PROBE_MS + STALL_MS) < RECOVERY_MS,
+  "an idle disk counts as slow from one probe to the next",
+);
 assert(2 * HANDOVER_MS + LATENCY_WINDOW_MS < RECOVERY_MS, "leaders do not flap");
 assert(
   LEADER_GRACE_MS + 2 * TICK_MS < PORT_GRACE_MS,

@@ -17,8 +17,10 @@ export type ProblemCode =
   | "unconfirmed"
   | "member-down"
   | "member-unreachable"
+  | "member-slow"
   | "no-majority"
   | "change-waits"
+  | "disk-slow"
   | "disk-low"
   | "disk-full"
   | "poisoned"
@@ -39,7 +41,7 @@ export type ProblemCode =
 /** A problem of a node. */
 export type Problem = {
   readonly code: ProblemCode;
-  /** The address of the member that has the problem; null for this node or the cluster. */
+  /** The address of the member that has the problem; null for the cluster, and for most problems of this node. */
   readonly member: string | null;
   readonly severity: Exclude<Severity, "healthy">;
   readonly message: string;

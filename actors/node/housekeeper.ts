@@ -1,7 +1,7 @@
 /**
- * The housekeeper runs the timed work that belongs to no other actor: it fills the disk reserve, checks the node's own
- * address, and exports traces. If a chore throws, the actor restarts and begins all chores again. A chore without work
- * sets no timer, so an idle housekeeper costs nothing.
+ * The housekeeper runs the timed work that belongs to no other actor: it fills the disk reserve, probes the disk,
+ * checks the node's own address, and exports traces. If a chore throws, the actor restarts and begins all chores again.
+ * A chore without work sets no timer.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";

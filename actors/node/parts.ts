@@ -4,12 +4,14 @@ import { Access } from "../admin/access.ts";
 import { PeerTable } from "../coordinator/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
-import { joinRequestStore, loadVote, saveVote } from "./data_directory.ts";
+import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { expiryBudget, type Reclaimer } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 import type { Settings } from "./options.ts";
 import { type EngineOpener, openHintStore, openStore } from "./stores.ts";
+import { SyncMeter } from "./sync_meter.ts";
+import { lockOf } from "../../storage/journal/journal.ts";
 import { SecretFile } from "./secret_file.ts";
 import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
@@ -46,6 +48,7 @@ export interface NodeServices {
   readonly tuning: Tuning;
   readonly openEngine: EngineOpener | undefined;
   readonly reserve: Reserve;
+  readonly syncs: SyncMeter;
   readonly budget: Budget;
   readonly registrar: NodeParts["registrar"];
   readonly clocks: ClusterClock;
@@ -99,7 +102,8 @@ export function createServices(
   };
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
   const peers = new PeerTable(node, env.clock);
-  return { ...prepared, peers, state, registrar, clocks, budget, tracer, system, access };
+  const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));
+  return { ...prepared, peers, syncs, state, registrar, clocks, budget, tracer, system, access };
 }
 
 function stepTaker({ system }: NodeServices): TakeStep<"announce" | "close" | "seal"> {
@@ -113,7 +117,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
   const ring = () => state.ring;
   return {
     registrar: services.registrar,
-    chores: [reserve, ...networkActors.chores],
+    chores: [reserve, services.syncs, ...networkActors.chores],
     ...storeOptions(services),
     peers: networkActors.peers,
     listeners: networkActors.listeners,
@@ -135,7 +139,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     coordinator: {
       peers: services.peers,
       isReady: () => wallMs() !== null && state.register.trust.now.isConfirmed,
-      isDiskSlow: () => false,
+      isDiskSlow: () => services.syncs.isSlow(),
       onExpired: networkActors.onExpired,
       conflicts,
       wallMs,
@@ -185,6 +189,7 @@ function storeOptions(
       onHandedOver: () => reclaimer?.onHandedOver(),
       budget: services.budget,
       space: services.reserve,
+      isDiskSlow: () => services.peers.suitabilityOf(node).handicap === "slow-disk",
       refusing: () => state.whyRefusingWrites(),
     },
     hintStore: {
@@ -232,6 +237,8 @@ function operatorOptions(
   return {
     node,
     version: VERSION,
+    peers: services.peers,
+    current: () => state.register.current,
     dashboard,
     gcRounds,
     access,
@@ -247,7 +254,8 @@ function operatorOptions(
     others,
     backups: new Backups(backupFiles(createBackupSource(services)), env),
     secrets: { ...secrets, save: (step) => secretFile.save(step) },
-    runtime: () => state.metrics(system, { clockAheadMs: clockAheadMs(), ...status() }),
+    runtime: () =>
+      state.metrics(system, { clockAheadMs: clockAheadMs(), syncs: services.syncs.status(), ...status() }),
     process: () => isSimulated ? null : processMetrics(),
     onAdmitted: (report) => system.call("registrar", "admitted", report),
     onLocated: (announcement) => system.call("registrar", "located", announcement),

@@ -1,6 +1,7 @@
 import type { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
 import type { Candidacy, RuntimeMetrics } from "../admin/options.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
+import type { PeerView } from "../messages/peer_view.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { HASH_NAME, type Member, type Ring } from "../dynamo/ring/ring.ts";
 import type { Environment } from "../../storage/env/environment.ts";
@@ -151,8 +152,13 @@ export class NodeState {
    * Returns why a load balancer should prefer other nodes; null if this node is as good as any other. Problems of the
    * whole cluster do not count: all nodes would report them, and the load balancer would then send no request at all.
    */
-  whyNotReady(): string | null {
+  whyNotReady(peers: PeerView): string | null {
     if (this.condition !== null) return "this node is stopping";
+    const handicapOf = ({ id }: Member) => peers.suitabilityOf(id).handicap;
+    const isBetter = (one: Member) => peers.answers(one.id) && handicapOf(one) === undefined;
+    if (handicapOf(this.member) === "slow-disk" && this.ring.members.some(isBetter)) {
+      return "this node has a slow disk";
+    }
     const isStarting = this.wallMs() === null && this.environment.clock.now() - this.#startedAt < STARTING_MS;
     return this.about().refusing ?? (isStarting ? "this node is starting" : null);
   }
@@ -160,7 +166,7 @@ export class NodeState {
   /** Returns the metrics for the node's status report that concern the whole process, and not a single actor. */
   metrics(
     system: NodeSystem,
-    others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "certificates" | "traces">,
+    others: Pick<NodeStatus, "clockAheadMs" | "syncs" | "openHttp" | "certificates" | "traces">,
   ): RuntimeMetrics {
     const { deadLetters, remoteLost, perActor } = system.stats();
     const { isConfirmed, mayVote } = this.register.trust.now;

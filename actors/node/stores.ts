@@ -111,7 +111,7 @@ export function openHintStore(
 
 /** Opens a storage engine. Before clients can write, calls `note`, which records the store's state in the journal. */
 async function openAndReport<T>(
-  { settings, env, reserve, budget, openEngine: open = openEngine }: NodeServices,
+  { settings, env, reserve, budget, syncs, openEngine: open = openEngine }: NodeServices,
   owner: EngineOwner,
   store: StoreKind,
   sizes: Readonly<Record<string, number>>,
@@ -120,7 +120,7 @@ async function openAndReport<T>(
   const { engine: name, sync, persist } = settings;
   const path = store === "data" ? settings.path : hintsDirectory(settings.path);
   const directory = storeDirectory(path, name);
-  const environment = { ...env, disk: reserveDisk(env.disk, reserve, directory) };
+  const environment = { ...env, disk: reserveDisk(syncs.disk, reserve, directory) };
   await refuseOtherStores(path, name, environment);
   const engine = await open(name, {
     ...environment,

@@ -75,7 +75,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
       coordinator(parts.coordinator), // reads, writes and atomic changes
       keyLister(parts.keyLister), // lists the keys of the whole cluster
       operator(parts.operator), // status, explain, membership changes
-      housekeeper(parts.chores), // the disk reserve, the check of the own address, the export of traces
+      housekeeper(parts.chores), // the disk's reserve and probe, the check of the own address, the export of traces
       ...parts.listeners, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/redis/redis_port.ts
     ],
   };

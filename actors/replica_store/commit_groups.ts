@@ -126,18 +126,16 @@ export class CommitGroups {
   /**
    * Calls `then` when all present records of a partition are durable, or with false if they may not be. An atomic call
    * must not rest on a record that a power cut can still take away. If too many reads wait already, `then` gets false
-   * at once. `sizeBytes` is the size of the record that `then` keeps. Returns whether the call has to wait.
+   * at once. `sizeBytes` is the size of the record that `then` keeps.
    */
-  afterSync(partition: number, then: (isDurable: boolean) => void, sizeBytes = 0): boolean {
+  afterSync(partition: number, then: (isDurable: boolean) => void, sizeBytes = 0): void {
     const group = this.#latest[partition];
     if (group === undefined || group.isSettled) then(!this.#isInDoubt);
     else if (group.readersBytes >= READERS_BYTES) then(false);
     else {
       group.readersBytes += READER_BYTES + sizeBytes;
       group.readers.push(then);
-      return true;
     }
-    return false;
   }
 
   #wait(waiter: Waiter, { waiting }: CommitGroup): void {

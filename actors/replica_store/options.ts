@@ -38,4 +38,6 @@ export interface ReplicaStoreOptions {
   readonly onHandedOver?: () => void;
   /** Returns why this node refuses all client writes now; null if it accepts them. */
   readonly refusing?: () => string | null;
+  /** Whether this node has announced that its disk is slow. The store then leaves terms to other owners. */
+  readonly isDiskSlow?: () => boolean;
 }

@@ -6,7 +6,7 @@
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
 import { createChange } from "../dynamo/atomic/draft.ts";
 import { LATE, type Replicable, type Setback, type StepResult } from "../dynamo/atomic/leader.ts";
-import { comesLate, STALL_MS } from "../dynamo/atomic/reading.ts";
+import { comesLate } from "../dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, laterTerm, termOf } from "../dynamo/atomic/term.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
@@ -39,14 +39,8 @@ interface HeldRecord {
 const UNREADABLE = decline("this node cannot read its copy of the key now");
 const FULL: Setback = { ...decline("the disk is full"), declined: "full" };
 
-/** After a read has waited too long for a sync, the disk counts as slow for this long. */
-const SLOW_FOR_MS = 10_000;
-
 export class Terms {
   readonly #objects: ObjectStore;
-  /** Since when each atomic read waits for a sync, oldest first. */
-  readonly #waits = new Map<ReplicaRead, number>();
-  #slowUntil = -Infinity;
 
   /** @param write stores a version. Returns null, or why the store refuses it. */
   constructor(
@@ -61,20 +55,9 @@ export class Terms {
   answerRead(read: ReplicaRead, answer: ReadAnswer & { readonly ok: true }): void {
     const term = this.#termOf(read.partition);
     if (term === undefined) return this.#objects.answerRead(read, { ok: false, code: "unavailable" });
-    const isWaiting = this.#objects.groups.afterSync(read.partition, (isDurable) => {
-      if (this.#waits.has(read)) {
-        this.#noteStall();
-        this.#waits.delete(read);
-      }
+    this.#objects.groups.afterSync(read.partition, (isDurable) => {
       this.#objects.answerRead(read, isDurable ? { ...answer, term } : { ok: false, code: "unavailable" });
     }, answer.object?.length);
-    if (isWaiting && !this.#waits.has(read)) this.#waits.set(read, this.#now());
-  }
-
-  /** Makes the disk count as slow if the oldest read has waited too long. */
-  #noteStall(): void {
-    const [sinceMs = Infinity] = this.#waits.values();
-    if (this.#now() - sinceMs >= STALL_MS) this.#slowUntil = this.#now() + SLOW_FOR_MS;
   }
 
   /**
@@ -82,9 +65,8 @@ export class Terms {
    * longer than its cause. Otherwise each small change, or each finished sync, would bring the term back.
    */
   #isUnfit(): boolean {
-    this.#noteStall();
     const isFull = this.#objects.refusing !== null || this.options.space?.needsSpace === true;
-    return isFull || this.#now() < this.#slowUntil;
+    return isFull || this.options.isDiskSlow?.() === true;
   }
 
   /** Adds to a leader's write the term that its acknowledgement must name: the term after this write. */

@@ -53,6 +53,24 @@ groups:
           summary: "{{ $labels.instance }} has too much to do"
           description: "Its timers run late. Add a node, or give this one a faster processor."
 
+      - alert: DenamoPeerSlow
+        expr: denamo_peer_round_trip_seconds > 0.1 + 2 * min_over_time(denamo_peer_round_trip_seconds[1d])
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.peer }} answers {{ $labels.instance }} much later than it used to"
+          description: "denamo status names a slow member. If it names none, check the network between the two."
+
+      - alert: DenamoDiskSlow
+        expr: |
+          denamo_disk_sync_age_seconds > 1
+            or histogram_quantile(0.9, rate(denamo_disk_sync_duration_seconds_bucket[5m])) > 0.25
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow, or hangs"
+          description: "iostat -x shows its load. Restart no other member meanwhile."
+
       - alert: DenamoDiskLow
         expr: denamo_problems{code="disk-low"} > 0
         for: 5m

@@ -40,6 +40,8 @@ export const STATUS: NodeStatus = {
   verdict: WELL,
   uptimeMs: 3_700_000,
   clockAheadMs: 3,
+  syncs: { durations: { counts: new Array(15).fill(0), sumS: 0 }, oldestMs: 0 },
+  roundTrips: [{ address: "127.0.0.1:3002", latencyMs: 0.5 }],
   openHttp: null,
   certificates: [],
   space: { freeBytes: 900, totalBytes: 1_000 },

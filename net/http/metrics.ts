@@ -66,6 +66,10 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     ],
     denamo_members: ["Members of the cluster.", status.members],
     denamo_members_alive: ["Members that this node considers alive.", status.alive],
+    denamo_peer_round_trip_seconds: [
+      "The average round trip to each other member that answers.",
+      labelled("peer", status.roundTrips.map(({ address, latencyMs }) => [address, latencyMs / 1000])),
+    ],
     denamo_ring_epoch: ["The epoch of the ring that this node has.", status.epoch],
     denamo_clock_ahead_seconds: [
       "How far this node's clock is ahead of most members' clocks; missing if that is unknown.",
@@ -82,6 +86,14 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_disk_size_bytes: [
       "Used and free space on the disk of the data directory.",
       space && space.totalBytes,
+    ],
+    denamo_disk_sync_duration_seconds: [
+      "Time that the syncs of the stores' journals and the probes of the disk took.",
+      Object.assign(new Histogram(), status.syncs.durations),
+    ],
+    denamo_disk_sync_age_seconds: [
+      "The age of the oldest such sync that has not ended; 0 if there is none.",
+      seconds(status.syncs.oldestMs),
     ],
     denamo_dead_bytes: ["Bytes on disk that no live key needs.", engine.deadBytes],
     denamo_compaction_debt_bytes: ["Bytes that compaction still has to rewrite.", engine.compactionDebtBytes],

@@ -42,7 +42,7 @@ export function monitoringRoutes(
       answers: {
         200: { description: "The node is as good a choice as any other.", content: TEXT },
         503: {
-          description: "The node is starting or stopping, has not joined, or is cut off.",
+          description: "The node is starting or stopping, has not joined, is cut off, or has a slow disk.",
           content: TEXT,
         },
       },

@@ -167,7 +167,7 @@ function otherPorts(
   const common = { version: VERSION, address, access, metrics, sealKeys };
   const ports: OtherPort[] = [];
   if (httpPort !== null) {
-    ports.push(http({ ...common, port: httpPort, whyNotReady: () => state.whyNotReady() }));
+    ports.push(http({ ...common, port: httpPort, whyNotReady: () => state.whyNotReady(peers) }));
   }
   if (resp !== undefined) {
     ports.push(redisPort({

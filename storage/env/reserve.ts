@@ -26,6 +26,7 @@ import {
   type Timer,
 } from "./environment.ts";
 import { listDirectory, sizeOf } from "./tree_disk.ts";
+import { diskWith, fileWith } from "./wrapped_disk.ts";
 import { backoffMs } from "../util/backoff.ts";
 
 /** The file that reserves space is written in pieces of this size, with a pause between them for other writes. */
@@ -326,29 +327,18 @@ export function reserveDisk(disk: Disk, reserve: Reserve, prefix = ""): Disk {
       }
     }
   };
-  const reserveFile = (file: DiskFile): DiskFile => ({
-    path: file.path,
-    size: () => file.size(),
-    read: (into, position) => file.read(into, position),
-    write: (bytes, position) => attempt(file.path, bytes.length, () => file.write(bytes, position)),
-    truncate: (sizeBytes) => attempt(file.path, sizeBytes, () => file.truncate(sizeBytes)),
-    sync: () => file.sync(),
-    close: () => file.close(),
-    [Symbol.dispose]: () => file.close(),
-  });
-  return {
+  const reserveFile = (file: DiskFile): DiskFile =>
+    fileWith(file, {
+      write: (bytes, position) => attempt(file.path, bytes.length, () => file.write(bytes, position)),
+      truncate: (sizeBytes) => attempt(file.path, sizeBytes, () => file.truncate(sizeBytes)),
+    });
+  return diskWith(disk, {
     open: (path, options = {}) =>
       options.write
         ? reserveFile(attempt(path, 0, () => disk.open(path, options)))
         : disk.open(path, options),
-    list: (directory) => disk.list(directory),
-    exists: (path) => disk.exists(path),
-    birthMs: (path) => disk.birthMs(path),
-    space: (directory) => disk.space(directory),
     link: (from, to) => attempt(to, 0, () => disk.link(from, to)),
     makeDirectory: (path) => attempt(path, 0, () => disk.makeDirectory(path)),
-    syncDirectory: (directory) => disk.syncDirectory(directory),
-    lock: (path) => disk.lock(path),
     rename(from, to) {
       attempt(to, 0, () => disk.rename(from, to));
       reserve.refill();
@@ -357,5 +347,5 @@ export function reserveDisk(disk: Disk, reserve: Reserve, prefix = ""): Disk {
       disk.remove(path);
       reserve.refill();
     },
-  };
+  });
 }

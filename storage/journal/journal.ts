@@ -57,7 +57,7 @@ export async function openJournal(options: JournalOptions, replay: Replay): Prom
   }
 }
 
-const lockOf = (directory: string) => `${directory}/lock`;
+export const lockOf = (directory: string): string => `${directory}/lock`;
 
 export class Journal extends Writer {
   readonly damageAtOpen: readonly Damage[];

@@ -36,6 +36,10 @@ export function segmentPath(directory: string, number: number, suffix = SUFFIX):
   return `${directory}/${String(number).padStart(10, "0")}${suffix}`;
 }
 
+export function isSegment(path: string): boolean {
+  return path.endsWith(SUFFIX);
+}
+
 /**
  * List a journal's directory. `numbers` are the segment numbers, in ascending order. `rubbish` lists files to delete:
  * temporary files, and companion files (such as bitcask's hint files) of removed segments. `taken` lists segments that

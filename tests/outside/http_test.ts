@@ -123,7 +123,7 @@ Deno.test({
     const configuration = new URL("cli/conf/prometheus.yaml", ROOT).pathname;
     const { code, text } = await promtool(["check", "config", configuration]);
     assertEquals(code, 0, text);
-    assertMatch(text, /13 rules found/);
+    assertMatch(text, /15 rules found/);
   },
 });
 

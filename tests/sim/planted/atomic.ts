@@ -143,8 +143,7 @@ export const RACE_BUGS: readonly RaceBug[] = [
   {
     name: "a replica answers an atomic read from a record that is not synced",
     race: races.powerCutAfterRead,
-    plant: () =>
-      substituteMethod(CommitGroups.prototype, "afterSync", () => (_, then) => (then(true), false)),
+    plant: () => substituteMethod(CommitGroups.prototype, "afterSync", () => (_, then) => then(true)),
   },
   {
     name: "a replica that has lost its disk acknowledges for a leader before it is refilled",

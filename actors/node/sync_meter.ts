@@ -1,0 +1,84 @@
+/**
+ * The one place where a node measures the syncs of its disk.
+ *
+ * Only the syncs of the stores' journals count, because writes wait for them. A compaction syncs a large file at once,
+ * which may take seconds on a good disk. A sync that hangs never reports its duration, so the meter judges the disk by
+ * the age of the oldest sync in flight.
+ *
+ * An idle node syncs nothing, and neither does a node with `storage.sync: never`. So the meter also syncs an empty file
+ * as a probe. It writes nothing, because a write to a disk that hangs could block the whole process.
+ */
+
+import { type Clock, type Disk, DiskError, type Environment } from "../../storage/env/environment.ts";
+import { diskWith, fileWith } from "../../storage/env/wrapped_disk.ts";
+import { isSegment } from "../../storage/journal/segments.ts";
+import { STALL_MS } from "../dynamo/atomic/reading.ts";
+import { Histogram } from "../kv/request_metrics.ts";
+import type { NodeStatus } from "../messages/operator_protocol.ts";
+import { DISK_PROBE_MS } from "../messages/timeouts.ts";
+import type { Chore } from "./housekeeper.ts";
+
+export class SyncMeter implements Chore {
+  /** The node's disk, with the syncs of journals measured. */
+  readonly disk: Disk;
+  readonly #durations = new Histogram();
+  /** Oldest first. */
+  readonly #inFlight = new Set<{ readonly begunAt: number }>();
+
+  /** @param probePath names an empty file on the disk */
+  constructor(readonly environment: Pick<Environment, "clock" | "disk">, readonly probePath: string) {
+    this.disk = diskWith(environment.disk, {
+      open: (path, options) => {
+        const file = environment.disk.open(path, options);
+        const isMeasured = options?.write && isSegment(path) || path === probePath;
+        return isMeasured ? fileWith(file, { sync: () => this.#measure(file.sync()) }) : file;
+      },
+    });
+  }
+
+  /** Whether a sync in flight has already taken as long as a leader waits for its own disk. */
+  isSlow(): boolean {
+    return this.#oldestMs() >= STALL_MS;
+  }
+
+  status(): NodeStatus["syncs"] {
+    const { counts, sumS } = this.#durations;
+    return { durations: { counts: [...counts], sumS }, oldestMs: Math.round(this.#oldestMs()) };
+  }
+
+  keep(timers: Pick<Clock, "after">): void {
+    timers.after(DISK_PROBE_MS, () => {
+      this.keep(timers);
+      if (this.#inFlight.size === 0) this.#probe();
+    });
+  }
+
+  stop(): void {}
+
+  /** Ignores a failure. The journals report what is wrong with the disk. */
+  #probe(): void {
+    try {
+      const file = this.disk.open(this.probePath);
+      file.sync().finally(() => file.close()).catch(() => {});
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+    }
+  }
+
+  #measure(synced: Promise<void>): Promise<void> {
+    const { clock } = this.environment;
+    const sync = { begunAt: clock.now() };
+    const onEnd = () => {
+      this.#inFlight.delete(sync);
+      this.#durations.observe(clock.now() - sync.begunAt);
+    };
+    this.#inFlight.add(sync);
+    synced.then(onEnd, onEnd);
+    return synced;
+  }
+
+  #oldestMs(): number {
+    const [oldest] = this.#inFlight;
+    return oldest === undefined ? 0 : this.environment.clock.now() - oldest.begunAt;
+  }
+}

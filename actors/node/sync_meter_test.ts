@@ -1,0 +1,18 @@
+import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { Simulation } from "../simulated/simulation.ts";
+import { SyncMeter } from "./sync_meter.ts";
+
+Deno.test("sync meter: a long sync of a journal makes the disk slow until it ends, and that of a table does not", async () => {
+  const world = new Simulation({ seed: 1 });
+  const meter = new SyncMeter(world.environment("node"), "lock");
+  Object.assign(world.disk("node").faults, { syncMinMs: 5_000, syncMaxMs: 5_000, syncErrorRate: 1 });
+  for (const [path, isSlow] of [["0000000001.sst", false], ["0000000001.log", true]] as const) {
+    using file = meter.disk.open(path, { write: true, create: true });
+    const ended = file.sync().catch(() => {});
+    await world.runFor(2_000);
+    assertEquals(meter.isSlow(), isSlow);
+    await world.complete(ended);
+    assertEquals(meter.isSlow(), false);
+  }
+  assertEquals(meter.status().durations.sumS, 5);
+});
