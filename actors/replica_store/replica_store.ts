@@ -58,7 +58,9 @@ export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaSto
     async start(context) {
       const store = new ReplicaStore(options, context, await options.open(context));
       context.onStop(() => store.close());
-      context.onStop(() => void context.ref("coordinator").tell("storeStopped", {}));
+      context.onStop((hasCrashed) => {
+        if (hasCrashed) context.ref("coordinator").tell("storeStopped", {});
+      });
       return store.handlers();
     },
   };

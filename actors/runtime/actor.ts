@@ -77,7 +77,7 @@ export interface ActorContext<P extends Protocol, D extends Directory = Director
    * last runs first, and each task is awaited before the next one runs. Errors are logged. Tasks may still send
    * messages to other actors. If all tasks have already run, `task` runs at once.
    */
-  onStop(task: () => void | Promise<void>): void;
+  onStop(task: (hasCrashed: boolean) => void | Promise<void>): void;
   /** Crash the actor from a callback outside a handler. Ignored if this instance has already stopped or crashed. */
   crash(error: unknown): void;
 }

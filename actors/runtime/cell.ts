@@ -163,6 +163,7 @@ export class Cell implements Child, Runnable {
       this.#log.debug("an actor failed after it had ended", { error: errorMessage(error) });
       return;
     }
+    instance.hasCrashed = true;
     this.#end(instance, error);
     if (instance.handlers === undefined) return; // start() reports the error
     this.#log.error(CRASHED, { error: errorMessage(error), stack: (error as Error)?.stack });

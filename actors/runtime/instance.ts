@@ -21,6 +21,7 @@ export class Instance {
   alive = true;
   /** True once the instance has ended and all its `onStop` tasks are done. */
   gone = false;
+  hasCrashed = false;
   /** The handlers; undefined until the start has succeeded. */
   handlers: ReadonlyMap<string, Handler> | undefined;
   /** Whether the next message must wait, because a handler's promise is pending. Always false for reentrant actors. */
@@ -34,7 +35,7 @@ export class Instance {
   /** Resolves when all `onStop` tasks are done. Only valid after {@link Instance.end}. */
   cleaned: Promise<void> = Promise.resolve();
   readonly #timers = new Set<Timer>();
-  readonly #tasks: (() => void | Promise<void>)[] = [];
+  readonly #tasks: ((hasCrashed: boolean) => void | Promise<void>)[] = [];
 
   constructor(readonly cell: Cell, readonly host: Host, readonly log: Log) {}
 
@@ -101,9 +102,9 @@ export class Instance {
     this.gone = true;
   }
 
-  async #runTask(task: () => void | Promise<void>): Promise<void> {
+  async #runTask(task: (hasCrashed: boolean) => void | Promise<void>): Promise<void> {
     try {
-      await task();
+      await task(this.hasCrashed);
     } catch (error) {
       this.log.error("an onStop task failed", { error: errorMessage(error) });
     }
