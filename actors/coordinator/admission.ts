@@ -64,6 +64,14 @@ export class AdmissionLane {
     return isLarge(sizeBytes) ? this.#inTurn(sizeBytes, deadline, steps) : steps;
   }
 
+  /** Runs `steps` without waiting. Their bytes count, so later writes wait for them. */
+  *atOnce<T>(sizeBytes: number, steps: Steps<T>): Steps<T> {
+    this.#bytesInFlight += sizeBytes;
+    const result = yield* steps;
+    this.leave(sizeBytes);
+    return result;
+  }
+
   *#inTurn<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_TURN> {
     if (!(yield* this.enter(sizeBytes, deadline))) return NO_TURN;
     const result = yield* steps;

@@ -271,9 +271,12 @@ class Coordinator {
       this.#quorum.r,
       this.options.conflicts,
     );
-    // A forwarded write has had its turn at its sender, which would soon try another creator if it waited again.
-    if (request.forwarded || !isLarge(write.valueBytes)) return this.#serve(request, request, put(write));
+    if (!isLarge(write.valueBytes)) return this.#serve(request, request, put(write));
     const { creating, forwarding } = this.#admission;
+    // A forwarded write has had its turn at its sender, which would soon try another creator if it waited again.
+    if (request.forwarded) {
+      return this.#serve(request, request, creating.atOnce(write.valueBytes, put(write)));
+    }
     const lane = write.preferenceList.replicas.includes(this.messenger.self) ? creating : forwarding;
     this.#serve(request, request, lane.inTurn(write.valueBytes, request.deadline - MIN_LEFT_MS, put(write)));
   }

@@ -58,6 +58,8 @@ const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
 /** The table outlives a restart of the coordinator. The methods of {@link PeerView} change nothing. */
 export class PeerTable implements PeerView {
   readonly #entries = new Map<NodeId, PeerEntry>();
+  /** A late answer may give a former member an entry again. */
+  #members: ReadonlySet<NodeId> = new Set();
   #beatDueAt = Infinity;
   /** When this process last woke from a pause. No peer is to blame for the silence before. */
   #wokeAt = -Infinity;
@@ -110,6 +112,7 @@ export class PeerTable implements PeerView {
   /** How long to wait for these nodes before a request is sent again: a multiple of the fastest one's latency. */
   resendMs(nodes: readonly NodeId[]): number {
     const latenciesMs = nodes.filter((node) => node !== this.self).map((node) => this.latencyMs(node));
+    if (latenciesMs.length === 0) return 0;
     return Math.min(PEER_TIMEOUT_MS / 2, TIMEOUT_PER_LATENCY * Math.min(...latenciesMs));
   }
 
@@ -195,7 +198,7 @@ export class PeerTable implements PeerView {
     let idle: NodeId | null = null;
     let idleSince = this.clock.now() - IDLE_PROBE_MS;
     for (const [node, { isDown, isLost, isInUse, owesSince, brokenAt, probedAt }] of this.#entries) {
-      if (isDown || node === this.self) continue;
+      if (isDown || node === this.self || !this.#members.has(node)) continue;
       if (isInUse || isLost || owesSince !== null || brokenAt !== null) due.push(node);
       else if (probedAt <= idleSince) [idle, idleSince] = [node, probedAt];
     }
@@ -235,7 +238,7 @@ export class PeerTable implements PeerView {
 
   /** Forgets everything about the nodes that are not among `members`. */
   setMembers(members: readonly NodeId[]): void {
-    const kept = new Set(members).add(this.self);
+    const kept = this.#members = new Set(members).add(this.self);
     for (const node of this.#entries.keys()) if (!kept.has(node)) this.#entries.delete(node);
     for (const node of members) this.#entry(node);
   }

@@ -37,7 +37,7 @@ export class Replication {
   readonly preferenceList: PreferenceList;
   readonly quorum: WriteQuorum;
   readonly #write: ReplicaWrite;
-  /** Decides when to resend the object to nodes that have not answered. Null until the write has taken `LATE_WRITE_MS`. */
+  /** Decides when to resend the object to silent nodes. Null until the write has taken `LATE_WRITE_MS`. */
   #resend: Resend | null = null;
   /** The nodes that were too busy for an atomic change. No copy is on its way to them, so its size adds no delay. */
   #busy: { readonly nodes: Set<NodeId>; readonly resend: Resend } | null = null;

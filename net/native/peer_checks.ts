@@ -35,6 +35,10 @@ function faultOfPut({ forwarded, key, value, crc32c }: PutRequest): string | nul
 }
 
 function faultOfChange({ routed: { key, change } }: ForwardedChange): string | null {
+  if (change.kind === "commands") {
+    if (change.calls.length > LIMITS.stepBytes) return "the commands are too large";
+    if (change.inputs?.some(({ held }) => held && validateValue(held.value))) return "an input is too large";
+  }
   return (validateKey(key) ?? ("value" in change ? validateValue(change.value) : null))?.message ?? null;
 }
 
