@@ -130,6 +130,15 @@ export function fileCircles(graph: ImportGraph): TidyProblem[] {
   );
 }
 
+/** Imports of the files in `folder` that are part of a circle. Imports of types count, too. */
+export function circlesIn(graph: ImportGraph, folder: string): TidyProblem[] {
+  return [...graph].filter(([path]) => path.startsWith(folder)).flatMap(([path, imports]) =>
+    imports.filter(({ to }) => reachedFrom(graph, [to]).has(path)).map(({ to }) =>
+      `${path} imports ${to}, which imports it back`
+    )
+  );
+}
+
 /**
  * Folders of the product that import each other, directly or not, at any depth. A folder includes its subfolders when
  * it is compared with its neighbours. The files directly in a folder count as one more subfolder, named `*`.

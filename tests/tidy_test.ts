@@ -166,6 +166,8 @@ Deno.test("imports respect the layers, form no cycle between folders and keep pu
   assert(graph.size >= SOURCES.length, "the graph has every source");
   await test.step("files import only lower layers", () => none(tidy.layeringProblems(graph)));
   await test.step("no circle of imports spans two folders", () => none(tidy.fileCircles(graph)));
+  await test.step("no files of the coordinator import each other in a circle", () =>
+    none(tidy.circlesIn(graph, "actors/coordinator/")));
   await test.step("no folders import each other", () => none(tidy.folderCircles(graph)));
   await test.step("pure files import only pure files", () => none(tidy.purityProblems(graph, isPure)));
   const isRoot = (path: string) => ENTRIES.has(path) || path.endsWith("_test.ts");
@@ -359,6 +361,13 @@ Deno.test("planted bug is caught: folders import each other, although no file is
     "cli/x and cli/y",
     "cli/y and cli/*",
   ]);
+});
+
+Deno.test("planted bug is caught: files of one folder import each other's types in a circle", () => {
+  const graph = new Map(
+    ["ab", "bc", "ca", "da"].map(([from, to]) => [`x/${from}`, [{ to: `x/${to}`, typeOnly: true }]]),
+  );
+  assertEquals(tidy.circlesIn(graph, "x/").map((problem) => problem.split(" ")[0]), ["x/a", "x/b", "x/c"]);
 });
 
 Deno.test("planted bug is caught: a circle of imports spans two folders", () => {

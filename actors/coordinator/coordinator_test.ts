@@ -16,9 +16,13 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { oneForOne, stage } from "../runtime/testing/stage.ts";
+import { ActorSystem } from "../runtime/system.ts";
+import { fake } from "../runtime/testing/fake.ts";
+import { oneForOne } from "../runtime/testing/stage.ts";
 import type { Span, Tracer } from "../runtime/tracing.ts";
-import { coordinator, type CoordinatorOptions } from "./coordinator.ts";
+import { coordinator } from "./coordinator.ts";
+import type { CoordinatorOptions } from "./options.ts";
+import { testOptions } from "./testing/options.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type {
   CoordinatorProtocol,
@@ -50,9 +54,12 @@ type Listener = {
   answer: [{ correlationId: number; outcome: GetOutcome | PutOutcome }, void];
   abandoned: [unknown, void];
 };
-type Store = Record<"read" | "write" | "createVersion" | "keep", [{ correlationId: number }, void]>;
+type Store = Record<
+  "read" | "write" | "createVersion" | "keep" | "claimTerm",
+  [{ correlationId: number }, void]
+>;
 type RingManager = { current: [unknown, { ring: Ring }]; sendRing: [{ node: NodeId }, void] };
-type Gossiper = { describe: [unknown, { node: NodeId; liveness: Liveness }[]] };
+type Gossiper = { announce: [unknown, null]; describe: [unknown, { node: NodeId; liveness: Liveness }[]] };
 
 /** A message that the coordinator has sent. */
 interface Sent {
@@ -63,15 +70,16 @@ interface Sent {
   readonly body: unknown;
 }
 
-async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly NodeId[] = [], ring = RING) {
+async function begin(more: Partial<CoordinatorOptions> = {}, ring = RING, down: readonly NodeId[] = []) {
   const taught: NodeId[] = [];
   const sent: Sent[] = [];
+  const probes: string[] = [];
   let told = 0;
   const outcomes: string[] = [];
   const reach: string[] = [];
   const messages: string[] = [];
   const note = (kind: string, actor: string, node: NodeId) => (body: unknown) =>
-    sent.push({
+    kind === "probe" ? probes.push(node.slice(0, 2)) > 0 : sent.push({
       what: `${kind} ${actor === "hint_store" ? "hints of " : ""}${node.slice(0, 2)}`,
       correlationId: (body as { correlationId: number }).correlationId,
       body,
@@ -83,6 +91,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
       write: hear("write"),
       createVersion: hear("createVersion"),
       keep: hear("keep"),
+      claimTerm: hear("claimTerm"),
     });
     return { name, start };
   };
@@ -105,39 +114,35 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
     name: "gossiper",
     start(context) {
       tracer = context.tracer;
-      return { describe: () => down.map((node) => ({ node, liveness: "down" })) };
+      return { announce: () => null, describe: () => down.map((node) => ({ node, liveness: "down" })) };
     },
   };
+  const { environment, clock } = fake();
   const actor = coordinator({
-    node: SELF,
-    quorum: { r: 2, w: 2, sloppy: false },
-    conflicts: "siblings",
-    wallMs: () => null,
+    ...testOptions(SELF, clock),
     onReach: (reached, needed) => reach.push(`${reached} of ${needed}`),
-    gcRounds: { sealed: 0 },
-    budget: { observe: () => {}, trySpend: () => true },
     ...more,
   });
-  const { system, clock, environment } = await stage(
-    oneForOne(
-      storeNamed("replica_store"),
-      storeNamed("hint_store"),
-      listener,
-      manager,
-      gossiper,
-      actor,
-    ),
-    SELF,
-  );
+  const system = new ActorSystem({ node: SELF, environment });
   system.setTransport({ send: ({ to, kind, body }) => note(kind, to.actor, to.node)(body) });
+  await system.start(
+    oneForOne(storeNamed("replica_store"), storeNamed("hint_store"), listener, manager, gossiper, actor),
+  );
   const ref = system.ref<CoordinatorProtocol>("coordinator");
   const describe = () => ref.ask("describe", {}, ASK);
+  /** A node answers a probe that was sent `tookMs` ago. */
+  const probed = (from: NodeId, tookMs = 0) =>
+    ref.tell("probed", { from, sentAtUs: 1_000 * (clock.now() - tookMs) });
+  ref.tell("stored", { correlationIds: [], replica: B }); // in place of the answer to the first probe
   const origin = { node: SELF, actor: "listener" as const };
   const asked = { key: KEY, correlationId: 1, origin };
   const last = (what: string) => sent.findLast((one) => one.what.startsWith(what))!.correlationId;
   return {
     ref,
     sent,
+    probed,
+    /** The nodes that were probed since the last call. */
+    probes: () => probes.splice(0).sort(),
     outcomes,
     /** The messages of the requests that failed. */
     messages,
@@ -169,7 +174,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
         forwarded: false,
       };
       const deadline = environment.clock.now() + 5_000;
-      ref.tell("put", { ...asked, ...write, w: 0, deadline, ...more });
+      ref.tell("put", { ...asked, ...write, kind: "put", w: 0, deadline, ...more });
       await describe();
     },
     /** Sends a replica's answer to a read. By default, this is the last read that the replica has received. */
@@ -230,7 +235,7 @@ Deno.test("coordinator: after it has answered the client, a read waits up to 250
   await read(B, NOTHING);
   await said();
   await clock.advance(200);
-  assertEquals([await said(), (await describe()).inFlight], [[], 1], "they are not asked again");
+  assertEquals([await said(), (await describe()).repairsLeft], [[], 0], "they are not asked again");
   await clock.advance(50);
   const { inFlight, readRepairs, repairsLeft } = await describe();
   assertEquals([inFlight, readRepairs, repairsLeft], [0, 0, 1], "the budget did not allow the repair");
@@ -249,7 +254,7 @@ Deno.test("coordinator: requests with an invalid R or W, or with a past deadline
 });
 
 Deno.test("coordinator: if R exceeds the number of replicas, the error says how many there are", async () => {
-  const { get, read, outcomes, messages, system } = await begin({}, [], ALONE);
+  const { get, read, outcomes, messages, system } = await begin({}, ALONE);
   await get({ r: 2 });
   await get({ r: 1 });
   await read(SELF, NOTHING);
@@ -280,7 +285,7 @@ Deno.test("coordinator: a value that was damaged on its way from another node is
 });
 
 Deno.test("coordinator: a replica that is silent for 1 s counts as failed, and is probed until it answers", async () => {
-  const { ref, get, read, said, outcomes, clock, system } = await begin();
+  const { ref, get, read, probes, outcomes, clock, system } = await begin();
   await get();
   await read(SELF, NOTHING);
   await clock.advance(950);
@@ -289,30 +294,30 @@ Deno.test("coordinator: a replica that is silent for 1 s counts as failed, and i
   assertEquals(outcomes, ["quorum-unmet"]);
   await get();
   assertEquals(outcomes, ["quorum-unmet", "quorum-unmet"], "lost replicas are not waited for again");
-  await said();
+  probes();
   for (let epoch = 2; epoch <= 11; epoch++) {
     await clock.advance(100);
     ref.tell("ring", { ring: { ...RING, epoch } });
   }
   assertEquals(
-    await said(),
-    [...Array(5).fill("read b2"), ...Array(5).fill("read c3")],
+    probes(),
+    [...Array(5).fill("b2"), ...Array(5).fill("c3")],
     "each lost replica is probed five times per second",
   );
   await read(B, NOTHING, 0);
   ref.tell("replicaWrote", { correlationId: 0, replica: C, answer: { ok: true } });
   await clock.advance(1_000);
-  assertEquals([await said(), clock.pending], [[], 0]);
+  assertEquals([probes(), clock.pending], [[], 1], "only the beat goes on");
   await system.stop();
 });
 
 Deno.test("coordinator: a replica counts as failed 1 s after its last answer to any request", async () => {
-  const { ref, get, read, sent, outcomes, clock, system } = await begin();
+  const { ref, get, read, probes, outcomes, clock, system } = await begin();
+  probes();
   await get({ r: 3 });
   for (const replica of [SELF, C]) await read(replica, NOTHING);
   await clock.advance(200);
-  const probes = sent.filter(({ correlationId }) => correlationId === 0).map(({ what }) => what);
-  assertEquals(probes, ["read b2"], "it is asked something else");
+  assert(probes().includes("b2"), "it is asked something else");
   await clock.advance(700);
   await read(B, NOTHING, 0);
   ref.tell("ring", { ring: { ...RING, epoch: 2 } });
@@ -349,23 +354,23 @@ Deno.test("coordinator: after a pause of its process, it reads the waiting answe
 });
 
 Deno.test("coordinator: a silent replica is no longer probed once gossip has reported that it is down", async () => {
-  const { ref, get, read, said, clock, system } = await begin();
+  const { ref, get, read, probes, clock, system } = await begin();
   await get();
   await read(SELF, NOTHING);
   await clock.advance(1_000);
   const probesAfter = async (liveness: Liveness) => {
     ref.tell("liveness", { node: B, liveness });
-    await said();
+    probes();
     await clock.advance(400);
-    return await said();
+    return probes();
   };
   assertEquals(
     await probesAfter("alive"),
-    ["read b2", "read b2", "read c3", "read c3"],
+    ["b2", "b2", "c3", "c3"],
     "b2 is still lost, because it has not answered",
   );
-  assertEquals(await probesAfter("down"), ["read c3", "read c3"]);
-  assertEquals(await probesAfter("alive"), ["read c3", "read c3"]);
+  assertEquals(await probesAfter("down"), ["c3", "c3"]);
+  assertEquals(await probesAfter("alive"), ["b2", "b2", "c3", "c3"], "b2 must show that it answers");
   await system.stop();
 });
 
@@ -445,7 +450,7 @@ Deno.test("coordinator: a read ignores objects that predate the last garbage col
 });
 
 Deno.test("coordinator: it reports how many members are reachable, also after its actor has crashed", async () => {
-  const { ref, reach, outcomes, describe, clock, system } = await begin({}, [B, C]);
+  const { ref, reach, outcomes, describe, clock, system } = await begin({}, RING, [B, C]);
   assertEquals(reach, ["3 of 2"]);
   ref.tell("liveness", { node: C, liveness: "down" });
   ref.tell("liveness", { node: SELF, liveness: "down" });
@@ -455,7 +460,7 @@ Deno.test("coordinator: it reports how many members are reachable, also after it
   system.crash("coordinator", new Error("the test says so"));
   await clock.advance(1_000);
   await describe();
-  assertEquals([reach, outcomes], [["3 of 2", "2 of 2", "1 of 2"], ["abandoned"]]);
+  assertEquals([reach, outcomes], [["1 of 2"], ["abandoned"]]);
   await system.stop();
 });
 
@@ -510,7 +515,7 @@ Deno.test("coordinator: it reports each request's latency once to the rate limit
 const ELSEWHERE: Ring = { ...RING, n: 2, owners: [[1, 2]] };
 
 Deno.test("coordinator: a node that does not own the key forwards a write, and passes the answer back", async () => {
-  const { put, answer, sent, said, outcomes, describe, system } = await begin({}, [], ELSEWHERE);
+  const { put, answer, sent, said, outcomes, describe, system } = await begin({}, ELSEWHERE);
   await put("v", { ttlMs: 5 });
   assertEquals(await said(), ["put b2"]);
   const forward = sent.at(-1)!.body as PutRequest;
@@ -529,16 +534,11 @@ Deno.test("coordinator: a node that does not own the key forwards a write, and p
 });
 
 Deno.test("coordinator: writes are forwarded to the replica that has been answering fastest", async () => {
-  const { put, answer, sent, clock, system } = await begin({}, [], ELSEWHERE);
-  const sentTo: string[] = [];
-  for (const [text, node, tookMs] of [["1", B, 50], ["2", C, 20], ["3", C, 20]] as const) {
-    await put(text);
-    const { what, correlationId } = sent.at(-1)!;
-    sentTo.push(what);
-    await clock.advance(tookMs);
-    await answer(node, correlationId);
-  }
-  assertEquals(sentTo, ["put b2", "put c3", "put c3"]);
+  const { put, probed, said, system } = await begin({}, ELSEWHERE);
+  probed(B, 50);
+  probed(C, 20);
+  for (const text of ["1", "2", "3"]) await put(text);
+  assertEquals(await said(), ["put c3", "put c3", "put c3"]);
   await system.stop();
 });
 
@@ -611,7 +611,7 @@ Deno.test("coordinator: it tells the local store when a new value expires", asyn
 });
 
 Deno.test("coordinator: members that have left are neither counted as reachable nor probed", async () => {
-  const { ref, get, read, reach, said, clock, system } = await begin();
+  const { ref, get, read, reach, said, probes, clock, system } = await begin();
   await get({ r: 3 });
   await read(SELF, NOTHING);
   await clock.advance(1_500);
@@ -621,8 +621,10 @@ Deno.test("coordinator: members that have left are neither counted as reachable 
   ref.tell("ring", { ring: { ...RING, epoch: 9, members: [members[0]!], owners: [[0]] } });
   await said();
   assertEquals(reach, ["1 of 1"]);
+  await read(B, NOTHING); // a late answer
+  probes();
   await clock.advance(2_000);
-  assertEquals(await said(), []);
+  assertEquals([await said(), probes()], [[], []]);
   await system.stop();
 });
 
@@ -642,7 +644,6 @@ Deno.test("coordinator: a read does not wait for members that have left the ring
 Deno.test("coordinator: a replica with an older ring is sent the current ring, and is then asked again", async () => {
   const { ref, get, put, read, write, sent, taught, said, outcomes, describe, clock, system } = await begin(
     {},
-    [],
     { ...RING, epoch: 5 },
   );
   await get();
@@ -734,7 +735,6 @@ const SLOPPY = { quorum: { r: 2, w: 2, sloppy: true } };
 Deno.test("coordinator: a stand-in keeps writes for a replica that is down, and reads use its hints", async () => {
   const { ref, get, put, read, write, said, sent, outcomes, describe, system } = await begin(
     SLOPPY,
-    [],
     TWO_REPLICAS,
   );
   ref.tell("liveness", { node: B, liveness: "down" });
@@ -751,15 +751,8 @@ Deno.test("coordinator: a stand-in keeps writes for a replica that is down, and 
 });
 
 Deno.test("coordinator: if all nodes are slow, the substitute for a silent replica still gets enough time to acknowledge a write", async () => {
-  const { ref, get, put, read, write, sent, outcomes, clock, system } = await begin(SLOPPY, [], TWO_REPLICAS);
-  for (let n = 0; n < 8; n++) {
-    await get();
-    const { correlationId } = sent.at(-1)!;
-    await read(SELF, NOTHING, correlationId);
-    await clock.advance(600);
-    await read(B, NOTHING, correlationId);
-  }
-  assertEquals(outcomes.splice(0), Array(8).fill("ok"));
+  const { ref, put, probed, write, sent, outcomes, clock, system } = await begin(SLOPPY, TWO_REPLICAS);
+  probed(B, 600);
   await put("v");
   await write(SELF);
   await clock.advance(600);
@@ -773,7 +766,7 @@ Deno.test("coordinator: if all nodes are slow, the substitute for a silent repli
 });
 
 Deno.test("coordinator: if all owners of a key are down, another node accepts the write and keeps it as a hint", async () => {
-  const { ref, put, write, said, outcomes, describe, system } = await begin(SLOPPY, [], ELSEWHERE);
+  const { ref, put, write, said, outcomes, describe, system } = await begin(SLOPPY, ELSEWHERE);
   for (const node of [B, C]) ref.tell("liveness", { node, liveness: "down" });
   await put("v", { w: 1 });
   assertEquals([await said(), (await describe()).hinted], [["createVersion hints of a1"], 1]);
@@ -806,25 +799,23 @@ Deno.test("coordinator: it delivers hints to replicas and to stand-ins, and repo
 Deno.test("coordinator: while a partition moves, every write is also sent to the new owners", async () => {
   const motions = [{ partition: 0, phase: "copying", others: [1, 2] } as const];
   const change = { since: 1, joining: null, leaving: null, gone: [], motions };
-  const { put, write, said, system } = await begin({}, [], { ...TWO_REPLICAS, change });
+  const { put, write, said, system } = await begin({}, { ...TWO_REPLICAS, change });
   await put("v");
   await write();
   assertEquals(await said(), ["createVersion a1", "write b2", "write c3"]);
   await system.stop();
 });
 
-Deno.test("coordinator: at its limit of open requests, it first drops reads that only wait for read repair, then refuses new requests", async () => {
-  const { ref, get, read, outcomes, describe, clock, now, system } = await begin();
+Deno.test("coordinator: at its limit of open requests, it refuses new ones, and reads that only wait for read repair do not count", async () => {
+  const { ref, get, read, outcomes, describe, clock, system } = await begin();
   await get();
   await read(SELF, held(objectOf(1, 1)));
   await read(B, NOTHING);
-  const hint = { ...HINT, recipients: [B], keepFor: null, deadline: now() + 5_000 };
-  for (let n = 1; n < LIMITS.requestsInFlight; n++) {
-    ref.ask("deliver", hint, { timeoutMs: 5_000 }).catch(() => {});
+  const origin = { node: SELF, actor: "listener" } as const;
+  for (let correlationId = 0; correlationId < LIMITS.requestsInFlight; correlationId++) {
+    ref.tell("get", { key: KEY, r: 0, deadline: Infinity, origin, correlationId });
   }
   await clock.advance(0);
-  assertEquals([(await describe()).inFlight, outcomes], [LIMITS.requestsInFlight, ["ok"]]);
-  await get();
   assertEquals([(await describe()).inFlight, outcomes], [LIMITS.requestsInFlight, ["ok"]]);
   await get();
   assertEquals(outcomes, ["ok", "overloaded"]);
@@ -836,7 +827,7 @@ Deno.test("coordinator: if a write succeeds because a stand-in stored a hint, th
   const budget = { observe: (ms: number) => void tookMs.push(ms), trySpend: () => true };
   const ring = { ...RING, members: [...members, { ...members[0]!, id: "d4".repeat(16) }] };
   const quorum = { r: 2, w: 2, sloppy: true };
-  const { ref, put, write, outcomes, describe, clock, system } = await begin({ budget, quorum }, [], ring);
+  const { ref, put, write, outcomes, describe, clock, system } = await begin({ budget, quorum }, ring);
   ref.tell("liveness", { node: C, liveness: "down" });
   await put("v");
   await write(SELF, "d4".repeat(16));
@@ -863,17 +854,33 @@ Deno.test("coordinator: a linearizable read answers only with a final value of a
   const cases: [ReadAnswer, ReadAnswer, string[]][] = [
     [named(changed, 1), named(changed, 0), ["ok"]],
     [named(changed, 2), named(changed, 1), ["ok"]], // both copies came before the later term
-    [{ ...named(changed, 2), isLateCopy: true } as ReadAnswer, named(changed, 1), ["unavailable"]],
-    [named(changed, 1), { ...NOTHING, term: termNumber(1) }, ["unavailable"]],
-    [named(expiring, 1), named(expiring, 1), ["unavailable"]], // this node does not know the time
+    [{ ...named(changed, 2), isLateCopy: true } as ReadAnswer, named(changed, 1), ["claimTerm a1"]],
+    [named(changed, 1), { ...NOTHING, term: termNumber(1) }, ["claimTerm a1"]],
+    [named(expiring, 1), named(expiring, 1), ["claimTerm a1"]], // this node does not know the time
     [named(changed, 1), held(changed), []], // an answer without a term does not count
   ];
   for (const [own, other, expected] of cases) {
-    const { get, read, outcomes, describe, system } = await begin({ quorum: { r: 1, w: 1, sloppy: true } });
+    const { get, read, said, outcomes, system } = await begin({ quorum: { r: 1, w: 1, sloppy: true } });
     await get({ isLinearizable: true });
     await read(SELF, own);
     await read(B, other);
-    assertEquals([outcomes, (await describe()).failures], [expected, {}]);
+    // This node is the leader, which begins with its term.
+    assertEquals([...outcomes, ...(await said()).filter((what) => what.startsWith("claimTerm"))], expected);
     await system.stop();
   }
+});
+
+Deno.test("coordinator: a large write that another node has forwarded never waits, but later ones wait for it", async () => {
+  const { put, write, said, system } = await begin();
+  const value = new Uint8Array(LIMITS.valueBytes);
+  const large = { value, crc32c: crc32c(value) };
+  const countCreated = async () => (await said()).filter((what) => what === "createVersion a1").length;
+  for (const correlationId of [1, 2]) await put("", { ...large, forwarded: true, correlationId });
+  await put("", large);
+  assertEquals(await countCreated(), 2);
+  await write(SELF, B);
+  assertEquals(await countCreated(), 1);
+  await put("", { ...large, forwarded: true, correlationId: 3 });
+  assertEquals(await countCreated(), 1);
+  await system.stop();
 });

@@ -3,7 +3,8 @@ import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { DeliveryOperation } from "./delivery.ts";
-import type { PeerTable } from "./peer_table.ts";
+import { perform } from "./operation.ts";
+import { operationStage, ringOf } from "./testing/operation_stage.ts";
 
 const SELF = "ab".repeat(16);
 const [A, B] = ["c0".repeat(16), "d0".repeat(16)];
@@ -25,14 +26,18 @@ function begin(unsent: NodeId | null = null) {
     keepFor: null,
     deadline: 5_000,
   };
-  const peers = {
-    self: SELF,
-    write: (replica: NodeId) => replica !== unsent && sent.push(replica) > 0,
-    keepHint: () => false,
-    now: () => 0,
-  } as unknown as PeerTable;
-  const delivery = new DeliveryOperation(request, 7, peers, (fate) => fates.push(fate));
-  delivery.start();
+  let id = 0;
+  const { messenger, operations, tickAt } = operationStage(SELF, ringOf([A, B]), (_, { node }, body) => {
+    id = (body as { correlationId: number }).correlationId;
+    return node !== unsent && sent.push(node) > 0;
+  });
+  operations.run(perform(new DeliveryOperation(request, messenger)), (fate) => fates.push(fate));
+  const delivery = {
+    onReplicaWrote: (node: NodeId, answer: WriteAnswer) =>
+      operations.onReply(id, node, { kind: "write", answer }),
+    onPeerLost: (node: NodeId) => operations.onPeerLost(node),
+    onTick: tickAt,
+  };
   return { delivery, fates, sent };
 }
 
@@ -57,21 +62,21 @@ Deno.test("hint delivery: it fails if a replica refuses the hint, is disconnecte
   assertEquals(lost.fates, ["failed"]);
   const silent = begin();
   silent.delivery.onReplicaWrote(A!, OK);
-  silent.delivery.onSweep(1_000);
+  silent.delivery.onTick(1_000);
   assertEquals([silent.fates, silent.sent], [[], [A, B, B]], "the hint is sent again to the silent replica");
-  silent.delivery.expire();
+  silent.delivery.onTick(5_000);
   assertEquals(silent.fates, ["failed"]);
   assertEquals(begin(B).fates, ["failed"]);
 });
 
 Deno.test("hint delivery: a hint is sent again to every silent replica, and the result is reported once", () => {
   const { delivery, fates, sent } = begin();
-  delivery.onSweep(100);
+  delivery.onTick(100);
   assertEquals(sent, [A, B]);
-  delivery.onSweep(300);
+  delivery.onTick(300);
   assertEquals(sent, [A, B, A, B]);
   for (const replica of [A!, B!]) delivery.onReplicaWrote(replica, OK);
-  delivery.expire();
+  delivery.onTick(5_000);
   assertEquals(fates, ["arrived"]);
 });
 

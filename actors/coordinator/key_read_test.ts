@@ -14,9 +14,8 @@ import type { ReplicaRead } from "../messages/key_requests.ts";
 import { objectOf } from "../repair/testing/side.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import type { PeerTable } from "./peer_table.ts";
-import { PreferenceList } from "../dynamo/ring/preference_list.ts";
-import { KeyRead, type KeyReadOptions } from "./key_read.ts";
+import { KeyRead } from "./key_read.ts";
+import { operationStage, ringOf, type StageNetwork } from "./testing/operation_stage.ts";
 
 const NOTHING: ReadAnswer = { ok: true, object: null };
 const HELD: ReadAnswer = { ok: true, object: objectOf(1, 1) };
@@ -24,42 +23,39 @@ const REFUSED: ReadAnswer = { ok: false, code: "overloaded" };
 
 /** Begin a read that needs two of the replicas a, b and c. By default it is sloppy, and d and e may hold hints. */
 function begin(
-  { needed = 2, sloppy = true, hintHolders = ["d", "e"], isAtomic = false, ...known }:
-    & { isAtomic?: boolean }
-    & Partial<PeerTable & KeyReadOptions>
-    & Partial<Pick<PreferenceList, "hintHolders">> = {},
+  {
+    needed = 2,
+    sloppy = true,
+    hintHolders = ["d", "e"],
+    isAtomic = false,
+    down = [] as string[],
+    busy = [] as string[],
+    areAllThere = true,
+    canSend = (() => true) as StageNetwork,
+  } = {},
 ) {
   const said: string[] = [];
-  const { nearestHintHolders } = PreferenceList.prototype;
-  const preferenceList = {
-    partition: 0,
-    epoch: 5,
-    replicas: ["a", "b", "c"],
-    hintHolders,
-    nearestHintHolders,
-  };
-  const peers = {
-    self: "a",
-    preferenceListOf: () => preferenceList,
-    inTurn: () => preferenceList.replicas,
-    areAllThere: true,
-    now: () => 0,
-    nameOf: (node: string) => node,
-    isDown: () => false,
-    silentMs: () => 0,
-    timeoutMs: () => 0,
-    isLost: () => false,
-    whyUnsent: () => "unavailable",
-    lost: new Set(),
-    read: (node: string, { withoutValues }: ReplicaRead) =>
-      said.push(withoutValues ? `versions of ${node}` : node) > 0,
-    readHints: (node: string) => said.push(`hints of ${node}`) > 0,
-    ...known,
-  } as unknown as PeerTable;
-  const read = new KeyRead(peers, { key: Uint8Array.of(1), correlationId: 1, deadline: 5_000, isAtomic }, {
-    needed,
-    sloppy,
-  });
+  const { peers, messenger } = operationStage(
+    "self",
+    ringOf(["a", "b", "c"], hintHolders),
+    (kind, to, body) => {
+      if (kind === "probe") return true;
+      const what = to.actor === "hint_store"
+        ? "hints of "
+        : (body as ReplicaRead).withoutValues
+        ? "versions of "
+        : "";
+      return canSend(kind, to, body) && said.push(what + to.node) > 0;
+    },
+  );
+  messenger.inTurn = ({ replicas }) => replicas;
+  for (const node of down) peers.onLiveness(node, "down");
+  for (const node of busy) peers.onBusy(node);
+  // The last replica is lost when the read begins, and gives a sign of life just afterwards.
+  if (!areAllThere) peers.isLost("c", -Infinity);
+  const kind = isAtomic ? "majority" : sloppy ? "sloppy" : "strict";
+  const read = new KeyRead(messenger, { key: Uint8Array.of(1), deadline: 5_000 }, 1, { kind, needed });
+  peers.onHeard("c");
   return {
     read,
     /** The nodes that were asked since the last call. */
@@ -93,25 +89,26 @@ Deno.test("key read: if an answer is stale, the read answers the client, then as
 Deno.test("key read: the other replicas are asked if an answer is late or a replica refuses", () => {
   const late = begin();
   late.said();
-  late.read.onSweep(20);
+  late.read.onTick(20);
   assertEquals(late.said(), []);
-  late.read.onSweep(25);
-  late.read.onSweep(75);
+  late.read.onTick(25);
+  late.read.onTick(75);
   assertEquals(late.said(), ["c"]);
   const refused = begin();
   refused.said();
   assertEquals([refused.after(REFUSED, "b"), refused.said()], ["open", ["c"]]);
 });
 
-Deno.test("key read: all replicas are asked at once if any member seems to be down", () => {
+Deno.test("key read: all replicas are asked at once if one of them seems to be down", () => {
+  assertEquals(begin({ down: ["d"] }).said(), ["a", "b"]);
   assertEquals(begin({ areAllThere: false }).said(), ["a", "b", "c"]);
 });
 
 Deno.test("key read: a strict read fails when too many replicas refuse or cannot be reached", () => {
   const strict = { sloppy: false };
-  assertEquals(begin({ ...strict, read: (node) => node === "a" }).read.state(), "impossible");
+  assertEquals(begin({ ...strict, canSend: (_, { node }) => node === "a" }).read.state(), "impossible");
   assertEquals(begin({ ...strict, areAllThere: false }).after(REFUSED, "b", "c"), "impossible");
-  const { read, said } = begin({ ...strict, isDown: () => true, areAllThere: false });
+  const { read, said } = begin({ ...strict, down: ["a", "b", "c"], areAllThere: false });
   assertEquals(
     [read.state(), said()],
     ["open", ["a", "b", "c"]],
@@ -122,8 +119,7 @@ Deno.test("key read: a strict read fails when too many replicas refuse or cannot
 });
 
 Deno.test("key read: if a replica is down, a hint that another node keeps for it counts as its answer", () => {
-  const isDown = (node: string) => ["c", "e"].includes(node);
-  const { said, after } = begin({ needed: 3, isDown, areAllThere: false });
+  const { said, after } = begin({ needed: 3, down: ["c", "e"], areAllThere: false });
   assertEquals(said(), ["a", "b", "c", "hints of d"]);
   assertEquals([after(HELD, "a", "b"), after(HELD, "d")], ["open", "enough"]);
 });
@@ -145,18 +141,21 @@ Deno.test("key read: if replicas refuse a read, nodes with hints are asked, unle
   said();
   assertEquals([after(REFUSED, "b", "c"), said()], ["open", ["hints of d", "hints of e"]]);
   assertEquals(begin({ needed: 3, hintHolders: ["d"] }).after(REFUSED, "b", "c"), "impossible");
-  assertEquals(begin({ readHints: () => false }).after(REFUSED, "b", "c"), "impossible");
+  assertEquals(
+    begin({ canSend: (_, { actor }) => actor !== "hint_store" }).after(REFUSED, "b", "c"),
+    "impossible",
+  );
 });
 
 Deno.test("key read: after 250 ms, silent replicas are asked again and stand-ins are asked for hints; a hint counts as an answer", () => {
   const { read, said, after } = begin({ areAllThere: false });
   after(NOTHING, "a");
   said();
-  read.onSweep(240);
+  read.onTick(240);
   assertEquals(said(), []);
-  read.onSweep(250);
+  read.onTick(250);
   assertEquals(said(), ["b", "c", "hints of d", "hints of e"]);
-  read.onSweep(750);
+  read.onTick(750);
   assertEquals(said(), ["b", "c", "hints of d", "hints of e"]);
   assertEquals(after(HELD, "d"), "enough");
 });
@@ -165,20 +164,20 @@ Deno.test("key read: if one replica returns a large value, the other replicas ge
   const { read, said, after } = begin({ areAllThere: false });
   after({ ok: true, object: objectOf(1, 1, "x".repeat(2 ** 20)) }, "a");
   said();
-  read.onSweep(1_200);
+  read.onTick(1_200);
   assertEquals(said(), []);
-  read.onSweep(1_300);
+  read.onTick(1_300);
   assertEquals(said().length, 4);
 });
 
 Deno.test("key read: a read is overloaded if R replicas are there, but some of them are too busy to answer", () => {
-  const busy = begin({ sloppy: false, read: (node) => node === "a", whyUnsent: () => "overloaded" }).read;
-  assertEquals([busy.state(), busy.isOverloaded], ["impossible", true]);
+  const busy = begin({ sloppy: false, canSend: (_, { node }) => node === "a", busy: ["b", "c"] }).read;
+  assertEquals([busy.state(), busy.shortage.code], ["impossible", "overloaded"]);
   const { read, after } = begin({ sloppy: false, needed: 3 });
   after(REFUSED, "b");
-  assertEquals(read.isOverloaded, true);
+  assertEquals(read.shortage.code, "overloaded");
   read.onPeerLost("c");
-  assertEquals(read.isOverloaded, false);
+  assertEquals(read.shortage.code, "quorum-unmet");
 });
 
 const ATOMIC = { isAtomic: true, sloppy: false };
@@ -225,7 +224,7 @@ Deno.test("atomic key read: if the source fails or is late, the next replica is 
     (read) => read.onAnswer("a", REFUSED),
     (read) => read.onAnswer("a", { ok: true, object: objectOf(1, 1).with(-1, 0) }),
     (read) => read.onPeerLost("a"),
-    (read) => read.onSweep(25),
+    (read) => read.onTick(25),
   ];
   for (const fail of failures) {
     const { read, said, after } = begin(ATOMIC);
@@ -234,7 +233,7 @@ Deno.test("atomic key read: if the source fails or is late, the next replica is 
     fail(read);
     assertEquals([said()[0], after(HELD, "c")], ["c", "enough"]);
   }
-  const down = begin({ ...ATOMIC, isDown: (node) => node === "a" });
+  const down = begin({ ...ATOMIC, down: ["a"] });
   assertEquals(down.said(), ["a", "b", "versions of c"]);
 });
 
@@ -242,9 +241,9 @@ Deno.test("atomic key read: it does not wait for its source once the others are 
   const { read, said, after } = begin({ ...ATOMIC, areAllThere: false });
   assertEquals(said(), ["a", "versions of b", "versions of c"]);
   assertEquals([after(short(HELD), "b", "c"), said()], ["open", ["b"]]);
-  read.onSweep(25);
+  read.onTick(25);
   assertEquals(said(), ["c"]);
-  read.onSweep(260);
+  read.onTick(260);
   assertEquals([said(), after(HELD, "c")], [["a", "b", "c"], "enough"]);
 });
 

@@ -5,20 +5,13 @@ import { put, termNumber, textsOf } from "../dynamo/atomic/testing/versions.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
-import { PreferenceList } from "../dynamo/ring/preference_list.ts";
-import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
-import type { NodeContext } from "../messages/directory.ts";
-import type { Address } from "../runtime/messages.ts";
-import { fake } from "../runtime/testing/fake.ts";
-import type { CoordinatorOptions } from "./coordinator.ts";
-import { LeaderRead, LeaderWrite, Probe } from "./leader_operations.ts";
-import { PeerTable } from "./peer_table.ts";
-import { OWNERS, RING } from "./testing/leader_stage.ts";
+import { LeaderRead, LeaderWrite } from "./leader_operations.ts";
+import { operationStage, OWNERS, ringOf } from "./testing/operation_stage.ts";
 
 const [SELF, B, C] = OWNERS;
 const D = "d4".repeat(16);
 const [EARLIER, OWN, LATER] = [termNumber(1), termNumber(2), termNumber(3)];
-const REQUEST = { key: Uint8Array.of(1), term: OWN, deadline: Infinity, patient: false };
+const REQUEST = { key: Uint8Array.of(1), deadline: Infinity, patient: false };
 const VALUE = encodeObject(put(null, "v"));
 const LOST = { ok: false, code: "unavailable", definite: false } as const;
 const INCOMPLETE: ReadAnswer = { ok: false, code: "incomplete", object: VALUE, gcRound: 0 };
@@ -29,21 +22,14 @@ const wrote = (term = OWN): WriteAnswer => ({ ok: true, term });
 
 /** The coordinator's view of four members. D owns nothing, or takes the place of B if the partition moves. */
 function begin(isMoving = false) {
-  const { environment, clock } = fake();
   const sent: string[] = [];
-  const ref = ({ node }: Address) => ({
-    tell(kind: string, { isAtomic }: { isAtomic?: boolean }) {
-      sent.push(`${isAtomic && kind !== "keep" ? "atomic " : ""}${kind} ${node.slice(0, 2)}`);
-      return "sent";
-    },
+  const { peers, messenger } = operationStage(SELF, ringOf(OWNERS, [D]), (kind, { node }, body) => {
+    const { isAtomic } = body as { isAtomic?: boolean };
+    return sent.push(`${isAtomic && kind !== "keep" ? "atomic " : ""}${kind} ${node.slice(0, 2)}`) > 0;
   });
-  const context = { environment, ref } as unknown as NodeContext<CoordinatorProtocol>;
-  const ring = { ...RING, members: [...RING.members, { ...RING.members[0]!, id: D }] };
-  const peers = new PeerTable({ node: SELF } as CoordinatorOptions, context, ring, () => false);
   const move = isMoving && { others: [SELF, C, D], recipients: [...OWNERS, D] };
-  const preferenceList = Object.assign(new PreferenceList(ring, 0, SELF), move);
-  peers.preferenceListOf = () => preferenceList;
-  return { peers, clock, sent };
+  Object.assign(messenger.preferenceListOf(REQUEST.key), move);
+  return { peers, messenger, sent };
 }
 
 function inWords(result: StepResult<Partial<MajorityReading>>): string {
@@ -55,22 +41,19 @@ function inWords(result: StepResult<Partial<MajorityReading>>): string {
 }
 
 /** Returns what a read has reported after these answers; empty if it still waits. */
-function read(answers: [NodeId, ReadAnswer][], { peers } = begin()): string {
-  const results: string[] = [];
-  const operation = new LeaderRead(REQUEST, 1, peers, (result) => results.push(inWords(result)));
-  operation.start();
-  for (const [node, answer] of answers) operation.onReplicaRead(node, answer);
-  return results.join();
+function read(answers: [NodeId, ReadAnswer][], { messenger } = begin()): string {
+  const operation = new LeaderRead(messenger, REQUEST, OWN);
+  let result = operation.start(1);
+  for (const [node, answer] of answers) result ??= operation.onReply(node, { kind: "read", answer });
+  return result === undefined ? "" : inWords(result);
 }
 
 /** Returns what a write has reported after these answers; empty if it still waits. */
-function write(answers: [NodeId, WriteAnswer][], { peers } = begin()): string {
-  const results: string[] = [];
-  const request = { ...REQUEST, object: VALUE, gcRound: 0 };
-  const operation = new LeaderWrite(request, 1, peers, (result) => results.push(inWords(result)));
-  operation.start();
-  for (const [node, answer] of answers) operation.onReplicaWrote(node, answer);
-  return results.join();
+function write(answers: [NodeId, WriteAnswer][], { messenger } = begin()): string {
+  const operation = new LeaderWrite(messenger, REQUEST, OWN, VALUE, 0);
+  let result = operation.start(1);
+  for (const [node, answer] of answers) result ??= operation.onReply(node, { kind: "write", answer });
+  return result === undefined ? "" : inWords(result);
 }
 
 Deno.test("leader's read: it asks a majority, and says whether the answers are equal", () => {
@@ -127,25 +110,15 @@ Deno.test("leader's write: while the partition moves, it needs majorities of the
   assertEquals([after(SELF, B), after(SELF, D), after(SELF, B, D), after(SELF, C)], ["", "", "ok", "ok"]);
 });
 
-Deno.test("probe: it pings a node unless the answer is known, and ends after a second of silence", () => {
-  const { peers, clock, sent } = begin();
-  const results: boolean[] = [];
-  const probe = () => {
-    const started = new Probe(B, 1, peers, (answers) => results.push(answers));
-    started.start();
-    return started;
-  };
-  peers.onAnswer(B, null);
-  probe();
-  assertEquals([results.splice(0), sent], [[true], []]);
-  peers.onBusy(B, false); // the connection has broken
-  probe().onAnswer();
-  probe().onPeerLost(B);
-  assertEquals([results.splice(0), sent], [[true, false], ["read b2", "read b2"]]);
-  const silent = probe();
-  for (const expected of [[], [false], [false]]) {
-    clock.jump(600);
-    silent.onSweep();
-    assertEquals(results, expected);
-  }
+Deno.test("leader's write: a replica that is too busy gets the version again, and then counts", () => {
+  const { messenger, sent } = begin();
+  const operation = new LeaderWrite(messenger, REQUEST, OWN, new Uint8Array(2 ** 20), 0);
+  const reply = (node: NodeId, answer: WriteAnswer) => operation.onReply(node, { kind: "write", answer });
+  operation.start(1);
+  reply(SELF, wrote());
+  reply(C, LOST);
+  assertEquals(reply(B, { ok: false, code: "overloaded", definite: true }), undefined);
+  sent.length = 0;
+  operation.onTick(250);
+  assertEquals([sent, reply(B, wrote())], [["atomic write b2"], { ok: true }]);
 });

@@ -2,7 +2,8 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { commands } from "../dynamo/atomic/testing/commands.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { type AtomicOutcome, LATE, type Setback } from "../dynamo/atomic/leader.ts";
-import { leaderStage, OWNERS } from "./testing/leader_stage.ts";
+import { leaderStage } from "./testing/leader_stage.ts";
+import { OWNERS } from "./testing/operation_stage.ts";
 
 const [A, B, C] = OWNERS;
 const DONE: AtomicOutcome = {
@@ -19,8 +20,14 @@ Deno.test("router: a change goes to the first owner that this node or another me
     [[A], false, "to b2"],
   ] as const;
   for (const [cut, othersReach, step] of cases) {
-    const { change, steps, system } = await leaderStage(C, { cut, othersReach, apply: () => DONE });
-    assertEquals([await change(), steps], ["done", [step]]);
+    const { change, answers, steps, clock, system } = await leaderStage(C, {
+      cut,
+      othersReach,
+      apply: () => DONE,
+    });
+    void change();
+    await clock.advance(1_000);
+    assertEquals([answers, steps], [["done"], [step]]);
     await system.stop();
   }
 });
@@ -28,7 +35,9 @@ Deno.test("router: a change goes to the first owner that this node or another me
 Deno.test("router: the last owner leads only if it reaches a majority", async () => {
   const unable = { ...FULL, declined: "unable" } as const;
   const { change, world, steps, clock, system } = await leaderStage(C, { cut: [A, B], apply: () => unable });
-  assertEquals([await change(), steps], ["quorum-unmet", []]);
+  const refused = change();
+  await clock.advance(1_500);
+  assertEquals([await refused, steps], ["quorum-unmet", []]);
   world.cut = [A];
   await clock.advance(1_000);
   assertEquals([await change(), steps], ["1", ["to b2", "read 1"]]);
@@ -59,9 +68,9 @@ Deno.test("router: if the leader hangs or its connection breaks, a read goes on,
     stage.world.cut = [A];
     if (isBroken) stage.ref.tell("peerLost", { node: A });
     await stage.clock.advance(999);
-    assertEquals(answers, ["done"]);
+    assertEquals(answers, isBroken ? ["done"] : []);
     await stage.clock.advance(2);
-    assertEquals([answers, stage.steps], [["done", "timeout, in doubt"], ["to a1", "to a1", "to b2"]]);
+    assertEquals([answers.sort(), stage.steps], [["done", "timeout, in doubt"], ["to a1", "to a1", "to b2"]]);
     await stage.system.stop();
   }
 });
@@ -79,7 +88,7 @@ Deno.test("router: if all owners decline, it asks again for a while, but not if 
     const declined = { ...UNABLE, code };
     const { change, steps, clock, system } = await leaderStage(C, {
       apply: () => declined,
-      read: () => declined,
+      create: () => declined,
     });
     const answers: string[] = [];
     change().then((one) => answers.push(one));
@@ -93,7 +102,7 @@ Deno.test("router: if all owners decline, it asks again for a while, but not if 
 Deno.test("router: if the disks of all owners are full, only a change without a new value goes past the first owner again", async () => {
   const { change, steps, system } = await leaderStage(C, {
     apply: (node, { mayUseReserve }) => mayUseReserve && node === B ? DONE : FULL,
-    read: () => FULL,
+    create: () => FULL,
   });
   assertEquals([await change(), steps.splice(0)], ["unavailable", [
     "to a1",
@@ -101,7 +110,10 @@ Deno.test("router: if the disks of all owners are full, only a change without a 
     "read 1",
     "to a1 with reserve",
   ]]);
-  assertEquals([await change({ change: commands("DEL k") }), steps.at(-1)], ["done", "to b2 with reserve"]);
+  assertEquals([await change({ key: encodeUtf8("k"), change: commands("DEL k") }), steps.at(-1)], [
+    "done",
+    "to b2 with reserve",
+  ]);
   await system.stop();
 });
 
@@ -120,5 +132,36 @@ Deno.test("router: a change that was too late for its first lease gets a second 
     [5_000, 1_000],
     "leases stay long until a quick success",
   );
+  await system.stop();
+});
+
+Deno.test("router: a change passes over an owner that has announced a handicap, unless no other owner leads", async () => {
+  const { change, ref, world, steps, system } = await leaderStage(C, {
+    apply: () => DONE,
+    create: () => UNABLE,
+  });
+  ref.tell("suitability", { node: A, suitability: { handicap: "slow" } });
+  assertEquals([await change(), steps.splice(0)], ["done", ["to b2"]]);
+  world.apply = (_, { believed }) => believed.handicap === "slow" ? DONE : UNABLE;
+  assertEquals([await change(), steps], ["done", ["to b2", "read 1", "to a1"]]);
+  await system.stop();
+});
+
+Deno.test("router: a node is reached if it has just answered or answers a probe, and not after a break or a second of silence", async () => {
+  const { ref, world, clock, system } = await leaderStage(C);
+  const results: boolean[] = [];
+  const ask = () =>
+    void ref.ask("reaches", { node: B }, { timeoutMs: 5_000 }).then((one) => results.push(one));
+  const after = async (ms: number) => (await clock.advance(ms), results.splice(0));
+  ask();
+  assertEquals(await after(0), [true]);
+  world.cut = [B];
+  ask();
+  assertEquals(await after(400), [true]);
+  ask();
+  ref.tell("peerLost", { node: B });
+  assertEquals(await after(1), [false]);
+  ask();
+  assertEquals([await after(950), await after(100)], [[], [false]]);
   await system.stop();
 });

@@ -1,46 +1,95 @@
-import { createRing } from "../dynamo/ring/ring.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import type { CoordinatorOptions } from "./coordinator.ts";
-import { PeerTable } from "./peer_table.ts";
-import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
-import type { NodeContext } from "../messages/directory.ts";
+import { PEER_TIMEOUT_MS, PROBE_MS } from "../messages/timeouts.ts";
+import type { PeerTable } from "./peer_table.ts";
+import { operationStage, ringOf } from "./testing/operation_stage.ts";
 
-/** The first of three members, whose clock stands at 0. */
-function firstOfThree() {
-  const ids = ["a", "b", "c"].map((name) => name.repeat(32));
-  const members = ids.map((id) => ({ id, address: `${id[0]}:1`, zone: "z", weight: 1 }));
-  const seed = { clusterId: "00".repeat(16), cluster: "c", n: 1, partitions: 1, member: members[0]! };
-  const ring = { ...createRing(seed), members };
-  const context = { environment: { clock: { now: () => 0 } }, ref: () => ({}) };
-  const peers = new PeerTable(
-    { node: ids[0]! } as CoordinatorOptions,
-    context as unknown as NodeContext<CoordinatorProtocol>,
-    ring,
-    () => false,
-  );
-  return { peers, ids, members, ring };
+const ALL = ["a", "b", "c", "d"];
+
+/** The table of node a, after one probe of each named node. */
+function begin(tookMs: Record<string, number> = {}) {
+  const stage = operationStage("a", ringOf(ALL));
+  for (const [node, ms] of Object.entries(tookMs)) stage.peers.onProbed(node, -ms);
+  return { ...stage, rank: (nodes: string) => stage.peers.rank([...nodes]).join("") };
 }
 
-Deno.test("nodes: a request is repeated after four times the usual latency of the fastest remote replica, but after 500 ms at the latest", () => {
-  const { peers, ids } = firstOfThree();
-  const [self, fast, slow] = ids as [string, string, string];
-  for (let i = 0; i < 200; i++) {
-    peers.onAnswer(fast, -10);
-    peers.onAnswer(slow, -300);
-  }
-  assertEquals([ids, [self, slow], [self]].map((some) => Math.round(peers.timeoutMs(some))), [40, 500, 0]);
+Deno.test("peers: this node ranks first, and then the others by their speed", () => {
+  assertEquals(begin({ b: 140, c: 20, d: 1 }).rank("bcda"), "adcb");
 });
 
-Deno.test("nodes: a new ring makes the coordinator forget everything about nodes that are not in it", () => {
-  const { peers, ids, members, ring } = firstOfThree();
-  for (const id of ids) {
-    peers.latencies.observe(id, 8, 0);
-    peers.lost.add(id);
-    peers.onLiveness(id, "down");
+Deno.test("peers: equally fast nodes share the requests, and a slow one gets none", () => {
+  const { messenger } = begin({ b: 20, c: 25, d: 140 });
+  const list = messenger.preferenceListOf(Uint8Array.of(1));
+  assertEquals(new Set(Array.from({ length: 6 }, () => messenger.inTurn(list)[1])), new Set("bc"));
+});
+
+Deno.test("peers: a fast node ranks last while it is down, lost, disconnected, handicapped or silent", () => {
+  const setbacks: ((peers: PeerTable) => void)[] = [
+    (peers) => peers.onLiveness("b", "down"),
+    (peers) => peers.isLost("b", 0),
+    (peers) => peers.onBroken("b"),
+    (peers) => peers.onSuitability("b", { handicap: "slow" }),
+    (peers) => peers.onProbe("b", true),
+  ];
+  for (const setback of setbacks) {
+    const { peers, time, rank } = begin({ b: 1, c: 20 });
+    time.now += PEER_TIMEOUT_MS;
+    setback(peers);
+    time.now += 100;
+    assertEquals(rank("bc"), "cb", `${setback}`);
+    peers.onLiveness("b", "alive");
+    peers.onSuitability("b", {});
+    peers.onHeard("b");
+    assertEquals(rank("cb"), "bc", `${setback}`);
   }
-  peers.setRing({ ...ring, members: members.slice(0, 2) });
-  assertEquals(ids.map((id) => peers.latencies.of(id, 0)), [8, 8, 0]);
-  assertEquals(ids.map((id) => peers.isLost(id, 0)), [true, true, false]);
-  assertEquals(ids.map((id) => peers.isDown(id)), [false, true, false]);
-  assertEquals(peers.nameOf(ids[1]!), "b:1");
+});
+
+Deno.test("peers: a burst of quick answers does not make a slow node fast, but steady ones do", () => {
+  const { peers, time, rank } = begin({ b: 500, c: 1 });
+  const answerEvery = (ms: number) => {
+    for (let n = 0; n < 100; n++) peers.onProbed("b", (time.now += ms) - 1);
+    return rank("bc");
+  };
+  assertEquals([answerEvery(1), answerEvery(PROBE_MS)], ["cb", "bc"]);
+});
+
+Deno.test("peers: a pause of this process makes no peer slow or lost, before or after the overdue beat", () => {
+  const { peers, time } = begin({ b: 1 });
+  assertEquals(peers.onBeat(), false);
+  time.now = 5_000;
+  for (const wasHeldUp of [true, false]) {
+    time.now++;
+    peers.onProbed("b", 0);
+    assertEquals([peers.latencyMs("b"), peers.isLost("c", 0), peers.onBeat()], [1, false, wasHeldUp]);
+  }
+  for (; time.now < 5_000 + PEER_TIMEOUT_MS; time.now += PROBE_MS) peers.onBeat();
+  assertEquals(peers.isLost("c", 0), true);
+});
+
+Deno.test("peers: a beat probes the nodes that are in use or silent, and one idle node", () => {
+  const { peers } = begin();
+  const beat = (answering: string) => {
+    const due = peers.toProbe();
+    for (const node of due) peers.onProbe(node, true);
+    for (const node of answering) peers.onProbed(node, 0);
+    return due.join("");
+  };
+  peers.onRequest("d");
+  assertEquals([beat("d"), beat("bc"), beat("")], ["dc", "cb", ""]);
+});
+
+Deno.test("peers: a request is repeated after four times the latency of the fastest remote replica, but after 500 ms at the latest", () => {
+  const { peers } = begin({ b: 10, c: 300 });
+  assertEquals(["abc", "ac", "a"].map((some) => peers.resendMs([...some])), [40, 500, 0]);
+});
+
+Deno.test("peers: a new ring makes the table forget everything about nodes that are not in it", () => {
+  const { peers, messenger, time } = begin({ b: 8, c: 8 });
+  time.now += PEER_TIMEOUT_MS;
+  for (const node of ALL) {
+    peers.isLost(node, 0);
+    peers.onLiveness(node, "down");
+  }
+  messenger.setRing(ringOf(["a", "b"]));
+  const known = [..."abc"].map((node) => [peers.latencyMs(node), peers.wasLost(node), peers.isDown(node)]);
+  assertEquals(known, [[0, false, false], [8, true, true], [0, false, false]]);
 });

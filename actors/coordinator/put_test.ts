@@ -1,20 +1,20 @@
-import { createRing } from "../dynamo/ring/ring.ts";
 import { decodeSeen } from "../dynamo/object/context.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import { createVersion } from "../dynamo/object/object.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import type { VersionRequest } from "../messages/store_protocol.ts";
-import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
+import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
+import type { Keep, ReplicaRead } from "../messages/key_requests.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
-import type { PeerTable } from "./peer_table.ts";
-import { PreferenceList } from "../dynamo/ring/preference_list.ts";
+import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { PutOutcome, PutRequest } from "../messages/coordinator_protocol.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
-import { PutOperation } from "./put_operation.ts";
-import { LOST_MS } from "./resend.ts";
+import { PEER_TIMEOUT_MS } from "../messages/timeouts.ts";
+import { PlainWrite } from "./plain_write.ts";
+import { put as putSteps } from "./put.ts";
+import { operationStage, ringOf, type StageNetwork } from "./testing/operation_stage.ts";
 
 const KEY = Uint8Array.of(1);
 const ACTOR = "12".repeat(16);
@@ -23,8 +23,16 @@ const CLUSTER = "ef".repeat(16);
 const SELF = "ab".repeat(16);
 const OTHERS = ["cd".repeat(16), "ef".repeat(16)];
 
-/** The parts of the coordinator, and of the place of the key, that a test can replace. */
-type Known = Partial<PeerTable & Pick<PreferenceList, "others" | "standIns" | "hintHolders">>;
+/** How the cluster differs from one that has only healthy owners. */
+interface Known {
+  /** The new owners of the partition, which moves. */
+  readonly others?: readonly NodeId[];
+  readonly standIns?: readonly NodeId[];
+  readonly isDown?: (node: NodeId) => boolean;
+  readonly canSend?: StageNetwork;
+}
+
+type Put = ReturnType<typeof begin>["put"];
 
 /** Begin a write at this node, and record the messages that it sends. `away`: nodes that count as lost. */
 function begin(
@@ -38,90 +46,65 @@ function begin(
   const stored: EncodedObject[] = [];
   const created: VersionRequest[] = [];
   const forwarded: PutRequest[] = [];
-  const lost = new Set(away);
-  const world = {
-    now: 0,
-    outcome: null as PutOutcome | null,
-    answers: 0,
-    counts: { failovers: 0, sloppyPuts: 0 },
-    probed: [] as NodeId[],
-    /** The measured response times of other coordinators. */
-    observed: [] as number[],
-  };
-  const member = { id: SELF, address: "127.0.0.1:1", zone: "z", weight: 1 };
-  const ring = createRing({ clusterId: CLUSTER, cluster: "c", n: 1, partitions: 4, member });
-  const { others = [], standIns = [], hintHolders = [] } = known;
-  const recipients = [...new Set([...replicas, ...others])];
-  const preferenceList = {
-    ring,
-    epoch: ring.epoch,
-    partition: 1,
-    replicas,
+  const probed: NodeId[] = [];
+  /** The correlation id of the last request of each kind to each node. */
+  const ids = new Map<string, number>();
+  let lastId = 0;
+  const { others = [], standIns = [], isDown, canSend } = known;
+  const ring = ringOf(replicas, standIns);
+  const { time, peers, messenger, operations, tickAt } = operationStage(SELF, ring, (kind, to, body) => {
+    if (kind === "probe") return probed.push(to.node) > 0;
+    if (canSend?.(kind, to, body) === false) return false;
+    const sent = body as Partial<Keep> & ReplicaRead & VersionRequest & PutRequest;
+    const [node, whom] = [to.node.slice(0, 2), sent.target ? ` for ${sent.target.slice(0, 2)}` : ""];
+    ids.set(`${kind} ${to.node}`, lastId = sent.correlationId);
+    if (kind === "put") return forwarded.push(sent) > 0;
+    if (kind === "createVersion") created.push(sent);
+    if (kind === "write" && to.node === SELF) stored.push(sent.object!);
+    const words: Record<string, string> = {
+      createVersion: `createVersion${whom}${sent.caughtUp ? ", caught up" : ""}`,
+      read: `${to.actor === "hint_store" ? "read hints of" : sent.withoutValues ? "ask" : "read"} ${node}`,
+      write: `write ${node}${lastId === 0 ? ", no answer wanted" : ""}`,
+      keep: `hint ${node}${whom}`,
+    };
+    return said.push(words[kind] ?? kind) > 0;
+  });
+  Object.assign(messenger.preferenceListOf(KEY), {
     others,
-    hintHolders,
-    standIns,
-    recipients,
-    nearestHintHolders: PreferenceList.prototype.nearestHintHolders,
-    nextStandIn: PreferenceList.prototype.nextStandIn,
-  };
-  const peers = {
-    self: SELF,
-    counts: world.counts,
-    preferenceListOf: () => preferenceList,
-    inTurn: () => replicas,
-    areAllThere: lost.size === 0,
-    now: () => world.now,
-    lost,
-    nameOf: (node: NodeId) => node,
-    isDown: () => false,
-    timeoutMs: () => 0,
-    whyUnsent: () => "unavailable",
-    silentMs: (_: NodeId, askedAt: number) => world.now - askedAt,
-    probe: (node: NodeId) => void world.probed.push(node),
-    isLost: (node: NodeId, askedAt: number, timeoutMs = LOST_MS) =>
-      lost.has(node) || node !== SELF && world.now - askedAt >= timeoutMs,
-    readHints: (keeper: NodeId) => said.push(`read hints of ${keeper.slice(0, 2)}`) > 0,
-    keepHint: (keeper: NodeId, target: NodeId) =>
-      said.push(`hint ${keeper.slice(0, 2)} for ${target.slice(0, 2)}`) > 0,
-    latencies: {
-      fastest: ([first]: readonly NodeId[]) => first,
-      observe: (_: NodeId, elapsedMs: number) => void world.observed.push(elapsedMs),
-    },
-    create(createVersion: VersionRequest, target: NodeId | null) {
-      created.push(createVersion);
-      const whom = target === null ? "" : ` for ${target.slice(0, 2)}`;
-      return said.push(`createVersion${whom}${createVersion.caughtUp ? ", caught up" : ""}`) > 0;
-    },
-    read: (replica: NodeId, { withoutValues: isShort }: ReplicaRead) =>
-      said.push(`${isShort ? "ask" : "read"} ${replica.slice(0, 2)}`) > 0,
-    write(replica: NodeId, { object, correlationId }: ReplicaWrite) {
-      if (replica === SELF) stored.push(object);
-      return said.push(`write ${replica.slice(0, 2)}${correlationId === 0 ? ", no answer wanted" : ""}`) > 0;
-    },
-    forward: (_: NodeId, request: PutRequest) => forwarded.push(request) > 0,
-    ...known,
-  } as unknown as PeerTable;
-  const coordinator: ConstructorParameters<typeof PutOperation>[3] = {
-    peers,
-    renew: (request) => void request.correlationId++,
-    answer: (_, given) => {
-      world.answers++;
-      world.outcome = given;
+    recipients: [...new Set([...replicas, ...others])],
+  });
+  messenger.inTurn = () => replicas;
+  for (const { id } of ring.members) if (isDown?.(id)) peers.onLiveness(id, "down");
+  for (const node of away) peers.isLost(node, -PEER_TIMEOUT_MS);
+  const { counts } = messenger;
+  const world = Object.assign(time, { outcome: null as PutOutcome | null, answers: 0, counts, probed });
+  const usual = { kind: "put", key: KEY, value: null, context: null, forwarded: false, deadline: 5_000 };
+  const request = { ...usual, ...more } as PutRequest;
+  const consistency = { kind: more.sloppy ? "sloppy" : "strict", needed: more.w ?? 1 } as const;
+  const write = new PlainWrite(messenger, request, consistency, Math.min(2, replicas.length), conflicts);
+  operations.run(putSteps(write), (outcome) => {
+    world.answers++;
+    world.outcome = outcome;
+  });
+  const idOf = (kind: string, node: NodeId) => ids.get(`${kind} ${node}`) ?? lastId;
+  /** The events that the write may get. */
+  const put = {
+    onCreated: (answer: VersionAnswer) =>
+      operations.onReply(idOf("createVersion", SELF), SELF, { kind: "created", answer }),
+    onReplicaRead: (node: NodeId, answer: ReadAnswer) =>
+      operations.onReply(idOf("read", node), node, { kind: "read", answer }),
+    onReplicaWrote: (node: NodeId, answer: WriteAnswer) =>
+      operations.onReply(idOf("write", node), node, { kind: "write", answer }),
+    onForwarded: (node: NodeId, answer: PutOutcome) =>
+      operations.onReply(idOf("put", node), node, { kind: "outcome", answer }),
+    onPeerLost: (node: NodeId) => operations.onPeerLost(node),
+    onTick: tickAt,
+    onNewRing() {
+      messenger.setRing({ ...ring, epoch: ring.epoch + 1 });
+      operations.onRing();
     },
   };
-  const request = {
-    key: KEY,
-    value: null,
-    context: null,
-    forwarded: false,
-    deadline: 5_000,
-    ...more,
-  } as unknown as PutRequest;
-  const r = Math.min(2, replicas.length);
-  const requestOptions = { needed: more.w ?? 1, r, sloppy: more.sloppy ?? false, conflicts };
-  const put = new PutOperation(request, requestOptions, 1, coordinator);
-  put.start();
-  return { put, said, stored, created, forwarded, world };
+  return { put, write, peers, said, stored, created, forwarded, world };
 }
 
 function object(text: string, counter = 1): EncodedObject {
@@ -159,17 +142,17 @@ Deno.test("put: a replica that fetches missing writes does not wait for slow or 
   put.onCreated(BEHIND);
   put.onPeerLost(OTHERS[0]!);
   world.now = 50;
-  put.onSweep(world.now);
+  put.onTick(world.now);
   assertEquals(said.slice(4), []);
   world.now = 150;
-  put.onSweep(world.now);
+  put.onTick(world.now);
   assertEquals(said.slice(4), ["createVersion, caught up"]);
 });
 
 const ALL = [SELF, ...OTHERS];
 
 Deno.test("put: an unconditional overwrite uses the merged version vectors of R replicas as its context", () => {
-  const { put, said, created } = begin(ALL, { replace: true, requestId: "56".repeat(16) });
+  const { put, said, created } = begin(ALL, { kind: "set", requestId: "56".repeat(16) });
   assertEquals(said, ["ask ab", "ask cd"]);
   put.onReplicaRead(SELF, { ok: true, object: object("old", 1) });
   assertEquals(created, []);
@@ -179,21 +162,21 @@ Deno.test("put: an unconditional overwrite uses the merged version vectors of R 
 });
 
 Deno.test("put: if this node is a key's only replica, it overwrites the key without reading it first", () => {
-  const { said, created } = begin([SELF], { replace: true });
-  assertEquals([said, created[0]?.replace], [["createVersion"], true]);
-  assertEquals(begin([OTHERS[0]!], { replace: true }).said, ["ask cd"]);
+  const { said, created } = begin([SELF], { kind: "set" });
+  assertEquals([said, created[0]?.kind, created[0]?.afterMs], [["createVersion"], "set", undefined]);
+  assertEquals(begin([OTHERS[0]!], { kind: "set" }).said, ["ask cd"]);
 });
 
 Deno.test("put: an unconditional overwrite reads the key's version vectors before it is forwarded to a replica, so that it cannot replace later writes", () => {
-  const { put, said, forwarded } = begin(OTHERS, { replace: true, requestId: "56".repeat(16) });
+  const { put, said, forwarded } = begin(OTHERS, { kind: "set", requestId: "56".repeat(16) });
   assertEquals([said, forwarded], [["ask cd", "ask ef"], []]);
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("old", 4) });
-  assertEquals(forwarded.map(({ replace, attempt }) => [replace, attempt]), [[false, 0]]);
+  assertEquals(forwarded.map(({ afterMs, attempt }) => [afterMs, attempt]), [[1, 0]]);
   assertEquals(decodeSeen(forwarded[0]!.context!, KEY, CLUSTER)?.vector, [{ writerId: ACTOR, counter: 4 }]);
 });
 
 Deno.test("put: a write that replaces all values has no context if the key has no value yet", () => {
-  const { put, created } = begin(ALL, { replace: true });
+  const { put, created } = begin(ALL, { kind: "set" });
   for (const replica of ALL.slice(1)) put.onReplicaRead(replica, { ok: true, object: null });
   assertEquals(created.map(({ context }) => context), [null]);
 });
@@ -204,7 +187,7 @@ Deno.test("put: a re-sent write reads nothing, and the store gets the number of 
 });
 
 Deno.test("put: a write that replaces all values fails and changes nothing if fewer than R replicas can be read", () => {
-  const { put, said, world } = begin(ALL, { replace: true });
+  const { put, said, world } = begin(ALL, { kind: "set" });
   for (const replica of OTHERS) put.onPeerLost(replica);
   assertEquals(said.slice(3), []);
   assertEquals(world.outcome, {
@@ -229,7 +212,7 @@ const NEW = "f0".repeat(16);
 const KEPT = { ok: true } as const;
 
 /** The local store creates the version. */
-function made(put: PutOperation): void {
+function made(put: Put): void {
   put.onCreated({ ok: true, object: object("v"), gcRound: 0, seen: { vector: [] } });
 }
 
@@ -247,7 +230,7 @@ Deno.test("put: while a partition moves, W of the old and W of the new owners mu
 
 Deno.test("put: if the version is created only after the request has failed, it is not sent to other nodes", () => {
   const { put, said } = begin(ALL);
-  put.expire();
+  put.onTick(5_000);
   made(put);
   assertEquals(said, ["createVersion"]);
 });
@@ -275,10 +258,10 @@ Deno.test("put: a stand-in keeps the write for a replica that is down or refuses
 
 Deno.test("put: after a failover, the attempt has a higher number if the write may already be stored", () => {
   const unavailable = { ok: false, code: "unavailable", message: "" } as const;
-  const falls: Record<string, (put: PutOperation, world: { now: number }) => void> = {
+  const falls: Record<string, (put: Put, world: { now: number }) => void> = {
     "it was silent": (put, world) => {
       world.now = 2_000;
-      put.onSweep(world.now);
+      put.onTick(world.now);
     },
     "its connection was lost": (put) => put.onPeerLost(OTHERS[0]!),
     "it does not know what became of it": (put) =>
@@ -320,47 +303,47 @@ Deno.test("put: a node that does not own the key creates a version only if the w
 Deno.test("put: if no node can coordinate a write, the error message says why", () => {
   const messageOf = ({ world: { outcome } }: ReturnType<typeof begin>) =>
     outcome?.ok === false && outcome.message;
-  const unsent = { forward: () => false };
+  const unsent = { canSend: () => false };
   assertEquals(messageOf(begin(OTHERS, {}, [], unsent)), "no owner of the key can be reached");
   assertEquals(messageOf(begin(OTHERS, { forwarded: true })), "this node is not an owner of the key");
 });
 
 Deno.test("put: if a write cannot be sent to one coordinator, the next one is tried, and a failover is counted", () => {
   const sentTo: NodeId[] = [];
-  const forward = (to: NodeId) => sentTo.push(to) > 1;
-  assertEquals([begin(OTHERS, {}, [], { forward }).world.counts.failovers, sentTo], [1, OTHERS]);
+  const canSend: StageNetwork = (_, { node }) => sentTo.push(node) > 1;
+  assertEquals([begin(OTHERS, {}, [], { canSend }).world.counts.failovers, sentTo], [1, OTHERS]);
   assertEquals(begin(OTHERS).world.counts.failovers, 0);
 });
 
 Deno.test("put: if the local store creates a version after the write was forwarded to another node, that version is not replicated", () => {
   const { put, said, forwarded, world } = begin(ALL);
   world.now = 500;
-  put.onSweep(world.now);
+  put.onTick(world.now);
   assertEquals(forwarded.length, 1);
   made(put);
   assertEquals(said, ["createVersion"]);
 });
 
 Deno.test("put: a second coordinator is tried if the first has not answered for 400 ms, or has sent nothing at all for 150 ms", () => {
-  const tries = (silentMs: (askedAt: number, now: number) => number, value: Uint8Array | null = null) => {
-    const { put, forwarded, world } = begin(OTHERS, { value }, [], {
-      silentMs: (_, askedAt) => silentMs(askedAt, world.now),
-    });
-    while (forwarded.length < 2) put.onSweep(++world.now);
-    assertEquals(world.observed, [world.now]);
+  const tries = (isSilent: boolean, value: Uint8Array | null = null) => {
+    const { put, peers, forwarded, world } = begin(OTHERS, { value });
+    while (forwarded.length < 2) {
+      world.now++;
+      if (!isSilent) peers.onHeard(OTHERS[0]!);
+      put.onTick(world.now);
+    }
     return { ms: world.now, isProbed: world.probed.length > 0 };
   };
-  const isSilent = (askedAt: number, now: number) => now + 0.01 - askedAt; // the clock is read a little later
-  assertEquals(tries(isSilent), { ms: 150, isProbed: true });
-  assertEquals(tries(() => 0), { ms: 400, isProbed: false });
-  assertEquals(tries(isSilent, new Uint8Array(2 ** 20)), { ms: 1_150, isProbed: true });
+  assertEquals(tries(true), { ms: 150, isProbed: true });
+  assertEquals(tries(false), { ms: 400, isProbed: false });
+  assertEquals(tries(true, new Uint8Array(2 ** 20)), { ms: 1_150, isProbed: true });
 });
 
 Deno.test("put: the last possible coordinator gets more time to answer, because no other one can take over", () => {
   const { put, world } = begin([OTHERS[0]!]);
-  put.onSweep(world.now = LOST_MS - 1);
+  put.onTick(PEER_TIMEOUT_MS - 1);
   assertEquals(world.outcome, null);
-  put.onSweep(world.now = LOST_MS);
+  put.onTick(PEER_TIMEOUT_MS);
   assertEquals(
     world.outcome?.ok === false && world.outcome.definite,
     false,
@@ -370,20 +353,17 @@ Deno.test("put: the last possible coordinator gets more time to answer, because 
 
 Deno.test("put: a forwarded write ends with the coordinator's answer, unless that answer is a failure and a second coordinator may still succeed", () => {
   const { put, forwarded, world } = begin(OTHERS);
-  world.now = 7;
   put.onForwarded(OTHERS[0]!, { ok: true, context: KEY });
   put.onForwarded(OTHERS[0]!, DEFINITE);
   put.onPeerLost(OTHERS[0]!);
-  put.onSweep(world.now = 5_000);
-  put.expire();
+  put.onTick(5_000);
   assertEquals([world.outcome, world.answers, forwarded.length], [{ ok: true, context: KEY }, 1, 1]);
-  assertEquals(world.observed, [7]);
   const tooLarge = { ...DEFINITE, code: "too-large" } as const;
   const refused = begin(OTHERS);
   refused.put.onForwarded(OTHERS[0]!, tooLarge);
   assertEquals([refused.world.outcome, refused.forwarded.length], [tooLarge, 1]);
   const late = begin(OTHERS);
-  late.put.onSweep(late.world.now = 2_000);
+  late.put.onTick(2_000);
   late.put.onForwarded(OTHERS[0]!, DEFINITE);
   assertEquals(
     [late.world.outcome, late.forwarded.length],
@@ -406,22 +386,20 @@ Deno.test("put: every reason for which the store refuses a write has an error co
     put.onCreated({ ok: false, code: code as keyof typeof codes, message: "", definite: true });
     assertEquals(world.outcome, { ok: false, code: told, message: "", definite: true });
   }
-  const { put, forwarded, world } = begin(ALL);
+  const { put, created, forwarded, world } = begin(ALL);
   put.onCreated({ ok: false, code: "wrong-epoch", message: "", definite: true });
-  put.onSweep(world.now = 5_000);
-  assertEquals(
-    [put.outdated, world.outcome, forwarded.length],
-    [true, null, 0],
-    "the write waits for the newer ring",
-  );
+  put.onTick(4_000);
+  assertEquals([world.outcome, forwarded.length], [null, 0], "the write waits for the newer ring");
+  put.onNewRing();
+  assertEquals(created.map(({ epoch, attempt }) => [epoch, attempt]), [[1, 0], [2, 0]]);
 });
 
 Deno.test("put: a write that replaces all values fails if the replicas do not send their version vectors within 1 s", () => {
-  const { put, said, world } = begin(ALL, { replace: true });
-  put.onSweep(world.now = 300);
+  const { put, said, world } = begin(ALL, { kind: "set" });
+  put.onTick(300);
   assertEquals(said.length, 6);
   put.onPeerLost(OTHERS[0]!);
-  put.onSweep(world.now = LOST_MS);
+  put.onTick(PEER_TIMEOUT_MS);
   assertEquals(world.outcome?.ok === false && world.outcome.code, "quorum-unmet");
 });
 
@@ -430,33 +408,32 @@ Deno.test("put: a write that replaces all values fails if the replicas do not se
 Deno.test("put: if the local replica lacks writes that the client has seen, it first reads the other replicas, and also reads hints if a replica is down", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const readBy = (known: Known) => {
-    const { put, said } = begin(ALL, { sloppy: true }, [], { hintHolders: [NEW], ...known });
+    const { put, said } = begin(ALL, { sloppy: true }, [], { standIns: [NEW], ...known });
     put.onCreated(BEHIND);
     return said.slice(2);
   };
   assertEquals(readBy({}), ["read cd", "read ef"]);
   assertEquals(readBy({ isDown }), ["read cd", "read ef", "read hints of f0"]);
-  const known = { ...onlyOthersAreDown, standIns: [SELF, NEW], hintHolders: [NEW] };
+  const known = { ...onlyOthersAreDown, standIns: [SELF, NEW] };
   const { put, said } = begin(OTHERS, { sloppy: true }, [], known);
   put.onCreated(BEHIND);
-  assertEquals(said, ["createVersion for cd", "read cd", "read hints of f0", "read ef"]);
-  for (const node of [...OTHERS, NEW]) put.onReplicaRead(node, { ok: true, object: object("seen") });
-  assertEquals(said.slice(4), ["hint ab for cd", "createVersion for cd, caught up"]);
+  assertEquals(said, ["createVersion for cd", "read cd", "read hints of ab", "read hints of f0", "read ef"]);
+  for (const node of [...ALL, NEW]) put.onReplicaRead(node, { ok: true, object: object("seen") });
+  assertEquals(said.slice(5), ["hint ab for cd", "createVersion for cd, caught up"]);
 });
 
 Deno.test("put: with W = 2, a replica that lacks writes which the client has seen first fetches them from another replica", () => {
-  const after = (w: number, answer: (put: PutOperation) => void, replicas = ALL) => {
+  const after = (w: number, answer: (put: Put) => void, replicas = ALL) => {
     const { put, said, forwarded } = begin(replicas, { w });
     put.onCreated(BEHIND);
     answer(put);
     return { isMade: said.includes("createVersion, caught up"), isSentOn: forwarded.length > 0 };
   };
-  const lose = (put: PutOperation) => {
+  const lose = (put: Put) => {
     OTHERS.forEach((node) => put.onPeerLost(node));
     put.onReplicaRead(SELF, { ok: true, object: null });
   };
-  const tell = (put: PutOperation) =>
-    ALL.forEach((node) => put.onReplicaRead(node, { ok: true, object: null }));
+  const tell = (put: Put) => ALL.forEach((node) => put.onReplicaRead(node, { ok: true, object: null }));
   assertEquals(after(2, lose), { isMade: false, isSentOn: true });
   assertEquals(after(2, tell), { isMade: true, isSentOn: false });
   assertEquals(after(1, lose), { isMade: true, isSentOn: false });
@@ -465,11 +442,10 @@ Deno.test("put: with W = 2, a replica that lacks writes which the client has see
 
 Deno.test("put: if the local store has to catch up on missed writes and then fails to create the version, the write goes to another coordinator", () => {
   const { put, said, forwarded } = begin(ALL, {}, [], {
-    read: () => false,
-    create: ({ caughtUp }) => !caughtUp,
+    canSend: (kind, _, body) => kind !== "read" && !(body as VersionRequest).caughtUp,
   });
   put.onCreated(BEHIND);
-  assertEquals([said, forwarded.length], [[], 1]);
+  assertEquals([said, forwarded.length], [["createVersion"], 1]);
 });
 
 // --- acknowledgements ---------------------------------------------------------------------------------------------
@@ -508,8 +484,7 @@ Deno.test("put: if a hint cannot be sent to a stand-in, the next one is tried; a
   const asked: NodeId[] = [];
   const { put, world } = begin(ALL, { w: 3, sloppy: true }, [], {
     standIns: [NEW, NEWER],
-    write: (replica) => replica !== OTHERS[0],
-    keepHint: (to) => asked.push(to) < 1,
+    canSend: (kind, { node }) => kind === "keep" ? asked.push(node) < 1 : node !== OTHERS[0],
   });
   made(put);
   assertEquals(asked, [NEW, NEWER]);
@@ -533,14 +508,14 @@ Deno.test("put: if replicas and stand-ins do not answer, the write is sent to th
   });
   made(put);
   const first = ["createVersion", "write cd", "write ef", "hint f0 for cd", "hint f1 for ef"];
-  put.onSweep(world.now = 240);
+  put.onTick(240);
   assertEquals(said, first);
-  put.onSweep(world.now = 260);
+  put.onTick(260);
   assertEquals(said.slice(first.length), ["write ab", ...first.slice(1), "hint f2 for ab"]);
   put.onReplicaWrote(SELF, KEPT);
-  put.onSweep(world.now = 770);
+  put.onTick(770);
   assertEquals(world.outcome, null);
-  put.onSweep(world.now = LOST_MS + 1);
+  put.onTick(PEER_TIMEOUT_MS + 1);
   assertEquals(world.outcome?.ok === false && world.outcome.code, "quorum-unmet");
 });
 
@@ -551,14 +526,14 @@ Deno.test("put: if a replica could still complete the quorum, the write waits 25
   made(put);
   for (const node of [SELF, NEW]) put.onReplicaWrote(node, KEPT);
   assertEquals(world.outcome, null, "the remaining replica may still answer");
-  put.onSweep(world.now = 260);
+  put.onTick(260);
   assertEquals(world.outcome?.ok, true);
 });
 
 Deno.test("put: after the coordinator was paused, it does not fail a write for lack of answers while it is still reading the waiting acknowledgements", () => {
   const { put, world } = begin(ALL, { w: 2 });
   made(put);
-  world.now = LOST_MS + 1; // no sweep has run, and the answers of the other replicas are not read yet
+  world.now = PEER_TIMEOUT_MS + 1; // no sweep has run, and the answers of the other replicas are not read yet
   put.onReplicaWrote(SELF, KEPT);
   assertEquals(world.outcome, null);
   put.onReplicaWrote(OTHERS[0]!, KEPT);
@@ -573,7 +548,7 @@ Deno.test("put: no hint is stored on a substitute node for a replica that is ove
   put.onReplicaWrote(OTHERS[0]!, {
     ok: false,
     code: "wrong-epoch",
-    epoch: put.preferenceList.epoch,
+    epoch: 1,
     definite: true,
   });
   assertEquals(said.length, 3);
@@ -595,19 +570,19 @@ Deno.test("put: after a write is acknowledged, no stand-in is asked to keep it",
 Deno.test("put: a request that has failed ignores later answers", () => {
   const { put, world } = begin(ALL, { w: 2 });
   made(put);
-  put.expire();
-  put.expire();
+  put.onTick(5_000);
+  put.onTick(5_000);
   for (const replica of ALL) put.onReplicaWrote(replica, KEPT);
   assertEquals([world.answers, world.outcome?.ok], [1, false]);
 });
 
 Deno.test("put: with W = 2, a replica that has missed earlier writes waits 1 s for other replicas before it forwards the new write", () => {
-  const { put, forwarded, world } = begin(ALL, { w: 2 });
+  const { put, forwarded } = begin(ALL, { w: 2 });
   put.onCreated(BEHIND);
   put.onReplicaRead(SELF, { ok: true, object: null });
-  put.onSweep(world.now = LOST_MS - 1);
+  put.onTick(PEER_TIMEOUT_MS - 1);
   assertEquals(forwarded.length, 0);
-  put.onSweep(world.now = LOST_MS);
+  put.onTick(PEER_TIMEOUT_MS);
   assertEquals(forwarded.length, 1);
 });
 
@@ -617,7 +592,7 @@ const NO_OBJECT = { ok: true, object: null } as const;
 
 /** Begin a `set` for which all these owners have answered the read. */
 function beginSet(replicas: readonly NodeId[], more: Partial<PutRequest> = {}) {
-  const begun = begin(replicas, { replace: true, ...more });
+  const begun = begin(replicas, { kind: "set", ...more });
   for (const replica of replicas) begun.put.onReplicaRead(replica, NO_OBJECT);
   return begun;
 }
@@ -632,7 +607,7 @@ Deno.test("put: only a write that replaces unseen versions is bound by its clien
 });
 
 Deno.test("put: a set whose read ends after its lease creates no version, and says that it was late", () => {
-  const { put, created, world } = begin(ALL, { replace: true, createBy: 160 });
+  const { put, created, world } = begin(ALL, { kind: "set", createBy: 160 });
   world.now = 160;
   for (const replica of ALL) put.onReplicaRead(replica, NO_OBJECT);
   const { code, definite, isLate } = world.outcome as Failure;
@@ -641,18 +616,20 @@ Deno.test("put: a set whose read ends after its lease creates no version, and sa
 
 Deno.test("put: a forwarded set goes to the next owner, or fails, only after its lease has ended", () => {
   const { put, forwarded, world } = beginSet(OTHERS);
-  const { correlationId } = put;
   put.onPeerLost(OTHERS[0]!);
-  put.onSweep(world.now = forwarded[0]!.createBy! - 1);
+  put.onTick(forwarded[0]!.createBy! - 1);
   assertEquals(forwarded.length, 1);
-  put.onSweep(++world.now);
+  put.onTick(++world.now);
   assertEquals(forwarded.map(({ attempt }) => attempt), [0, 2]);
-  assert(put.correlationId !== correlationId, "the answer to the first attempt no longer finds the write");
+  assert(
+    forwarded[0]!.correlationId !== forwarded[1]!.correlationId,
+    "the answer to the first attempt no longer finds the write",
+  );
   put.onForwarded(OTHERS[0]!, { ok: true, context: KEY });
   put.onPeerLost(OTHERS[1]!);
-  put.onSweep(world.now = forwarded[1]!.createBy! - 1);
+  put.onTick(forwarded[1]!.createBy! - 1);
   assertEquals(world.outcome, null);
-  put.onSweep(++world.now);
+  put.onTick(++world.now);
   assertEquals((world.outcome as Failure | null)?.definite, false);
 });
 
@@ -670,8 +647,8 @@ Deno.test("put: a forwarding node never takes an attempt number that belongs to 
 });
 
 Deno.test("put: a sloppy set goes on with one owner, waits for that owner's versions, and says that it was sloppy", () => {
-  const known = { ...onlyOthersAreDown, standIns: [NEW], hintHolders: [NEW], areAllThere: false };
-  const { put, created, world } = begin(ALL, { replace: true, sloppy: true, w: 2 }, OTHERS, known);
+  const known = { ...onlyOthersAreDown, standIns: [NEW] };
+  const { put, created, world } = begin(ALL, { kind: "set", sloppy: true, w: 2 }, OTHERS, known);
   put.onReplicaRead(NEW, NO_OBJECT);
   assertEquals(created, []);
   put.onReplicaRead(SELF, { ok: true, object: object("old", 4) });
@@ -682,9 +659,9 @@ Deno.test("put: a sloppy set goes on with one owner, waits for that owner's vers
 });
 
 Deno.test("put: a sloppy set changes nothing if fewer than W nodes answer, or if the owners are only busy", () => {
-  const alone = begin(ALL, { replace: true, sloppy: true, w: 2 });
+  const alone = begin(ALL, { kind: "set", sloppy: true, w: 2 });
   for (const replica of OTHERS) alone.put.onPeerLost(replica);
-  const busy = begin(ALL, { replace: true, sloppy: true, w: 1 });
+  const busy = begin(ALL, { kind: "set", sloppy: true, w: 1 });
   for (const replica of OTHERS) busy.put.onReplicaRead(replica, { ok: false, code: "overloaded" });
   for (const [{ put, created, world }, code] of [[alone, "quorum-unmet"], [busy, "overloaded"]] as const) {
     put.onReplicaRead(SELF, NO_OBJECT);
@@ -694,4 +671,18 @@ Deno.test("put: a sloppy set changes nothing if fewer than W nodes answer, or if
       true,
     ]);
   }
+});
+
+Deno.test("put: once its version exists, a write is in doubt even if every replica definitely refuses it", () => {
+  const { put, world } = begin(ALL);
+  made(put);
+  for (const replica of ALL) put.onReplicaWrote(replica, DEFINITE);
+  assertEquals((world.outcome as Failure).definite, false);
+});
+
+Deno.test("put: an assertion stops a definite failure of a write that has a version", () => {
+  const { put, write, world } = begin([SELF]);
+  write.hasVersion = true;
+  assertThrows(() => put.onCreated(DEFINITE), Error, "never fails as definite");
+  assertEquals(world.answers, 0);
 });

@@ -4,6 +4,8 @@
  * @module
  */
 
+import { PeerTable } from "../coordinator/peer_table.ts";
+import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { testTrust } from "../node/testing/trust.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
@@ -58,9 +60,11 @@ async function begin(ring = RING, recorded = Promise.resolve()) {
       sendRing: ({ node }) => void told.push(`sendRing ${short(node)}`),
     }),
   };
-  const coordinator: ActorSpec<Subscriber> = {
+  const peers = new PeerTable(SELF, { now: () => 0 });
+  const coordinator: ActorSpec<Pick<CoordinatorProtocol, "liveness" | "suitability">> = {
     name: "coordinator",
     start: () => ({
+      suitability: ({ node, suitability }) => void told.push(`${short(node)} says ${suitability.handicap}`),
       liveness: ({ node, liveness }) => void told.push(`${short(node)} is ${liveness}`),
     }),
   };
@@ -94,6 +98,7 @@ async function begin(ring = RING, recorded = Promise.resolve()) {
       hear: (node: NodeId, wallMs: number) => void told.push(`clock of ${short(node)} ${wallMs}`),
       setMembers: (ids: readonly NodeId[]) => void told.push(`${ids.length} members`),
     } as never,
+    peers,
     silentMs: () => Infinity,
   });
   const { system, clock, lines } = await stage(oneForOne(manager, coordinator, handoff, actor), SELF);
@@ -111,6 +116,7 @@ async function begin(ring = RING, recorded = Promise.resolve()) {
     gcRounds: ROUNDS,
   });
   return {
+    peers,
     clock,
     lines,
     ref,
@@ -157,7 +163,8 @@ Deno.test("gossiper: each message contains the sender's clock and address, its r
   assertEquals([body.wallMs, body.gcRounds], [clock.wall(), ROUNDS]);
   assertEquals(body.addresses, [{ node: SELF, startNumber: 2, address: "127.0.0.1:9" }]);
   assertEquals([gossip.digest, gossip.isAnswer], [ringDigest(RING), false]);
-  assertEquals(gossip.rumours[0], rumour(SELF, { startNumber: 2, boot: BOOT }));
+  // The announcement at the start and the first round each raise the heartbeat.
+  assertEquals(gossip.rumours[0], rumour(SELF, { startNumber: 2, boot: BOOT, heartbeat: 2 }));
   await stop();
 });
 
@@ -277,5 +284,20 @@ Deno.test("gossiper: it answers a message only when the registrar has recorded i
   recorded.resolve();
   await hearing;
   assertEquals(answers(), 1);
+  await stop();
+});
+
+Deno.test("gossiper: it repeats a member's suitability until the table of peers has it, because a crash may lose the news", async () => {
+  const { hear, message, peers, told, clock, stop } = await begin();
+  peers.onSuitability(SELF, { handicap: "stopping" });
+  const news = async () => {
+    const own = rumour(SELF, { startNumber: 2, boot: BOOT, heartbeat: 0 });
+    await hear(B, message({ rumours: [rumour(B, { handicap: "slow" }), own] }));
+    await clock.advance(0);
+    return told().filter((line) => line.includes(" says "));
+  };
+  assertEquals([await news(), await news()], [["b2 says slow"], ["b2 says slow"]]);
+  peers.onSuitability(B, { handicap: "slow" });
+  assertEquals(await news(), []);
   await stop();
 });

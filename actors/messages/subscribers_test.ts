@@ -18,18 +18,21 @@ Deno.test("subscribers get each change in order, even with a full mailbox and af
       lose: (nodes) => nodes.forEach((node) => publish(context, "peerLost", { node })),
     }),
   };
-  const subscribers = ["key_lister", "leader", "coordinator"].map(subscriber);
+  const subscribers = ["key_lister", "coordinator"].map(subscriber);
   const { system, clock } = await stage(oneForOne(publisher, ...subscribers));
   const lose = async (...nodes: string[]) => {
     system.ref("peers").tell("lose", nodes);
     await clock.advance(1_000);
     return heard.splice(0);
   };
-  assertEquals(await lose("a"), ["coordinator a", "leader a", "key_lister a"]);
-  system.crash("leader");
-  assertEquals((await lose("b", "c")).filter((line) => line.startsWith("leader")), ["leader b", "leader c"]);
+  assertEquals(await lose("a"), ["coordinator a", "key_lister a"]);
+  system.crash("key_lister");
+  assertEquals((await lose("b", "c")).filter((line) => line.startsWith("key_lister")), [
+    "key_lister b",
+    "key_lister c",
+  ]);
   system.crash("peers");
-  assertEquals(await lose("d"), ["coordinator d", "leader d", "key_lister d"]);
+  assertEquals(await lose("d"), ["coordinator d", "key_lister d"]);
   await system.stop();
 
   // @ts-expect-error: an actor can subscribe only if its protocol has the message

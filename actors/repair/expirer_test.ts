@@ -1,12 +1,11 @@
 /**
- * Tests the expirer alone. The test plays the store, which reports expired keys, and the leader.
+ * Tests the expirer alone. The test plays the store, which reports expired keys, and the coordinator.
  *
  * @module
  */
 
 import type { ExpiryStep } from "../messages/store_protocol.ts";
-import { type AtomicOutcome, LATE } from "../dynamo/atomic/leader.ts";
-import type { LeaderProtocol } from "../messages/leader_protocol.ts";
+import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
@@ -26,8 +25,8 @@ const stepOf = (...keys: string[]): ExpiryStep => ({
 interface World {
   wallMs: number | null;
   isPaid: boolean;
-  /** The leader's answer. */
-  read: () => AtomicOutcome | Promise<AtomicOutcome>;
+  /** The coordinator's answer. */
+  read: () => boolean | Promise<boolean>;
 }
 
 /** Starts an expirer. Its store answers with `steps`, one after the other, and then that nothing has expired. */
@@ -35,7 +34,7 @@ async function begin(
   steps: ExpiryStep[],
   given: Partial<World> = {},
 ) {
-  const world: World = { wallMs: 7, isPaid: true, read: () => LATE, ...given };
+  const world: World = { wallMs: 7, isPaid: true, read: () => false, ...given };
   const done: string[] = [];
   const store: ActorSpec<Store> = {
     name: "replica_store",
@@ -46,12 +45,12 @@ async function begin(
       },
     }),
   };
-  const leader: ActorSpec<Pick<LeaderProtocol, "change">> = {
-    name: "leader",
+  const coordinator: ActorSpec<Pick<CoordinatorProtocol, "expire">> = {
+    name: "coordinator",
     reentrant: true,
     start: () => ({
-      change({ key, change, createBy }) {
-        if (createBy > clock.now()) done.push(`${change.kind} ${decodeUtf8(key)}`);
+      expire({ key, deadline }) {
+        if (deadline > clock.now()) done.push(`read ${decodeUtf8(key)}`);
         return world.read();
       },
     }),
@@ -63,7 +62,7 @@ async function begin(
     },
   };
   const actor = expirer({ wallMs: () => world.wallMs, budget });
-  const { system, clock } = await stage(oneForOne(store, leader, actor), NODE);
+  const { system, clock } = await stage(oneForOne(store, coordinator, actor), NODE);
   return {
     world,
     system,
@@ -103,11 +102,11 @@ Deno.test("expirer: it asks no leader before the budget for background work allo
 });
 
 Deno.test("expirer: if the leader gives no answer, it goes on with the other keys", async () => {
-  const silence = Promise.withResolvers<AtomicOutcome>();
+  const silence = Promise.withResolvers<boolean>();
   const { look, system } = await begin([stepOf("a"), stepOf("b")], { read: () => silence.promise });
   const done: string[] = [];
   for (let second = 0; second < 20; second++) done.push(...await look());
   assertEquals(done.filter((one) => one.startsWith("read")), ["read a", "read b"]);
-  silence.resolve(LATE);
+  silence.resolve(false);
   await system.stop();
 });

@@ -117,7 +117,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     createVersion(requestId: string) {
       const value = encodeUtf8("created here");
       const write = { value, crc32c: crc32c(value), context: null, requestId, attempt: 0, createBy: 1e9 };
-      ref.tell("createVersion", { ...placed, ...write, correlationId: 1, caughtUp: false });
+      ref.tell("createVersion", { ...placed, ...write, kind: "put", correlationId: 1, caughtUp: false });
     },
     discard: (hints: readonly Hint[], isOutdated = false) =>
       void ref.tell("discard", { target: AWAY, hints, isOutdated }),

@@ -15,7 +15,6 @@ import { RECENT_BYTES, RecentRecords } from "./recent_records.ts";
 import { Records } from "./records.ts";
 import { KEY, NODE, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
 
-const ASK = { timeoutMs: 1_000 };
 const VERSIONS = { withoutValues: true };
 
 /** Counts the lookups of the stage's key, and those of all other keys. */
@@ -45,17 +44,13 @@ Deno.test("recent records: an overwrite looks its key up once, at its creator an
 
 Deno.test("recent records: the store of a leader looks the key of a change up once, and its term not again", async () => {
   const stage = await storeStage();
-  const claimed = await stage.store.ask(
-    "claimTerm",
-    { partition: 0, least: NO_TERM, mayUseReserve: false },
-    ASK,
-  );
+  const claimed = await stage.step("claimTerm", { partition: 0, least: NO_TERM, mayUseReserve: false });
   assert(claimed.ok);
   const counts = countLookups(stage);
   await stage.read(Infinity, 1, { isAtomic: true });
   const draft = { term: claimed.term, read: null, next: { value: KEY }, replacesAll: false, nowMs: 0 };
   const at = { partition: 0, key: KEY };
-  const created = await stage.store.ask("createChange", { ...at, draft, createBy: Infinity }, ASK);
+  const created = await stage.step("createChange", { ...at, draft, createBy: Infinity });
   assert(created.ok);
   const write = {
     ...at,

@@ -124,3 +124,11 @@ Deno.test("replica store: it stops only after its engine is closed", async () =>
   resolve();
   await stopping;
 });
+
+Deno.test("replica store: after a crash it tells the coordinator, whose steps would otherwise wait for their deadlines", async () => {
+  const { step, crash, stop } = await storeStage();
+  const lost = step("claimTerm", { partition: 0, least: "00".repeat(24), mayUseReserve: false });
+  await crash();
+  assertEquals((await lost).ok, false);
+  await stop();
+});

@@ -11,7 +11,6 @@ import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import { NO_TERM, type Term } from "../dynamo/object/winner.ts";
 import { KEY, NODE, objectOf, settled, type StageOptions, storeStage } from "./testing/store_stage.ts";
 
-const ASK = { timeoutMs: 1_000 };
 const OTHERS = { others: ["cd".repeat(16)] };
 const TERM_KEY = termKeyOf(0);
 
@@ -28,7 +27,7 @@ const say = (result: StepResult<object>) => result.ok ? "ok" : result.declined ?
 async function begin(options: StageOptions = {}) {
   const stage = await storeStage(options);
   const claim = (least = NO_TERM, mayUseReserve = false) =>
-    stage.store.ask("claimTerm", { partition: 0, least, mayUseReserve }, ASK);
+    stage.step("claimTerm", { partition: 0, least, mayUseReserve });
   return {
     ...stage,
     claim,
@@ -46,7 +45,7 @@ async function begin(options: StageOptions = {}) {
         nowMs: 0,
         ...over,
       };
-      return stage.store.ask("createChange", { partition: 0, key: KEY, draft, createBy }, ASK);
+      return stage.step("createChange", { partition: 0, key: KEY, draft, createBy });
     },
     /** Sends the write of a leader. Returns the answers since the last call. */
     async send(key: Uint8Array, object: Uint8Array) {

@@ -28,7 +28,7 @@ Deno.test("version creator: a replica must first fetch the writes that it lacks 
       requestId: correlationId.toString(16).padStart(32, "0"),
     };
     const place = { key: KEY, partition: 0, epoch: 1, attempt: 0, createBy: stage.now() + 1, correlationId };
-    stage.store.tell("createVersion", { ...place, ...write, caughtUp });
+    stage.store.tell("createVersion", { ...place, ...write, kind: "put", caughtUp });
     await settled();
     return stage.heard.find((line) => line.startsWith(`${correlationId} created`));
   };
@@ -101,7 +101,7 @@ async function createAt(
     requestId: "0f".repeat(16),
     caughtUp: false,
   };
-  await creator.create({ ...placed, ...body, ...write }, storage);
+  await creator.create({ ...placed, ...body, kind: "put", ...write }, storage);
   assertEquals(answers.length, 1);
   return { answer: answers[0]!, told, written };
 }

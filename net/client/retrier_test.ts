@@ -48,8 +48,8 @@ Deno.test("set and delete replace all values, and put replaces only those that i
   await simulation.complete(client.delete("k", { context: CONTEXT }));
   await simulation.complete(client.put("k", "v", { context: CONTEXT }));
   await simulation.complete(client.put("k", "v"));
-  const shown = writes(node!).map(({ value, context, replace = false, ttlMs }) =>
-    `${value === null ? "delete" : "write"} ${context?.toHex()} ${replace} ${ttlMs}`
+  const shown = writes(node!).map(({ value, context, kind, ttlMs }) =>
+    `${value === null ? "delete" : "write"} ${context?.toHex()} ${kind === "set"} ${ttlMs}`
   );
   assertEquals(shown, [
     "write undefined true 5",

@@ -11,7 +11,7 @@
  *     deno test -A --update-snapshots net/cluster/costs_test.ts
  */
 
-import { PeerTable } from "../../actors/coordinator/peer_table.ts";
+import { Messenger } from "../../actors/coordinator/messenger.ts";
 import type { EngineOpener } from "../../actors/node/stores.ts";
 import { SimulatedFile } from "../../actors/simulated/file.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
@@ -193,9 +193,9 @@ Deno.test("planted bug is caught: a coordinator probes each replica to which it 
   assertCaught(
     "messages",
     () =>
-      substituteMethod(PeerTable.prototype, "write", (honest) =>
-        function (this: PeerTable, node, write) {
-          this.ping(node, 0);
+      substituteMethod(Messenger.prototype, "write", (honest) =>
+        function (this: Messenger, node, write) {
+          this.probe(node);
           return honest.call(this, node, write);
         }),
   ));

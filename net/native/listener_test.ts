@@ -37,7 +37,7 @@ const key = encodeUtf8("k");
 function putOf(value: Uint8Array | null, changes: Partial<PutBody> = {}): PutBody {
   const checksum = value ? crc32c(value) : 0;
   const fixed = { context: null, w: 0, requestId: "ab".repeat(16), forwarded: false };
-  return { key, value, crc32c: checksum, ...fixed, ...changes };
+  return { kind: "put", key, value, crc32c: checksum, ...fixed, ...changes };
 }
 
 function bytesOf<T>(message: Message<T>, number: number, body: T): Uint8Array<ArrayBuffer> {

@@ -41,7 +41,16 @@ Deno.test("messages of coordinators and replicas arrive with the id of the node 
   const deadline = a!.environment.clock.now() + 500;
   const origin = { node: forged, actor: "nobody" };
   const value = new Uint8Array(200_000).fill(5);
-  const put = { key, value, crc32c: 1, context: key, w: 2, requestId: "ab".repeat(16), forwarded: true };
+  const put = {
+    kind: "put" as const,
+    key,
+    value,
+    crc32c: 1,
+    context: key,
+    w: 2,
+    requestId: "ab".repeat(16),
+    forwarded: true,
+  };
   a!.send(2, "replica_store", "read", { ...place, key, correlationId: 1, from: forged, deadline });
   a!.send(2, "replica_store", "write", {
     ...place,

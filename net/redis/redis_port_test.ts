@@ -443,7 +443,7 @@ Deno.test("a command keeps the rights of the user who sent it, also if RESET or 
 Deno.test("if a node cannot execute a conditional write such as SETNX, the client gets CLUSTERDOWN, not an internal error", async () => {
   const writer: User = { name: "writer", role: "write", prefixes: [], verifier: "", version: 1, stamp: "" };
   const answers = await answersOf("AUTH writer x|SETNX a 1", () => writer); // this node has no actor "leader"
-  assertEquals(answers[1], "-CLUSTERDOWN this node could not make the change");
+  assertEquals(answers[1], "-CLUSTERDOWN the coordinator of this node is restarting; try again");
 });
 
 Deno.test("SUBSCRIBE confirms its channels after the replies to all earlier commands", async () => {

@@ -10,8 +10,7 @@ import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { DONE, PUT } from "./messages/key_messages.ts";
 import { READ, READ_ANSWER } from "./messages/replicas.ts";
 import { WRITE_REFUSALS } from "../../actors/dynamo/quorum/answers.ts";
-import { LEADER_MESSAGES } from "../../actors/messages/leader_protocol.ts";
-import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
+import { COORDINATOR_MESSAGES, type PutBody } from "../../actors/messages/coordinator_protocol.ts";
 import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
 
 /** Removes the padding that `deno fmt` adds to tables. */
@@ -28,6 +27,7 @@ function frames(): Uint8Array<ArrayBuffer>[] {
 }
 
 const BODY: PutBody = {
+  kind: "put",
   key: encodeUtf8("foo"),
   value: encodeUtf8("bar"),
   crc32c: crc32c(encodeUtf8("bar")),
@@ -82,7 +82,9 @@ Deno.test("PROTOCOL.md lists every message and code by its number", () => {
   WRITE_REFUSALS.forEach((code, at) =>
     assert(new RegExp(`\\| ${at + 1} \\|[^|]*\\| ${code} \\|`).test(TABLES(TEXT)), code)
   );
-  for (const kind of Object.keys(LEADER_MESSAGES)) assert(TABLES(TEXT).includes(`\n| \`${kind}\` |`), kind);
+  for (const kind of Object.keys(COORDINATOR_MESSAGES)) {
+    assert(TABLES(TEXT).includes(`\n| \`${kind}\` |`), kind);
+  }
 });
 
 Deno.test("PROTOCOL.md says what every minor version adds", () => {

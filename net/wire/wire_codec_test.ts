@@ -12,11 +12,22 @@ import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "./messages/control.t
 import { ABOUT, HELLO, PING, PONG, REFUSAL_CODES, REFUSED, WELCOME } from "./messages/handshake_messages.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
-import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
+import {
+  APPLIED,
+  APPLY,
+  KEEP,
+  PROBE,
+  PROBED,
+  READ,
+  READ_ANSWER,
+  READ_HINT,
+  STORED,
+  WRITE,
+  WRITE_ANSWER,
+} from "./messages/replicas.ts";
 import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "./messages/key_messages.ts";
 import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
-import { ControlCodec } from "./control_codec.ts";
-import { CONTROL as REGISTRY } from "./registry.ts";
+import { HANDICAPS } from "../../actors/dynamo/gossip/suitability.ts";
 
 /** Encode a message as one frame. */
 function bytesOf<T>(
@@ -131,6 +142,12 @@ const clientChange = fc.oneof(
     fc.constantFrom({}, { ttlMs: LIMITS.ttlMs }),
   ),
 );
+const commands = fc.record({
+  ...{ kind: fc.constant("commands"), calls: blob(), protocol: fc.constantFrom(2, 3), seed: u32 },
+  mayWrite: fc.boolean(),
+  watched: fc.record({ exists: fc.boolean(), context: blob() }),
+  inputs: fc.array(fc.record({ name: blob(), held: fc.option(fc.record({ value: blob() })) })),
+}, { requiredKeys: ["kind", "calls", "protocol", "seed", "mayWrite"] });
 
 /** Whether a request allows stand-ins. The field may be absent. */
 const standIns = fc.constantFrom({}, { sloppy: true }, { sloppy: false });
@@ -172,12 +189,15 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
     fc.tuple(
       fc.record({
         ...{ key: blob(), value: fc.option(blob(100_000)), context: fc.option(blob()), crc32c: u32 },
-        ...{ w: u8, requestId: hex(16), forwarded: fc.boolean() },
+        ...{
+          w: u8,
+          requestId: hex(16),
+          forwarded: fc.boolean(),
+          kind: fc.constantFrom("put", "set", "import"),
+        },
       }),
       standIns,
-      fc.constantFrom({}, { asStandIn: true }, { replace: true, expiresMs: 7 }, { attempt: 256, ttlMs: 9 }, {
-        isImport: true,
-      }, {
+      fc.constantFrom({}, { asStandIn: true }, { expiresMs: 7 }, { attempt: 256, ttlMs: 9 }, {
         contentType: "text/html",
         afterMs: 5,
       }),
@@ -241,6 +261,39 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
     fc.record({ ...placement, key: blob(), ...HEADER, deadline: fc.constant(LIMITS.defaultDeadlineMs) }),
   ],
   [STORED, fc.array(fc.maxSafeNat())],
+  ...[PROBE, PROBED].map((message) => [message, fc.constant({ sentAtUs: 1, from: "" })]),
+  [
+    APPLY,
+    fc.record({
+      ...{ key: blob(), leader: hex(16), patient: fc.boolean(), mayUseReserve: fc.boolean() },
+      ...{ deadline: fc.constant(LIMITS.defaultDeadlineMs), createBy: fc.constant(-Infinity) },
+      believed: fc.record({ handicap: fc.constantFrom(...HANDICAPS), distanceMs: u16.filter(Boolean) }, {
+        requiredKeys: [],
+      }),
+      change: fc.oneof(clientChange, commands),
+    }),
+  ],
+  [
+    APPLIED,
+    fc.oneof(
+      extended(
+        got,
+        fc.record({
+          isWritten: fc.boolean(),
+          nowMs: fc.option(u32),
+          answer: fc.option(blob()),
+          writtenMs: u32,
+        }, { requiredKeys: ["isWritten", "nowMs", "answer"] }),
+      ),
+      fc.record({
+        ok: fc.constant(false),
+        declined: fc.constantFrom("unable", "full"),
+        code: fc.constantFrom(...FAILURE_CODES),
+        definite: fc.boolean(),
+        message: words,
+      }),
+    ),
+  ],
   [CONTROL, fc.record({ to: fc.constant("a"), kind: fc.constant("k"), from: fc.constant(""), body: plain })],
   [
     CONTROL_REPLY,
@@ -262,6 +315,7 @@ Deno.test("every message type keeps its number in the wire protocol, and no numb
     ...["1 hello", "2 welcome", "3 refused", "4 ping", "5 pong", "6 about"],
     ...["16 get", "17 put", "18 got", "19 done", "20 failed", "21 change", "22 changed", "23 notice"],
     ...["32 read", "33 read-answer", "34 write", "35 write-answer", "36 keep", "37 read-hint", "38 stored"],
+    ...["39 probe", "40 probed", "41 apply", "42 applied"],
     ...["48 control", "49 control-reply", "50 admin", "51 admin-reply"],
   ]);
   const numbers = [...MESSAGES.map(({ number }) => number), ...RESERVED];
@@ -272,6 +326,7 @@ Deno.test("every message type keeps its number in the wire protocol, and no numb
 Deno.test("put: the lease arrives as a time on the node's clock, and has ended if that clock is unknown", () => {
   const none = new Uint8Array(0);
   const put = {
+    kind: "put" as const,
     key: none,
     value: null,
     crc32c: 0,
@@ -390,26 +445,4 @@ Deno.test("FAULTS 8: NaN, extension types and integers over 2^53 are refused, no
   refusedControl(control(0xcb, 0x7f, 0xf8, 0, 0, 0, 0, 0, 0));
   refusedControl(control(0xd4, 1, 2));
   refusedControl(control(0xcf, 0, 0x20, 0, 0, 0, 0, 0, 1));
-});
-
-Deno.test("the lease of a change reaches the leader as a time on its clock, and has ended if that clock is unknown", () => {
-  const node = "ab".repeat(16);
-  const body = {
-    ...{ key: Uint8Array.of(1), change: { kind: "read" }, timeoutMs: 500, createBy: 260.5 },
-    ...{ patient: false, mayUseReserve: false, leader: node, requestId: node },
-  };
-  const [sender, codec, leader] = [new DiallingEnd(), new ControlCodec(REGISTRY, () => 100), {
-    node,
-    actor: "leader",
-  }];
-  const leaseAtLeader = () => {
-    const writer = new FrameWriter(LIMITS.frameBytes);
-    writer.stampOf = (localMs) => sender.earliestStamp(localMs);
-    assert(codec.encode(writer, { to: leader, from: leader, kind: "apply", body }));
-    const frame = Object.assign(frameOf(concatBytes(...writer.take())), { sentAt: 5_000 });
-    return (codec.decode(frame, node)!.body as typeof body).createBy;
-  };
-  assertEquals(leaseAtLeader(), -Infinity);
-  sender.sentAt(new ListeningEnd().stamp(5_000), 100);
-  assertEquals(leaseAtLeader(), 5_160);
 });

@@ -130,7 +130,16 @@ function timeMessages(value: Uint8Array): Row[] {
   const place = { partition: 7, epoch: 4, key: KEY, correlationId: 1, from: "", deadline: 5_000 };
   const crc = crc32c(value);
   const requestId = "0f".repeat(16);
-  const put = { key: KEY, value, crc32c: crc, context: null, w: 0, requestId, forwarded: false };
+  const put = {
+    kind: "put" as const,
+    key: KEY,
+    value,
+    crc32c: crc,
+    context: null,
+    w: 0,
+    requestId,
+    forwarded: false,
+  };
   const context = encodeContext({ vector: [{ writerId: ACTOR, counter: 1 }] }, KEY, "c0".repeat(16));
   const got = { ok: true, values: [{ value, crc32c: crc, writtenMs: 1 }], context } as const;
   return [

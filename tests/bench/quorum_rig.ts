@@ -3,6 +3,7 @@
  * measures only the decisions and the actor messages of a request, on all three nodes together.
  */
 
+import { testOptions } from "../../actors/coordinator/testing/options.ts";
 import { testTrust } from "../../actors/node/testing/trust.ts";
 import { coordinator } from "../../actors/coordinator/coordinator.ts";
 import type { CoordinatorProtocol, OriginProtocol } from "../../actors/messages/coordinator_protocol.ts";
@@ -30,9 +31,6 @@ const RING: Ring = {
   removed: [],
   change: null,
 };
-
-/** A budget without a limit, so that no work has to wait. */
-const FREE = { observe: () => {}, trySpend: () => true };
 
 /** Three nodes that answer puts and gets. */
 export class QuorumRig {
@@ -67,6 +65,7 @@ export class QuorumRig {
     for (let i = 0; i < count; i++) {
       const request = ++this.#requests;
       this.#coordinator.tell("put", {
+        kind: "put",
         key: keyOf(request),
         value: this.#value,
         crc32c: this.#crc,
@@ -152,15 +151,7 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
         gcRounds,
         current: () => ({ ring: RING, writesBlocked: false }),
       }),
-      coordinator({
-        wallMs: () => null,
-        onReach: () => {},
-        node,
-        gcRounds,
-        budget: FREE,
-        conflicts: "siblings",
-        quorum: { r: 2, w: 2, sloppy: false },
-      }),
+      coordinator({ ...testOptions(node, environment.clock), gcRounds }),
       door,
     ],
   });

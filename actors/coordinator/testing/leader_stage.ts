@@ -1,5 +1,5 @@
 /**
- * Runs the actor `leader` alone, on one of three nodes. The test plays its coordinator, its store and the other nodes.
+ * Runs the coordinator of one of three owners, for atomic changes. The stage plays the stores and the other nodes.
  *
  * @module
  */
@@ -12,24 +12,27 @@ import type { AtomicOutcome, Setback } from "../../dynamo/atomic/leader.ts";
 import { newDot, termNumber } from "../../dynamo/atomic/testing/versions.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { NOTHING, type StoredObject } from "../../dynamo/object/object.ts";
-import { createRing, type Ring } from "../../dynamo/ring/ring.ts";
-import type { CoordinatorProtocol } from "../../messages/coordinator_protocol.ts";
-import type { LeaderProtocol, RoutedChange } from "../../messages/leader_protocol.ts";
+import { encodeObject } from "../../dynamo/object/codec.ts";
+import type {
+  ChangeCall,
+  CoordinatorProtocol,
+  ForwardedChange,
+  OriginProtocol,
+  RoutedChange,
+} from "../../messages/coordinator_protocol.ts";
+import type { GossiperProtocol } from "../../messages/gossiper_protocol.ts";
+import type { PeerProbe, ReplicaRead, ReplicaWrite } from "../../messages/key_requests.ts";
 import type { ReplicaStoreProtocol } from "../../messages/store_protocol.ts";
 import type { ActorSpec } from "../../runtime/actor.ts";
-import { oneForOne, outcome, playOthers, stage } from "../../runtime/testing/stage.ts";
-import { leader } from "../leader.ts";
+import { ActorSystem } from "../../runtime/system.ts";
+import { fake } from "../../runtime/testing/fake.ts";
+import { oneForOne, playOthers } from "../../runtime/testing/stage.ts";
+import { coordinator } from "../coordinator.ts";
+import { RING } from "./operation_stage.ts";
+import { testOptions } from "./options.ts";
 
-/** The owners of every key, in their order. */
-export const OWNERS = ["a1", "b2", "c3"].map((name) => name.repeat(16)) as [NodeId, NodeId, NodeId];
-const members = OWNERS.map((id) => ({ id, address: "127.0.0.1:1", zone: "z", weight: 1 }));
-/** A ring with one partition. */
-export const RING: Ring = {
-  ...createRing({ clusterId: "ef".repeat(16), cluster: "c", n: 3, partitions: 1, member: members[0]! }),
-  members,
-  owners: [[0, 1, 2]],
-};
-export const ADD: AtomicChange = { kind: "increment", amount: "1", isWhole: true };
+const term = termNumber(1);
+const ADD: AtomicChange = { kind: "increment", amount: "1", isWhole: true };
 
 /** What the test decides. It may change this at any time. */
 interface LeaderWorld {
@@ -39,84 +42,134 @@ interface LeaderWorld {
   othersReach: boolean;
   /** Another node's answer to a change; undefined if it gives none. */
   apply(node: NodeId, change: RoutedChange): AtomicOutcome | undefined;
-  /** Runs before each read of a majority. A setback makes the read fail. */
-  read(): Setback | undefined | Promise<Setback | undefined>;
-  /** Runs before the store creates a version. */
-  create(): void;
+  /** This node's store answers a read when this has resolved. */
+  read(): Promise<unknown> | undefined;
+  /** Runs before the store creates a version. A setback is the store's refusal. */
+  create(): Setback | undefined;
 }
 
 /** Starts the actor on the node `self`. */
 export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}) {
   const world: LeaderWorld = {
-    ...{ cut: [], othersReach: false, apply: () => undefined, read: () => undefined, create() {} },
+    ...{
+      cut: [],
+      othersReach: false,
+      apply: () => undefined,
+      read: () => undefined,
+      create: () => undefined,
+    },
     ...given,
   };
   const steps: string[] = [];
   const held = new Map<string, StoredObject>();
-  const coordinator: ActorSpec<Pick<CoordinatorProtocol, "readAsLeader" | "writeAsLeader" | "reaches">> = {
-    name: "coordinator",
-    reentrant: true,
-    start: () => ({
-      async readAsLeader({ key, term }) {
-        steps.push(`read ${key}`);
-        const object = held.get(`${key}`) ?? null;
-        return await world.read() ??
-          { ok: true, object, gcRound: 0, term, isEqual: true, hasLateCopy: false };
-      },
-      writeAsLeader: () => ({ ok: true }),
-      reaches: ({ node }) => !world.cut.includes(node),
-    }),
-  };
-  const store: ActorSpec<Pick<ReplicaStoreProtocol, "claimTerm" | "createChange">> = {
+  const { environment, clock } = fake();
+  const system = new ActorSystem({ node: self, environment });
+  const ref = system.ref<CoordinatorProtocol>("coordinator");
+  const replicaAt = (replica: NodeId) => ({
+    async read({ key, correlationId }: ReplicaRead) {
+      if (replica === self) steps.push(`read ${key}`), await world.read();
+      const object = held.get(`${key}`);
+      const copy = object ? { object: encodeObject(object), gcRound: 0 } : { object: null };
+      ref.tell("replicaRead", { correlationId, replica, answer: { ok: true, term, ...copy } });
+    },
+    write: ({ correlationId }: ReplicaWrite) =>
+      void ref.tell("replicaWrote", { correlationId, replica, answer: { ok: true, term } }),
+    probe: ({ sentAtUs }: PeerProbe) => void ref.tell("probed", { from: replica, sentAtUs }),
+  });
+  const store: ActorSpec<
+    Pick<ReplicaStoreProtocol, "read" | "write" | "probe" | "claimTerm" | "createChange">
+  > = {
     name: "replica_store",
+    reentrant: true,
+    start(context) {
+      context.onStop(() => void ref.tell("storeStopped", {}));
+      return {
+        ...replicaAt(self),
+        claimTerm({ correlationId }) {
+          const answer = { ok: true, term, object: NOTHING, gcRound: 0 } as const;
+          ref.tell("stepDone", { correlationId, answer });
+        },
+        createChange({ correlationId, key, draft }) {
+          const created = createChange(held.get(`${key}`) ?? null, draft, newDot(), 0);
+          assert(created.ok);
+          const answer = world.create() ?? { ...created, gcRound: 0 };
+          if (answer.ok) held.set(`${key}`, created.object);
+          ref.tell("stepDone", { correlationId, answer });
+        },
+      };
+    },
+  };
+  playOthers(system, ({ to, from, kind, body }) => {
+    if (world.cut.includes(to.node)) return undefined;
+    if (kind === "reaches") return world.othersReach;
+    if (to.actor === "replica_store") {
+      return void replicaAt(to.node)[kind as "read" | "write" | "probe"](body as never);
+    }
+    if (kind !== "apply") return void steps.push(`${kind} ${to.node.slice(0, 2)}`);
+    const { routed, correlationId } = body as ForwardedChange;
+    const via = to.node === routed.leader ? "" : ` via ${to.node.slice(0, 2)}`;
+    steps.push(`to ${routed.leader.slice(0, 2)}${via}${routed.mayUseReserve ? " with reserve" : ""}`);
+    const outcome = world.apply(to.node, routed);
+    if (outcome) system.deliver({ to: from, from: to, kind: "answer", body: { correlationId, outcome } });
+    return undefined;
+  });
+  const answers: string[] = [];
+  const waiting = new Map<number, (answer: string) => void>();
+  const listener: ActorSpec<OriginProtocol & { abandoned: [unknown, void] }> = {
+    name: "listener",
     start: () => ({
-      claimTerm: () => ({ ok: true, term: termNumber(1), object: NOTHING, gcRound: 0 }),
-      createChange({ key, draft }) {
-        world.create();
-        const created = createChange(held.get(`${key}`) ?? null, draft, newDot(), 0);
-        assert(created.ok);
-        held.set(`${key}`, created.object);
-        return { ...created, gcRound: 0 };
+      answer({ correlationId, outcome }) {
+        answers.push(inWords(outcome as AtomicOutcome));
+        waiting.get(correlationId)!(answers.at(-1)!);
       },
+      abandoned: () => waiting.forEach((resolve) => resolve("abandoned")),
     }),
   };
-  const actor = leader({ node: self, ring: () => RING, conflicts: "siblings", wallMs: () => 0 });
-  const { system, clock } = await stage(oneForOne(coordinator, store, actor), self);
-  playOthers(system, ({ to, kind, body }) => {
-    if (kind === "reaches") return world.othersReach;
-    const change = body as RoutedChange;
-    const via = to.node === change.leader ? "" : ` via ${to.node.slice(0, 2)}`;
-    steps.push(`to ${change.leader.slice(0, 2)}${via}${change.mayUseReserve ? " with reserve" : ""}`);
-    return world.apply(to.node, change);
-  });
-  const ref = system.ref<LeaderProtocol>("leader");
-  const usual = { key: Uint8Array.of(1), change: ADD, timeoutMs: 5_000, patient: false };
-  const leased = (more: Partial<RoutedChange>) => ({
-    ...usual,
-    createBy: clock.now() + (more.timeoutMs ?? usual.timeoutMs),
-    ...more,
-  });
-  const timeout = { timeoutMs: 60_000 };
+  const gossiper: ActorSpec<Pick<GossiperProtocol, "announce" | "describe">> = {
+    name: "gossiper",
+    start: () => ({
+      describe: () => [],
+      announce: ({ suitability }) => (steps.push(`announce ${suitability.handicap ?? "well"}`), null),
+    }),
+  };
+  const manager = { name: "ring_manager", start: () => ({ current: () => ({ ring: RING }) }) };
+  const actor = coordinator({ ...testOptions(self, clock), wallMs: () => 0 });
+  await system.start(oneForOne(manager, gossiper, listener, store, actor));
+  const origin = { node: self, actor: "listener" } as const;
+  const callOf = ({ timeoutMs = 5_000, ...more }: Chosen<RoutedChange>) => {
+    const deadline = clock.now() + timeoutMs;
+    return { key: Uint8Array.of(1), change: ADD, patient: false, deadline, createBy: deadline, ...more };
+  };
+  const answerTo = (correlationId: number) =>
+    new Promise<string>((resolve) => waiting.set(correlationId, resolve));
   return {
     world,
-    /** The reads of this node, and the changes that it has sent to other nodes. */
+    /** The reads and announcements of this node, and what it has sent to other coordinators. */
     steps,
+    /** All answers so far. */
+    answers,
     system,
     clock,
     ref,
     /** Sends a change, as a port of this node does. */
-    change: (more: Partial<LeaderProtocol["change"][0]> = {}) =>
-      inWords(ref.ask("change", leased(more), timeout)),
+    change(more: Chosen<ChangeCall> = {}) {
+      const correlationId = 1_000 + waiting.size;
+      ref.tell("change", { ...callOf(more), origin, correlationId });
+      return answerTo(correlationId);
+    },
     /** Sends a change, as another node does. */
-    apply: (requestId: string, more: Partial<RoutedChange> = {}) =>
-      inWords(ref.ask("apply", { leader: self, mayUseReserve: false, requestId, ...leased(more) }, timeout)),
+    apply(correlationId: number, more: Chosen<RoutedChange> = {}) {
+      const routed = { leader: self, believed: {}, mayUseReserve: false, ...callOf(more) };
+      ref.tell("apply", { routed, origin, correlationId });
+      return answerTo(correlationId);
+    },
   };
 }
 
-/** The reply of a change, its error code, or `!` and the reason why it has no answer. */
-async function inWords(asked: Promise<AtomicOutcome>): Promise<string> {
-  const got = await outcome(asked) as AtomicOutcome | string;
-  if (typeof got === "string") return got;
+type Chosen<T> = Partial<T> & { readonly timeoutMs?: number };
+
+/** The reply of a change, or its error code. */
+function inWords(got: AtomicOutcome): string {
   return got.ok
     ? decodeUtf8(got.answer ?? new Uint8Array(0))
     : `${got.code}${got.definite ? "" : ", in doubt"}`;

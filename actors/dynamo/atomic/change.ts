@@ -4,7 +4,6 @@
  */
 
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
-import { LIMITS } from "../../../storage/util/limits.ts";
 import type { AtomicChange } from "./change_layout.ts";
 import { expiryOf, type KeyValue } from "../object/key_value.ts";
 import { isContentType } from "../object/object.ts";

@@ -5,6 +5,8 @@
  * @module
  */
 
+import type { StepResult } from "../../dynamo/atomic/leader.ts";
+import type { Terms } from "../terms.ts";
 import { testTrust } from "../../node/testing/trust.ts";
 import type { Change, Engine, EngineError } from "../../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../../storage/memory/engine.ts";
@@ -24,7 +26,7 @@ import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { EncodedObject } from "../../dynamo/object/ids.ts";
 import type { Space } from "../commit_groups.ts";
 import { replicaStore } from "../replica_store.ts";
-import type { Ref } from "../../runtime/messages.ts";
+import type { Body, Ref } from "../../runtime/messages.ts";
 import type { TrustKeeper } from "../../dynamo/recovery/trust.ts";
 
 /** The id of the store's node. */
@@ -36,6 +38,9 @@ export const REQUEST = "02".repeat(16);
 
 /** The messages that the store sends to a coordinator. */
 type Ears = {
+  stepDone: [{ correlationId: number; answer: StepResult<object> }, void];
+  storeStopped: [unknown, void];
+  storeReset: [unknown, void];
   stored: [{ correlationIds: readonly number[] }, void];
   replicaWrote: [{ correlationId: number; answer: WriteAnswer }, void];
   replicaRead: [{ correlationId: number; answer: ReadAnswer }, void];
@@ -45,6 +50,12 @@ type Ears = {
 /** The messages that the store sends to the refiller and to the ring manager. */
 type Refiller = { refill: [Record<never, never>, void] };
 type RingManager = { sendRing: [{ node: string }, void] };
+
+/** The results of a leader's steps. */
+interface StepResults {
+  claimTerm: ReturnType<Terms["claim"]>;
+  createChange: ReturnType<Terms["createChange"]>;
+}
 
 /** Settings that a test can change. */
 export interface StageOptions {
@@ -100,6 +111,11 @@ export interface StoreStage {
   read(deadline: number, correlationId: number, more?: Partial<ReplicaRead>): Promise<void>;
   /** Ask the store to create a version, as its coordinator does. */
   createVersion(createBy: number, correlationId: number): Promise<void>;
+  /** Let the store make a step of a leader, and return its result. A crash makes it fail. */
+  step<K extends keyof StepResults>(
+    kind: K,
+    body: Omit<Body<ReplicaStoreProtocol, K>, "correlationId">,
+  ): Promise<StepResults[K]>;
   /** Send a new ring to the store. `more` replaces some of its fields. */
   ring(epoch: number, more?: Partial<Ring>): Promise<void>;
   /** Let the store crash and start again. */
@@ -117,6 +133,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   const heard: string[] = [];
   const answers: ReadAnswer[] = [];
   const told: string[] = [];
+  const steps: ((result: never) => void)[] = [];
   const refiller: ActorSpec<Refiller> = {
     name: "refiller",
     start: () => ({ refill: () => void told.push("refill") }),
@@ -175,7 +192,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       return engine;
     },
   });
-  const started = await stage(oneForOne(refiller, manager, store, ears(heard, answers)), NODE);
+  const started = await stage(oneForOne(refiller, manager, store, ears(heard, answers, steps)), NODE);
   const ref = started.system.ref<ReplicaStoreProtocol>("replica_store");
   const placed = { key: KEY, partition: 0, epoch: ring.epoch };
   return {
@@ -203,9 +220,18 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     createVersion(createBy, correlationId) {
       const value = encodeUtf8("v");
       const write = { value, crc32c: crc32c(value), context: null, requestId: REQUEST, attempt: 0 };
-      ref.tell("createVersion", { ...placed, ...write, correlationId, createBy, caughtUp: false });
+      ref.tell("createVersion", {
+        ...placed,
+        ...write,
+        kind: "put",
+        correlationId,
+        createBy,
+        caughtUp: false,
+      });
       return settled();
     },
+    step: (kind, body) =>
+      new Promise((resolve) => ref.tell(kind, { ...body, correlationId: steps.push(resolve) } as never)),
     ring(epoch, more) {
       ref.tell("ring", { ring: { ...ring, ...more, epoch } });
       return settled();
@@ -233,12 +259,15 @@ function ringOf(others: readonly string[]): Ring {
   return { ...alone, members, owners: alone.owners.map(() => members.map((_, index) => index)) };
 }
 
-function ears(heard: string[], answers: ReadAnswer[]): ActorSpec<Ears> {
+function ears(heard: string[], answers: ReadAnswer[], steps: ((result: never) => void)[]): ActorSpec<Ears> {
   const say = (answer: WriteAnswer | VersionAnswer | ReadAnswer) => answer.ok ? "ok" : `${answer.code}`;
   const doubt = (answer: WriteAnswer | VersionAnswer) => answer.ok || answer.definite ? "" : ", in doubt";
   return {
     name: "coordinator",
     start: () => ({
+      stepDone: ({ correlationId, answer }) => steps[correlationId - 1]!(answer as never),
+      storeStopped: () => steps.forEach((end) => end({ ok: false } as never)),
+      storeReset() {},
       stored: ({ correlationIds }) =>
         void heard.push(...correlationIds.map((correlationId) => `${correlationId} wrote ok`)),
       replicaWrote({ correlationId, answer }) {

@@ -1,0 +1,19 @@
+import type { Clock } from "../../../storage/env/environment.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import type { CoordinatorOptions } from "../options.ts";
+import { PeerTable } from "../peer_table.ts";
+
+/** The options of a healthy node's coordinator, with strict quorums of two. */
+export function testOptions(self: NodeId, clock: Pick<Clock, "now">): CoordinatorOptions {
+  return {
+    peers: new PeerTable(self, clock),
+    isReady: () => true,
+    isDiskSlow: () => false,
+    quorum: { r: 2, w: 2, sloppy: false },
+    conflicts: "siblings",
+    wallMs: () => null,
+    onReach: () => {},
+    gcRounds: { sealed: 0 },
+    budget: { observe: () => {}, trySpend: () => true },
+  };
+}

@@ -1,0 +1,21 @@
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import { HANDICAPS, rankLeaders, type Suitability } from "./suitability.ts";
+
+const rank = (...said: Suitability[]) => rankLeaders([...said.keys()], (owner) => said[owner]!);
+
+Deno.test("leaders: equally suitable owners keep the order of the ring", () => {
+  for (const one of [{}, { distanceMs: 140 }, { handicap: "slow" }] as const) {
+    assertEquals(rank(one, one, one), [0, 1, 2]);
+  }
+});
+
+Deno.test("leaders: a far owner comes before every handicapped one, and a stopping one comes last", () => {
+  const handicapped = HANDICAPS.toReversed().map((handicap) => ({ handicap }));
+  assertEquals(rank(...handicapped, { distanceMs: 900 }, {}), [5, 4, 3, 2, 1, 0]);
+});
+
+Deno.test("leaders: an owner is far only beyond twice the distance of the nearest healthy owner, plus 30 ms", () => {
+  assertEquals(rank({ distanceMs: 70 }, { distanceMs: 20 }), [0, 1]);
+  assertEquals(rank({ distanceMs: 71 }, { distanceMs: 20 }), [1, 0]);
+  assertEquals(rank({ distanceMs: 70 }, { distanceMs: 20 }, { handicap: "slow" }), [0, 1, 2]);
+});
