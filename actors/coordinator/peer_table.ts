@@ -31,6 +31,7 @@ const TIMEOUT_PER_LATENCY = 4;
 /** A node is slower than another one only if it needs this many times as long, plus `NOISE_MS`. */
 const SLOWER = 1.5;
 const NOISE_MS = 3;
+const MAX_PAUSES = 16;
 
 /** All times are those of the monotonic clock. */
 class PeerEntry {
@@ -61,8 +62,8 @@ export class PeerTable implements PeerView {
   /** A late answer may give a former member an entry again. */
   #members: ReadonlySet<NodeId> = new Set();
   #beatDueAt = Infinity;
-  /** When this process last woke from a pause. No peer is to blame for the silence before. */
-  #wokeAt = -Infinity;
+  /** The latest pauses of this process, oldest first. No peer is to blame for its silence during them. */
+  readonly #pauses: { readonly from: number; readonly to: number }[] = [];
 
   constructor(readonly self: NodeId, readonly clock: Pick<Clock, "now">) {}
 
@@ -166,12 +167,17 @@ export class PeerTable implements PeerView {
   /** How long a node has answered nothing: the time since its last answer, or since `askedAt` if that was later. */
   silentMs(node: NodeId, askedAt: number): number {
     const now = this.clock.now();
-    return now - Math.max(askedAt, this.#find(node).heardAt, this.#awakeSince(now));
+    const since = Math.max(askedAt, this.#find(node).heardAt);
+    return this.#isWaking(now) ? 0 : now - since - this.#pausedMs(since);
   }
 
   /** After a pause of this process, answers may still be waiting unread, and they may come before the timer. */
-  #awakeSince(now: number): number {
-    return now - this.#beatDueAt > HELD_UP_MS ? now : this.#wokeAt;
+  #isWaking(now: number): boolean {
+    return now - this.#beatDueAt > HELD_UP_MS;
+  }
+
+  #pausedMs(since: number): number {
+    return this.#pauses.reduce((sum, { from, to }) => sum + Math.max(0, to - Math.max(from, since)), 0);
   }
 
   /** Why a message to this node could not be sent: the queue to a busy node is full, or there is no connection. */
@@ -184,9 +190,10 @@ export class PeerTable implements PeerView {
   /** Called by a timer of `PROBE_MS`. Returns whether this process was held up since the last call. */
   onBeat(): boolean {
     const now = this.clock.now();
-    this.#wokeAt = this.#awakeSince(now);
+    const wasHeldUp = this.#isWaking(now);
+    if (wasHeldUp && this.#pauses.push({ from: this.#beatDueAt, to: now }) > MAX_PAUSES) this.#pauses.shift();
     this.#beatDueAt = now + PROBE_MS;
-    return this.#wokeAt === now;
+    return wasHeldUp;
   }
 
   /**
@@ -225,7 +232,7 @@ export class PeerTable implements PeerView {
     this.onHeard(node);
     const entry = this.#entry(node);
     const { samples, heardAt: at } = entry;
-    if (node === this.self || sentAt > at || sentAt + 1 < this.#awakeSince(at)) return;
+    if (node === this.self || sentAt > at || this.#isWaking(at) || this.#pausedMs(sentAt) > 1) return;
     const tookMs = Math.min(at - sentAt, PEER_TIMEOUT_MS);
     const last = samples.at(-1);
     const weight = last === undefined ? 1 : Math.min(1 / 2, (at - last.at) / LATENCY_WINDOW_MS);

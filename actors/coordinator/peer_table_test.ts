@@ -93,3 +93,12 @@ Deno.test("peers: a new ring makes the table forget everything about nodes that 
   const known = [..."abc"].map((node) => [peers.latencyMs(node), peers.wasLost(node), peers.isDown(node)]);
   assertEquals(known, [[0, false, false], [8, true, true], [0, false, false]]);
 });
+
+Deno.test("peers: a process that is held up again and again still finds a hung peer lost", () => {
+  const { peers, time } = begin();
+  for (let beat = 0; beat <= PEER_TIMEOUT_MS / PROBE_MS; beat++) {
+    time.now = 3 * PROBE_MS * beat;
+    peers.onBeat();
+  }
+  assertEquals(peers.isLost("b", 0), true);
+});
