@@ -97,7 +97,7 @@ export class Link {
    */
   fitness(nowMs: number, timeoutBeats: number): number {
     if (this.about.refusing !== null || this.hasMoved) return FITNESS.refusing;
-    const isQuiet = this.#quietBeats >= timeoutBeats && this.channel.aliveAt <= this.#heardAt;
+    const isQuiet = this.#quietBeats >= timeoutBeats && this.channel.lastReadAt <= this.#heardAt;
     return isQuiet ? FITNESS.silent : nowMs < this.#restsUntil ? FITNESS.resting : FITNESS.fit;
   }
 
@@ -107,9 +107,9 @@ export class Link {
    * blame the node when the client's own process was suspended.
    */
   beat(pingBeats: number): void {
-    const { aliveAt } = this.channel;
-    if (aliveAt > this.#heardAt || this.inFlight === 0 && this.#quietBeats < pingBeats) {
-      this.#heardAt = aliveAt;
+    const { lastReadAt } = this.channel;
+    if (lastReadAt > this.#heardAt || this.inFlight === 0 && this.#quietBeats < pingBeats) {
+      this.#heardAt = lastReadAt;
       this.#quietBeats = 0;
       if (this.inFlight === 0) this.#giveUpMs = GIVE_UP_MS;
       return;

@@ -134,7 +134,7 @@ export class ClientSession {
   #sayAlive(): Timer {
     const { clock } = this.context.environment;
     const say = () => {
-      if (this.channel.queuedBytes === 0) this.channel.send(PONG, { number: 0 }, null);
+      this.channel.sayAlive();
       timer = clock.after(ALIVE_MS, say);
     };
     let timer = clock.after(ALIVE_MS, say);

@@ -294,6 +294,7 @@ export class Connections {
 
   async #serveClient(channel: Channel): Promise<void> {
     channel.takeTurns();
+    channel.onBusy = () => channel.sayAlive();
     const session = new ClientSession(channel, this.context, this);
     channel.send(ABOUT, { number: 0 }, this.#about());
     this.#clients.set(channel, session);
@@ -313,7 +314,10 @@ export class Connections {
     this.#peers.set(nodeId, session);
     const { incoming } = this.options;
     incoming?.set(nodeId, channel);
-    channel.onBusy = () => this.options.onBusy?.(nodeId);
+    channel.onBusy = () => {
+      channel.sayAlive();
+      this.options.onBusy?.(nodeId);
+    };
     this.options.onPeer(nodeId);
     try {
       const reason = await channel.run((frame) => session.onFrame(frame), () => session.pause());

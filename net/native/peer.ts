@@ -33,7 +33,7 @@ export interface PeerOptions {
    * its data directory, `forgotten` is the process start that the peer remembers and the directory lacks.
    */
   readonly onPeer: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
-  /** Called now and then while large messages get through to the member. */
+  /** Called each time that the member reports that it is reading a large message. */
   readonly onBusy?: (node: NodeId) => void;
 }
 
@@ -114,7 +114,7 @@ export class Peer {
     if (!channel) return;
     const silentMs = this.#silentMs(channel);
     if (silentMs > LIMITS.peerSilentMs) channel.close(`silent for ${Math.round(silentMs)} ms`);
-    else channel.send(PING, { number: 0 }, null);
+    else channel.send(PING, { number: 1 }, null);
   }
 
   status(): PeerStatus {
@@ -123,7 +123,7 @@ export class Peer {
   }
 
   #silentMs(channel: Channel): number {
-    return this.context.environment.clock.now() - channel.aliveAt;
+    return this.context.environment.clock.now() - channel.lastReadAt;
   }
 
   /** Called when the member has left the cluster. Closes the connection after a while, and does not open it again. */
@@ -161,7 +161,10 @@ export class Peer {
       this.#onConnected(channel);
       log.info("connected to peer", { peer: node, address });
       // The member sends only pongs here: it sends its messages on the connection that it has opened itself.
-      const reason = await channel.run((frame) => readMessage(PONG, frame));
+      const reason = await channel.run((frame) => {
+        readMessage(PONG, frame);
+        if (frame.number === 0) this.options.onBusy?.(node); // no ping has this number
+      });
       this.#channel = null;
       if (!this.#closed) log.info("connection to peer lost", { peer: node, address, reason });
       this.#onLost("lost");
@@ -205,7 +208,6 @@ export class Peer {
     this.#wasRefused = false;
     this.#complaint = "";
     this.#channel = channel;
-    channel.onBusy = () => this.options.onBusy?.(this.node);
     const early = this.#early ?? [];
     this.#early = null;
     const now = this.context.environment.clock.now();

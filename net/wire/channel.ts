@@ -9,13 +9,11 @@ import { type Frame, WireError } from "./frames/frame.ts";
 import { FrameReader } from "./frames/frame_reader.ts";
 import { FrameWriter } from "./frames/frame_writer.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
+import { PONG } from "./messages/handshake_messages.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
 import { DiallingEnd, type SendTimes } from "./frames/sent_at.ts";
 
-/** A socket write that takes this long has waited for the peer to read. When it ends, the peer is known to be alive. */
-const WAITED_MS = 1;
-
-/** A connection is busy while a message of this size or more is on its way. It says so at most once in `BUSY_MS`. */
+/** A connection is busy while a message of this size or more is arriving. It says so at most once in `BUSY_MS`. */
 const BUSY_BYTES = 64 * 1024;
 const BUSY_MS = 50;
 
@@ -23,16 +21,18 @@ const BUSY_MS = 50;
 export class Channel {
   /** Collects outgoing frames until {@link Channel.flush} sends them. */
   readonly writer: FrameWriter;
-  /** When this side last read something or, if it has read nothing yet, when the channel was created. */
+  /**
+   * When this side last read something or, if it has read nothing yet, when the channel was created. Only this shows
+   * that the other side lives. A finished write does not, because the kernel takes megabytes for a process that hangs.
+   */
   lastReadAt: number;
-  /** Called now and then while large messages get through, in either direction. Other messages wait behind them. */
+  /** Called now and then while a large message arrives. Other messages, such as pings, wait behind it. */
   onBusy: (() => void) | null = null;
   #busyAt = -Infinity;
   readonly #connection: Connection;
   readonly #clock: Clock;
   readonly #reader = new FrameReader(LIMITS.handshakeBytes);
   readonly #idle: (() => void)[] = [];
-  #tookAt = -Infinity;
   readonly #times: SendTimes;
   #flushing = false;
   #writingBytes = 0;
@@ -79,14 +79,6 @@ export class Channel {
   }
 
   /**
-   * When the other side last showed that it is alive: it sent something, or it read enough to unblock a waiting write.
-   * Reading counts because, on a slow link, a ping can be stuck behind a large message for a long time.
-   */
-  get aliveAt(): number {
-    return Math.max(this.lastReadAt, this.#tookAt);
-  }
-
-  /**
    * End the handshake. From now on, both sides speak the given protocol version, and frames may have their full size.
    * `inBytes` and `outBytes` are the largest messages that this side accepts and sends, by default one frame.
    */
@@ -105,6 +97,11 @@ export class Channel {
     if (this.#closed !== null || !writeMessage(this.writer, message, header, body)) return false;
     this.flush();
     return true;
+  }
+
+  /** Send a pong unasked, because this node cannot read the pings of the other side now. */
+  sayAlive(): void {
+    if (this.queuedBytes === 0) this.send(PONG, { number: 0 }, null);
   }
 
   /** Send the contents of the writer at the end of this turn of the event loop. */
@@ -163,12 +160,8 @@ export class Channel {
   #fed(count: number): void {
     this.#reader.fed(count);
     this.lastReadAt = this.#clock.now();
-    if (this.#reader.waitingBytes >= BUSY_BYTES) this.#sayBusy(this.lastReadAt);
-  }
-
-  #sayBusy(now: number): void {
-    if (now < this.#busyAt + BUSY_MS) return;
-    this.#busyAt = now;
+    if (this.#reader.waitingBytes < BUSY_BYTES || this.lastReadAt < this.#busyAt + BUSY_MS) return;
+    this.#busyAt = this.lastReadAt;
     this.onBusy?.();
   }
 
@@ -201,13 +194,7 @@ export class Channel {
         this.#writingBytes = this.writer.sizeBytes;
         for (const chunk of this.writer.take()) {
           for (let at = 0; at < chunk.length;) {
-            const since = this.#clock.now();
             const count = await this.#connection.write(at === 0 ? chunk : chunk.subarray(at));
-            const now = this.#clock.now();
-            if (now - since >= WAITED_MS) {
-              this.#tookAt = now;
-              if (this.#writingBytes >= BUSY_BYTES) this.#sayBusy(now);
-            }
             at += count;
             this.#writingBytes -= count;
           }
