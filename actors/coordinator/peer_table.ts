@@ -5,21 +5,19 @@
  * that has answered nothing for a second after a request counts as lost, until its next answer. Only bytes from a node
  * count as an answer, and a part of a large message is enough.
  *
- * Speed is measured by probes alone. The answers to requests would mislead: they depend on the size of a value, and a
- * node that gets no requests could never show that it has recovered. Each probe is weighted by the time since the last
- * one. So a node that runs in short bursts stays slow, however many probes it answers in a burst.
+ * Speed is measured by probes alone (`actors/messages/latency.ts`).
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import { type Suitability, SUITABLE } from "../dynamo/gossip/suitability.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
+import { isSlower, Latency } from "../messages/latency.ts";
 import type { PeerView } from "../messages/peer_view.ts";
 import {
   FRESH_MS,
   HELD_UP_MS,
   IDLE_PROBE_MS,
-  LATENCY_WINDOW_MS,
   MAX_HEDGE_MS,
   MIN_HEDGE_MS,
   PEER_TIMEOUT_MS,
@@ -28,9 +26,6 @@ import {
 
 /** An answer is late if it takes this many times as long as usual. */
 const TIMEOUT_PER_LATENCY = 4;
-/** A node is slower than another one only if it needs this many times as long, plus `NOISE_MS`. */
-const SLOWER = 1.5;
-const NOISE_MS = 3;
 const MAX_PAUSES = 16;
 
 /** All times are those of the monotonic clock. */
@@ -49,9 +44,7 @@ class PeerEntry {
   probedAt = -Infinity;
   /** When the first probe since the node's last answer was sent; null if none was. */
   owesSince: number | null = null;
-  latencyMs = 0;
-  /** The latest round trips, oldest first. */
-  readonly samples: { readonly at: number; readonly tookMs: number }[] = [];
+  readonly latency = new Latency();
 }
 
 const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
@@ -74,8 +67,8 @@ export class PeerTable implements PeerView {
     let ranked = nodes;
     for (let next = 1; next < nodes.length; next++) {
       const node = nodes[next]!;
-      const maxMs = SLOWER * this.#costMs(node) + NOISE_MS;
-      for (let at = next; at > 0 && this.#costMs(ranked[at - 1]!) > maxMs; at--) {
+      const costMs = this.#costMs(node);
+      for (let at = next; at > 0 && isSlower(this.#costMs(ranked[at - 1]!), costMs); at--) {
         ranked = ranked.toSpliced(at - 1, 2, node, ranked[at - 1]!);
       }
     }
@@ -85,10 +78,10 @@ export class PeerTable implements PeerView {
   /** How long an answer of a node will probably take. */
   #costMs(node: NodeId): number {
     if (node === this.self) return -Infinity;
-    const { isDown, isLost, brokenAt, suitability, latencyMs, owesSince } = this.#find(node);
+    const { isDown, isLost, brokenAt, suitability, latency, owesSince } = this.#find(node);
     if (isDown || isLost || brokenAt !== null) return Infinity;
     const silentMs = owesSince === null ? 0 : this.silentMs(node, owesSince);
-    return Math.max(latencyMs, silentMs, suitability.handicap === undefined ? 0 : PEER_TIMEOUT_MS);
+    return Math.max(latency.averageMs, silentMs, suitability.handicap === undefined ? 0 : PEER_TIMEOUT_MS);
   }
 
   answers(node: NodeId): boolean {
@@ -97,13 +90,12 @@ export class PeerTable implements PeerView {
   }
 
   latencyMs(node: NodeId): number {
-    return this.#find(node).latencyMs;
+    return this.#find(node).latency.averageMs;
   }
 
   /** The shortest recent round trip to a node. Load hardly changes it, so it tells how far away the node is. */
   distanceMs(node: NodeId): number {
-    const { samples } = this.#find(node);
-    return samples.length < 2 ? 0 : Math.min(...samples.map(({ tookMs }) => tookMs));
+    return this.#find(node).latency.minMs;
   }
 
   hedgeMs(node: NodeId): number {
@@ -230,15 +222,9 @@ export class PeerTable implements PeerView {
   /** Called when a node has answered the probe that was sent at `sentAt`. */
   onProbed(node: NodeId, sentAt: number): void {
     this.onHeard(node);
-    const entry = this.#entry(node);
-    const { samples, heardAt: at } = entry;
+    const { latency, heardAt: at } = this.#entry(node);
     if (node === this.self || sentAt > at || this.#isWaking(at) || this.#pausedMs(sentAt) > 1) return;
-    const tookMs = Math.min(at - sentAt, PEER_TIMEOUT_MS);
-    const last = samples.at(-1);
-    const weight = last === undefined ? 1 : Math.min(1 / 2, (at - last.at) / LATENCY_WINDOW_MS);
-    entry.latencyMs += (tookMs - entry.latencyMs) * weight;
-    samples.push({ at, tookMs });
-    while (samples.length > 2 && samples[0]!.at < at - LATENCY_WINDOW_MS) samples.shift();
+    latency.add(sentAt, at);
   }
 
   // --- other events ------------------------------------------------------------------------------------------

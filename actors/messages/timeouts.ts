@@ -8,7 +8,7 @@ import { STALL_MS } from "../dynamo/atomic/reading.ts";
 
 /** The coordinator checks its operations this often. Each of their times may be exceeded by this much. */
 export const TICK_MS = 50;
-/** The coordinator probes a peer this often while it uses the peer, or while the peer is silent. */
+/** The coordinator probes a peer this often while the peer is in use or silent. So does a busy client its nodes. */
 export const PROBE_MS = 200;
 /** It probes the other peers in turn, each at most this often. */
 export const IDLE_PROBE_MS = 2_000;

@@ -61,7 +61,7 @@ export interface ConnectOptions {
    * cluster. Default: the cluster of the first node that answers.
    */
   readonly clusterId?: string | undefined;
-  /** The client prefers members in this failure zone. Default: it treats all members the same. */
+  /** Among equally fast members, the client prefers those in this failure zone. Default: none. */
   readonly zone?: string;
   /** The cluster's secret, if it has one. While the secret is being changed, give both the old and the new one. */
   readonly secrets?: readonly string[];

@@ -1,4 +1,6 @@
-import { NetworkError } from "../../storage/env/environment.ts";
+import { isSlower, Latency } from "../../actors/messages/latency.ts";
+import { PEER_TIMEOUT_MS, PROBE_MS } from "../../actors/messages/timeouts.ts";
+import { type Clock, NetworkError } from "../../storage/env/environment.ts";
 import type { Channel } from "../wire/channel.ts";
 import { greet } from "../wire/greet.ts";
 import { ABOUT, PING } from "../wire/messages/handshake_messages.ts";
@@ -29,12 +31,14 @@ export const FITNESS = {
   fit: 0,
   /** The node works, but is outside the client's zone. Not used if the client's zone has no members. */
   far: 1,
-  /** The client avoids the node for a while, because it was too slow or failed to serve recent calls. */
-  resting: 2,
+  /** The node answers probes clearly later than another node does, or says that it is slow. */
+  slow: 2,
+  /** The client avoids the node for a while, because it failed to serve recent calls. Probes cannot show that. */
+  resting: 3,
   /** The node has unanswered calls, and has sent nothing for a while. */
-  silent: 3,
+  silent: 4,
   /** The node says that it cannot serve requests for keys. */
-  refusing: 4,
+  refusing: 5,
 } as const;
 
 /** The client's connection to a node after the handshake, and what the client knows about the node. */
@@ -47,6 +51,15 @@ export class Link {
   isTemporary = false;
   /** The node has left the client's cluster to join another one. It gets administrative calls, but none for keys. */
   hasMoved = false;
+  /** The node's rank in {@link FITNESS} while it serves calls: `fit`, `far` or `slow`. The chooser writes this. */
+  speed: number = FITNESS.fit;
+  /** Whether the node is so far away that another one may be clearly faster. */
+  isDistant = false;
+  /** The number of the probe whose pong the client awaits; null if there is none. */
+  probeNumber: number | null = null;
+  probedAt = -Infinity;
+  /** The number of periodic checks since that probe was sent. */
+  #probeBeats = 0;
   /** The number of consecutive periodic checks in which the node was silent although the client expected an answer. */
   #quietBeats = 0;
   #heardAt = 0;
@@ -65,11 +78,18 @@ export class Link {
     readonly node: Facts,
     /** The node's latest report about itself and its cluster. */
     public about: About,
+    readonly latency: Latency,
   ) {}
 
   /** Do the handshake. If it fails, closes the channel and rejects. */
-  static async over(channel: Channel, address: string, version: ProtocolVersion): Promise<Link> {
+  static async over(
+    channel: Channel,
+    address: string,
+    version: ProtocolVersion,
+    clock: Clock,
+  ): Promise<Link> {
     try {
+      const since = clock.now();
       const node = await greet(channel, null, version);
       const frame = await channel.receive();
       if (!frame) {
@@ -79,7 +99,7 @@ export class Link {
         );
       }
       channel.takeTurns();
-      return new Link(address, channel, node, readMessage(ABOUT, frame));
+      return new Link(address, channel, node, readMessage(ABOUT, frame), new Latency(clock.now() - since));
     } catch (error) {
       channel.close("the handshake failed");
       throw error;
@@ -98,7 +118,33 @@ export class Link {
   fitness(nowMs: number, timeoutBeats: number): number {
     if (this.about.refusing !== null || this.hasMoved) return FITNESS.refusing;
     const isQuiet = this.#quietBeats >= timeoutBeats && this.channel.lastReadAt <= this.#heardAt;
-    return isQuiet ? FITNESS.silent : nowMs < this.#restsUntil ? FITNESS.resting : FITNESS.fit;
+    return isQuiet ? FITNESS.silent : nowMs < this.#restsUntil ? FITNESS.resting : this.speed;
+  }
+
+  /** How long an answer of the node will probably take. */
+  get costMs(): number {
+    return this.about.isSlow ? Infinity : Math.max(this.latency.averageMs, this.#probeBeats * BEAT_MS);
+  }
+
+  isProbeDue(nowMs: number): boolean {
+    if (this.probeNumber !== null) return this.#probeBeats * BEAT_MS >= PEER_TIMEOUT_MS;
+    return nowMs >= this.probedAt + PROBE_MS;
+  }
+
+  /** Send a ping that measures the latency. No call may have the same number. */
+  probe(number: number, nowMs: number): void {
+    if (this.probeNumber !== null) this.endProbe(nowMs);
+    this.probeNumber = number;
+    this.probedAt = nowMs;
+    this.channel.send(PING, { number }, null);
+  }
+
+  /** Record how long the probe has taken. `nowMs` is null if the client itself was held up meanwhile. */
+  endProbe(nowMs: number | null): void {
+    if (nowMs !== null) this.latency.add(this.probedAt, nowMs);
+    this.isDistant = isSlower(this.latency.minMs, 0);
+    this.probeNumber = null;
+    this.#probeBeats = 0;
   }
 
   /**
@@ -107,6 +153,7 @@ export class Link {
    * blame the node when the client's own process was suspended.
    */
   beat(pingBeats: number): void {
+    if (this.probeNumber !== null) this.#probeBeats++;
     const { lastReadAt } = this.channel;
     if (lastReadAt > this.#heardAt || this.inFlight === 0 && this.#quietBeats < pingBeats) {
       this.#heardAt = lastReadAt;

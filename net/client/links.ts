@@ -1,7 +1,8 @@
 /**
  * The connections of a client. It connects to a few members, which it chooses at random, so that many clients spread
  * over all nodes. A client that knows its zone prefers members there. If none of these members owns a key that
- * the client uses, it also connects to an owner of that key (Dynamo, section 6.4).
+ * the client uses, it also connects to an owner of that key (Dynamo, section 6.4). If the owner is slow or distant,
+ * the client connects to the other owners too, because one of them may be faster.
  *
  * Several nodes are tried at the same time ("happy eyeballs", RFC 8305). Each has a short head start before the next
  * one is tried. So a node that hangs delays the client only by that time.
@@ -46,7 +47,7 @@ export class Links {
   readonly #trying = new Map<string, Channel | null>();
   /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
-  /** The owners of the last key for which the client had to ask a non-owner. The client will try to connect to one. */
+  /** The owners of the last key whose call went to a non-owner or far away. The client will try to connect to one. */
   missedOwners: readonly string[] = [];
   /** Maps each address whose node the client could not use at the last attempt to the reason. */
   readonly #rejections = new Map<string, Rejection>();
@@ -181,12 +182,15 @@ export class Links {
   #isWantedOwner(address: string): boolean {
     const owners = this.missedOwners;
     if (!owners.includes(address) || this.isFar(address)) return false;
-    // In a small cluster, the client's `MAX_LINKS` regular connections always include an owner of the key.
-    if (this.#members.length - owners.length < MAX_LINKS || this.#isShort("all")) return false;
+    if (this.#members.length <= MAX_LINKS || this.#isConnected(address) || this.#isShort("all")) return false;
     return this.open.length + this.#trying.size < MAX_LINKS_WITH_OWNERS &&
       !this.open.some((link) =>
-        owners.includes(link.node.address) && this.calls.fitnessOf(link) === FITNESS.fit
+        owners.includes(link.node.address) && this.calls.fitnessOf(link) === FITNESS.fit && !link.isDistant
       );
+  }
+
+  #isConnected(address: string): boolean {
+    return this.open.some((link) => link.address === address || link.node.address === address);
   }
 
   /** The addresses of the members or, while they are unknown, the addresses with which the client was created. */
@@ -205,10 +209,8 @@ export class Links {
       [known[at], known[left - 1]] = [known[left - 1]!, known[at]!];
     }
     known.sort((a, b) => Number(this.isFar(a)) - Number(this.isFar(b)));
-    const isConnected = (address: string) =>
-      this.open.some((link) => link.address === address || link.node.address === address);
     return [...new Set([...known, ...this.given])].filter((address) =>
-      !isConnected(address) && !this.#trying.has(address) && !this.#aliases.has(address)
+      !this.#isConnected(address) && !this.#trying.has(address) && !this.#aliases.has(address)
     );
   }
 
@@ -243,7 +245,7 @@ export class Links {
       const channel = new Channel(await connectTo(network, address), clock);
       this.#trying.set(address, channel);
       if (this.isClosed) channel.close(CLOSED);
-      link = await Link.over(channel, address, this.settings.protocolVersion);
+      link = await Link.over(channel, address, this.settings.protocolVersion, clock);
       this.#adopt(link, isAdditional);
     } catch (error) {
       const reason = describeEnd(error);
@@ -301,7 +303,10 @@ export class Links {
 
   /** Rank a connection: higher is worse. If the client has too many connections, it closes the worst one. */
   #rankOf(link: Link): number {
-    return this.calls.fitnessOf(link) + (link.isTemporary ? 0.5 : 0);
+    const fitness = this.calls.fitnessOf(link);
+    // Speed does not count. The search for a third node, or for one in the zone, would find a slow node again and again.
+    const rank = fitness > FITNESS.slow ? fitness : Number(this.isFar(link.node.address));
+    return rank + (link.isTemporary ? 0.5 : 0);
   }
 
   /** Store what a node reports about its cluster. Returns why the client cannot use the node; null if it can. */

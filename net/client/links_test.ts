@@ -9,9 +9,11 @@ import type {
 import { toHex } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
+import { substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { BEAT_MS, Link } from "./link.ts";
 import type { Client } from "./client.ts";
 import { DenamoError } from "./errors.ts";
-import { clientOf, cluster, type TestNode } from "../testing/harness.ts";
+import { clientOf, cluster, keepReading, type TestNode } from "../testing/harness.ts";
 
 const EMPTY = new Uint8Array(0);
 const DONE: PutOutcome = { ok: true, context: EMPTY };
@@ -68,7 +70,7 @@ Deno.test("if the node at the first address hangs, a new client still reads with
   assertEquals(nodes[0]!.seen, []);
 });
 
-Deno.test("a client gives up a hanging node within 250 ms, and uses it again when it answers", async () => {
+Deno.test("a client gives up a hanging node within 250 ms, and uses it again when it answers its probes quickly", async () => {
   const { simulation, nodes } = await cluster(3);
   const client = await settled(simulation, 1, 2, 3);
   simulation.pauseNode("n2");
@@ -77,10 +79,53 @@ Deno.test("a client gives up a hanging node within 250 ms, and uses it again whe
   const requests = nodes.flatMap((node) => node.heard("coordinator.put") as PutRequest[]);
   assertEquals(requests.filter(({ attempt }) => attempt === 256).length, 1, "one write was sent again");
   simulation.resumeNode("n2");
-  await simulation.runFor(100);
+  await keepReading(simulation, client, 10_000);
   const before = nodes[1]!.seen.length;
   await slowest(simulation, 6, () => client.set("k", "v"));
   assertEquals(nodes[1]!.seen.length, before + 2);
+});
+
+Deno.test("a client avoids a node that says that it is slow, unless all nodes say so", async () => {
+  const { simulation, nodes } = await cluster(3);
+  const client = await settled(simulation, 1, 2, 3);
+  for (const [slow, expected] of [[1, [0, 15, 15]], [3, [10, 10, 10]], [0, [10, 10, 10]]] as const) {
+    for (const node of nodes) node.about = { ...node.about, isSlow: node.number <= slow };
+    await simulation.runFor(500);
+    for (const node of nodes) node.seen.length = 0;
+    await slowest(simulation, 30, () => client.get("k"));
+    assertEquals(asked(nodes), [...expected]);
+  }
+});
+
+testWithSubstitutes(
+  "a client with rare calls sends one probe for each, and none while it is idle",
+  async () => {
+    const { simulation } = await cluster(3);
+    const client = await settled(simulation, 1, 2, 3);
+    let probes = 0;
+    substituteMethod(Link.prototype, "probe", (probe) =>
+      function (this: Link, ...of) {
+        probes++;
+        probe.apply(this, of);
+      });
+    for (let n = 0; n < 5; n++) {
+      await simulation.complete(client.get("k"));
+      await simulation.runFor(10_000);
+    }
+    assertEquals(probes, 5);
+  },
+);
+
+testWithSubstitutes("a client that has fetched the ring still checks its nodes with one timer", async () => {
+  const { simulation, nodes } = await cluster(4);
+  for (const node of nodes) node.answers.put = () => null;
+  const client = await clientOf(simulation, 1);
+  client.put("k", "v").catch(() => {});
+  await simulation.runFor(500);
+  let beats = 0;
+  substituteMethod(Link.prototype, "beat", () => () => void beats++);
+  await simulation.runFor(10 * BEAT_MS);
+  assertEquals(beats, 3 * 10);
 });
 
 Deno.test("a slow read is also sent to a second node, and the number of such reads is limited", async () => {

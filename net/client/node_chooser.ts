@@ -1,6 +1,13 @@
-/** Ranks the nodes to which a client is connected, and chooses the node for each call. */
+/**
+ * Ranks the nodes to which a client is connected, and chooses the node for each call.
+ *
+ * Calls go to the fastest nodes, and equally fast ones share them. Pings measure the speed, so no call is needed to
+ * find out that a slow node has recovered. The timer that checks the calls also sends these probes, one at a time. So
+ * an idle client sends none, and a client with rare calls sends one for each call.
+ */
 
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import { isSlower } from "../../actors/messages/latency.ts";
 import type { RingView } from "../../actors/messages/operator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
@@ -40,14 +47,38 @@ export class NodeChooser {
 
   /** Returns a node's health rank, one of {@link FITNESS}. A lower number is better. */
   fitnessOf(link: Link): number {
-    const fitness = link.fitness(this.beatAt, this.#timeoutBeats);
-    return fitness === FITNESS.fit && this.#links.isFar(link.node.address) ? FITNESS.far : fitness;
+    return link.fitness(this.beatAt, this.#timeoutBeats);
+  }
+
+  /** Compare each node with the fastest one that serves calls. */
+  compare(): void {
+    const { open } = this.#links;
+    let minMs = Infinity;
+    for (const link of open) {
+      if (!link.isRetired && this.fitnessOf(link) < FITNESS.resting) minMs = Math.min(minMs, link.costMs);
+    }
+    for (const link of open) {
+      if (isSlower(link.costMs, minMs)) link.speed = FITNESS.slow;
+      else link.speed = this.#links.isFar(link.node.address) ? FITNESS.far : FITNESS.fit;
+    }
+  }
+
+  /** The node whose probe is the most overdue. Null if none is due, or if the client has no choice of nodes. */
+  toProbe(nowMs: number): Link | null {
+    const { open } = this.#links;
+    if (open.length < 2) return null;
+    let due: Link | null = null;
+    for (const link of open) {
+      if (link.isProbeDue(nowMs) && link.probedAt < (due?.probedAt ?? Infinity)) due = link;
+    }
+    return due;
   }
 
   /**
    * Choose a node for a call, among the nodes that have not received this call yet. The criteria are, in this order:
    * the best health rank ({@link FITNESS}), room for more calls, ownership of the key, and the fewest calls in flight.
-   * Ties are broken by round robin. An atomic change goes to the first of the owners, which is the leader of the key.
+   * Ties are broken by round robin. An atomic change goes to the first of the best owners. That is usually the leader
+   * of the key, because slow owners do not lead. Any other node forwards the change.
    */
   choose(pending: Pending): Link | null {
     const { open } = this.#links;
@@ -71,8 +102,10 @@ export class NodeChooser {
       least = burden;
       this.#chosen = at;
     }
-    const wanted = kind === "change" ? owners?.slice(0, 1) : owners;
-    if (best && wanted && !wanted.includes(best.node.address)) this.#links.missedOwners = wanted;
+    if (best === null || owners === undefined) return best;
+    const place = owners.indexOf(best.node.address);
+    if (best.isDistant || place < 0 && kind !== "change") this.#links.missedOwners = owners;
+    else if (place !== 0 && kind === "change") this.#links.missedOwners = owners.slice(0, 1);
     return best;
   }
 

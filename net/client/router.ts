@@ -208,6 +208,7 @@ export class Router {
 
   /** Called when a connection or the state of a node may have changed. Sends the calls that wait for a node. */
   onChange(): void {
+    this.#chooser.compare();
     for (const link of this.#links.open) this.#fill(link);
     const stranded = [...this.#stranded];
     this.#stranded.clear();
@@ -230,6 +231,7 @@ export class Router {
 
   onAnswer(link: Link, frame: Frame): void {
     if (frame.message === NOTICE.number) return this.onNotice(readMessage(NOTICE, frame).key);
+    if (frame.number === link.probeNumber) return this.#onProbed(link);
     const pending = this.#pending.get(frame.number);
     if (COUNTED.has(frame.message)) link.window.onAnswer();
     if (pending?.release(link)) {
@@ -238,6 +240,11 @@ export class Router {
       else this.#onFailure(pending, link, outcome);
     }
     this.#fill(link);
+  }
+
+  #onProbed(link: Link): void {
+    link.endProbe(this.#beat !== null && (this.#wasHeldUp || this.#isBeatLate()) ? null : this.#clock.now());
+    this.#chooser.compare();
   }
 
   #succeed(pending: Pending, link: Link, outcome: { readonly ok: true }): void {
@@ -321,15 +328,20 @@ export class Router {
     this.#beat = this.#clock.after(BEAT_MS, () => this.#onBeat());
   }
 
+  #isBeatLate(): boolean {
+    return this.#clock.now() - this.#chooser.beatAt > BEAT_MS + HELD_UP_MS;
+  }
+
   #onBeat(): void {
     this.#beat = null;
     if (this.#links.isClosed) return;
     // A very late timer means that this process was suspended, and unread answers may be waiting in the sockets. So
     // skip one timeout check, to read those answers before any call is failed.
-    this.#wasHeldUp = !this.#wasHeldUp && this.#clock.now() - this.#chooser.beatAt > BEAT_MS + HELD_UP_MS;
+    this.#wasHeldUp = !this.#wasHeldUp && this.#isBeatLate();
     if (this.#wasHeldUp) return this.#startBeat();
     this.#chooser.onBeat(this.#hedges.usualMs);
     const now = this.#clock.now();
+    this.#chooser.toProbe(now)?.probe(++this.#last, now);
     for (const pending of this.#pending.values()) this.#look(pending, now);
     if (now >= this.#askForRingAt) {
       this.#askForRingAt = now + RING_MS;
@@ -340,7 +352,7 @@ export class Router {
     this.#links.closeRetired();
     this.#links.search(this.#links.open.length === 0);
     this.onChange();
-    if (this.#pending.size > 0) this.#startBeat();
+    if (this.#pending.size > 0 && this.#beat === null) this.#startBeat();
   }
 
   /** Fail a call that is past its deadline. Also ask another node if the call's node is silent, or a read is slow. */

@@ -5,7 +5,7 @@ import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Client } from "./client.ts";
 import type { ConnectOptions } from "./client_options.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
-import { addressOf, ringOf, TestNode } from "../testing/harness.ts";
+import { addressOf, keepReading, ringOf, TestNode } from "../testing/harness.ts";
 
 const NEWER: ProtocolVersion = { ...PROTOCOL_VERSION, minor: PROTOCOL_VERSION.minor + 1 };
 const ZONES = ["east", "west", "north"];
@@ -93,7 +93,7 @@ Deno.test("a client uses other zones while the only member in its own zone hangs
   await zones.asked(client); // the first call waits until the client gives up the node
   assertEquals((await zones.asked(client))["west"], undefined);
   zones.simulation.resumeNode("n1");
-  await zones.simulation.runFor(1_000);
+  await keepReading(zones.simulation, client, 10_000);
   assertEquals(await zones.asked(client), { west: 30 });
 });
 

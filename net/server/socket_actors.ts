@@ -142,7 +142,10 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         },
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
         incoming: state.incoming,
-        about: () => state.about(),
+        about() {
+          const { handicap } = services.peers.suitabilityOf(facts.nodeId);
+          return { ...state.about(), isSlow: handicap === "slow" || handicap === "slow-disk" };
+        },
       }),
       ...others,
     ],

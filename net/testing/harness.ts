@@ -330,3 +330,11 @@ export async function readAll(connection: Connection): Promise<Uint8Array> {
   }
   return Uint8Array.from(chunks);
 }
+
+/** Read ten times a second for this long. A client probes its nodes only while it has calls. */
+export async function keepReading(simulation: Simulation, client: Client, durationMs: number): Promise<void> {
+  for (let ms = 0; ms < durationMs; ms += 100) {
+    await simulation.complete(client.get("k"));
+    await simulation.runFor(100);
+  }
+}

@@ -77,6 +77,8 @@ export const about = struct({
   flags: u8,
   /** Whether every write replaces versions that its client has not seen, and so needs a lease (`last-write-wins`). */
   isLastWriteWins: option(1),
+  /** Whether the node finds itself or its disk slow. Pings do not show a slow disk. */
+  isSlow: option(2),
   /** Why this node cannot serve requests for keys now, in words; null if it can. */
   refusing: noneAs(sentence, null, ""),
 });

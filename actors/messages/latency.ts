@@ -1,0 +1,43 @@
+/**
+ * How fast a node answers probes. A coordinator measures its peers in this way, and a client its nodes.
+ *
+ * The answers to requests would mislead: they depend on the size of a value, and a node that gets no requests could
+ * never show that it has recovered. Each probe is weighted by the time since the last one. So a node that runs in short
+ * bursts stays slow, however many probes it answers in a burst.
+ */
+
+import { LATENCY_WINDOW_MS, PEER_TIMEOUT_MS } from "./timeouts.ts";
+
+/** A node is slower than another one only if it needs this many times as long, plus `NOISE_MS`. */
+const SLOWER = 1.5;
+const NOISE_MS = 3;
+
+/** Whether the first of two latencies is clearly the longer one. */
+export function isSlower(aMs: number, bMs: number): boolean {
+  return aMs > SLOWER * bMs + NOISE_MS;
+}
+
+/** The round trips to one node. */
+export class Latency {
+  /** The latest round trips, oldest first. */
+  readonly #samples: { readonly at: number; readonly tookMs: number }[] = [];
+
+  /** @param averageMs a guess, which the first probe replaces */
+  constructor(public averageMs = 0) {}
+
+  /** The shortest recent round trip; 0 before the second probe. Load hardly changes it, so it tells the distance. */
+  get minMs(): number {
+    return this.#samples.length < 2 ? 0 : Math.min(...this.#samples.map(({ tookMs }) => tookMs));
+  }
+
+  /** Records a probe that was sent at `sentAt` and has ended at `at`. */
+  add(sentAt: number, at: number): void {
+    const samples = this.#samples;
+    const tookMs = Math.min(at - sentAt, PEER_TIMEOUT_MS);
+    const last = samples.at(-1);
+    const weight = last === undefined ? 1 : Math.min(1 / 2, (at - last.at) / LATENCY_WINDOW_MS);
+    this.averageMs += (tookMs - this.averageMs) * weight;
+    samples.push({ at, tookMs });
+    while (samples.length > 2 && samples[0]!.at < at - LATENCY_WINDOW_MS) samples.shift();
+  }
+}
