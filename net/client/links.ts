@@ -304,7 +304,7 @@ export class Links {
   /** Rank a connection: higher is worse. If the client has too many connections, it closes the worst one. */
   #rankOf(link: Link): number {
     const fitness = this.calls.fitnessOf(link);
-    // Speed does not count. The search for a third node, or for one in the zone, would find a slow node again and again.
+    // Speed does not count. The search for a third node, or for one in the zone, would find a slow node again.
     const rank = fitness > FITNESS.slow ? fitness : Number(this.isFar(link.node.address));
     return rank + (link.isTemporary ? 0.5 : 0);
   }

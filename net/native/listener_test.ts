@@ -77,7 +77,8 @@ async function exchange<T, U>(
   const number = ++exchanged;
   channel.send(message, { number, remainingMs: 1000 }, body);
   let frame = await simulation.complete(channel.receive());
-  if (frame?.message === ABOUT.number) frame = await simulation.complete(channel.receive());
+  // `about` and the pongs for a large request come unasked.
+  while (frame?.number === 0) frame = await simulation.complete(channel.receive());
   assert(frame, `closed: ${channel.closed}`);
   assertEquals(frame.number, number);
   return read(frame);

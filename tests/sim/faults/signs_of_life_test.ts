@@ -57,7 +57,6 @@ testWithSubstitutes(
           closed++;
           close.call(this);
         });
-      // The second value waits behind the first one, so the first answer takes longer than the lease of either.
       let isWritten = false;
       const writes = Promise.all(
         ["a", "b"].map((key) =>

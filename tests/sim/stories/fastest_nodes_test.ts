@@ -61,16 +61,26 @@ for (const [who, options] of [["with a zone", { zone: "a" }], ["without a zone",
         }
       }
       await stage.sleep(10_000);
-      // Each client begins with three nodes at random, perhaps with none in its zone.
-      for (let n = 0; n < 4; n++) {
-        await using client = await stage.cluster.connect({
-          ...options,
-          environment: stage.world.environment("app"),
-        });
-        await measure(stage, client, 50);
-        const p90 = await measure(stage, client, 50);
-        assert(p90.get <= 25 && p90.set <= 50 && p90.increment <= 90, JSON.stringify(p90));
+      const connect = () =>
+        stage.cluster.connect({ ...options, environment: stage.world.environment("app") });
+      const client = await connect();
+      await measure(stage, client, 50);
+      const p90 = await measure(stage, client, 100);
+      assert(p90.get <= 25 && p90.set <= 50 && p90.increment <= 90, JSON.stringify(p90));
+      // Each client begins with three nodes at random, perhaps with none in its zone. Bring zone c nearer, because a
+      // slow handshake would make the client try a fourth node anyway.
+      for (const { name } of machines.filter(({ zone }) => zone === "c")) {
+        for (const link of [stage.world.network.link("app", name), stage.world.network.link(name, "app")]) {
+          link.delayMinMs = link.delayMaxMs = 20;
+        }
       }
+      await Promise.all(Array.from({ length: 40 }, async (_, index) => {
+        const reader = await connect();
+        for (let n = 0; n < 40; n++) await reader.get(`k${index}`);
+        const since = stage.world.now();
+        await reader.get(`k${index}`);
+        assert(stage.world.now() - since <= 25, "every client finds the nearest owner");
+      }));
     }));
 
   testWithSubstitutes(
