@@ -199,7 +199,7 @@ const PEER_FILES = /^net\/native\/(peer|peers|peer_checks|peer_session)\.ts$/;
 const BEHIND_KV = new RegExp(
   [
     /["'](coordinator|leader|key_lister|replica_store|hint_store)["']|\bref\(`|\bstoreOf\b/.source,
-    /\/(coordinator\/\w+|kv\/(coordinator_client|context_seal|rights|validate))\.ts"/.source,
+    /\/(coordinator\/\w+|kv\/(dispatcher|context_seal|rights|validate))\.ts"/.source,
   ].join("|"),
   "g",
 );

@@ -261,7 +261,7 @@ Deno.test("the ports reach the coordinator, the leader and the key lister only t
     "context.ref(`coordinator`);",
     'context.ref("replica_store");',
     "storeOf(context, null);",
-    'import { CoordinatorClient } from "../../actors/kv/coordinator_client.ts";',
+    'import { Dispatcher } from "../../actors/kv/dispatcher.ts";',
     'import { ContextSeal } from "../../actors/kv/context_seal.ts";',
     'import { rangeOf } from "../../actors/coordinator/range.ts";',
   ].join("\n");

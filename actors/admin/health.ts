@@ -1,6 +1,6 @@
 /** Checks this node's health periodically. Tracks how long each problem lasts. Logs failures and slow members. */
 
-import type { CoordinatorStatus } from "../messages/coordinator_protocol.ts";
+import type { CoordinatorStatus, RequestCounts } from "../messages/coordinator_protocol.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
 import type { HintStoreStatus } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -27,7 +27,7 @@ export interface HealthCheck {
   readonly current: CurrentRing;
   readonly store: ReplicaStoreStatus;
   readonly hints: HintStoreStatus;
-  readonly coordinator: CoordinatorStatus;
+  readonly coordinator: CoordinatorStatus & RequestCounts;
   readonly news: readonly MemberView[];
   readonly links: readonly PeerStatus[];
   readonly runtime: RuntimeMetrics;
@@ -65,7 +65,7 @@ export class Health {
     const { context, options } = this.self;
     const [{ store, hints, lacking }, coordinator, news, links] = await Promise.all([
       this.#describeStores(),
-      context.ref("coordinator").ask("describe", {}, ASK),
+      context.ref("coordinator").ask("describe", {}, ASK).then((own) => ({ ...own, ...options.requests() })),
       context.ref("gossiper").ask("describe", {}, ASK),
       context.ref("peers").ask("describe", {}, ASK),
     ]);
@@ -235,13 +235,12 @@ function findIncomplete({ ring }: CurrentRing, lacking: Stores["lacking"]): Read
   return new Set([...lacking.outdated, ...lost]);
 }
 
-function countRequests({ gets, puts, failures }: CoordinatorStatus): Counts {
+function countRequests({ gets, puts, failures }: RequestCounts): Counts {
   return { answered: gets + puts, failed: failures };
 }
 
-/** Counts the requests between two checks. If the coordinator restarted in between, counts those since its restart. */
+/** Counts the requests between two checks. */
 function since(before: Counts, now: Counts): Counts {
-  if (now.answered < before.answered) return since(NO_REQUESTS, now);
   const failed = CLUSTER_FAILURES.map((code) => [code, (now.failed[code] ?? 0) - (before.failed[code] ?? 0)]);
   return { answered: now.answered - before.answered, failed: Object.fromEntries(failed) };
 }

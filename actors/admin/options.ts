@@ -1,5 +1,6 @@
 /** The options of the operator, and the state of this node's attempts to join a cluster. */
 
+import type { RequestCounts } from "../messages/coordinator_protocol.ts";
 import type { Access } from "./access.ts";
 import type { Addresses, Announcement } from "../dynamo/gossip/addresses.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
@@ -20,6 +21,7 @@ import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "../mes
 import type { NodeContext } from "../messages/directory.ts";
 
 export interface OperatorOptions {
+  readonly requests: () => RequestCounts;
   readonly node: NodeId;
   readonly version: string;
   readonly peers: PeerView;

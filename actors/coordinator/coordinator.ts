@@ -25,6 +25,7 @@ import {
   type GetOutcome,
   type GetRequest,
   type KeyCall,
+  type KvProtocol,
   type Origin,
   type OriginProtocol,
   type PutRequest,
@@ -74,7 +75,7 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
       const started = new Coordinator(options, messenger, forwarded, selfCheck, isRestart);
       if (isRestart) {
         // A restart loses all calls in flight. Tell their senders, so that they need not wait for the deadlines.
-        context.ref("listener").tell("abandoned", {});
+        context.ref("listener").tell("abandoned", { actor: "coordinator" });
         for (const { id } of ring.members) {
           if (id !== messenger.self) messenger.to(id).coordinator.tell("restarted", {});
         }
@@ -92,10 +93,9 @@ class Coordinator {
   readonly #admission: Admission;
   readonly #router: LeaderRouter;
   readonly #handover: Handover;
-  readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
   #callsInFlight = 0;
   /** A cached reference to the actor that sent the last answered call. Most calls come from the same actor. */
-  #receiver: Ref<OriginProtocol> | null = null;
+  #receiver: Ref<OriginProtocol | KvProtocol> | null = null;
   /** N, R and W, each limited to the number of members. */
   #quorum!: Quorum;
 
@@ -127,14 +127,12 @@ class Coordinator {
       operations.onReply(correlationId, from, reply);
     };
     return {
-      get: (request) => this.#onGet(tracer.follow("read", request)),
+      get: (request) => this.#onGet(request),
       put: (request) => {
-        if (!request.forwarded || this.#isNew(request)) this.#onPut(tracer.follow("write", request));
+        if (!request.forwarded) this.#onPut(request);
+        else if (this.#isNew(request)) this.#onPut(tracer.follow("write", request));
       },
-      change: (received) => {
-        const request = tracer.follow(received.change.kind, received);
-        this.#serve(request, request, this.#change(request));
-      },
+      change: (request) => this.#serve(request, request, this.#change(request)),
       apply: (request) => {
         const { routed } = request;
         if (this.#isNew(request)) this.#serve(request, routed, this.#router.deliver(routed.leader, routed));
@@ -182,37 +180,38 @@ class Coordinator {
       recheck: () => operations.recheck(),
       tick: () => operations.onTick(),
       beat: () => this.#onBeat(),
-      describe: () => ({
-        inFlight: this.#callsInFlight,
-        ...this.#counts,
-        failures: { ...this.#counts.failures },
-        ...messenger.counts,
-      }),
+      describe: () => ({ inFlight: this.#callsInFlight, ...messenger.counts }),
     };
   }
 
   // --- calls -----------------------------------------------------------------------------------------------
 
   /** Admits a call, runs its steps, and answers it. */
-  #serve(sender: Origin, call: KeyCall, steps: Steps<CallOutcome>): void {
+  #serve(
+    sender: Origin,
+    call: KeyCall & Partial<Pick<ChangeCall, "change">>,
+    steps: Steps<CallOutcome>,
+  ): void {
     const begunAt = this.messenger.now();
     if (begunAt >= call.deadline) return this.#answer(sender, call, TOO_LATE);
     if (this.#callsInFlight >= LIMITS.requestsInFlight) return this.#answer(sender, call, TOO_MANY);
     this.#callsInFlight++;
     this.#operations.run(steps, (outcome) => {
       this.#callsInFlight--;
-      this.options.budget.observe(this.messenger.now() - begunAt);
+      // `Kv` times the calls of this node's clients. A forwarded `read` may come from an expirer.
+      if (sender.origin.actor === "coordinator" && call.change?.kind !== "read") {
+        this.options.budget.observe(this.messenger.now() - begunAt);
+      }
       this.#answer(sender, call, outcome);
     });
   }
 
-  #answer({ origin, correlationId, client }: Origin, { span }: KeyCall, outcome: CallOutcome): void {
-    const { failures } = this.#counts;
-    if (!outcome.ok) failures[outcome.code] = (failures[outcome.code] ?? 0) + 1;
-    else if ("values" in outcome && !("isWritten" in outcome)) this.#counts.gets++;
-    else this.#counts.puts++;
-    span?.set({ origin: origin.actor, ...(client && { client }) });
-    span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
+  #answer({ origin, correlationId }: Origin, { span }: KeyCall, outcome: CallOutcome): void {
+    // `Kv` ends the spans of its own calls.
+    if (span !== undefined && origin.actor === "coordinator") {
+      span.set({ origin: origin.actor });
+      span.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
+    }
     if (this.#receiver?.address !== origin) this.#receiver = this.#context.ref(origin);
     this.#receiver.tell("answer", { correlationId, outcome });
   }

@@ -19,7 +19,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
-import type { Span, Tracer } from "../runtime/tracing.ts";
+import type { Span, Traced, Tracer } from "../runtime/tracing.ts";
 import { coordinator } from "./coordinator.ts";
 import type { CoordinatorOptions } from "./options.ts";
 import { testOptions } from "./testing/options.ts";
@@ -47,6 +47,7 @@ const KEY = encodeUtf8("k");
 const ASK = { timeoutMs: 5_000 };
 const NOTHING = { ok: true, object: null, gcRound: 0 } as const;
 const HINT = { partition: 0, epoch: RING.epoch, key: KEY, object: objectOf(1, 1), gcRound: 0 };
+const FORWARDED = { forwarded: true, origin: { node: B, actor: "coordinator" } } as const;
 const held = (object: EncodedObject): ReadAnswer => ({ ok: true, object, gcRound: 0 });
 
 /** The messages that the coordinator sends to other actors. */
@@ -219,8 +220,8 @@ Deno.test("coordinator: a read succeeds after two of three answers, and repairs 
   await read(C, NOTHING);
   assertEquals(outcomes, ["ok"], "it is answered once");
   assertEquals(await said(), ["read a1", "read b2", "read c3", "write b2", "write c3"]);
-  const { inFlight, gets, readRepairs, repairsLeft } = await describe();
-  assertEquals([inFlight, gets, readRepairs, repairsLeft], [0, 1, 2, 0]);
+  const { inFlight, readRepairs, repairsLeft } = await describe();
+  assertEquals([inFlight, readRepairs, repairsLeft], [0, 2, 0]);
   await clock.advance(1_000);
   await system.stop();
 });
@@ -243,13 +244,13 @@ Deno.test("coordinator: after it has answered the client, a read waits up to 250
 });
 
 Deno.test("coordinator: requests with an invalid R or W, or with a past deadline, are refused at once", async () => {
-  const { get, put, said, outcomes, describe, now, system } = await begin();
+  const { get, put, said, outcomes, now, system } = await begin();
   await get({ deadline: now() });
   await get({ r: -1 });
   await get({ r: 4 });
   await put("v", { w: 4 });
   assertEquals(outcomes, ["timeout", "bad-request", "bad-request", "bad-request"]);
-  assertEquals([await said(), (await describe()).failures], [[], { timeout: 1, "bad-request": 3 }]);
+  assertEquals(await said(), []);
   await system.stop();
 });
 
@@ -420,14 +421,20 @@ Deno.test("coordinator: a request's trace shows if the request started again bec
   tracer.onSpan = (span) => spans.push(span);
   const trace = new Uint8Array(25).fill(1);
   const epoch = RING.epoch + 1;
-  await get({ trace });
+  /** The port begins and ends the span of a call. */
+  const traced = (name: string) => tracer.follow<Traced>(name, { trace });
+  const reading = traced("read");
+  await get(reading);
   await read(B, { ok: false, code: "wrong-epoch", epoch });
   ref.tell("ring", { ring: { ...RING, epoch } });
   await describe();
   for (const replica of [SELF, B]) await read(replica, NOTHING);
+  reading.span!.end();
   for (const attempt of [0, 256]) {
-    await put("v", { trace, attempt });
+    const writing = traced("write");
+    await put("v", { ...writing, attempt });
     await clock.advance(6_000);
+    writing.span!.end();
   }
   assertEquals(spans.map(({ name, attributes: { restarts, retry } }) => [name, restarts, retry]), [
     ["read", [`ring ${epoch}`], undefined],
@@ -489,25 +496,21 @@ Deno.test("coordinator: when connections break, every request that needs them fa
   await system.stop();
 });
 
-Deno.test("coordinator: it reports each request's latency once to the rate limiter of background work", async () => {
+Deno.test("coordinator: it reports the latency of each forwarded call once to the budget, and leaves the others to Kv", async () => {
   const tookMs: number[] = [];
   const budget = { observe: (ms: number) => void tookMs.push(ms), trySpend: () => true };
-  const { get, put, read, write, now, clock, system } = await begin({ budget });
-  await get();
-  await clock.advance(30);
-  await read(SELF, held(objectOf(1, 1)));
-  await read(B, NOTHING);
-  await clock.advance(40);
-  await read(C, NOTHING);
-  assertEquals(tookMs, [30], "the latency ends when the client is answered");
+  const { put, write, now, clock, system } = await begin({ budget });
   await put("v");
+  await write(...IDS);
+  assertEquals(tookMs, []);
+  await put("v", FORWARDED);
   await clock.advance(70);
   await write(...IDS);
   await clock.advance(1_000);
-  assertEquals(tookMs, [30, 70]);
-  await get({ deadline: now() + 200 });
+  assertEquals(tookMs, [70]);
+  await put("v", { ...FORWARDED, correlationId: 2, deadline: now() + 200 });
   await clock.advance(200);
-  assertEquals(tookMs, [30, 70, 200], "a request that fails at its deadline counts, too");
+  assertEquals(tookMs, [70, 200], "a call that fails at its deadline counts, too");
   await system.stop();
 });
 
@@ -822,18 +825,15 @@ Deno.test("coordinator: at its limit of open requests, it refuses new ones, and 
   await system.stop();
 });
 
-Deno.test("coordinator: if a write succeeds because a stand-in stored a hint, the write's latency is reported at once", async () => {
-  const tookMs: number[] = [];
-  const budget = { observe: (ms: number) => void tookMs.push(ms), trySpend: () => true };
+Deno.test("coordinator: if a write succeeds because a stand-in stored a hint, the write is answered at once", async () => {
   const ring = { ...RING, members: [...members, { ...members[0]!, id: "d4".repeat(16) }] };
   const quorum = { r: 2, w: 2, sloppy: true };
-  const { ref, put, write, outcomes, describe, clock, system } = await begin({ budget, quorum }, ring);
+  const { ref, put, write, outcomes, describe, clock, system } = await begin({ quorum }, ring);
   ref.tell("liveness", { node: C, liveness: "down" });
   await put("v");
   await write(SELF, "d4".repeat(16));
-  await clock.advance(400);
+  await clock.advance(399);
   assertEquals([outcomes, (await describe()).inFlight], [["ok"], 0]);
-  assert(tookMs.length === 1 && tookMs[0]! < 400, `${tookMs}`);
   await system.stop();
 });
 

@@ -13,13 +13,14 @@ import type { Messenger } from "./messenger.ts";
 import type { Operation, OperationReply, Operations } from "./operation.ts";
 import type { CoordinatorOptions } from "./options.ts";
 import { KeyRead } from "./key_read.ts";
-import { definitely, type GetOutcome, type KeyCall } from "../messages/coordinator_protocol.ts";
+import { definitely, type GetCall, type GetOutcome } from "../messages/coordinator_protocol.ts";
 import { countsForRead, isFinal, needsTombstone } from "../dynamo/atomic/reading.ts";
 import { laterTerm } from "../dynamo/atomic/term.ts";
 import { NO_TERM } from "../dynamo/object/winner.ts";
 import { summarizeRead, uncounted } from "./leader_operations.ts";
 
-const NOTHING: GetOutcome = { ok: true, values: [], context: new Uint8Array(0) };
+const NO_CONTEXT = new Uint8Array(0);
+const NOTHING: GetOutcome = { ok: true, values: [], context: NO_CONTEXT };
 
 /** `not-final`: the read is linearizable, and only the leader of the key can answer it. */
 type GetResult = GetOutcome | "not-final";
@@ -32,7 +33,7 @@ export class GetOperation implements Operation<GetResult> {
 
   constructor(
     readonly messenger: Messenger,
-    readonly call: KeyCall,
+    readonly call: GetCall,
     readonly consistency: Consistency,
     readonly options: Pick<CoordinatorOptions, "budget" | "conflicts" | "wallMs">,
   ) {}
@@ -124,8 +125,11 @@ export class GetOperation implements Operation<GetResult> {
     const shown = shownValues(this.options.conflicts, object, () => nowMs);
     const { values } = shown;
     this.call.span?.set({ siblings: values.length });
-    const seen = seenByReader(object, shown, read.quorum.isUnanimous);
-    const context = encodeContext(seen, this.call.key, read.preferenceList.ring.clusterId);
+    const context = this.call.ignoresContext ? NO_CONTEXT : encodeContext(
+      seenByReader(object, shown, read.quorum.isUnanimous),
+      this.call.key,
+      read.preferenceList.ring.clusterId,
+    );
     return object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context };
   }
 

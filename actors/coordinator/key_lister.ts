@@ -22,7 +22,7 @@ import { encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { type ReadKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
-import { Questions } from "../kv/pending_requests.ts";
+import { Questions } from "./questions.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import type { PeerView } from "../messages/peer_view.ts";
 import { LIST_RETRY_FOR_MS, LIST_TIMEOUT_MS, RETRY_MS } from "../messages/timeouts.ts";
@@ -51,9 +51,11 @@ import {
 import {
   type ItemsRequest,
   type KeyListerProtocol,
+  type ListConsistency,
   type Listed,
   type ListedItems,
   type ListedKey,
+  type ListingCall,
   MAX_LISTED,
   type NarrowedRequest,
 } from "../messages/listing_protocol.ts";
@@ -81,9 +83,16 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
     reentrant: true,
     start(context) {
       const lister = new KeyLister(options, context);
+      const serve = async (
+        { origin, correlationId }: ListingCall<unknown>,
+        read: () => Promise<Listed | ListedItems | Failure>,
+      ) => void context.ref(origin).tell("answer", { correlationId, outcome: await lister.limited(read) });
+      context.onStop((hasCrashed) => {
+        if (hasCrashed) context.ref("listener").tell("abandoned", { actor: "key_lister" });
+      });
       return {
-        list: (request) => lister.limited(() => lister.list(request)),
-        items: (request) => lister.limited(() => lister.items(request)),
+        list: (call) => serve(call, () => lister.list(call.request)),
+        items: (call) => serve(call, () => lister.items(call.request)),
         peerLost: ({ node }) => lister.questions.onPeerLost(node),
       };
     },
@@ -95,8 +104,8 @@ interface ReadTask {
   readonly range: KeyRange;
   readonly most: number;
   readonly deadline: number;
-  /** Whether to ask a majority of the owners instead of R. */
-  readonly isStrict?: boolean;
+  /** Default: `plain`. */
+  readonly consistency?: ListConsistency;
   /** Whether the objects must have their values. */
   readonly withValues?: boolean;
 }
@@ -151,7 +160,7 @@ class KeyLister {
   }
 
   async list(
-    { place, prefix, database, within, isStrict = false, most, timeoutMs }: NarrowedRequest,
+    { place, prefix, database, within, consistency = "plain", most, timeoutMs }: NarrowedRequest,
   ): Promise<Listed | Failure> {
     const { ring } = this.options;
     const deadline = this.#now() + timeoutMs;
@@ -177,7 +186,11 @@ class KeyLister {
         Array.from({ length }, (_, i) => {
           if (empty?.has(from + i)) return NOTHING;
           const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null, database));
-          return this.#readAll({ partition: from + i, most: perRead, deadline }, ranges, isStrict);
+          return this.#readAll(
+            { partition: from + i, most: perRead, deadline },
+            ranges,
+            consistency,
+          );
         }),
       );
       const parts: KeyBatch<Named>[] = [];
@@ -193,13 +206,13 @@ class KeyLister {
       keys.push(...found.keys);
       next = found.next;
       if (next.after !== null) least = Math.min(4 * perRead, MAX_LISTED);
-      if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition, isStrict);
+      if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition, consistency);
     }
     return { ok: true, keys: keys.map(listed), next: null };
   }
 
   /** Finds the partitions from `from` on that are empty at a quorum. One query per owner covers all its partitions. */
-  async #emptyPartitions(from: number, isStrict: boolean): Promise<ReadonlySet<number>> {
+  async #emptyPartitions(from: number, consistency: ListConsistency): Promise<ReadonlySet<number>> {
     const ring = this.options.ring();
     const partitions = Array.from({ length: ring.partitions }, (_, partition) => partition)
       .slice(from, from + MAX_PARTITIONS);
@@ -227,7 +240,7 @@ class KeyLister {
     };
     const empty = new Set<number>();
     await Promise.all(partitions.map(async (partition) => {
-      const answers = await this.#askQuorum(ring, { partition, isStrict }, askOnce);
+      const answers = await this.#askQuorum(ring, { partition, consistency }, askOnce);
       if ("ok" in answers) return;
       if (isEmpty(answers.map((digests) => digests.get(partition) ?? null))) empty.add(partition);
     }));
@@ -237,12 +250,12 @@ class KeyLister {
   async #readAll(
     task: Omit<ReadTask, "range">,
     ranges: readonly KeyRange[],
-    isStrict: boolean,
+    consistency: ListConsistency,
   ): Promise<KeyBatch<Named> | Failure> {
     const read = async (range: KeyRange): Promise<KeyBatch<StoredName> | Failure> => {
-      if (!isStrict) return await this.#readExisting({ ...task, range });
+      if (consistency !== "majority") return await this.#readExisting({ ...task, range });
       if (isOfItems(range)) return NOTHING;
-      const fetched = await this.#read({ ...task, range, isStrict });
+      const fetched = await this.#read({ ...task, range, consistency });
       return "ok" in fetched ? fetched : keepWinners(fetched.part, fetched.begunMs);
     };
     const parts: KeyBatch<StoredName>[] = [];
@@ -273,16 +286,21 @@ class KeyLister {
   }
 
   async #tryToRead(task: ReadTask): Promise<KeyBatch<MergedKey> | Failure> {
-    const { partition, range, most, isStrict } = task;
+    const { partition, range, most, consistency } = task;
     const ring = this.options.ring();
     if (partition >= ring.partitions) return NOTHING;
     const pages = await this.#askOwners(ring, task, false);
     if ("ok" in pages) return pages;
     const part = first(mergePages(pages, range.reverse), most);
     // A strict listing also needs the owners to agree that a key is deleted.
-    if (part.keys.every(({ isAgreed }) => isAgreed) && (!isStrict || agreeOnSkipped(pages))) return part;
+    if (
+      part.keys.every(({ isAgreed }) => isAgreed) && (consistency !== "majority" || agreeOnSkipped(pages))
+    ) return part;
     // Otherwise, no owner has a value before the first key that was named, so the tombstones there do not matter.
-    const rest = { ...task, range: isStrict ? range : startingAt(range, part.keys[0]!.key) };
+    const rest = {
+      ...task,
+      range: consistency === "majority" ? range : startingAt(range, part.keys[0]!.key),
+    };
     const hasSkipped = pages.some((page) => page.hasSkipped);
     const all = await this.#askOwners(ring, { ...rest, most: hasSkipped ? MAX_LISTED : most }, true);
     return "ok" in all ? all : mergePages(all, range.reverse);
@@ -309,12 +327,12 @@ class KeyLister {
    */
   #askQuorum<T>(
     ring: Ring,
-    { partition, isStrict }: Pick<ReadTask, "partition" | "isStrict">,
+    { partition, consistency }: Pick<ReadTask, "partition" | "consistency">,
     ask: (owner: NodeId, onlyConfirms: boolean) => Promise<T | null>,
   ): Promise<T[] | Failure> {
     const { context, options: { peers, r } } = this;
     const owners = peers.rank(preferenceList(ring, partition).map(({ id }) => id));
-    const needed = isStrict ? majorityOf(owners.length) : Math.min(r, owners.length);
+    const needed = consistency === "majority" ? majorityOf(owners.length) : Math.min(r, owners.length);
     const { promise, resolve } = Promise.withResolvers<T[] | Failure>();
     const answers: T[] = [];
     let [asked, ended] = [0, 0];

@@ -6,65 +6,41 @@
  * this stopped a cluster. Fifty reads of a large value at the same time are as bad.
  *
  * The idea: a node sends such requests one after the other. While one is under way, the others wait. Of those that
- * wait, only the latest is sent, and its outcome answers them all. This is correct for reads: the latest read is sent
+ * wait, only one read is sent, and its outcome answers them all. This is correct, because that read is sent
  * after all waiting reads have arrived, so it sees every write that was acknowledged before any of them arrived. Writes
  * only take turns, because each of their clients needs a context of its own.
  */
 
-import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
+import { KeyQueue } from "../../storage/util/key_queue.ts";
+import type { PendingCall } from "./call_table.ts";
+import { mayWrite } from "./kv_request.ts";
 
-/** Gets the outcome of a request. */
-export type Done<T> = (outcome: T) => void;
+/** Lets the calls of one kind run one at a time for each key. */
+export class Coalescer {
+  // The next call begins in a microtask: a direct call would recurse deeply if many calls fail at once.
+  readonly #queue = new KeyQueue<PendingCall>((turn) =>
+    queueMicrotask(() => turn.state === "running" && this.onTurn(turn.value))
+  );
 
-/** A request that is under way or waits. */
-interface Queued<T> {
-  send: (done: Done<T>) => void;
-  /** Whether a later request for the same key may replace this queued request. Both callers then share one outcome. */
-  mayBeJoined: boolean;
-  readonly callers: Done<T>[];
-}
+  /** @param onTurn gets each call that has waited, and must now be sent */
+  constructor(readonly onTurn: (call: PendingCall) => void) {}
 
-/**
- * Coalesces requests for the same key. Only one request per key runs at a time. If several requests are queued, only
- * the latest is sent, and all their callers get its outcome.
- *
- * @example
- * ```ts
- * import { Coalescer } from "./coalescer.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const reads = new Coalescer<string>();
- * const read = (found: string) =>
- *   new Promise((answer) => reads.run(Uint8Array.of(1), (done) => queueMicrotask(() => done(found)), true, answer));
- * assertEquals(await Promise.all([read("a"), read("b"), read("c")]), ["a", "c", "c"]);
- * ```
- */
-export class Coalescer<T> {
-  // The next request begins in a microtask: a direct call would recurse deeply if many requests fail at once.
-  readonly #queue = new KeyQueue<Queued<T>>((turn) => queueMicrotask(() => this.#begin(turn)));
-
-  /**
-   * Calls `send` after the earlier requests for the key have ended, and passes the outcome to `done`. If `mayBeJoined`,
-   * a later request may take the place of this one while it waits. Then `done` gets the outcome of the later request.
-   */
-  run(key: Uint8Array, send: (done: Done<T>) => void, mayBeJoined: boolean, done: Done<T>): void {
-    const turn = this.#queue.join(key, "write", { send, mayBeJoined, callers: [done] });
-    const last = turn.before?.value;
-    if (last === undefined) this.#begin(turn);
-    else if (last.mayBeJoined) {
-      this.#queue.leave(turn);
-      last.send = send;
-      last.mayBeJoined = mayBeJoined;
-      last.callers.push(done);
-    }
+  /** Returns true if the call may be sent at once. Otherwise it gets its turn later, or follows another read. */
+  join(key: Uint8Array, call: PendingCall): boolean {
+    call.turn = this.#queue.join(key, "write", call);
+    const before = call.turn.before?.value;
+    if (before === undefined) return true;
+    if (before.actor !== null || mayWrite(call.request)) return false;
+    // The read with the last deadline is sent, so that no read fails before its own deadline.
+    const [sent, follower] = call.deadline > before.deadline ? [call, before] : [before, call];
+    sent.followers = before.followers ?? [];
+    sent.followers.push(follower);
+    follower.followers = null;
+    this.leave(follower);
+    return false;
   }
 
-  #begin(turn: Turn<Queued<T>>): void {
-    const request = turn.value;
-    request.mayBeJoined = false;
-    request.send((outcome) => {
-      this.#queue.leave(turn);
-      for (const done of request.callers) done(outcome);
-    });
+  leave({ turn }: PendingCall): void {
+    if (turn !== null) this.#queue.leave(turn);
   }
 }

@@ -10,6 +10,7 @@
 import { createHmac } from "node:crypto";
 import { timingSafeEqual } from "@std/crypto/timing-safe-equal";
 import { concatBytes } from "../../storage/util/bytes.ts";
+import type { AtomicChange } from "../dynamo/atomic/change.ts";
 
 const SEAL_BYTES = 8;
 
@@ -39,6 +40,17 @@ export class ContextSeal {
     const context = sealed.subarray(0, -SEAL_BYTES);
     const seal = sealed.subarray(-SEAL_BYTES);
     return keys.some((key) => timingSafeEqual(computeSeal(context, key), seal)) ? context : null;
+  }
+
+  /** Returns the change with the seal of its context removed; null if the seal is wrong. */
+  opened(change: AtomicChange): AtomicChange | null {
+    if (change.kind === "commands" && change.watched) {
+      const context = this.open(change.watched.context);
+      return context && { ...change, watched: { ...change.watched, context } };
+    }
+    if (change.kind !== "compareAndSet") return change;
+    const context = this.open(change.context);
+    return context === change.context ? change : context && { ...change, context };
   }
 }
 

@@ -1,6 +1,9 @@
-import type { PutRequest } from "../messages/coordinator_protocol.ts";
+import type { GetRequest, PutRequest } from "../messages/coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { murmur3 } from "../../storage/util/murmur3.ts";
+import { TICK_MS } from "../messages/timeouts.ts";
+import type { KvOutcome } from "./kv_request.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { RequestMetrics } from "./request_metrics.ts";
 import { Kv, type KvContext, type KvOptions } from "./kv.ts";
@@ -8,29 +11,31 @@ import { Kv, type KvContext, type KvOptions } from "./kv.ts";
 /** Create the `Kv` of a port. `sent` are the requests that the coordinator got. */
 function created(options: Partial<KvOptions> = {}) {
   const { environment, clock } = fake();
-  const sent: PutRequest[] = [];
-  const tell = (_: string, body: PutRequest) => (sent.push(body), "sent");
+  const sent: (PutRequest & GetRequest)[] = [];
+  const tell = (_: string, body: PutRequest & GetRequest) => (sent.push(body), "sent");
   const context = {
     environment,
     self: { address: { node: "n1", actor: "redis_port" } },
     tracer: { begin: () => undefined },
     ref: () => ({ tell }),
+    after: (delayMs: number) => clock.after(delayMs, () => kv.handlers().overdue({}, undefined)),
   } as unknown as KvContext;
   const metrics = new RequestMetrics();
-  return { kv: new Kv(context, { sealKeys: () => [], metrics, ...options }), clock, sent, metrics };
+  const kv: Kv = new Kv(context, { sealKeys: () => [], metrics, ...options });
+  return { kv, clock, sent, metrics };
 }
 
 Deno.test("writes that replace all values of a key run one after the other; a write that is still waiting at its deadline fails", async () => {
   const { kv, clock, sent } = created();
   const put = (value: string) =>
-    kv.putAsync(null, encodeUtf8("k"), encodeUtf8(value), { kind: "set", timeoutMs: 100 });
+    kv.ask(null, { key: KEY, value: encodeUtf8(value), kind: "set", timeoutMs: 100 });
   const outcomes = [put("1"), put("2"), put("3")];
   await clock.advance(60);
   assertEquals(sent.length, 1);
-  kv.onAnswer({ correlationId: sent[0]!.correlationId, outcome: { ok: true, context: Uint8Array.of(1) } });
+  kv.onAnswer(sent[0]!.correlationId, { ok: true, context: Uint8Array.of(1) });
   await clock.advance(60);
   assertEquals(sent.map(({ value }) => value), [encodeUtf8("1"), encodeUtf8("2")]);
-  kv.onAnswer({ correlationId: sent[1]!.correlationId, outcome: { ok: true, context: Uint8Array.of(2) } });
+  kv.onAnswer(sent[1]!.correlationId, { ok: true, context: Uint8Array.of(2) });
   assertEquals(await Promise.all(outcomes), [
     { ok: true, context: Uint8Array.of(1) },
     { ok: true, context: Uint8Array.of(2) },
@@ -45,7 +50,7 @@ Deno.test("writes that replace all values of a key run one after the other; a wr
 
 Deno.test("reads that arrive while their key is being read wait, and are then combined into one new read", async () => {
   const { kv, clock, sent } = created();
-  const get = () => kv.getAsync(null, encodeUtf8("k"));
+  const get = () => kv.ask(null, { kind: "get", key: KEY });
   const first = get();
   await clock.advance(1);
   const later = [get(), get(), get()];
@@ -53,10 +58,7 @@ Deno.test("reads that arrive while their key is being read wait, and are then co
   assertEquals(sent.length, 1);
   const answerWith = async (text: string) => {
     const values = [{ value: encodeUtf8(text), writtenMs: 1, crc32c: 0 }];
-    kv.onAnswer({
-      correlationId: sent.at(-1)!.correlationId,
-      outcome: { ok: true, values, context: new Uint8Array(0) },
-    });
+    kv.onAnswer(sent.at(-1)!.correlationId, { ok: true, values, context: new Uint8Array(0) });
     await clock.advance(1);
   };
   await answerWith("old");
@@ -69,16 +71,19 @@ Deno.test("reads that arrive while their key is being read wait, and are then co
 });
 
 const KEY = encodeUtf8("k");
+const PUT = { kind: "put", key: KEY, value: KEY } as const;
 const WRITTEN = { ok: true, context: Uint8Array.of(1) } as const;
 
 Deno.test("queued writes of a key take turns, and get no seal if their clients see no context", async () => {
   const { kv, clock, sent, metrics } = created({ sealKeys: () => [KEY] });
   const outcomes: unknown[] = [];
   const reply = { ignoresContext: true, answer: (outcome: unknown) => outcomes.push(outcome) };
-  for (const value of ["1", "2", "3"]) kv.put(null, KEY, encodeUtf8(value), { kind: "set" }, reply);
+  for (const value of ["1", "2", "3"]) {
+    kv.submit(null, { kind: "set", key: KEY, value: encodeUtf8(value) }, reply);
+  }
   for (const at of [0, 1, 2]) {
     assertEquals(sent.length, at + 1);
-    kv.onAnswer({ correlationId: sent[at]!.correlationId, outcome: WRITTEN });
+    kv.onAnswer(sent[at]!.correlationId, WRITTEN);
     await clock.advance(1);
   }
   assertEquals(sent.map(({ value }) => decodeUtf8(value!)), ["1", "2", "3"]);
@@ -86,35 +91,35 @@ Deno.test("queued writes of a key take turns, and get no seal if their clients s
 });
 
 Deno.test("the write of a client that manages its writes is sent at once, with the client's id, attempt and deadline", () => {
-  const { kv, sent } = created({ clientsManageWrites: true });
-  const chosen = { kind: "set", requestId: "ab".repeat(16), attempt: 7, createBy: 50, isImport: true };
-  const body = { ...chosen, forwarded: true, asStandIn: true };
-  for (const _ of [1, 2]) kv.put(null, KEY, KEY, body, { deadline: 99, answer() {} });
+  const { kv, sent } = created({ clientsManageCalls: true });
+  const chosen = { kind: "set", requestId: "ab".repeat(16), attempt: 7, createBy: 50 } as const;
+  const body = { ...PUT, ...chosen, forwarded: true, asStandIn: true };
+  for (const _ of [1, 2]) kv.submit(null, body, { deadline: 99, answer() {} });
   assertEquals(sent.length, 2);
-  const { replace, requestId, attempt, createBy, isImport, deadline, forwarded, asStandIn } = sent[1]!;
-  assertEquals({ replace, requestId, attempt, createBy, isImport }, chosen);
+  const { kind, requestId, attempt, createBy, deadline, forwarded, asStandIn } = sent[1]!;
+  assertEquals({ kind, requestId, attempt, createBy }, chosen);
   assertEquals([deadline, forwarded, asStandIn], [99, false, undefined]);
 });
 
 Deno.test("a linearizable read with r or a sloppy quorum is refused, and not sent", async () => {
   const { kv, sent, metrics } = created();
   for (const more of [{ r: 1 }, { sloppy: true }]) {
-    await kv.getAsync(null, KEY, { isLinearizable: true, ...more });
+    await kv.ask(null, { kind: "linearizable-get", key: KEY, ...more });
   }
   assertEquals([sent, metrics.reads], [[], { ok: 0, "bad-request": 2 }]);
 });
 
 Deno.test("a context is sealed for the client and opened for the coordinator; refused writes are counted and not sent", async () => {
   const { kv, sent, metrics } = created({ sealKeys: () => [KEY] });
-  const first = kv.putAsync(null, KEY, KEY);
-  kv.onAnswer({ correlationId: sent[0]!.correlationId, outcome: WRITTEN });
+  const first = kv.ask(null, PUT);
+  kv.onAnswer(sent[0]!.correlationId, WRITTEN);
   const { context } = await first as typeof WRITTEN;
-  void kv.putAsync(null, KEY, KEY, { context });
+  void kv.ask(null, { ...PUT, context });
   assertEquals(sent[1]!.context, WRITTEN.context);
-  await kv.putAsync(null, KEY, KEY, { context: WRITTEN.context });
-  kv.put(null, KEY, KEY, { crc32c: 1 }, { answer() {} });
+  await kv.ask(null, { ...PUT, context: WRITTEN.context });
+  kv.submit(null, { ...PUT, crc32c: 1 }, { answer() {} });
   kv.isDraining = true;
-  await kv.putAsync(null, KEY, KEY);
+  await kv.ask(null, PUT);
   assertEquals([sent.length, metrics.writes], [2, {
     ok: 1,
     "bad-context": 1,
@@ -122,3 +127,91 @@ Deno.test("a context is sealed for the client and opened for the coordinator; re
     stopping: 1,
   }]);
 });
+
+const GET = { kind: "get", key: KEY } as const;
+const FOUND = { ok: true, values: [], context: new Uint8Array(0) } as const;
+const CHANGE = {
+  kind: "change",
+  key: KEY,
+  change: { kind: "increment", isWhole: true, amount: "1" },
+} as const;
+
+/** Collects how calls have ended. */
+function ends() {
+  const seen: string[] = [];
+  const answer = (outcome: KvOutcome) =>
+    void seen.push(outcome.ok ? "ok" : outcome.code + (outcome.definite ? "" : " in doubt"));
+  return { seen, answer };
+}
+
+Deno.test("reads that share an outcome each keep their own deadline", async () => {
+  const { kv, clock, sent, metrics } = created();
+  const { seen, answer } = ends();
+  const start = clock.now();
+  for (const ms of [5_000, 100, 3_000, 500, 2_000]) kv.submit(null, GET, { deadline: start + ms, answer });
+  await clock.advance(100 + TICK_MS);
+  assertEquals(seen.splice(0), ["timeout"]);
+  kv.onAnswer(sent[0]!.correlationId, FOUND);
+  await clock.advance(400);
+  assertEquals([seen.splice(0), sent.map(({ deadline }) => deadline - start)], [["ok", "timeout"], [
+    5_000,
+    3_000,
+  ]]);
+  kv.onAnswer(sent[1]!.correlationId, FOUND);
+  assertEquals([seen, metrics.reads], [["ok", "ok"], { ok: 3, timeout: 2 }]);
+});
+
+Deno.test("a set that waits behind a silent one fails at its own deadline, and is never sent", async () => {
+  const { kv, clock, sent } = created();
+  const { seen, answer } = ends();
+  const start = clock.now();
+  for (const ms of [5_000, 100]) kv.submit(null, { ...PUT, kind: "set" }, { deadline: start + ms, answer });
+  await clock.advance(100 + TICK_MS);
+  assertEquals(seen, ["overloaded"]);
+  await clock.advance(10_000);
+  assertEquals([seen, sent.length], [["overloaded", "timeout in doubt"], 1]);
+});
+
+Deno.test("a shared read leaves out the context only if none of its callers uses it", async () => {
+  const { kv, clock, sent } = created();
+  for (const ignoresContext of [true, true, false, true]) {
+    kv.submit(null, GET, { ignoresContext, answer() {} });
+  }
+  kv.onAnswer(sent[0]!.correlationId, FOUND);
+  await clock.advance(1);
+  assertEquals(sent.map(({ ignoresContext }) => ignoresContext), [true, false]);
+});
+
+Deno.test("reads of another kind, with options, or of another key with the same hash do not wait for each other", () => {
+  const { kv, sent } = created();
+  const [key, other] = [encodeUtf8("user:21620"), encodeUtf8("user:32611")];
+  assertEquals(murmur3(key), murmur3(other));
+  for (
+    const more of [{}, { key: other }, { kind: "linearizable-get" as const }, { r: 3 }, { sloppy: false }]
+  ) {
+    void kv.ask(null, { kind: "get", key, ...more });
+  }
+  assertEquals(sent.length, 5);
+});
+
+for (const actor of ["coordinator", "port"]) {
+  Deno.test(`if the ${actor} crashes, a read fails at once, and a change or a set only when its lease has ended`, async () => {
+    const { kv, clock } = created();
+    const { seen, answer } = ends();
+    const start = clock.now();
+    kv.submit(null, GET, { answer });
+    kv.submit(null, { ...CHANGE, createBy: start + 500 }, { answer });
+    kv.submit(null, { ...PUT, kind: "set", timeoutMs: 1_000 }, { answer });
+    kv.onAbandoned("key_lister");
+    assertEquals(seen, []);
+    if (actor === "port") kv.close();
+    else kv.onAbandoned("coordinator");
+    assertEquals(seen.splice(0), ["unavailable"]);
+    for (const leaseEnd of [500, 1_000]) {
+      await clock.advance(start + leaseEnd - 1 - clock.now());
+      assertEquals(seen, []);
+      await clock.advance(1 + TICK_MS);
+      assertEquals(seen.splice(0), ["timeout in doubt"]);
+    }
+  });
+}

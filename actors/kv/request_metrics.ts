@@ -1,4 +1,6 @@
-import type { GetOutcome } from "../messages/coordinator_protocol.ts";
+import type { RequestCounts } from "../messages/coordinator_protocol.ts";
+import type { Budget } from "../runtime/budget.ts";
+import type { KvOutcome } from "./kv_request.ts";
 
 /** Counts durations in buckets. All nodes have the same buckets, so their counts can be added up. */
 export class Histogram {
@@ -20,7 +22,7 @@ export class Histogram {
   }
 }
 
-/** Counts the requests of a node's clients, for the metrics. */
+/** Counts and times the calls of a node's clients, for `/metrics`, `status`, the dashboard and the budget. */
 export class RequestMetrics {
   /** The number of finished reads for each outcome: `ok`, or the code of a failure. `writes` is the same for writes. */
   readonly reads: Record<string, number> = { ok: 0 };
@@ -29,16 +31,23 @@ export class RequestMetrics {
   siblings = 0;
   /** The number of keys that this node has deleted because they had expired. */
   expiredKeys = 0;
-  /** How long the coordinator of this node took for each request. */
+  /** How long each call took, from its arrival at `Kv` to its outcome. */
   readonly durations: Histogram = new Histogram();
 
-  count(
-    isWrite: boolean,
-    outcome: GetOutcome | { readonly ok: true } | { readonly ok: false; readonly code: string },
-  ): void {
-    const counts = isWrite ? this.writes : this.reads;
+  constructor(readonly budget?: Pick<Budget, "observe">) {}
+
+  record(among: "reads" | "writes", outcome: KvOutcome, elapsedMs: number): void {
+    const counts = among === "writes" ? this.writes : this.reads;
     const name = outcome.ok ? "ok" : outcome.code;
     counts[name] = (counts[name] ?? 0) + 1;
     if (outcome.ok && "values" in outcome && outcome.values.length > 1) this.siblings++;
+    this.durations.observe(elapsedMs);
+    this.budget?.observe(elapsedMs);
+  }
+
+  counts(): RequestCounts {
+    const { reads: { ok: gets = 0, ...failures }, writes: { ok: puts = 0, ...failedWrites } } = this;
+    for (const [code, count] of Object.entries(failedWrites)) failures[code] = (failures[code] ?? 0) + count;
+    return { gets, puts, failures };
   }
 }

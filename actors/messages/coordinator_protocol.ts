@@ -41,6 +41,7 @@ import { flag as isTrue, hexId, type ProtocolOf, record } from "../../storage/ut
 import { type AtomicChange, timeToLive } from "../dynamo/atomic/change_layout.ts";
 import type { Suitability } from "../dynamo/gossip/suitability.ts";
 import { type Failure, FAILURE_CODES } from "../dynamo/quorum/failure.ts";
+import type { Listed, ListedItems } from "./listing_protocol.ts";
 import type { ReplyAddress } from "./directory.ts";
 import type { AtomicOutcome, StepResult } from "../dynamo/atomic/leader.ts";
 
@@ -79,8 +80,6 @@ export interface Origin {
   readonly origin: ReplyAddress;
   /** A number that the sender chooses. It is sent back with the outcome, so that the sender can find its request. */
   readonly correlationId: number;
-  /** `host:port` of the client. Only set for a traced request of the native protocol. */
-  readonly client?: string | undefined;
 }
 
 /** What all calls for one key have in common. */
@@ -113,10 +112,14 @@ export interface ForwardedChange extends Origin {
   readonly routed: RoutedChange;
 }
 
-type Received = Origin & KeyCall;
-export type GetRequest = Received & LaidOut<typeof getBody>;
+export interface GetCall extends KeyCall {
+  /** Whether nobody uses the context of the outcome, so that it may be empty. */
+  readonly ignoresContext?: boolean;
+}
+
+export type GetRequest = Origin & GetCall & LaidOut<typeof getBody>;
 export type PutBody = LaidOut<typeof putBody>;
-export type PutRequest = Received & PutBody;
+export type PutRequest = Origin & KeyCall & PutBody;
 
 /** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
 const sloppy = option(16, 8);
@@ -240,12 +243,22 @@ export type OriginProtocol = {
   answer: [{ correlationId: number; outcome: CallOutcome }, void];
 };
 
+/** The actors to which the ports send calls. */
+export type CallActor = "coordinator" | "key_lister";
+
+/** The messages that `Kv` handles for its port. */
+export type KvProtocol = {
+  answer: [{ correlationId: number; outcome: CallOutcome | Listed | ListedItems }, void];
+  /** An actor has crashed, and has lost its calls. The listener passes this on to the other ports. */
+  abandoned: [{ actor: CallActor }, void];
+  /** Fail the calls whose time is over. Sent by the port's own timer. */
+  overdue: [Record<never, never>, void];
+};
+
 /** The messages that every actor accepts that listens for clients on a network port. */
-export type PortProtocol = OriginProtocol & {
+export type PortProtocol = KvProtocol & {
   /** The node is stopping: accept no more requests. Replies with the number of requests that are still unanswered. */
   drain: [Record<never, never>, { waiting: number }];
-  /** The coordinator has crashed, and has lost its requests. The receiver must answer them with a failure. */
-  abandoned: [Record<never, never>, void];
 };
 
 /** The rare messages between coordinators. The others have binary layouts. */
@@ -315,16 +328,20 @@ export type CoordinatorProtocol = OriginProtocol & ProtocolOf<typeof COORDINATOR
   describe: [Record<never, never>, CoordinatorStatus];
 };
 
+/** The calls that the clients of a node have made since it started. Calls that other nodes forward do not count. */
+export interface RequestCounts {
+  /** Reads and listings that succeeded. */
+  readonly gets: number;
+  /** Writes and atomic changes that succeeded. */
+  readonly puts: number;
+  /** Failed calls by failure code. */
+  readonly failures: Readonly<Record<string, number>>;
+}
+
 /** The coordinator's part of the node's status report. All counters are 0 when the actor starts. */
 export interface CoordinatorStatus {
   /** Requests under way. */
   readonly inFlight: number;
-  /** Reads that succeeded. */
-  readonly gets: number;
-  /** Writes acknowledged. */
-  readonly puts: number;
-  /** Failed requests by failure code. */
-  readonly failures: Readonly<Record<string, number>>;
   /** Writes that were forwarded to other coordinators. */
   readonly forwarded: number;
   /** How often a write was retried at another node, because the previous node did not create a version in time. */
@@ -346,28 +363,6 @@ export interface Delivery extends Omit<ReplicaWrite, "from" | "correlationId"> {
   readonly keepFor: NodeId | null;
   /** The time after which the delivery has failed, on the local monotonic clock. */
   readonly deadline: number;
-}
-
-export interface GetRequestOptions
-  extends Pick<GetRequest, "sloppy" | "patient" | "trace" | "isLinearizable"> {
-  /** How many replicas must answer. Default: the node's R. */
-  readonly r?: number;
-  /** How long to wait for the answer. Default 5 seconds, at most a minute. */
-  readonly timeoutMs?: number;
-}
-
-/** The fields of a write that a caller can choose. */
-type Chosen =
-  | "w"
-  | "kind"
-  | "ttlMs"
-  | "expiresMs"
-  | "contentType";
-
-export interface PutRequestOptions
-  extends Omit<GetRequestOptions, "r" | "isLinearizable">, Partial<Pick<PutRequest, Chosen>> {
-  /** The causal context from an earlier read or write. This write replaces the versions that the context covers. */
-  readonly context?: Uint8Array;
 }
 
 /** Make the failure of a call that certainly changed nothing. */

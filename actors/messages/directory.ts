@@ -12,7 +12,7 @@ import type { Accepting, Address, Name, Protocol, Ref } from "../runtime/message
 import type { ActorSystem } from "../runtime/system.ts";
 import type { AccessProtocol } from "./access_protocol.ts";
 import type { CollectorProtocol } from "./collector_protocol.ts";
-import type { CoordinatorProtocol, OriginProtocol, PortProtocol } from "./coordinator_protocol.ts";
+import type { CoordinatorProtocol, PortProtocol } from "./coordinator_protocol.ts";
 import type { GossiperProtocol } from "./gossiper_protocol.ts";
 import type { HandoffProtocol, HintStoreProtocol } from "./handoff_protocol.ts";
 import type { KeyListerProtocol } from "./listing_protocol.ts";
@@ -57,7 +57,7 @@ export type ActorName = Name<NodeDirectory>;
 export type PortName = Accepting<NodeDirectory, PortProtocol>;
 
 /** The address of an actor that can receive the coordinator's answer to a request. */
-export type ReplyAddress = Address<Accepting<NodeDirectory, OriginProtocol>>;
+export type ReplyAddress = Address<PortName | "coordinator">;
 
 /** Describes the actor of a node that has the protocol `P`. */
 export type NodeActor<P extends Protocol> = ActorSpec<P, NodeDirectory>;

@@ -1,6 +1,6 @@
 /** The messages of the actor that lists the keys of the whole cluster. */
 
-import type { Failure } from "../dynamo/quorum/failure.ts";
+import type { Address } from "../runtime/messages.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { SiblingValue } from "../dynamo/object/object.ts";
 
@@ -31,6 +31,9 @@ export type ListRequest = {
   readonly timeoutMs: number;
 };
 
+/** `plain` asks R owners. `majority` is a strict listing: it agrees with linearizable reads, and has no items. */
+export type ListConsistency = "plain" | "majority";
+
 /**
  * A listing request within a node. `Kv` adds `within` for a user who may read only some keys
  * (`actors/kv/rights.ts`).
@@ -38,8 +41,8 @@ export type ListRequest = {
 export type NarrowedRequest = ListRequest & {
   /** The prefixes that are searched instead of `prefix`. The answer does not depend on any other key. */
   readonly within?: readonly Uint8Array[];
-  /** Whether to list the keys as linearizable reads see them: by majorities and winners, and without items. */
-  readonly isStrict?: boolean;
+  /** Default: `plain`. */
+  readonly consistency?: ListConsistency;
 };
 
 /** A key in a listing. The key has a value, items, or both. */
@@ -99,14 +102,21 @@ export type ListedItems = {
   readonly next: Uint8Array | null;
 };
 
+/** A listing of a port. The key lister sends the outcome to `origin`, with the message `answer`. */
+export interface ListingCall<R> {
+  readonly request: R;
+  readonly origin: Address<"listener" | "http" | "redis_port">;
+  readonly correlationId: number;
+}
+
 export type KeyListerProtocol = {
   /**
    * To list all keys, ask again with `next` of each answer, until `next` is null. A key that exists from the first
    * request to the last answer is returned at least once. A key that was deleted, or has expired, before the first
    * request is not returned. Each answer takes several messages to the replicas, so ask for many keys at a time.
    */
-  list: [NarrowedRequest, Listed | Failure];
-  items: [ItemsRequest, ListedItems | Failure];
+  list: [ListingCall<NarrowedRequest>, void];
+  items: [ListingCall<ItemsRequest>, void];
   /** Reports that the connection to a member broke. This message is only sent within a node. */
   peerLost: [{ node: NodeId }, void];
 };

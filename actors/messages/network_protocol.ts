@@ -31,14 +31,14 @@ export interface ListenerStatus {
 
 export type ListenerProtocol = PortProtocol & NoticeProtocol & {
   describe: [Record<never, never>, ListenerStatus];
-  /** Fail overdue requests, and close connections that are idle or no longer allowed. Sent by a timer. */
+  /** Forget old watchers, and close connections that are idle or no longer allowed. Sent by a timer. */
   tick: [Record<never, never>, void];
   /** Send clients this node's state and the list of members, if they have changed. Sent by the listener's timer. */
   tell: [Record<never, never>, void];
 };
 
 export type HttpProtocol = PortProtocol & NoticeProtocol & {
-  /** End requests whose deadline has passed, and adjust how many requests are traced. Sent by a timer. */
+  /** Forget old watchers, and adjust how many requests are traced. Sent by a timer. */
   tick: [Record<never, never>, void];
   /** Send an overview of the cluster to the dashboards. Sent by a timer, and when a dashboard is opened. */
   look: [Record<never, never>, void];

@@ -7,7 +7,7 @@ import type { AccessStatus, UserChange, UserOutcome } from "./access_protocol.ts
 import { CONFLICT_POLICIES, type ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { BudgetSettings, BudgetStatus } from "../runtime/budget.ts";
 import type { CopyStatus, PartitionHealth, RepairStatus } from "./repair_protocol.ts";
-import type { CoordinatorStatus } from "./coordinator_protocol.ts";
+import type { CoordinatorStatus, RequestCounts } from "./coordinator_protocol.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { ReplicaStoreStatus } from "./store_protocol.ts";
@@ -125,7 +125,7 @@ export type NodeStatus = {
   /** Whether the node may vote on ring changes. False while its data directory is unverified or may lack a vote. */
   readonly votes: boolean;
   readonly moves: MovesView | null;
-  readonly coordinator: CoordinatorStatus;
+  readonly coordinator: CoordinatorStatus & RequestCounts;
   readonly store: ReplicaStoreStatus;
   readonly background: BudgetStatus;
   readonly repair: RepairStatus;

@@ -78,6 +78,6 @@ export const REDIS_PORT_MESSAGES = {
 };
 
 export type RedisPortProtocol = PortProtocol & ProtocolOf<typeof REDIS_PORT_MESSAGES> & {
-  /** Send a failure for each request whose deadline has passed. Sent by the actor's own timer. */
+  /** Check the connections. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];
 };

@@ -85,10 +85,16 @@ export const PUBLISH_TIMEOUT_MS = 1_050;
 export const LEADER_GRACE_MS = 250;
 /** How long after its deadline a call still waits for the actor that has it. */
 export const PORT_GRACE_MS = 400;
+/** The same for a listing. Its deadline only ends the search: the key lister still finishes the reads in flight. */
+export const LISTER_GRACE_MS = 5_000;
 
 assert(
   MIN_HEDGE_MS <= MAX_HEDGE_MS && MAX_HEDGE_MS <= RESEND_MS,
   "a read asks other replicas before it asks again",
+);
+assert(
+  LIST_RETRY_FOR_MS + LIST_TIMEOUT_MS <= LISTER_GRACE_MS,
+  "the last page of a listing outlasts silent owners",
 );
 assert(LATE_WRITE_MS <= RESEND_MS, "a write is late before it is sent again");
 assert(4 * RESEND_MS <= PEER_TIMEOUT_MS, "a lost message is sent again long before its peer is lost");

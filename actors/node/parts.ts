@@ -15,6 +15,7 @@ import { lockOf } from "../../storage/journal/journal.ts";
 import { SecretFile } from "./secret_file.ts";
 import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
+import { RequestMetrics } from "../kv/request_metrics.ts";
 import { Budget } from "../runtime/budget.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
@@ -50,6 +51,7 @@ export interface NodeServices {
   readonly reserve: Reserve;
   readonly syncs: SyncMeter;
   readonly budget: Budget;
+  readonly metrics: RequestMetrics;
   readonly registrar: NodeParts["registrar"];
   readonly clocks: ClusterClock;
   readonly access: Access;
@@ -64,10 +66,6 @@ export interface NodeServices {
 export interface NetworkActors
   extends Pick<NodeParts, "peers" | "listeners" | "chores">, Pick<OperatorOptions, "dashboard" | "others"> {
   readonly secrets: Omit<OperatorOptions["secrets"], "save">;
-  /** Called with the duration of each client request, for the metrics. */
-  onRequest(elapsedMs: number): void;
-  /** Called for each expired key that this node has deleted, for the metrics. */
-  readonly onExpired: () => void;
   status(): Pick<NodeStatus, "openHttp" | "certificates" | "traces">;
 }
 
@@ -84,6 +82,7 @@ export function createServices(
   const { identity: node, bootId } = journal;
   const { address, version } = start;
   const budget = new Budget(env.clock);
+  const metrics = new RequestMetrics(budget);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
   const system: NodeSystem = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
   const { register, registrar } = openRegister(journal, start, system);
@@ -103,7 +102,7 @@ export function createServices(
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
   const peers = new PeerTable(node, env.clock);
   const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));
-  return { ...prepared, peers, syncs, state, registrar, clocks, budget, tracer, system, access };
+  return { ...prepared, peers, syncs, state, registrar, clocks, budget, metrics, tracer, system, access };
 }
 
 function stepTaker({ system }: NodeServices): TakeStep<"announce" | "close" | "seal"> {
@@ -140,16 +139,10 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       peers: services.peers,
       isReady: () => wallMs() !== null && state.register.trust.now.isConfirmed,
       isDiskSlow: () => services.syncs.isSlow(),
-      onExpired: networkActors.onExpired,
+      onExpired: () => void services.metrics.expiredKeys++,
       conflicts,
       wallMs,
-      budget: {
-        observe(elapsedMs) {
-          budget.observe(elapsedMs);
-          networkActors.onRequest(elapsedMs);
-        },
-        trySpend: (sizeBytes) => budget.trySpend(sizeBytes),
-      },
+      budget,
       gcRounds,
       quorum,
       onReach: (reached, needed) => state.isCutOff = reached < needed,
@@ -250,6 +243,7 @@ function operatorOptions(
     flags: settings.flags,
     conflicts,
     budget,
+    requests: () => services.metrics.counts(),
     asked: joinRequestStore(journal),
     others,
     backups: new Backups(backupFiles(createBackupSource(services)), env),

@@ -23,7 +23,7 @@ export { type EngineName, ENGINES } from "../../storage/engine/engines.ts";
 export type { AccessStatus, UserChange, UserOutcome } from "../../actors/messages/access_protocol.ts";
 export type { Role, User } from "../../actors/messages/users.ts";
 export type { MemberSecrets, SecretStep } from "../../actors/messages/secrets.ts";
-export type { CoordinatorStatus } from "../../actors/messages/coordinator_protocol.ts";
+export type { CoordinatorStatus, RequestCounts } from "../../actors/messages/coordinator_protocol.ts";
 export type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 export type { Liveness } from "../../actors/dynamo/gossip/rumour.ts";
 export type { Explanation, ReplicaExplanation } from "../../actors/messages/explain_answer.ts";

@@ -58,7 +58,7 @@ const FIELDS_READ: Readonly<Record<"get" | "put" | "delete", readonly string[]>>
 
 type BatchOperation = ReturnType<typeof parseOperations>[number];
 
-export function batchRoute(kv: Pick<Kv, "getAsync" | "putAsync">): Route {
+export function batchRoute(kv: Pick<Kv, "ask">): Route {
   return route("POST /v1/batch", {
     summary: "Read, write and delete many keys",
     description: "This is not a transaction: some operations may fail while others succeed. Operations on " +
@@ -75,13 +75,13 @@ export function batchRoute(kv: Pick<Kv, "getAsync" | "putAsync">): Route {
         request.refuseIfStale?.();
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...options };
-          const outcome = await kv.putAsync(user, storedKeyOf(key), value, all);
+          const outcome = await kv.ask(user, { kind: "put", ...all, key: storedKeyOf(key), value });
           if (!outcome.ok) return shownFailure(outcome);
           return { context: contextText(outcome.context), ...("sloppy" in outcome && { sloppy: true }) };
         }
         if (answerBytes <= ANSWER_BYTES) {
           const all = { ...common, ...(r !== undefined && { r }) };
-          const found = await kv.getAsync(user, storedKeyOf(key), all);
+          const found = await kv.ask(user, { kind: "get", key: storedKeyOf(key), ...all });
           if (!found.ok) return shownFailure(found);
           for (const { value } of found.values) answerBytes += value.length;
           if (answerBytes <= ANSWER_BYTES) return shownValues(found);

@@ -7,7 +7,8 @@
  */
 
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
-import type { Kv, PutRequestOptions } from "../../actors/kv/kv.ts";
+import type { Kv } from "../../actors/kv/kv.ts";
+import type { KvWriteOptions } from "../../actors/kv/kv_request.ts";
 import { definitely, type GetOutcome } from "../../actors/messages/coordinator_protocol.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { User } from "../../actors/messages/users.ts";
@@ -27,7 +28,7 @@ export interface Preconditions {
 
 /** A write with conditions. A `value` of null deletes the key. */
 export interface ConditionalWrite
-  extends Preconditions, Pick<PutRequestOptions, "ttlMs" | "contentType" | "timeoutMs" | "trace"> {
+  extends Preconditions, Pick<KvWriteOptions, "ttlMs" | "contentType" | "timeoutMs" | "trace"> {
   readonly user: User | null;
   readonly key: Uint8Array;
   readonly value: Uint8Array | null;
@@ -90,27 +91,33 @@ export function meetsIfNoneMatch({ ifNoneMatch }: Preconditions, tag: string | n
 
 /** Writes or deletes a key if the conditions hold. If the outcome is in doubt, it has written once or never. */
 export async function writeIfMet(
-  kv: Pick<Kv, "getAsync" | "change">,
+  kv: Pick<Kv, "ask">,
   clock: Pick<Clock, "now">,
   write: ConditionalWrite,
 ): Promise<ConditionalOutcome> {
   const { user, key, value, ttlMs, contentType, timeoutMs = LIMITS.defaultDeadlineMs, trace } = write;
   const deadline = clock.now() + timeoutMs;
-  const traced = trace && { trace };
   const typed = contentType === undefined ? {} : { contentType };
   const change = { kind: "compareAndSet", value, ...typed, ...(ttlMs !== undefined && { ttlMs }) } as const;
   // Only an absent key meets `If-None-Match: *`, and the compare-and-set checks that without a read.
   let found = write.ifNoneMatch === "*" && write.ifMatch === undefined
     ? ABSENT
-    : await kv.getAsync(user, key, { isLinearizable: true, timeoutMs, ...traced });
+    : await kv.ask(user, { kind: "linearizable-get", key, timeoutMs, trace });
   while (found.ok) {
     const { values, context } = found;
     const tag = entityTagOf(values);
     if (!meetsIfMatch(write, tag) || !meetsIfNoneMatch(write, tag)) {
       return { ok: true, isWritten: false, tag, context };
     }
-    if (clock.now() >= deadline) return TOO_BUSY;
-    const outcome = await kv.change(user, key, { ...change, context }, { deadline, ...traced });
+    const leftMs = deadline - clock.now();
+    if (leftMs <= 0) return TOO_BUSY;
+    const outcome = await kv.ask(user, {
+      kind: "change",
+      key,
+      change: { ...change, context },
+      timeoutMs: leftMs,
+      trace,
+    });
     if (outcome.ok && outcome.isWritten) {
       const { writtenMs = 0, nowMs, context } = outcome;
       const expiry = ttlMs === undefined ? {} : { expiresMs: nowMs! + ttlMs };

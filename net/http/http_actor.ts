@@ -101,12 +101,11 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
       port.answer = (request) => answerTo(request, routes, admission);
       context.onStop(() => {
         port.detach();
-        kv.abandon();
+        kv.close();
       });
       return {
-        answer: (answer) => kv.onAnswer(answer),
+        ...kv.handlers(),
         notice: ({ key }) => kv.onNotice(key),
-        abandoned: () => kv.abandon(),
         drain() {
           kv.isDraining = true;
           return { waiting: port.waiting };

@@ -7,7 +7,8 @@ import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/byte
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
-import { checkAccess, type Kv, type PutRequestOptions } from "../../actors/kv/kv.ts";
+import { checkAccess, type Kv } from "../../actors/kv/kv.ts";
+import type { KvWriteOptions } from "../../actors/kv/kv_request.ts";
 import { showValue } from "../../actors/datatypes/readable.ts";
 import { selectRange } from "./byte_range.ts";
 import { fromBody, toBody } from "./collection_bodies.ts";
@@ -129,13 +130,13 @@ export function parseRequestOptions(
 /** The trace context from the `traceparent` header. Undefined if the header is invalid or lacks the "sampled" flag. */
 function readTraceHeader(
   { traceparent }: HttpRequest["headers"],
-): Pick<PutRequestOptions, "trace"> | undefined {
+): Pick<KvWriteOptions, "trace"> | undefined {
   const trace = traceparent && parseTraceparent(traceparent);
   return trace && trace.at(-1)! & 1 ? { trace } : undefined;
 }
 
 /** The parts of {@link Kv} that the routes use. */
-type KeyStore = Pick<Kv, "getAsync" | "putAsync" | "change">;
+type KeyStore = Pick<Kv, "ask">;
 
 /** The routes that read, write and delete a key. `random` generates the separators in `multipart` answers. */
 export function keyRoutes(
@@ -179,12 +180,12 @@ export function keyRoutes(
       },
       async answer({ request, user, item, query: { linearizable, ...query } }) {
         if (linearizable) refuseQuorum("a linearizable read", "r", query.r, query.strict === false);
-        // Pass no options if the query is empty: only reads without options are combined with concurrent reads.
-        const trace = readTraceHeader(request.headers);
-        const options = Object.keys(query).length === 0 && !linearizable
-          ? trace
-          : { ...parseRequestOptions(query), ...trace, ...(linearizable && { isLinearizable: true }) };
-        const found = await kv.getAsync(user, storedKeyOf(parseKey(item)), options);
+        const found = await kv.ask(user, {
+          kind: linearizable ? "linearizable-get" : "get",
+          key: storedKeyOf(parseKey(item)),
+          ...parseRequestOptions(query),
+          ...readTraceHeader(request.headers),
+        });
         return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);
       },
     }),
@@ -227,15 +228,17 @@ async function write(
   clock: Environment["clock"],
   { request: { headers }, user, item }: Pick<RouteCall<Record<never, never>>, "request" | "user" | "item">,
   value: Uint8Array | null,
-  options: PutRequestOptions,
+  options: KvWriteOptions,
 ): Promise<HttpAnswer> {
   const key = storedKeyOf(parseKey(item));
   const given = headers[CONTEXT];
   const conditions = parsePreconditions(headers);
   const trace = readTraceHeader(headers);
   if (conditions.ifMatch === undefined && conditions.ifNoneMatch === undefined) {
-    const replaced = given === undefined ? { kind: "set" as const } : { context: parseContext(given) };
-    const outcome = await kv.putAsync(user, key, value, { ...options, ...replaced, ...trace });
+    const replaced = given === undefined
+      ? { kind: "set" as const }
+      : { kind: "put" as const, context: parseContext(given) };
+    const outcome = await kv.ask(user, { key, value, ...options, ...replaced, ...trace });
     if (!outcome.ok) return failed(outcome);
     const sloppy = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};
     return { status: 204, headers: { ...versionHeaders(outcome.context), ...sloppy } };
@@ -269,7 +272,7 @@ function conditionFailed(tag: string | null, context: Uint8Array): HttpAnswer {
 }
 
 /** Returns the content type to store with a value. The default type, `application/octet-stream`, is not stored. */
-export function contentTypeOf(text: string = BINARY): Pick<PutRequestOptions, "contentType"> {
+export function contentTypeOf(text: string = BINARY): Pick<KvWriteOptions, "contentType"> {
   if (text === BINARY) return {};
   if (isContentType(text)) return { contentType: text };
   throw refusal("bad-request", "the content type must have 1 to 255 printable characters of ASCII");

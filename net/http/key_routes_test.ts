@@ -172,17 +172,12 @@ Deno.test("FAULTS 22: a compressed body is refused before it is read", async () 
 Deno.test("a request joins the trace in its traceparent header, if that is valid and sampled", async () => {
   const { send, store } = begin();
   const traces: unknown[] = [];
-  const get = store.getAsync.bind(store);
-  store.getAsync = (
-    user,
-    key,
-    options?: { trace?: Uint8Array },
-  ) => (traces.push(options?.trace?.toHex()), get(user, key));
+  const ask = store.ask.bind(store);
+  store.ask = (user, request) => (traces.push(request.trace?.toHex()), ask(user, request));
   for (const flags of ["01", "00", "no"]) {
     const headers = { traceparent: `00-${"1".repeat(32)}-${"2".repeat(16)}-${flags}` };
     await send("GET", "/v1/keys/a", { headers });
     await send("PUT", "/v1/keys/a", { headers: { ...headers, "if-none-match": '"x"' } });
-    traces.push(store.last.trace?.toHex());
     assertEquals(
       traces.splice(0),
       Array(3).fill(flags === "01" ? `${"1".repeat(32)}${"2".repeat(16)}01` : undefined),

@@ -36,7 +36,7 @@ const CURSOR = text(
   readCursor,
 );
 
-export function listRoute(kv: Pick<Kv, "list">): Route {
+export function listRoute(kv: Pick<Kv, "ask">): Route {
   return route("GET /v1/keys", {
     summary: "List the keys of the whole cluster",
     description: "A key that exists during the whole listing is returned at least once. An answer may have " +
@@ -51,7 +51,7 @@ export function listRoute(kv: Pick<Kv, "list">): Route {
     async answer({ user, query }) {
       const { prefix = new Uint8Array(0), cursor: place = null, limit: most = DEFAULT_LIMIT } = query;
       const { timeout: timeoutMs = LIMITS.defaultDeadlineMs } = query;
-      const listed = await kv.list(user, { place, prefix, most, timeoutMs });
+      const listed = await kv.ask(user, { kind: "list", place, prefix, most, timeoutMs });
       if (!listed.ok) return failed(listed);
       const { keys, next } = listed;
       return json({

@@ -1,3 +1,4 @@
+import type { KvList } from "../../actors/kv/kv_request.ts";
 import fc from "fast-check";
 import type { ListRequest } from "../../actors/messages/listing_protocol.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -21,7 +22,8 @@ Deno.test("a listing continues at the position in its cursor, and an invalid cur
 Deno.test("keys are listed page by page, and the listing ends when the cursor is null", async () => {
   const asked: ListRequest[] = [];
   const send = sender([listRoute({
-    list(_, request) {
+    ask(_, call) {
+      const { kind: _kind, ...request } = call as KvList;
       asked.push(request);
       const next = request.place === null ? { partition: 3, after: encodeUtf8("a") } : null;
       return Promise.resolve({
@@ -31,7 +33,7 @@ Deno.test("keys are listed page by page, and the listing ends when the cursor is
           { key: Uint8Array.of(255), hasValue: true, hasItems: false },
         ],
         next,
-      });
+      } as never);
     },
   })]);
   const first = JSON.parse((await send("GET", "/v1/keys?prefix=a%FF&limit=2")).text);

@@ -31,7 +31,7 @@ export function portMetrics(requests: RequestMetrics, delays: Histogram): Metric
       [...outcomes("read", requests.reads), ...outcomes("write", requests.writes)],
     ],
     denamo_request_duration_seconds: [
-      "Time that this node took for reads and writes as their coordinator.",
+      "Time that this node took for the requests of its clients.",
       requests.durations,
     ],
     denamo_sibling_reads_total: [

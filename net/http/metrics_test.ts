@@ -11,10 +11,10 @@ Deno.test("metrics: requests are counted by operation and outcome, and by how lo
   const requests = new RequestMetrics();
   const value = { value: new Uint8Array(0), crc32c: 0, writtenMs: 0 };
   const context = new Uint8Array(0);
-  requests.count(false, { ok: true, values: [value, value], context });
-  requests.count(false, { ok: true, values: [], context });
-  requests.count(true, { ok: false, code: "quorum-unmet", message: "", definite: true });
-  for (const ms of [0.2, 1, 3, 20_000]) requests.durations.observe(ms);
+  requests.record("reads", { ok: true, values: [value, value], context }, 0.2);
+  requests.record("reads", { ok: true, values: [], context }, 1);
+  requests.record("writes", { ok: false, code: "quorum-unmet", message: "", definite: true }, 3);
+  requests.record("writes", { ok: true, context }, 20_000);
   const text = metricsText({ ...nodeMetrics(status), ...portMetrics(requests, new Histogram()) });
   for (
     const line of [

@@ -21,7 +21,7 @@ const TOO_MANY = definitely(
 );
 
 export function watchRoute(
-  kv: Pick<Kv, "watch">,
+  kv: Pick<Kv, "ask">,
   { environment, crash }: Pick<NodeContext, "environment" | "crash">,
 ): Route {
   let open = 0;
@@ -39,7 +39,7 @@ export function watchRoute(
       if (refusal !== null) return failed(refusal);
       return eventStream((send, end) => {
         const watch: KeyWatch = new KeyWatch(
-          () => new Promise((answer) => kv.watch(user, key, watch, { answer })),
+          () => kv.ask(user, { kind: "watch", key, watcher: watch }),
           environment,
         );
         open++;

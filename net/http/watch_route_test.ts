@@ -57,8 +57,7 @@ Deno.test("HTTP watch: a node that has lost the majority says so, and ends the s
 Deno.test("HTTP watch: rights and the limit apply, and a stream ends with its user or its client", async () => {
   const { clock, environment } = fake();
   const route = watchRoute({
-    watch: (_user, _key, _watcher, reply) =>
-      reply.answer({ ok: true, values: [], context: new Uint8Array(0) }),
+    ask: () => Promise.resolve({ ok: true, values: [], context: new Uint8Array(0) } as never),
   }, { environment, crash: () => fail() });
   let isCurrent = true;
   const ann = { name: "ann", role: "read", prefixes: ["own:"] } as never;

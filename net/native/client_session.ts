@@ -13,7 +13,7 @@ import type { FrameWriter } from "../wire/frames/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { askForClient } from "./operator_requests.ts";
-import type { Requester } from "../../actors/kv/kv.ts";
+import type { Requester } from "../../actors/kv/kv_request.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../../actors/dynamo/atomic/leader.ts";
 import { readMessage, writeMessage } from "../wire/messages/message.ts";
@@ -142,10 +142,11 @@ export class ClientSession {
   }
 
   #onGet(frame: Frame): void {
-    const body = readMessage(GET, frame);
-    const request = this.#begin(frame, body.key.length);
-    if (body.isWatched) this.owner.kv.watch(this.user, body.key, this, request);
-    else this.owner.kv.get(this.user, body.key, body, request);
+    const { key, r, sloppy, isLinearizable, isWatched } = readMessage(GET, frame);
+    const { user, owner: { kv } } = this;
+    const reply = this.#begin(frame, key.length);
+    if (isWatched) kv.submit(user, { kind: "watch", key, watcher: this }, reply);
+    else kv.submit(user, { kind: isLinearizable ? "linearizable-get" : "get", key, r, sloppy }, reply);
   }
 
   #onPut(frame: Frame): void {
@@ -153,7 +154,7 @@ export class ClientSession {
     const { key, value, context } = body;
     if (this.#isRepeated(frame)) return;
     const sizeBytes = key.length + (value?.length ?? 0) + (context?.length ?? 0);
-    this.owner.kv.put(this.user, key, value, body, this.#begin(frame, sizeBytes));
+    this.owner.kv.submit(this.user, body, this.#begin(frame, sizeBytes));
   }
 
   #onChange(frame: Frame): void {
@@ -162,12 +163,9 @@ export class ClientSession {
     const heldBytes = change.kind === "compareAndSet"
       ? (change.value?.length ?? 0) + change.context.length
       : 0;
-    const request = this.#begin(frame, key.length + heldBytes);
+    const reply = this.#begin(frame, key.length + heldBytes);
     // The decoder leaves absent fields out, although its type allows them to be undefined.
-    this.owner.kv.change(this.user, key, change as AtomicChange, request, createBy).then((outcome) =>
-      request.answer(outcome)
-    )
-      .catch(this.context.crash);
+    this.owner.kv.submit(this.user, { kind: "change", key, change: change as AtomicChange, createBy }, reply);
   }
 
   /** Whether the same frame has arrived before. Its write is then already under way or answered. */

@@ -74,7 +74,7 @@ export class Connections {
     const { clock } = context.environment;
     this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
     const { sealKeys = () => [], metrics = new RequestMetrics() } = options;
-    this.kv = new Kv(context, { sealKeys, metrics, clientsManageWrites: true });
+    this.kv = new Kv(context, { sealKeys, metrics, clientsManageCalls: true });
   }
 
   acceptAll(): Promise<void> {

@@ -29,11 +29,11 @@ export function listener(options: ListenerOptions): NodeActor<ListenerProtocol> 
       connections.acceptAll().catch(context.crash);
       options.onListening?.(endpoint);
       return {
-        answer: (answer) => connections.kv.onAnswer(answer),
+        ...connections.kv.handlers(),
         notice: ({ key }) => connections.kv.onNotice(key),
-        abandoned() {
-          connections.kv.abandon();
-          options.onAbandoned?.();
+        abandoned({ actor }) {
+          connections.kv.onAbandoned(actor);
+          options.onAbandoned?.(actor);
         },
         drain: () => ({ waiting: connections.drain() }),
         describe: () => connections.describe(),

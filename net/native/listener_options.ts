@@ -4,6 +4,7 @@ import type { User } from "../../actors/messages/users.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Endpoint, Listener } from "../../storage/env/environment.ts";
 import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";
+import type { CallActor } from "../../actors/messages/coordinator_protocol.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import type { About, Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
@@ -41,8 +42,8 @@ export interface ListenerOptions {
   readonly onOtherCluster?: (address: string) => void;
   /** Called when two processes use one node id, because someone has copied a data directory. */
   readonly onDuplicate: (node: NodeId, address: string) => void;
-  /** Called when the coordinator has crashed, to tell the other ports (HTTP, Redis) that their requests are lost. */
-  readonly onAbandoned?: () => void;
+  /** Called when an actor has crashed, to tell the other ports (HTTP, Redis) that their requests are lost. */
+  readonly onAbandoned?: (actor: CallActor) => void;
   /** Returns this node's state and the list of members, for clients. */
   readonly about: () => About;
   /** The listener keeps the connection of each peer in this map, so that the node can tell which peers are silent. */

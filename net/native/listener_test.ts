@@ -241,7 +241,7 @@ Deno.test("flow control: the values of atomic changes count towards the bytes in
   const { simulation } = await cluster(1);
   const channel = await shaken(simulation, 1);
   let taken = 0;
-  substituteMethod(Kv.prototype, "change", () => () => new Promise(() => taken++));
+  substituteMethod(Kv.prototype, "submit", () => () => void taken++);
   try {
     const value = new Uint8Array(LIMITS.requestBytesPerConnection / 8);
     const change = { kind: "compareAndSet", value, context: new Uint8Array(0) } as const;

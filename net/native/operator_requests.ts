@@ -57,13 +57,15 @@ export async function askOperator(
 /** Like {@link askOperator}, for a native client. Its listings of keys and items go to `kv`, like its reads. */
 export function askForClient(
   context: Pick<NodeContext, "log" | "ref">,
-  kv: Pick<Kv, "list" | "items">,
+  kv: Pick<Kv, "ask">,
   request: OperatorRequest,
 ): Promise<AdminReply> {
   const { sender: { user }, timeoutMs } = request;
   return askOperator(context, request, async (kind, body) => {
-    if (kind === "keys") return { ok: true, reply: await kv.list(user, body as ListRequest) };
-    if (kind === "items") return { ok: true, reply: await kv.items(user, body as ItemsRequest) };
+    if (kind === "keys") {
+      return { ok: true, reply: await kv.ask(user, { ...body as ListRequest, kind: "list" }) };
+    }
+    if (kind === "items") return { ok: true, reply: await kv.ask(user, { ...body as ItemsRequest, kind }) };
     return await operate(context.ref, kind, body, timeoutMs);
   });
 }

@@ -32,7 +32,12 @@ function parseQuorum(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") 
 async function get({ server, user, database }: Session, [key, ...words]: Arguments): Promise<RedisReply> {
   const requestOptions = parseQuorum(parseOptions(words, ["r"]), "r");
   const { context, values } = unwrap(
-    await server.kv.getAsync(user, storedKeyOf(key!, database), requestOptions),
+    await server.kv.ask(user, {
+      kind: "get",
+      key: storedKeyOf(key!, database),
+      sloppy: false,
+      ...requestOptions,
+    }),
   );
   return fields({ context: bulk(toHex(context)), values: values.map(({ value }) => value) });
 }
@@ -52,7 +57,13 @@ async function put(
     ...(context !== undefined && context.length > 0 && { context }),
   };
   const written = unwrap(
-    await client.server.kv.putAsync(client.user, storedKeyOf(key, client.database), value, requestOptions),
+    await client.server.kv.ask(client.user, {
+      kind: "put",
+      key: storedKeyOf(key, client.database),
+      value,
+      sloppy: false,
+      ...requestOptions,
+    }),
   );
   return bulk(toHex(written.context));
 }

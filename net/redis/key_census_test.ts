@@ -62,7 +62,7 @@ Deno.test("census: the prefixes of a user are searched in the databases 1 to 15 
         .map((name) => ({ key: Uint8Array.of(name.charCodeAt(0)), database: 3, agreed: {} }));
       return Promise.resolve({ ok: true, keys, next: null });
     };
-    const server = { kv: { list } } as unknown as KeyReader["server"];
+    const server = { kv: { ask: list } } as unknown as KeyReader["server"];
     return [(await countKeys({ server, user }))![3]!.keys, searched];
   };
   assertEquals(await countAmong([]), [0, [0]]);

@@ -232,9 +232,9 @@ Deno.test("FLUSHDB deletes more keys than a page has, and ends although other cl
 Deno.test("DBSIZE is exact, also for very many keys", async () => {
   const keys = Array.from({ length: 1_000 }, () => ({ key: encodeUtf8("key"), agreed: {} }));
   let pages = 0;
-  const list = () =>
+  const ask = () =>
     Promise.resolve({ ok: true, keys, next: ++pages < 50 ? { partition: pages, after: null } : null });
-  const client = { server: { kv: { list } }, user: null, database: 0 } as unknown as Session;
+  const client = { server: { kv: { ask } }, user: null, database: 0 } as unknown as Session;
   assertEquals(await KEYSPACE["dbsize"]!.run(client, []), 50_000);
 });
 

@@ -39,13 +39,17 @@ export async function listPage(
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: ListPosition | null }> {
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
-  const listed = unwrap(await kv.list(user, { place, prefix, database, most, timeoutMs }));
+  const listed = unwrap(
+    await kv.ask(user, { kind: "list", consistency: "majority", place, prefix, database, most, timeoutMs }),
+  );
   const wanted = listed.keys.filter(({ key }) => pattern === undefined || matches(pattern, key));
   const keys: ExistingKey[] = wanted.flatMap(({ key, database = 0, agreed }) =>
     agreed ? [{ key, database, ...agreed }] : []
   );
   await gather(wanted.filter(({ agreed }) => !agreed), async ({ key, database = 0 }) => {
-    const found = winningValue(unwrap(await kv.getAsync(user, storedKeyOf(key, database))));
+    const found = winningValue(
+      unwrap(await kv.ask(user, { kind: "linearizable-get", key: storedKeyOf(key, database) })),
+    );
     if (found === null) return;
     const { contentType, expiresMs } = found; // the value is not kept, because it may be large
     keys.push({ key, database, ...contentType && { contentType }, ...expiresMs && { expiresMs } });

@@ -168,7 +168,13 @@ promise(
       async change(client, key, calls) {
         const [name, , value] = calls[0]!;
         if (word(name) !== "set") return await honest.change(client, key, calls);
-        await client.server.kv.putAsync(client.user, key, value!, { ttlMs: 300 });
+        await client.server.kv.ask(client.user, {
+          kind: "put",
+          key,
+          value: value!,
+          sloppy: false,
+          ttlMs: 300,
+        });
         return { isWritten: true, replies: [new EncodedReply(bulk("+OK\r\n"))] };
       },
     })),

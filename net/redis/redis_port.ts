@@ -28,7 +28,7 @@ import { Subscriptions } from "./subscriptions.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
 
-/** How often the port looks for requests whose deadline has passed. */
+/** How often the port checks its connections. */
 const SWEEP_MS = 250;
 /** How long a member may take to answer with the address of its Redis port. Afterwards, it is treated as down. */
 const ANSWER_MS = 300;
@@ -87,8 +87,7 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
       acceptAll(socket, context, (connection) => server.serve(connection), () => server.makeRoom())
         .catch(context.crash);
       return {
-        answer: (answer) => server.kv.onAnswer(answer),
-        abandoned: () => server.kv.abandon(),
+        ...server.kv.handlers(),
         address: () => ({ address: formatAddress(server.own), canServe: server.canServe }),
         recall: (query) => ({ after: server.cursors.recall(query) }),
         published: (batch, from) => ({
@@ -153,7 +152,7 @@ export class RedisServer {
         log.warn("this node has stalled; it closes the Redis connections with waiting input", { stallMs }),
     );
     const { sealKeys, metrics } = options;
-    this.kv = new Kv(context, { sealKeys, metrics, isPatient: true, isStrict: true });
+    this.kv = new Kv(context, { sealKeys, metrics, isPatient: true });
     this.cursors = new Cursors({
       node: options.node,
       random: environment.random,
@@ -226,7 +225,6 @@ export class RedisServer {
    */
   sweep(): void {
     this.stalls.tick();
-    this.kv.sweep();
     this.relay.sweep();
     this.subscriptions.sweep();
     const { canServe } = this;

@@ -4,7 +4,7 @@ import type { Connection } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { encodeEntries } from "../../actors/datatypes/entries.ts";
-import type { Requester } from "../../actors/kv/kv.ts";
+import type { KvChange, KvGet, Requester } from "../../actors/kv/kv_request.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { Session } from "./session.ts";
@@ -15,7 +15,10 @@ import { encodeCommand } from "./testing/redis_client.ts";
  * is the value. `answer` lets the read of a key end. `more` answers other requests. `replies` resolves to everything
  * that the client received.
  */
-function served(commands: readonly string[], more: object = {}) {
+function served(
+  commands: readonly string[],
+  more: { change?(user: null, key: Uint8Array): Promise<unknown> } = {},
+) {
   const sent = concatBytes(...commands.map((command) => encodeCommand(command.split(" "))));
   const reads = new Map<string, () => void>();
   let received = "";
@@ -41,15 +44,17 @@ function served(commands: readonly string[], more: object = {}) {
       const values = [{ value: key, crc32c: 0, writtenMs: 0 }];
       reads.set(decodeUtf8(key), () => resolve({ ok: true, context: new Uint8Array(), values }));
     });
-  const get = (user: null, key: Uint8Array, _: undefined, reply: Requester<GetOutcome>) =>
-    getAsync(user, key).then(reply.answer);
+  const ask = (user: null, { kind, key }: KvGet | KvChange): Promise<unknown> =>
+    kind === "change" ? more.change!(user, key) : getAsync(user, key);
+  const submit = (user: null, request: KvGet | KvChange, reply: Requester<unknown>) =>
+    ask(user, request).then(reply.answer);
   const server = {
     environment: fake().environment,
     options: { hasUsers: false, wallMs: () => 0 },
     scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },
     stalls: { isStale: () => false },
-    kv: { get, getAsync, ...more },
+    kv: { ask, submit },
   };
   const replies = new Session(1, connection, server as unknown as RedisServer).run().then(() => received);
   const answer = (key: string) => {

@@ -4,6 +4,7 @@
  */
 
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
+import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { Arguments } from "../../actors/datatypes/arguments.ts";
 import { Entries } from "../../actors/datatypes/entries.ts";
@@ -96,7 +97,9 @@ export interface WatchedVersion {
 
 /** Reads a key for a later {@link change} with the option `watched`. */
 export async function watch(client: Session, key: Uint8Array, database = client.database) {
-  const outcome = unwrap(await client.server.kv.getAsync(client.user, storedKeyOf(key, database)));
+  const outcome = unwrap(
+    await client.server.kv.ask(client.user, { kind: "linearizable-get", key: storedKeyOf(key, database) }),
+  );
   const found = winningValue(outcome);
   const watched: WatchedVersion = { context: outcome.context, exists: found !== null };
   return { found, watched };
@@ -109,7 +112,8 @@ export function readAs<T>(
   shown: (found: SiblingValue | null) => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    client.server.kv.get(client.user, storedKeyOf(key, client.database), undefined, {
+    const request = { kind: "linearizable-get", key: storedKeyOf(key, client.database) } as const;
+    client.server.kv.submit(client.user, request, {
       ignoresContext: true,
       answer(outcome) {
         if (!outcome.ok) return reject(new RequestFailed(outcome));
@@ -172,33 +176,40 @@ export interface StepOptions {
  *
  * @throws {RequestFailed}
  */
-export async function change(
+export function change(
   client: Session,
   key: Uint8Array,
   calls: readonly Arguments[],
   { inputs, watched, database = client.database }: StepOptions = {},
 ): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
   const { user, protocol, server: { kv, environment: { random } } } = client;
-  const stored = storedKeyOf(key, database);
-  const encoded = encodeCalls(calls);
-  checkStepSize(encoded, inputs);
-  client.refuseIfStale();
-  const outcome = await kv.change(user, stored, {
-    kind: "commands",
-    calls: encoded,
-    protocol,
-    seed: random.integer(2 ** 32),
-    mayWrite: calls.some((words) => findDataCommand(words)!.isWrite),
-    ...(inputs && { inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) }),
-    ...(watched && { watched }),
-  }, { ignoresContext: true });
-  if (outcome.ok ? outcome.isWritten : !outcome.definite) client.writes++;
-  if (!outcome.ok) throw new RequestFailed(outcome);
-  const { isWritten, answer } = outcome;
-  return {
-    isWritten,
-    replies: answer && Entries.decode(answer)!.slice().map((bytes) => new EncodedReply(bytes)),
-  };
+  return new Promise((resolve, reject) => {
+    const encoded = encodeCalls(calls);
+    checkStepSize(encoded, inputs);
+    client.refuseIfStale();
+    const mayWrite = calls.some((words) => findDataCommand(words)!.isWrite);
+    let step: AtomicChange = {
+      kind: "commands",
+      calls: encoded,
+      protocol,
+      seed: random.integer(2 ** 32),
+      mayWrite,
+    };
+    if (inputs) {
+      step = { ...step, inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) };
+    }
+    if (watched) step = { ...step, watched };
+    kv.submit(user, { kind: "change", key: storedKeyOf(key, database), change: step }, {
+      ignoresContext: true,
+      answer(outcome) {
+        if (outcome.ok ? outcome.isWritten : !outcome.definite) client.writes++;
+        if (!outcome.ok) return reject(new RequestFailed(outcome));
+        const { isWritten, answer } = outcome;
+        const replies = answer && Entries.decode(answer)!.slice().map((bytes) => new EncodedReply(bytes));
+        resolve({ isWritten, replies });
+      },
+    });
+  });
 }
 
 /**

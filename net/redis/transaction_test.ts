@@ -1,6 +1,7 @@
 /** MULTI, WATCH and pipelines, as one connection sees them. `races_test.ts` has many connections at once. */
 
 import { Kv } from "../../actors/kv/kv.ts";
+import type { KvOutcome, KvRequest, Requester } from "../../actors/kv/kv_request.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
@@ -20,14 +21,20 @@ const last = async (client: RedisClient, commands: string) => (await say(client,
 /** Records the keys of all atomic changes. A change of a key in `failures` fails without reaching a leader. */
 function tapChanges(failures: Readonly<Record<string, Failure>> = {}) {
   const tap = { keys: [] as string[], running: 0, maxRunning: 0, [Symbol.dispose]: removeSubstitutes };
-  substituteMethod(Kv.prototype, "change", (honest) =>
-    async function (this: Kv, user, key, ...others) {
-      tap.keys.push(decodeUtf8(key));
-      tap.maxRunning = Math.max(tap.maxRunning, ++tap.running);
-      const outcome = failures[decodeUtf8(key)] ?? await honest.call(this, user, key, ...others);
-      tap.running--;
-      return outcome;
-    });
+  substituteMethod(
+    Kv.prototype,
+    "submit",
+    (honest) =>
+      function (this: Kv, user, request: KvRequest, reply: Requester<KvOutcome>) {
+        if (request.kind !== "change") return honest.call(this, user, request, reply);
+        const key = decodeUtf8(request.key);
+        tap.keys.push(key);
+        tap.maxRunning = Math.max(tap.maxRunning, ++tap.running);
+        const answer = (outcome: KvOutcome) => (tap.running--, reply.answer(outcome));
+        if (failures[key]) answer(failures[key]);
+        else honest.call(this, user, request, { ...reply, answer });
+      },
+  );
   return tap;
 }
 

@@ -15,7 +15,6 @@ import { listener } from "../native/listener.ts";
 import { peers } from "../native/peers.ts";
 import { end } from "../../actors/node/state.ts";
 import { askAt } from "../native/operator_requests.ts";
-import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { redisPort } from "../redis/redis_port.ts";
 import type { RedisTls } from "../redis/redis_tls.ts";
 import { ControlCodec } from "../wire/control_codec.ts";
@@ -53,11 +52,10 @@ export interface Ports {
 }
 
 export function createNetworkActors(services: NodeServices, ports: Ports): NetworkActors {
-  const { env, access, state, system } = services;
+  const { env, access, metrics, state, system } = services;
   const { socket, http: httpPort, openHttp, traces } = ports;
-  const metrics = new RequestMetrics();
   const { facts, register } = state;
-  const others = otherPorts(services, ports, metrics);
+  const others = otherPorts(services, ports);
   state.ports = ["listener", ...others.map(({ name }) => name)];
   const control = new ControlCodec(CONTROL, () => env.clock.now());
   const onBusy = (node: NodeId) => void system.ref("coordinator").tell("peerBusy", { node });
@@ -80,12 +78,10 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
     chores: [state.settings.advertise === undefined ? null : watchOwnAddress(state, system), traces].filter((
       chore,
     ) => chore !== null),
-    onRequest: (elapsedMs) => metrics.durations.observe(elapsedMs),
     secrets: {
       names: () => secureNetworkOf(env)?.secretNames ?? [],
       nameOf: async (secret) => (await import("../sockets/credentials.ts")).nameOfSecret(secret),
     },
-    onExpired: () => void metrics.expiredKeys++,
     status: () => ({
       openHttp,
       certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],
@@ -135,9 +131,9 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
             system.ref("operator").tell("contacted", { known });
           }
         },
-        onAbandoned: () => {
+        onAbandoned: (actor) => {
           for (const { name } of others) {
-            system.ref(name).tell("abandoned", {});
+            system.ref(name).tell("abandoned", { actor });
           }
         },
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
@@ -161,9 +157,8 @@ type OtherPort = NodeActor<HttpProtocol> | NodeActor<RedisPortProtocol>;
 
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
-  { peers, settings, env, isSimulated, access, state }: NodeServices,
+  { peers, settings, env, isSimulated, access, metrics, state }: NodeServices,
   { openNetwork, http: httpPort, resp, redisTls }: Ports,
-  metrics: RequestMetrics,
 ): readonly OtherPort[] {
   const { nodeId: node, address } = state.facts;
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];

@@ -10,7 +10,8 @@ import { decodeUtf8, encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { fake } from "../../../actors/runtime/testing/fake.ts";
 import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../../../actors/dynamo/atomic/leader.ts";
-import { type ChangeOptions, checkAccess, type Kv, type PutRequestOptions } from "../../../actors/kv/kv.ts";
+import { checkAccess, type Kv } from "../../../actors/kv/kv.ts";
+import type { KvOutcome, KvRequest, KvWrite } from "../../../actors/kv/kv_request.ts";
 import type { Admission } from "../admission.ts";
 import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
@@ -27,12 +28,30 @@ interface Kept {
  * Imitates a cluster with a single copy of each key. A context is the number of the writes that a client has seen. A
  * write keeps the values that its context does not cover.
  */
-export class FakeStore implements Pick<Kv, "getAsync" | "putAsync" | "change"> {
+export class FakeStore implements Pick<Kv, "ask"> {
   /** The options of the last write. */
-  last: PutRequestOptions = {};
+  last: Partial<KvWrite> = {};
   /** Called before each write, for example to write something at the same moment. */
   onPut: () => void = () => {};
   readonly #keys = new Map<string, { writes: number; values: Kept[] }>();
+
+  ask<R extends KvRequest>(user: User | null, request: R): Promise<KvOutcome<R["kind"]>>;
+  ask(user: User | null, request: KvRequest): Promise<KvOutcome> {
+    switch (request.kind) {
+      case "get":
+      case "linearizable-get":
+        return this.getAsync(user, request.key);
+      case "put":
+      case "set": {
+        const { key, value, ...options } = request;
+        return this.putAsync(user, key, value, options);
+      }
+      case "change":
+        return this.change(user, request.key, request.change, request.trace);
+      default:
+        throw new Error(`the fake store cannot make the call ${request.kind}`);
+    }
+  }
 
   getAsync(user: User | null, key: Uint8Array): Promise<GetOutcome> {
     const refused = checkAccess(user, "read", key);
@@ -47,7 +66,7 @@ export class FakeStore implements Pick<Kv, "getAsync" | "putAsync" | "change"> {
     user: User | null,
     key: Uint8Array,
     value: Uint8Array | null,
-    options: PutRequestOptions = {},
+    options: Partial<KvWrite> = {},
   ): Promise<PutOutcome> {
     const refused = checkAccess(user, "write", key);
     if (refused !== null) return Promise.resolve(refused);
@@ -69,7 +88,7 @@ export class FakeStore implements Pick<Kv, "getAsync" | "putAsync" | "change"> {
     user: User | null,
     key: Uint8Array,
     change: AtomicChange,
-    { trace }: ChangeOptions = {},
+    trace?: Uint8Array,
   ): Promise<AtomicOutcome> {
     if (change.kind !== "compareAndSet") {
       throw new Error(`the fake store cannot make the change ${change.kind}`);

@@ -23,7 +23,10 @@ export async function simulatedHttp<T>(
   const node = { ...options.node, http: { port: 8080 } };
   await using cluster = await Cluster.inProcess({ ...options, node }).finally(() => HttpPort.open = open);
   const send: SendToNode = async (node, method, target, more = {}) => {
-    const answer = await ports[node]!.answer(requestWith({ ...more, method, target }));
+    const port: Pick<HttpPort, "answer"> & { waiting: number } = ports[node]!;
+    port.waiting++;
+    const answer = await port.answer(requestWith({ ...more, method, target }));
+    port.waiting--;
     const { body = "", headers = {} } = answer;
     return { ...answer, headers, text: typeof body === "string" ? body : decodeUtf8(body) };
   };

@@ -1,9 +1,13 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import { Messenger } from "../../../actors/coordinator/messenger.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
-import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import {
+  removeSubstitutes,
+  substituteMethod,
+  testWithSubstitutes,
+} from "../../../storage/util/testing/substitute.ts";
 import { changeOwners } from "../planted/quorums.ts";
 
 /** The three owners of `k` among five nodes (`primaries`), and the two other nodes (`strangers`). */
@@ -15,14 +19,15 @@ async function cast(
   return { guide, primaries, strangers: others(5, ...primaries) };
 }
 
-/** The first of these nodes that coordinates a put, or has coordinated one. */
-async function coordinatorOf(cluster: Cluster, among: readonly number[]): Promise<number> {
-  for (const index of among) {
-    await using client = await cluster.connect({ to: [index] });
-    const { coordinator } = await client.admin("status", {});
-    if (coordinator.puts + coordinator.inFlight > 0) return index;
-  }
-  throw new Error("nobody coordinates the put");
+/** Records the nodes to which puts are forwarded. */
+function tapForwards() {
+  const nodes: string[] = [];
+  substituteMethod(Messenger.prototype, "forward", (honest) =>
+    function (this: Messenger, node, request) {
+      nodes.push(node);
+      return honest.call(this, node, request);
+    });
+  return { nodes, [Symbol.dispose]: removeSubstitutes };
 }
 
 async function assertOneSibling(client: Client): Promise<void> {
@@ -56,9 +61,10 @@ for (const trouble of ["killed", "stopped"]) {
       const { primaries, strangers } = await cast(stage);
       const client = await cluster.connect({ to: [strangers[0]!] });
       for (const primary of primaries) world.network.cut(machine(primary), machine(strangers[0]!));
+      using forwards = tapForwards();
       const put = client.put("k", "v");
       await sleep(20); // an owner has created the version, but its answer cannot arrive
-      const holder = await coordinatorOf(cluster, primaries);
+      const holder = primaries.find((index) => cluster.node(index).id === forwards.nodes[0])!;
       if (trouble === "killed") cluster.kill(holder);
       else world.pauseNode(machine(holder));
       for (const primary of others(5, holder)) {

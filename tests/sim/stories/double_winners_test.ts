@@ -4,7 +4,6 @@ import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import * as termModule from "../../../actors/dynamo/atomic/term.ts";
 import { NO_TERM } from "../../../actors/dynamo/object/winner.ts";
-import type { Kv } from "../../../actors/kv/kv.ts";
 import * as conditionsModule from "../../../net/http/conditions.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";
 import { type SendToNode, simulatedHttp } from "../../../net/http/testing/simulated.ts";
@@ -110,10 +109,10 @@ testWithSubstitutes(
   async () => {
     substitute(conditionsModule, () => ({
       async writeIfMet(kv, _, { user, key, value }) {
-        const found = await kv.getAsync(user, key, { isLinearizable: true });
+        const found = await kv.ask(user, { kind: "linearizable-get", key });
         if (!found.ok) return found;
         const { values, context } = found;
-        if (values.length === 0) await (kv as Kv).putAsync(user, key, value, { context });
+        if (values.length === 0) await kv.ask(user, { kind: "put", key, value, context });
         return { ok: true, isWritten: values.length === 0, tag: null, context };
       },
     }));

@@ -9,7 +9,8 @@ import {
   substituteMethod,
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
-import { CoordinatorClient } from "../../../actors/kv/coordinator_client.ts";
+import { Budget } from "../../../actors/runtime/budget.ts";
+import * as getModule from "../../../actors/coordinator/get_operation.ts";
 import type { Fault, FaultKind } from "../../../actors/simulated/faults.ts";
 import { SimulatedRandom } from "../../../actors/simulated/random.ts";
 import { drawFaults } from "../../../actors/simulated/timetable.ts";
@@ -18,6 +19,7 @@ import { DenamoError } from "../../../net/client/errors.ts";
 import type { GetResult } from "../../../net/client/found.ts";
 import * as watchModule from "../../../net/client/watch.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
+import { machine, onStage } from "../stage.ts";
 
 const [FIRST_SEED, LAST_SEED = FIRST_SEED] = (Deno.env.get("WATCH_SEEDS") ?? "1-2").split("-").map(Number);
 const NODES = 4;
@@ -143,14 +145,45 @@ testWithSubstitutes("planted bug: a watch takes a key without values for unchang
   await assertCaught("ends on an old state");
 });
 
+/** The watcher's node reads a value that only one owner has. That owner dies, and background work is paused. */
+function playLoneValue(): Promise<void> {
+  return onStage({ nodes: 3 }, async ({ cluster, sleep, world }) => {
+    const key = "grows by set";
+    const [client, writer] = [await cluster.connect({ to: [0] }), await cluster.connect({ to: [1] })];
+    await writer.set(key, "1", { w: 3 });
+    substituteMethod(Budget.prototype, "trySpend", () => () => false);
+    substituteMethod(Budget.prototype, "spend", () => () => new Promise(() => {}));
+    await cluster.stop(2);
+    world.network.cut(machine(1), machine(0));
+    await writer.put(key, "2", { w: 1, sloppy: false });
+    cluster.kill(1);
+    await sleep(60_000); // until the connection with the undelivered write is closed
+    world.network.heal();
+    await cluster.start(1);
+    const states: GetResult[] = [];
+    const loop = (async () => {
+      for await (const state of client.watch(key)) states.push(state);
+    })();
+    await sleep(3_000);
+    cluster.kill(1);
+    await cluster.start(2);
+    await sleep(30_000);
+    await Promise.all([client.close(), loop]);
+    assertNeverBack({ name: "the watch", key, states });
+  });
+}
+
 testWithSubstitutes("planted bug: the reads of a watch are not linearizable", async () => {
-  substituteMethod(
-    CoordinatorClient.prototype,
-    "submitGet",
-    (honest) =>
-      function (this: CoordinatorClient, key, options, correlationId) {
-        honest.call(this, key, options.isWatched ? { isWatched: true } : options, correlationId);
-      },
-  );
-  await assertCaught("goes back");
+  await playLoneValue();
+  substitute(getModule, (honest) => ({
+    GetOperation: class extends honest.GetOperation {
+      constructor(
+        ...[messenger, call, consistency, options]: ConstructorParameters<typeof honest.GetOperation>
+      ) {
+        const isWatched = "isWatched" in call && call.isWatched;
+        super(messenger, call, isWatched ? { kind: "sloppy", needed: 2 } : consistency, options);
+      }
+    },
+  }));
+  await assertRejects(playLoneValue, Error, "goes back");
 });

@@ -1,0 +1,87 @@
+/** The one table in which the calls of a port wait for their outcomes. One timer serves all their deadlines. */
+
+import type { Timer } from "../../storage/env/environment.ts";
+import type { Turn } from "../../storage/util/key_queue.ts";
+import { NumberMap } from "../../storage/util/number_map.ts";
+import type { CallActor, KvProtocol } from "../messages/coordinator_protocol.ts";
+import type { NodeContext } from "../messages/directory.ts";
+import { TICK_MS } from "../messages/timeouts.ts";
+import type { OpenSpan } from "../runtime/tracing.ts";
+import type { KvOutcome, KvRequest, Requester } from "./kv_request.ts";
+
+/** A call that has no outcome yet. All times are on the local monotonic clock. */
+export class PendingCall {
+  /** The answer repeats this number. */
+  correlationId = 0;
+  /** The time at which the port stops waiting. */
+  dueAt = Infinity;
+  /** The actor that has the call; null if the call was not sent. */
+  actor: CallActor | null = null;
+  /** The context of a plain write, without its seal. */
+  context: Uint8Array | null = null;
+  /** The call's place in the queue of its key, and the reads that share its outcome (`coalescer.ts`). */
+  turn: Turn<PendingCall> | null = null;
+  followers: PendingCall[] | null = null;
+
+  constructor(
+    public request: KvRequest,
+    readonly reply: Requester<KvOutcome>,
+    readonly startedAt: number,
+    readonly deadline: number,
+    readonly span: OpenSpan | undefined,
+  ) {}
+}
+
+export class CallTable {
+  readonly #calls = new NumberMap<PendingCall>();
+  #lastId: number;
+  #timer: Timer | null = null;
+  #timerAt = Infinity;
+
+  /** The ids begin at a random value, so that a late answer from before a restart matches no new call. */
+  constructor(readonly context: Pick<NodeContext<KvProtocol>, "environment" | "after">) {
+    this.#lastId = context.environment.random.integer(2 ** 31) * 2 ** 20;
+  }
+
+  add(call: PendingCall): void {
+    call.correlationId = ++this.#lastId;
+    this.#calls.set(call.correlationId, call);
+  }
+
+  get(correlationId: number): PendingCall | undefined {
+    return this.#calls.get(correlationId);
+  }
+
+  /** Returns false if the call was removed before. */
+  remove(call: PendingCall): boolean {
+    return this.#calls.delete(call.correlationId) !== undefined;
+  }
+
+  /** The calls in the order of their arrival. */
+  all(): Iterable<PendingCall> {
+    return this.#calls.values();
+  }
+
+  /** Makes sure that the port gets the message `overdue` at `dueAt`, or at most `TICK_MS` later. */
+  waitUntil(call: PendingCall, dueAt: number): void {
+    call.dueAt = dueAt;
+    if (dueAt + TICK_MS >= this.#timerAt) return;
+    const now = this.context.environment.clock.now();
+    const delayMs = Math.max(TICK_MS, dueAt - now);
+    this.#timer?.cancel();
+    this.#timer = this.context.after(delayMs, "overdue", {});
+    this.#timerAt = now + delayMs;
+  }
+
+  /** Returns the calls that are due, and sets the timer for the others. */
+  overdue(): PendingCall[] {
+    const now = this.context.environment.clock.now();
+    const due = [];
+    this.#timerAt = Infinity;
+    for (const call of this.all()) {
+      if (call.dueAt <= now) due.push(call);
+      else this.waitUntil(call, call.dueAt);
+    }
+    return due;
+  }
+}

@@ -1,0 +1,126 @@
+/** Turns calls into messages to the coordinator and the key lister of this node. Both reply with an `answer`. */
+
+import { putU16, putU32, toHex } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { newRequestPrefix, REQUEST_PREFIX_BYTES, type RequestId } from "../dynamo/object/ids.ts";
+import { ID_BYTES } from "../dynamo/object/layout.ts";
+import type { CoordinatorProtocol, KvProtocol } from "../messages/coordinator_protocol.ts";
+import type { NodeContext } from "../messages/directory.ts";
+import type { Ref, TellResult } from "../runtime/messages.ts";
+import type { PendingCall } from "./call_table.ts";
+import type { KvChange, KvGet, KvWatch, KvWrite } from "./kv_request.ts";
+
+/** How the ports differ. */
+export interface PortOptions {
+  /** Whether calls wait for unresponsive nodes until the deadline, and not just a second. */
+  readonly isPatient?: boolean;
+  /**
+   * Whether the clients manage their calls, as the native client does: it orders its calls of a key, gives each write a
+   * request id, and waits for the leases of its plain writes. Otherwise the port does this.
+   */
+  readonly clientsManageCalls?: boolean;
+}
+
+const ignoresContext = ({ reply }: PendingCall) => reply.ignoresContext === true;
+
+/** The messages list their fields one by one, because `...request` takes several times as long. */
+export class Dispatcher {
+  readonly #coordinator: Ref<CoordinatorProtocol>;
+  readonly #isPatient: boolean;
+  /** The most recent request id: a random prefix, followed by a counter. */
+  readonly #id = new Uint8Array(ID_BYTES);
+  #ids = 0;
+
+  constructor(
+    readonly context: Pick<NodeContext<KvProtocol>, "self" | "environment" | "ref">,
+    port: PortOptions,
+  ) {
+    this.#coordinator = context.ref("coordinator");
+    this.#isPatient = port.isPatient ?? false;
+    if (!port.clientsManageCalls) this.#id.set(newRequestPrefix(context.environment.random));
+  }
+
+  send(call: PendingCall): TellResult {
+    const { request, correlationId } = call;
+    const origin = this.context.self.address;
+    switch (request.kind) {
+      case "get":
+      case "linearizable-get":
+      case "watch":
+        return this.#sendGet(call, request);
+      case "put":
+      case "set":
+      case "import":
+        return this.#sendPut(call, request);
+      case "change":
+        return this.#sendChange(call, request);
+      case "items":
+        return this.context.ref("key_lister").tell("items", { request, origin, correlationId });
+      case "list":
+        return this.context.ref("key_lister").tell("list", { request, origin, correlationId });
+    }
+  }
+
+  #sendGet(call: PendingCall, request: KvGet | KvWatch): TellResult {
+    const isPlain = request.kind === "get";
+    return this.#coordinator.tell("get", {
+      key: request.key,
+      r: isPlain ? request.r ?? 0 : 0,
+      sloppy: isPlain ? request.sloppy : false,
+      isLinearizable: !isPlain,
+      isWatched: request.kind === "watch",
+      ignoresContext: ignoresContext(call) && (call.followers?.every(ignoresContext) ?? true),
+      patient: this.#isPatient,
+      origin: this.context.self.address,
+      correlationId: call.correlationId,
+      deadline: call.deadline,
+      trace: call.span?.trace,
+      span: call.span,
+    });
+  }
+
+  #sendPut(call: PendingCall, request: KvWrite): TellResult {
+    const { kind, key, value } = request;
+    return this.#coordinator.tell("put", {
+      kind,
+      key,
+      value,
+      crc32c: request.crc32c ?? (value === null ? 0 : crc32c(value)),
+      context: call.context,
+      w: request.w ?? 0,
+      sloppy: request.sloppy,
+      ttlMs: request.ttlMs,
+      expiresMs: request.expiresMs,
+      contentType: request.contentType,
+      requestId: request.requestId ?? this.#newRequestId(),
+      attempt: request.attempt,
+      createBy: request.createBy,
+      forwarded: false, // only coordinators forward writes, whatever a client has sent
+      patient: this.#isPatient,
+      origin: this.context.self.address,
+      correlationId: call.correlationId,
+      deadline: call.deadline,
+      trace: call.span?.trace,
+      span: call.span,
+    });
+  }
+
+  #sendChange(call: PendingCall, { key, change, createBy = Infinity }: KvChange): TellResult {
+    return this.#coordinator.tell("change", {
+      key,
+      change,
+      createBy: Math.min(createBy, call.deadline),
+      patient: this.#isPatient,
+      origin: this.context.self.address,
+      correlationId: call.correlationId,
+      deadline: call.deadline,
+      trace: call.span?.trace,
+      span: call.span,
+    });
+  }
+
+  #newRequestId(): RequestId {
+    putU32(this.#id, putU16(this.#id, REQUEST_PREFIX_BYTES, ++this.#ids / 2 ** 32), this.#ids);
+    return toHex(this.#id);
+  }
+}

@@ -1,0 +1,104 @@
+/**
+ * The kinds of call that a port can make, and their outcomes.
+ *
+ * A client's key can have items. Each item is stored under a key of its own. So a call for one key takes a stored key:
+ * `storedKeyOf(key)` stands for the client's key itself, and `itemKeyOf(key, name)` for one of its items. The kind
+ * `items` takes the client's key, and lists its items.
+ */
+
+import type { AtomicChange } from "../dynamo/atomic/change.ts";
+import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import type { GetOutcome, PutBody, PutOutcome, WriteKind } from "../messages/coordinator_protocol.ts";
+import type { ItemsRequest, Listed, ListedItems, NarrowedRequest } from "../messages/listing_protocol.ts";
+
+interface Timed {
+  /** How long to wait for the outcome. Default 5 seconds, at most a minute. */
+  readonly timeoutMs?: number;
+  /** The trace context that came with the call. */
+  readonly trace?: Uint8Array | undefined;
+}
+
+export interface KvGet extends Timed {
+  readonly kind: "get" | "linearizable-get";
+  readonly key: Uint8Array;
+  /** How many replicas must answer. Default: the node's R. */
+  readonly r?: number;
+  /** Whether stand-ins may count. By default the node's configuration decides. */
+  readonly sloppy?: boolean | undefined;
+}
+
+/** Gets the notices that a watch asks for. */
+export interface NoticeReceiver {
+  /** The key may have been written. */
+  onNotice(key: Uint8Array): void;
+}
+
+/**
+ * A linearizable read for a watch (`net/client/watch.ts`). If the key is written within `LIMITS.watchLeaseMs`,
+ * `watcher` usually gets one notice.
+ */
+export interface KvWatch extends Timed {
+  readonly kind: "watch";
+  readonly key: Uint8Array;
+  readonly watcher: NoticeReceiver;
+}
+
+/** The fields of a write that every client can choose. */
+export type KvWriteOptions =
+  & Timed
+  & Partial<Pick<PutBody, "w" | "sloppy" | "ttlMs" | "expiresMs" | "contentType" | "context">>;
+
+/** A plain write or delete. Only the native client chooses the further fields, because it retries its writes. */
+export type KvWrite =
+  & Pick<PutBody, "kind" | "key" | "value">
+  & KvWriteOptions
+  & Partial<Pick<PutBody, "requestId" | "crc32c" | "attempt" | "createBy">>;
+
+/**
+ * An atomic change (`actors/dynamo/atomic/change.ts`). It needs a majority of the key's owners. If the outcome is a
+ * failure that is not `definite`, the change has taken effect once or never.
+ */
+export interface KvChange extends Timed {
+  readonly kind: "change";
+  readonly key: Uint8Array;
+  readonly change: AtomicChange;
+  /** The end of the lease that the client has given to the change, on the monotonic clock. Default: the deadline. */
+  readonly createBy?: number | undefined;
+}
+
+export type KvItems = { readonly kind: "items" } & Timed & ItemsRequest;
+/** A user gets only keys that this user may read. */
+export type KvList = { readonly kind: "list" } & Timed & NarrowedRequest;
+
+export type KvRequest = KvGet | KvWatch | KvWrite | KvChange | KvItems | KvList;
+
+interface Outcomes extends Record<KvGet["kind"] | "watch", GetOutcome>, Record<WriteKind, PutOutcome> {
+  change: AtomicOutcome;
+  items: ListedItems | Failure;
+  list: Listed | Failure;
+}
+
+export type KvOutcome<K extends KvRequest["kind"] = KvRequest["kind"]> = Outcomes[K];
+
+/** Gets the outcome of one call. Its `deadline` and `trace` take the place of the request's `timeoutMs` and `trace`. */
+export interface Requester<T> {
+  /** The time at which the call fails, on the local monotonic clock. */
+  readonly deadline?: number;
+  readonly trace?: Uint8Array | undefined;
+  /** `host:port` of the client. It is read only if the call is traced. */
+  readonly client?: string;
+  /** Set this if nobody uses the context of the outcome. The context then gets no seal, and may be empty. */
+  readonly ignoresContext?: boolean;
+  /** Called exactly once. A refusal arrives before `submit` has returned. */
+  answer(outcome: T): void;
+}
+
+/** Whether a call may change a key. If it fails, it may still have taken effect. */
+export function mayWrite(request: KvRequest): boolean {
+  if (request.kind !== "change") {
+    return request.kind === "put" || request.kind === "set" || request.kind === "import";
+  }
+  const { change } = request;
+  return change.kind === "commands" ? change.mayWrite : change.kind !== "read";
+}
