@@ -1,7 +1,6 @@
 /**
- * A node of `atomic_model.ts`: its coordinator and its actor `leader`. They mirror `get_operation.ts`,
- * `put_operation.ts`, `leader_operations.ts` and `leader.ts` in `actors/coordinator`, and leave every decision to the
- * product's functions.
+ * A node of `atomic_model.ts`: its coordinator, with the leader in it. They mirror `get_operation.ts`, `put.ts`,
+ * `leader_operations.ts` and `leader.ts` in `actors/coordinator`, and leave every decision to the product's functions.
  */
 
 import type { ChangeDraft } from "../../actors/dynamo/atomic/draft.ts";
@@ -224,7 +223,7 @@ export class AtomicNode {
   }
 }
 
-/** One start of the actor `leader`. It runs one batch of a key at a time. */
+/** One start of the leader. It runs one batch of a key at a time. */
 export class ModelLeader {
   readonly start: ModelStart;
   readonly leadership = new Leadership();

@@ -1,6 +1,8 @@
 import { LeaderRead, LeaderWrite } from "../../../actors/coordinator/leader_operations.ts";
-import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
+import { Messenger } from "../../../actors/coordinator/messenger.ts";
+import type { OperationReply } from "../../../actors/coordinator/operation.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
+import type { Term } from "../../../actors/dynamo/object/winner.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { machine } from "../../sim/stage.ts";
 import { stopAntiEntropy } from "../../sim/stop_anti_entropy.ts";
@@ -13,35 +15,33 @@ const NAME = "name:sam";
 function ignoreTerms(): void {
   stopAntiEntropy();
   substituteMethod(LeaderWrite.prototype, "start", (honest) =>
-    function (this: LeaderWrite) {
-      if (!isTermKey(this.request.key)) return honest.call(this);
-      this.settled = true;
-      this.report({ ok: true });
+    function (this: LeaderWrite, correlationId) {
+      return isTermKey(this.call.key) ? { ok: true } : honest.call(this, correlationId);
+    });
+  substituteMethod(LeaderRead.prototype, "onReply", (honest) =>
+    function (this: LeaderRead, replica, reply) {
+      return honest.call(this, replica, withTerm(reply, this.term));
     });
   substituteMethod(
-    LeaderRead.prototype,
-    "onReplicaRead",
-    (honest) =>
-      function (this: LeaderRead, replica, answer) {
-        honest.call(this, replica, answer.ok ? { ...answer, term: this.request.term } : answer);
-      },
-  );
-  substituteMethod(
     LeaderWrite.prototype,
-    "onReplicaWrote",
+    "onReply",
     (honest) =>
-      function (this: LeaderWrite, replica, answer) {
-        honest.call(this, replica, answer.ok ? { ...answer, term: this.request.term } : answer);
+      function (this: LeaderWrite, replica, reply) {
+        return honest.call(this, replica, withTerm(reply, this.term));
       },
   );
+}
+
+function withTerm<R extends OperationReply>(reply: R, term: Term): R {
+  return reply.answer.ok ? { ...reply, answer: { ...reply.answer, term } } : reply;
 }
 
 /** Pauses a leader when it has created its next version, and sent it to nobody. Resolves when the node is paused. */
 function pauseBeforeWrite(lab: Lab, leader: number): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   let isDue = true;
-  substituteMethod(PeerTable.prototype, "write", (honest) =>
-    function (this: PeerTable, to, body) {
+  substituteMethod(Messenger.prototype, "write", (honest) =>
+    function (this: Messenger, to, body) {
       if (!isDue || !body.isAtomic || isTermKey(body.key)) return honest.call(this, to, body);
       lab.world.pauseNode(machine(leader));
       this.context.environment.clock.after(0, () => honest.call(this, to, body));

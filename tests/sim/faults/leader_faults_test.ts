@@ -33,14 +33,14 @@ function crashAgainAndAgain(actor: ActorName): Promise<void> {
     assert(counting.counts.some(hasFailed) || maxTerms(stage.terms) > 1, "no crash has hit the leader");
     // The crashed leader may have passed a change on. So the failure waits for the lease, which for Redis is the
     // deadline.
-    assert(longestMs < (actor === "leader" ? 5_100 : 2_500), `a call has taken ${longestMs} ms`);
+    assert(longestMs < (actor === "coordinator" ? 5_100 : 2_500), `a call has taken ${longestMs} ms`);
     await counting.startAt(others(3));
     await counting.assertSucceeds(100);
     await counting.assertCounted(client);
   });
 }
 
-for (const actor of ["leader", "coordinator", "replica_store"] as const) {
+for (const actor of ["coordinator", "replica_store"] as const) {
   Deno.test(`if the actor ${actor} crashes in the middle of changes, numbers stay unique, and no call hangs`, () =>
     crashAgainAndAgain(actor));
 }
@@ -50,8 +50,8 @@ Deno.test("planted bug: a change in doubt goes on to the next owner, and counts 
     LeaderRouter.prototype,
     "deliver",
     (honest) =>
-      async function (this: LeaderRouter, node, change) {
-        const outcome = await honest.call(this, node, change);
+      function* (this: LeaderRouter, node, change) {
+        const outcome = yield* honest.call(this, node, change);
         return outcome.ok ? outcome : { ...outcome, definite: true, declined: "unable" };
       },
   );

@@ -5,7 +5,7 @@
  */
 
 import { LeaderRead } from "../../../actors/coordinator/leader_operations.ts";
-import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
+import { Messenger } from "../../../actors/coordinator/messenger.ts";
 import * as batchModule from "../../../actors/dynamo/atomic/batch.ts";
 import * as draftModule from "../../../actors/dynamo/atomic/draft.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
@@ -168,10 +168,10 @@ export const RACE_BUGS: readonly RaceBug[] = [
     race: races.termAtOldOwners,
     plant: () =>
       substituteMethod(
-        PeerTable.prototype,
+        Messenger.prototype,
         "preferenceListOf",
         (preferenceListOf) =>
-          function (this: PeerTable, key) {
+          function (this: Messenger, key) {
             const place = preferenceListOf.call(this, key);
             if (!isTermKey(key)) return place;
             const atRest = { others: [], recipients: place.replicas };

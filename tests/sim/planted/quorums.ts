@@ -12,8 +12,8 @@ import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
 import type { ReadAnswer, WriteAnswer } from "../../../actors/dynamo/quorum/answers.ts";
 import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
 import { toHex } from "../../../storage/util/bytes.ts";
-import * as creation from "../../../actors/coordinator/creation.ts";
-import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
+import * as plainWrite from "../../../actors/coordinator/plain_write.ts";
+import { Messenger } from "../../../actors/coordinator/messenger.ts";
 import * as readQuorum from "../../../actors/dynamo/quorum/read_quorum.ts";
 import * as writeQuorum from "../../../actors/dynamo/quorum/write_quorum.ts";
 import * as preferenceList from "../../../actors/dynamo/ring/preference_list.ts";
@@ -88,16 +88,16 @@ export function forgetOtherOwners(): void {
 /** Plants a bug: the first node that starts numbers the partitions backwards when it coordinates a request. */
 function mirrorPartitionsAtOneNode(): void {
   let culprit: NodeId | undefined;
-  substituteMethod(PeerTable.prototype, "setRing", (setRing) =>
-    function (this: PeerTable, ring) {
+  substituteMethod(Messenger.prototype, "setRing", (setRing) =>
+    function (this: Messenger, ring) {
       culprit ??= this.self;
       setRing.call(this, ring);
     });
   substituteMethod(
-    PeerTable.prototype,
+    Messenger.prototype,
     "preferenceListOf",
     (preferenceListOf) =>
-      function (this: PeerTable, key) {
+      function (this: Messenger, key) {
         const { ring, self } = this;
         if (self !== culprit) return preferenceListOf.call(this, key);
         return new PreferenceList(ring, ring.partitions - 1 - partitionOf(key, ring.partitions), self);
@@ -301,9 +301,9 @@ export const QUORUM_BUGS: readonly Bug[] = [
     breaks: "while one node is down, a third of the keys cannot be written (RLDB)",
     plan: { clients: onEveryKey([["put"]]) },
     plant: () =>
-      substitute(creation, () => ({
-        nextCoordinator: (
-          { peers: { self }, preferenceList: { replicas: [first] }, request: { forwarded }, tried },
+      substitute(plainWrite, () => ({
+        chooseCreator: (
+          { messenger: { self }, preferenceList: { replicas: [first] }, request: { forwarded }, tried },
         ) => tried.length > 0 ? undefined : forwarded ? self : first,
       })),
   },

@@ -8,8 +8,7 @@
  * @module
  */
 
-import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
-import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
+import { Messenger } from "../../../actors/coordinator/messenger.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -64,12 +63,12 @@ export class Race {
     const passes = (from: string, to: string, kind: keyof Reach) =>
       this.#reach.get(roles.get(from)!)?.[kind]?.includes(roles.get(to) ?? "D") ?? true;
     const stop = (send: () => void) => this.#stopped.push(send) > 0;
-    substituteMethod(PeerTable.prototype, "read", (read) =>
-      function (this: PeerTable, to, body) {
+    substituteMethod(Messenger.prototype, "read", (read) =>
+      function (this: Messenger, to, body) {
         return decodeUtf8(body.key) === KEY && !passes(this.self, to, "reads") || read.call(this, to, body);
       });
-    substituteMethod(PeerTable.prototype, "write", (write) =>
-      function (this: PeerTable, to, body) {
+    substituteMethod(Messenger.prototype, "write", (write) =>
+      function (this: Messenger, to, body) {
         const kind = isTermKey(body.key) ? "terms" : body.isAtomic ? "changes" : "sets";
         if (body.correlationId === 0) return true;
         return passes(this.self, to, kind)
@@ -149,10 +148,18 @@ export class Race {
   }
 }
 
+/** From now on, each owner leads the changes that reach it, and passes none on. */
+export function letEveryNodeLead(): void {
+  substituteMethod(Messenger.prototype, "leadersOf", (leadersOf) =>
+    function (this: Messenger, key) {
+      return leadersOf.call(this, key).filter((owner) => owner === this.self);
+    });
+}
+
 /** Plays a script, lets it settle, and returns the findings. Needs `testWithSubstitutes`. */
 export async function playRace(script: (race: Race) => Promise<void>): Promise<Violation[]> {
   stopAntiEntropy();
-  substituteMethod(LeaderRouter.prototype, "findHop", () => () => Promise.resolve(null));
+  letEveryNodeLead();
   let history!: History;
   await onStage({ nodes: 3, node: { resp: { port: REDIS_PORT } } }, async (stage) => {
     await using client = await stage.cluster.connect();

@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
 import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import type { Bug } from "./bug.ts";
 import { fault, inRounds, onEveryKey, type TimedCall, type WrittenPlan } from "./script.ts";
 import * as keyPages from "../../../actors/coordinator/key_pages.ts";
-import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
+import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
+import { Messenger } from "../../../actors/coordinator/messenger.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import * as conflictsModule from "../../../actors/dynamo/object/conflicts.ts";
 import * as expirerModule from "../../../actors/repair/expirer.ts";
@@ -24,6 +24,24 @@ export function fetchOneVersion(): void {
       return { keys: keys.map((one) => ({ ...one, objects: one.objects.slice(0, 1) })), next };
     },
   }));
+}
+
+/** Plants a bug: the leader deletes each key that an expirer names, even if its value has not expired. */
+function deleteWhatExpirerNames(): void {
+  const named = new WeakSet<Uint8Array>();
+  substitute(expirerModule, ({ expire }) => ({
+    expire(context, key) {
+      named.add(key);
+      return expire(context, key);
+    },
+  }));
+  substituteMethod(LeaderRouter.prototype, "route", (route) =>
+    function* (this: LeaderRouter, call, begunAt) {
+      const found = yield* route.call(this, call, begunAt);
+      if (!found.ok || !named.has(call.key)) return found;
+      const change = { kind: "compareAndSet", context: found.context, value: null } as const;
+      return yield* route.call(this, { ...call, change }, begunAt);
+    });
 }
 
 const KEYS = 4;
@@ -87,16 +105,7 @@ export const TYPE_BUGS: readonly Bug[] = [
     breaks: "a node that was away deletes a value whose time to live was extended meanwhile",
     plan: EXTENDED,
     isUnmended: true,
-    plant: () =>
-      substitute(expirerModule, () => ({
-        async expire({ ref, environment }, key) {
-          const terms = { key, patient: false, createBy: environment.clock.now() + 5_000, timeoutMs: 5_000 };
-          const ask = (change: AtomicChange) =>
-            ref("leader").ask("change", { ...terms, change }, terms).catch(() => null);
-          const found = await ask({ kind: "read" });
-          if (found?.ok) await ask({ kind: "compareAndSet", context: found.context, value: null });
-        },
-      })),
+    plant: deleteWhatExpirerNames,
   },
   {
     name: "an item is in the partition of its own name, instead of its parent's",
@@ -104,10 +113,10 @@ export const TYPE_BUGS: readonly Bug[] = [
     plan: LISTING,
     plant: () =>
       substituteMethod(
-        PeerTable.prototype,
+        Messenger.prototype,
         "preferenceListOf",
         (preferenceListOf) =>
-          function (this: PeerTable, key) {
+          function (this: Messenger, key) {
             return preferenceListOf.call(this, readStoredKey(key)?.item ?? key);
           },
       ),

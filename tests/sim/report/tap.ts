@@ -25,7 +25,11 @@ import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../../../net/wire/me
 import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/messages/handshake_messages.ts";
 import { type Message, readMessage } from "../../../net/wire/messages/message.ts";
 import {
+  APPLIED,
+  APPLY,
   KEEP,
+  PROBE,
+  PROBED,
   READ,
   READ_ANSWER,
   READ_HINT,
@@ -133,7 +137,8 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
     text: [
       put.value ? `= ${shown(put.value)}` : "(delete)",
       ...(put.w ? [`W ${put.w}`] : []),
-      ...(["forwarded", "replace"] as const).filter((flag) => put[flag]),
+      ...(put.forwarded ? ["forwarded"] : []),
+      ...(put.kind === "put" ? [] : [put.kind]),
       ...(put.attempt ? [`attempt ${put.attempt}`] : []),
     ].join(", "),
     asks: "request",
@@ -168,6 +173,13 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
   ),
   reading(READ_HINT, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
   reading(STORED, ({ length }) => ({ text: `${length} writes` })),
+  reading(PROBE, () => ({})),
+  reading(PROBED, () => ({})),
+  reading(APPLY, ({ key, change }) => ({ key: decodeUtf8(key), text: change.kind, asks: "request" })),
+  reading(APPLIED, (outcome) => ({
+    text: outcome.ok ? (outcome.isWritten ? "written" : "not written") : `declined: ${outcome.declined}`,
+    answers: "request",
+  })),
   reading(
     CONTROL,
     ({ to, kind }, number) => ({ text: `${to}.${kind}`, ...(number > 0 && { asks: "control" }) }),

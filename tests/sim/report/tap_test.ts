@@ -10,7 +10,11 @@ import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/me
 import { PROTOCOL_VERSION } from "../../../storage/util/protocol_version.ts";
 import { type Message, writeMessage } from "../../../net/wire/messages/message.ts";
 import {
+  APPLIED,
+  APPLY,
   KEEP,
+  PROBE,
+  PROBED,
   READ,
   READ_ANSWER,
   READ_HINT,
@@ -66,8 +70,28 @@ const facts = {
 };
 const version = PROTOCOL_VERSION;
 const members = [{ address: "a:1", zone: "east" }, { address: "b:2", zone: "west" }];
-const put = { key, value, crc32c: 0, context: null, w: 0, requestId: "44".repeat(16), forwarded: false };
+const put = {
+  kind: "put",
+  key,
+  value,
+  crc32c: 0,
+  context: null,
+  w: 0,
+  requestId: "44".repeat(16),
+  forwarded: false,
+} as const;
 const place = { partition: 1, epoch: 1, correlationId: 1, from: "", deadline: 1 };
+const probe = { from: "", sentAtUs: 1 };
+const routed = {
+  key,
+  change: { kind: "read" },
+  deadline: 1,
+  createBy: 1,
+  patient: false,
+  mayUseReserve: false,
+  leader: "55".repeat(16),
+  believed: {},
+} as const;
 const failure = {
   ok: false,
   code: "quorum-unmet",
@@ -117,6 +141,10 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
     }, 4),
     "changed key1 not written",
   ],
+  ["n1>n2", frameOf(PROBE, probe), "probe"],
+  ["n2>n1", frameOf(PROBED, probe), "probed"],
+  ["n1>n2", frameOf(APPLY, routed, 5), "apply key1 read"],
+  ["n2>n1", frameOf(APPLIED, { ...failure, declined: "full" }, 5), "applied key1 declined: full"],
   ["n1>c", frameOf(NOTICE, { key }), "notice key1"],
   ["n2>n1", frameOf(WRITE, { ...place, gcRound: 0, key, object: value }), "write key1 (repair)"],
   [

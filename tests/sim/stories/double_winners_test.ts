@@ -1,6 +1,6 @@
 /** Two clients send the same call for each of 100 keys at the same moment. Only one of them may win each key. */
 
-import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
+import { letEveryNodeLead } from "../planted/race.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import * as termModule from "../../../actors/dynamo/atomic/term.ts";
 import { NO_TERM } from "../../../actors/dynamo/object/winner.ts";
@@ -10,11 +10,7 @@ import { type SendToNode, simulatedHttp } from "../../../net/http/testing/simula
 import { type Answer, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import {
-  substitute,
-  substituteMethod,
-  testWithSubstitutes,
-} from "../../../storage/util/testing/substitute.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { machine } from "../stage.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`);
@@ -88,7 +84,7 @@ for (const [title, race] of Object.entries(AT_TWO_NODES)) {
   testWithSubstitutes(
     `planted bug: every node leads; only without terms do both see that ${title}`,
     async () => {
-      substituteMethod(LeaderRouter.prototype, "findHop", () => () => Promise.resolve(null));
+      letEveryNodeLead();
       const withTerms = await countWinners(race, FEW_KEYS);
       assert(withTerms.both === 0 && withTerms.one > 0, JSON.stringify(withTerms));
       substitute(termModule, () => ({ isTermOf: () => true }));

@@ -1,6 +1,6 @@
 /** An atomic read fetches a large value from one replica, and only versions from the others. */
 
-import { PeerTable } from "../../../actors/coordinator/peer_table.ts";
+import { Messenger } from "../../../actors/coordinator/messenger.ts";
 import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
 import { isDeleted } from "../../../actors/dynamo/object/history.ts";
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
@@ -44,8 +44,8 @@ function inScene(nodes: number, play: (scene: Scene) => Promise<void>): Promise<
     await sleep(100);
     const sent: Scene["sent"] = [];
     let deaf = "";
-    substituteMethod(PeerTable.prototype, "write", (honest) =>
-      function (this: PeerTable, to, write) {
+    substituteMethod(Messenger.prototype, "write", (honest) =>
+      function (this: Messenger, to, write) {
         sent.push({ ...write, to });
         return to === deaf || honest.call(this, to, write);
       });
@@ -79,8 +79,8 @@ Deno.test("a read at an owner sends no value, a read elsewhere one, and a change
   inScene(4, checkBytes));
 
 Deno.test("planted bug: every replica sends its value; the count of the bytes shows it", async () => {
-  substituteMethod(PeerTable.prototype, "read", (honest) =>
-    function (this: PeerTable, node, read) {
+  substituteMethod(Messenger.prototype, "read", (honest) =>
+    function (this: Messenger, node, read) {
       return honest.call(this, node, { ...read, withoutValues: false });
     });
   await assertRejects(() => inScene(4, checkBytes), Error, "too many copies");

@@ -2,7 +2,7 @@
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
+import { ChangeAttempt, LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
 import { failureOf, machine, others, replicasOf } from "../stage.ts";
 import {
   type AtomicStage,
@@ -160,15 +160,15 @@ Deno.test("if all disks take more than a second for a sync, changes succeed, and
 
 Deno.test("planted bug: no member passes changes on, and two leaders take the term from each other", async () => {
   substituteMethod(LeaderRouter.prototype, "findHop", () =>
-    async function (this: LeaderRouter, leader) {
-      return await this.reaches(leader) ? leader : null;
+    function* (this: LeaderRouter, leader) {
+      return (yield* this.reaches(leader)) ? leader : null;
     });
   const cuts = pairsOf(3).map(([a, b]): Cut => [a, b, true]);
   await assertRejects(() => cutLinks(3, cuts, 1_500), Error, "new terms");
 });
 
 Deno.test("planted bug: a node does not watch the leader that owes it an answer, and waits too long", async () => {
-  substituteMethod(LeaderRouter.prototype, "watch", () => () => {});
+  substituteMethod(ChangeAttempt.prototype, "onTick", () => () => undefined);
   await assertRejects(() => loseLeader(3, "hung"), Error, "no success within");
 });
 
