@@ -14,6 +14,7 @@ import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
 import { toHex } from "../../../storage/util/bytes.ts";
 import * as plainWrite from "../../../actors/coordinator/plain_write.ts";
 import { Messenger } from "../../../actors/coordinator/messenger.ts";
+import * as putModule from "../../../actors/coordinator/put.ts";
 import * as readQuorum from "../../../actors/dynamo/quorum/read_quorum.ts";
 import * as writeQuorum from "../../../actors/dynamo/quorum/write_quorum.ts";
 import * as preferenceList from "../../../actors/dynamo/ring/preference_list.ts";
@@ -291,10 +292,12 @@ export const QUORUM_BUGS: readonly Bug[] = [
     breaks: "the write may still happen, though the client was told that it did not",
     plan: APART,
     plant: () =>
-      substitute(
-        writeQuorum,
-        (honest) => ({ expiry: (...of) => ({ ...honest.expiry(...of), definite: true }) }),
-      ),
+      substitute(putModule, ({ put }) => ({
+        *put(write) {
+          const outcome = yield* put(write);
+          return !outcome.ok && outcome.code === "timeout" ? { ...outcome, definite: true } : outcome;
+        },
+      })),
   },
   {
     name: "a put tries only the first node of the preference list",

@@ -4,6 +4,7 @@
  * @module
  */
 
+import * as operation from "../../../actors/coordinator/operation.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import { ClusterClock } from "../../../actors/dynamo/gossip/cluster_clock.ts";
 import { Refill } from "../../../actors/repair/refiller.ts";
@@ -81,13 +82,13 @@ export async function powerCutAfterRead(race: Race): Promise<void> {
 /** A's change is stuck before it is sent. B makes a change with C, and C loses its disk. Then A's change reaches C. */
 async function loseDisk(race: Race, isRefilled: boolean): Promise<void> {
   const { cluster, world, sleep } = race.stage;
-  const stall = Promise.withResolvers<void>();
+  let isStalled = true;
   let isFirst = true;
   substitute(leaderModule, ({ commit }) => ({
     *commit(host, ...given) {
       const stalled = Object.create(host, { create: { value: host.create.bind(host) } });
       stalled.write = function* (...sent: Parameters<typeof host.write>) {
-        if (isFirst) isFirst = false, yield stall.promise;
+        if (isFirst) isFirst = false, yield* operation.until(() => !isStalled, Infinity);
         return yield* host.write(...sent);
       };
       return yield* commit(stalled, ...given);
@@ -108,7 +109,7 @@ async function loseDisk(race: Race, isRefilled: boolean): Promise<void> {
   await cluster.start(race.owners.C);
   await sleep(2_500);
   race.limit("A", { changes: "AC" });
-  stall.resolve();
+  isStalled = false;
   await sleep(500);
   mayRefill = true;
   await cluster.heal();

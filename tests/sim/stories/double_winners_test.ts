@@ -90,7 +90,7 @@ for (const [title, race] of Object.entries(AT_TWO_NODES)) {
       substitute(termModule, () => ({ isTermOf: () => true }));
       substitute(leaderModule, () => ({
         *takeTerm() {
-          yield;
+          yield* [];
           return NO_TERM;
         },
       }));
