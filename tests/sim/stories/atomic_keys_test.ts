@@ -2,6 +2,8 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { SelfCheck } from "../../../actors/coordinator/self_check.ts";
+import { SUITABLE } from "../../../actors/dynamo/gossip/suitability.ts";
 import { SimulatedFile } from "../../../actors/simulated/file.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { machine, others, replicasOf, statusOf } from "../stage.ts";
@@ -75,6 +77,8 @@ Deno.test("a leader that takes seconds to receive a large value does not count a
     const client = await cluster.connect({ to: [second] });
     await client.increment("k");
     const { context } = await client.get("k");
+    // Otherwise the leader would find itself slow, and would hand over its partitions.
+    substituteMethod(SelfCheck.prototype, "judge", () => () => SUITABLE);
     for (const index of others(3, second)) world.slowNode(machine(index), 35);
     const [begunMs, value] = [world.now(), new Uint8Array(LIMITS.valueBytes)];
     assert((await client.compareAndSet("k", value, { context, timeoutMs: 60_000 })).isWritten);

@@ -19,6 +19,7 @@ import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../engines.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
+import { SIMULATED_PATH } from "../../../net/cluster/machine.ts";
 import { stopAntiEntropy } from "../stop_anti_entropy.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -224,6 +225,14 @@ testWithSubstitutes(
   },
 );
 
+/** The worst power cut: the disk keeps nothing that was not synced. */
+function loseAllUnsynced({ cluster, world }: Stage, index: number): void {
+  cluster.kill(index);
+  const disk = world.disk(machine(index));
+  const directories = [...disk.snapshot()].filter(([, bytes]) => bytes === null);
+  disk.restore(new Map([...directories, ...disk.durableFiles(SIMULATED_PATH)]));
+}
+
 /** Cut the power of the stand-ins after they have acknowledged a write. The owners must receive it all the same. */
 function powerCut(internals: NodeInternals = {}, seed = 1): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM, internals, seed }, async (stage) => {
@@ -232,7 +241,10 @@ function powerCut(internals: NodeInternals = {}, seed = 1): Promise<void> {
     await take(stage, primaries, strangers);
     const client = await cluster.connect({ to: strangers });
     await client.put("k", "v");
-    for (const index of strangers) cluster.kill(index, { power: true });
+    for (const index of strangers) {
+      if (seed === 1) loseAllUnsynced(stage, index);
+      else cluster.kill(index, { power: true });
+    }
     for (const index of [...strangers, ...primaries]) await cluster.start(index);
     await until(async () => await held(stage, strangers) === 0);
     const reader = await cluster.connect();
