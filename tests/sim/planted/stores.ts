@@ -76,7 +76,10 @@ function forgeChecksums(file: DiskFile): void {
   file.read(bytes, 0);
   for (let at = SEGMENT_HEADER_BYTES; at + RECORD_HEADER_BYTES <= bytes.length;) {
     const record = decodeRecordHeader(header.seed, at, bytes, at);
-    if (record === null) return;
+    if (record === null) {
+      at++; // the header is damaged, so search for the next one
+      continue;
+    }
     const payload = bytes.subarray(at + RECORD_HEADER_BYTES, at + RECORD_HEADER_BYTES + record.payloadBytes);
     putRecordHeader(header.seed, at, bytes, at, { ...record, payloadCrc: crc32c(payload) });
     if (payload.length === record.payloadBytes) file.write(bytes.subarray(at, at + RECORD_HEADER_BYTES), at);
