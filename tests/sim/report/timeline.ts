@@ -89,10 +89,11 @@ export function timelineOf(
 /** The groups of messages. All others are about the connection. */
 const GROUPS: Readonly<Record<string, Group>> = {
   ...{ get: "request", put: "request", got: "answer", done: "answer", failed: "answer" },
+  ...{ change: "request", apply: "request", changed: "answer", applied: "answer" },
   ...{ read: "replica", write: "replica" },
   ...{ "read-answer": "replica answer", "write-answer": "replica answer", stored: "replica answer" },
   ...{ control: "control", "control-reply": "control", admin: "control", "admin-reply": "control" },
-  ...{ ping: "gossip", pong: "gossip", bytes: "bytes" },
+  ...{ ping: "gossip", pong: "gossip", probe: "gossip", probed: "gossip", bytes: "bytes" },
 };
 
 function messageSent(

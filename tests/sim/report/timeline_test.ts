@@ -18,7 +18,18 @@ function ofType<T extends TimelineEvent["type"]>(timeline: readonly TimelineEven
 }
 
 /** Types of messages that are sent only in some cases, so a history need not have them. */
-const RARE = ["refused", "failed", "keep", "read-hint", "stored", "change", "changed", "notice"];
+const RARE = [
+  "refused",
+  "failed",
+  "keep",
+  "read-hint",
+  "stored",
+  "change",
+  "changed",
+  "apply",
+  "applied",
+  "notice",
+];
 
 /** Returns the parts of a history that are missing in its timeline. */
 function lacking(timeline: readonly TimelineEvent[], { messages, lines }: Watched, of: Report): string[] {

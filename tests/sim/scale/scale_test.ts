@@ -48,7 +48,7 @@ for (const [nodes, spreads, lives] of [[3, 60, 20], [7, 60, 20], [30, 40, 6], [1
 }
 
 Deno.test("the bytes of a gossip round stop growing when a cluster has more members than fit into a message", () => {
-  assertEquals([10, 64, 65, 1_000].map(expectedBytes), [1_700, 10_556, 10_556, 10_556]);
+  assertEquals([10, 64, 65, 1_000].map(expectedBytes), [1_820, 11_324, 11_324, 11_324]);
 });
 
 Deno.test("a simulation has the same result if every gossip message is encoded and decoded", () => {
@@ -187,7 +187,7 @@ testWithSubstitutes(
   () => {
     substitute(membershipModule, () => ({ Membership: Chatterer }));
     const findings = measured(100, 0, { spreads: 0, lives: 1 });
-    assertMatch(findings.problems().join(), /a round costs \d+ bytes, more than 10556/);
+    assertMatch(findings.problems().join(), /a round costs \d+ bytes, more than 11324/);
   },
 );
 
