@@ -20,7 +20,9 @@ import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { type ChangeCall, definitely, type RoutedChange } from "../messages/coordinator_protocol.ts";
 import {
+  carryMs,
   LEADER_GRACE_MS,
+  PEER_TIMEOUT_MS,
   RETRY_FOR_MS,
   RETRY_MS,
   SEARCH_AFTER_MS,
@@ -246,7 +248,8 @@ export class ChangeAttempt implements Operation<AtomicOutcome> {
   }
 
   onTick(): AtomicOutcome | undefined {
-    return this.local.messenger.peers.isLost(this.node, this.#sentAt)
+    const timeoutMs = PEER_TIMEOUT_MS + carryMs(sizeOfChange(this.routed.change));
+    return this.local.messenger.peers.isLost(this.node, this.#sentAt, timeoutMs)
       ? this.onPeerLost(this.node)
       : undefined;
   }
