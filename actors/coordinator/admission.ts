@@ -26,7 +26,7 @@ export function isLarge(sizeBytes: number): boolean {
   return sizeBytes >= LARGE_BYTES;
 }
 
-export class Admission {
+export class WriteAdmission {
   readonly creating: AdmissionLane;
   readonly forwarding: AdmissionLane;
 

@@ -18,13 +18,13 @@ import type { Failure } from "../dynamo/quorum/failure.ts";
 import { isStale } from "../dynamo/recovery/gc_rounds.ts";
 import { effectiveQuorum, type Quorum, type Ring } from "../dynamo/ring/ring.ts";
 import {
-  type CallOutcome,
   type ChangeCall,
   type CoordinatorProtocol,
   definitely,
   type GetOutcome,
   type GetRequest,
   type KeyCall,
+  type KeyOutcome,
   type KvProtocol,
   type Origin,
   type OriginProtocol,
@@ -33,7 +33,7 @@ import {
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { MIN_LEFT_MS, PROBE_MS } from "../messages/timeouts.ts";
 import type { Handlers, Ref } from "../runtime/messages.ts";
-import { Admission, isLarge } from "./admission.ts";
+import { isLarge, WriteAdmission } from "./admission.ts";
 import type { Consistency, PlainConsistency } from "./consistency.ts";
 import { DeliveryOperation } from "./delivery.ts";
 import { GetOperation } from "./get_operation.ts";
@@ -90,7 +90,7 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
 class Coordinator {
   readonly #context: NodeContext<CoordinatorProtocol>;
   readonly #operations: Operations;
-  readonly #admission: Admission;
+  readonly #admission: WriteAdmission;
   readonly #router: LeaderRouter;
   readonly #handover: Handover;
   #callsInFlight = 0;
@@ -109,7 +109,7 @@ class Coordinator {
   ) {
     this.#context = messenger.context;
     this.#operations = new Operations(messenger);
-    this.#admission = new Admission(this.#operations);
+    this.#admission = new WriteAdmission(this.#operations);
     const leader = new Leader(options, this.#operations, this.#admission);
     this.#router = new LeaderRouter(leader);
     this.#handover = new Handover(leader, isRestart ? null : options.peers.suitabilityOf(messenger.self));
@@ -123,7 +123,7 @@ class Coordinator {
     const operations = this.#operations;
     const promise = <T>(steps: Steps<T>) => new Promise<T>((resolve) => operations.run(steps, resolve));
     const onReply = (correlationId: number, from: NodeId, reply: OperationReply) => {
-      peers.onHeard(from);
+      if (from !== self) peers.onHeard(from);
       operations.onReply(correlationId, from, reply);
     };
     return {
@@ -190,7 +190,7 @@ class Coordinator {
   #serve(
     sender: Origin,
     call: KeyCall & Partial<Pick<ChangeCall, "change">>,
-    steps: Steps<CallOutcome>,
+    steps: Steps<KeyOutcome>,
   ): void {
     const begunAt = this.messenger.now();
     if (begunAt >= call.deadline) return this.#answer(sender, call, TOO_LATE);
@@ -206,7 +206,7 @@ class Coordinator {
     });
   }
 
-  #answer({ origin, correlationId }: Origin, { span }: KeyCall, outcome: CallOutcome): void {
+  #answer({ origin, correlationId }: Origin, { span }: KeyCall, outcome: KeyOutcome): void {
     // `Kv` ends the spans of its own calls.
     if (span !== undefined && origin.actor === "coordinator") {
       span.set({ origin: origin.actor });

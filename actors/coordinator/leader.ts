@@ -32,7 +32,7 @@ import { ScriptEngine } from "../lua/engine.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../messages/coordinator_protocol.ts";
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../messages/timeouts.ts";
 import { Stalls } from "../runtime/stalls.ts";
-import { type Admission, isLarge, NO_TURN } from "./admission.ts";
+import { isLarge, NO_TURN, type WriteAdmission } from "./admission.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
 import type { Messenger } from "./messenger.ts";
 import { type Operations, pauseUntil, perform, type Steps, until } from "./operation.ts";
@@ -78,7 +78,7 @@ export class Leader {
   constructor(
     readonly options: CoordinatorOptions,
     readonly operations: Operations,
-    readonly admission: Admission,
+    readonly admission: WriteAdmission,
   ) {
     this.messenger = operations.messenger;
     const { clock } = this.messenger.context.environment;

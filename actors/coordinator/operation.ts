@@ -15,7 +15,7 @@ import { NumberMap } from "../../storage/util/number_map.ts";
 import type { StepResult, Steps } from "../dynamo/atomic/leader.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
-import type { CallOutcome } from "../messages/coordinator_protocol.ts";
+import type { KeyOutcome } from "../messages/coordinator_protocol.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
 import { TICK_MS } from "../messages/timeouts.ts";
 import type { Messenger } from "./messenger.ts";
@@ -28,7 +28,7 @@ export type OperationReply =
   | { readonly kind: "write"; readonly answer: WriteAnswer }
   | { readonly kind: "created"; readonly answer: VersionAnswer }
   | { readonly kind: "step"; readonly answer: StepResult<object> }
-  | { readonly kind: "outcome"; readonly answer: CallOutcome };
+  | { readonly kind: "outcome"; readonly answer: KeyOutcome };
 
 /**
  * Each method returns the result `T` if the operation has ended, and undefined if it still waits. After its result, an

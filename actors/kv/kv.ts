@@ -142,12 +142,12 @@ export class Kv {
 
   /** Fails all calls, because the port's actor stops. Its timers have ended, so the clock serves the leases. */
   close(): void {
+    const { clock } = this.context.environment;
     this.isDraining = true;
     for (const call of this.#calls.all()) {
       const leaseEnd = this.#leaseEndOf(call);
       if (leaseEnd === null) this.#fail(call, "unavailable", "the port stopped during the request");
-      else {this.context.environment.clock.after(Math.max(0, leaseEnd - this.#now()), () =>
-          this.#expire(call));}
+      else clock.after(Math.max(0, leaseEnd - this.#now()), () => this.#expire(call));
     }
   }
 
@@ -269,7 +269,7 @@ export class Kv {
     if (!this.#calls.remove(call)) return;
     const { request, reply, followers } = call;
     this.#coalescers.get(request.kind)?.leave(call);
-    if (followers !== null) { for (const follower of followers) this.#finish(follower, outcome); }
+    followers?.forEach((follower) => this.#finish(follower, outcome));
     this.options.metrics.record(
       mayWrite(request) ? "writes" : "reads",
       outcome,

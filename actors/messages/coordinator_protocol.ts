@@ -72,7 +72,7 @@ export interface PutSuccess {
 export type GetOutcome = GetSuccess | Failure;
 /** The outcome of a write or delete. */
 export type PutOutcome = PutSuccess | Failure;
-export type CallOutcome = GetOutcome | PutOutcome | AtomicOutcome;
+export type KeyOutcome = GetOutcome | PutOutcome | AtomicOutcome;
 
 /** The sender of a request, which gets the outcome. */
 export interface Origin {
@@ -240,7 +240,7 @@ export const failureFields = {
 export const failure = published<Failure>()(struct(failureFields));
 
 export type OriginProtocol = {
-  answer: [{ correlationId: number; outcome: CallOutcome }, void];
+  answer: [{ correlationId: number; outcome: KeyOutcome }, void];
 };
 
 /** The actors to which the ports send calls. */
@@ -248,7 +248,7 @@ export type CallActor = "coordinator" | "key_lister";
 
 /** The messages that `Kv` handles for its port. */
 export type KvProtocol = {
-  answer: [{ correlationId: number; outcome: CallOutcome | Listed | ListedItems }, void];
+  answer: [{ correlationId: number; outcome: KeyOutcome | Listed | ListedItems }, void];
   /** An actor has crashed, and has lost its calls. The listener passes this on to the other ports. */
   abandoned: [{ actor: CallActor }, void];
   /** Fail the calls whose time is over. Sent by the port's own timer. */

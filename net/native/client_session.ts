@@ -1,7 +1,7 @@
 /** The connection of one client. Its requests become calls of `Kv`, and the outcomes are sent back. */
 
 import type { User } from "../../actors/messages/users.ts";
-import { definitely, type GetOutcome, type PutOutcome } from "../../actors/messages/coordinator_protocol.ts";
+import { definitely, type KeyOutcome } from "../../actors/messages/coordinator_protocol.ts";
 import type { Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
@@ -15,7 +15,6 @@ import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { askForClient } from "./operator_requests.ts";
 import type { Requester } from "../../actors/kv/kv_request.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
-import type { AtomicOutcome } from "../../actors/dynamo/atomic/leader.ts";
 import { readMessage, writeMessage } from "../wire/messages/message.ts";
 import { CHANGE, CHANGED, GET, NOTICE, PUT } from "../wire/messages/key_messages.ts";
 import { InFlight, Window } from "../wire/window.ts";
@@ -23,8 +22,6 @@ import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /** While backpressure keeps the node from reading a client's requests, it sends a pong this often as a sign of life. */
 const ALIVE_MS = 50;
-
-type KeyOutcome = GetOutcome | PutOutcome | AtomicOutcome;
 
 /** A read, write or atomic change of a client that has no answer yet. */
 class SessionRequest implements Requester<KeyOutcome> {

@@ -26,7 +26,7 @@ function overwriting(key: string, context: Uint8Array): Uint8Array {
   writeMessage(writer, HELLO, { number: 0 }, { version: PROTOCOL_VERSION, facts: null });
   const value = encodeUtf8("stolen");
   const put = { key: encodeUtf8(key), value, crc32c: crc32c(value), context, w: 1, forwarded: false };
-  writeMessage(writer, PUT, { number: 1 }, { ...put, requestId: "ab".repeat(16) });
+  writeMessage(writer, PUT, { number: 1 }, { ...put, kind: "put", requestId: "ab".repeat(16) });
   return concatBytes(...writer.take());
 }
 

@@ -2,7 +2,13 @@
 
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
-import { type AtomicVerb, type Call, type History, type Operation, WRITTEN } from "./checkers/history.ts";
+import {
+  type AtomicVerb,
+  type Call,
+  type ClientOperation,
+  type History,
+  WRITTEN,
+} from "./checkers/history.ts";
 import { isStepVerb, LOOK, STEPS, type StepVerb, textOf } from "./checkers/redis_model.ts";
 import { typeOf, uniqueValue } from "./plans/key_types.ts";
 import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
@@ -12,7 +18,7 @@ interface Seen {
   /** The id of the call that has seen it. */
   readonly id: number;
   readonly context: Uint8Array;
-  /** See {@link Operation.expected}. */
+  /** See {@link ClientOperation.expected}. */
   readonly expected: readonly (string | null)[];
 }
 
@@ -32,7 +38,7 @@ const timeoutMs = REDIS_TIMEOUT_MS;
  * large that only one replica sends it to a reader. The history has the values without the ending.
  */
 const PADDING = ".".repeat(5_000);
-const padded = ({ key, id, value }: Operation) =>
+const padded = ({ key, id, value }: ClientOperation) =>
   typeOf(key) === "anytype" && id % 2 === 0 && value ? value + PADDING : value;
 const unpadded = (reply: unknown) => textOf(reply).replaceAll(PADDING, "");
 
@@ -49,7 +55,7 @@ export class AtomicCaller {
   ) {}
 
   /** Makes a call. It writes a value that no other call writes. A compare-and-set expects what `get` has last seen. */
-  async call(verb: AtomicVerb, key: string, options: AtomicOptions = {}): Promise<Operation> {
+  async call(verb: AtomicVerb, key: string, options: AtomicOptions = {}): Promise<ClientOperation> {
     const { history } = this;
     const { ttlMs, deletes = false, isFinal = false } = options;
     const seen = this.#seen.get(key);
@@ -74,7 +80,7 @@ export class AtomicCaller {
     return operation;
   }
 
-  async #send(operation: Operation, { ttlMs }: AtomicOptions): Promise<readonly string[]> {
+  async #send(operation: ClientOperation, { ttlMs }: AtomicOptions): Promise<readonly string[]> {
     const { id, verb, key } = operation;
     if (isStepVerb(verb)) return await this.#sendStep(operation, verb);
     const value = padded(operation);
@@ -102,7 +108,7 @@ export class AtomicCaller {
     return reply === null ? [] : [unpadded(reply)];
   }
 
-  async #sendStep(operation: Operation, verb: StepVerb): Promise<readonly string[]> {
+  async #sendStep(operation: ClientOperation, verb: StepVerb): Promise<readonly string[]> {
     const { strings } = this;
     const spell = (line: string) =>
       line.replace(/^\w+/, `$& ${operation.key}`).replace("$", padded(operation) ?? "");

@@ -19,7 +19,7 @@ import { Durability } from "./checkers/durability.ts";
 import { clockErrorOf } from "./checkers/expired.ts";
 import { CONNECT_MS, endingOf, indexOf, SETTLE_MS } from "./ending.ts";
 import { type Figure, figuresOf, joinsOf } from "./report/figures.ts";
-import { History, type Operation } from "./checkers/history.ts";
+import { type ClientOperation, History } from "./checkers/history.ts";
 import { countUndecided } from "./checkers/linearizable.ts";
 import { withOneDown } from "./checkers/one_down.ts";
 import { Resent } from "./checkers/resent.ts";
@@ -50,7 +50,7 @@ export interface Report {
   /** The plan that was played. */
   readonly plan: Plan;
   /** The calls of all clients, and the answers. */
-  readonly operations: readonly Operation[];
+  readonly operations: readonly ClientOperation[];
   /** Everything that the nemesis did, with times and nodes. */
   readonly troubles: Cluster["troubles"];
   /** The findings of the checkers. Empty if everything is correct. */

@@ -9,7 +9,7 @@ import type { DeleteOptions, GetOptions, PutOptions } from "../../net/client/cli
 import { DenamoError } from "../../net/client/errors.ts";
 import { GetResult } from "../../net/client/found.ts";
 import { AtomicCaller } from "./atomic_caller.ts";
-import type { History, Operation } from "./checkers/history.ts";
+import type { ClientOperation, History } from "./checkers/history.ts";
 import { amountOf, PARENT, typeOf } from "./plans/key_types.ts";
 import type { Plan, PlannedCall } from "./plans/plan.ts";
 import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
@@ -85,7 +85,7 @@ export class Caller {
   }
 
   /** Read a key. */
-  get(key: string, asked: Asked): Promise<Operation> {
+  get(key: string, asked: Asked): Promise<ClientOperation> {
     const { timeoutMs, quorum, isFinal = false } = asked;
     const r = quorum || this.#defaults.r;
     const other = typeOf(key) === "string" ? this.#client : this.#strings!;
@@ -113,7 +113,7 @@ export class Caller {
     key: string,
     value: string | null,
     asked: Asked & { readonly informed: boolean },
-  ): Promise<Operation> {
+  ): Promise<ClientOperation> {
     const { timeoutMs, quorum, informed, badContext, isFinal = false } = asked;
     const w = quorum || this.#defaults.w;
     const seen = informed && !badContext ? this.#read.get(key) : undefined;
@@ -144,7 +144,7 @@ export class Caller {
   }
 
   /** Write a key and replace whatever it holds; the value null deletes it. */
-  replace(key: string, value: string | null, asked: Asked): Promise<Operation> {
+  replace(key: string, value: string | null, asked: Asked): Promise<ClientOperation> {
     const { timeoutMs, quorum } = asked;
     const { r, w } = this.#defaults;
     const operation = this.#begin({
@@ -199,7 +199,7 @@ export class Caller {
   }
 
   /** Add a number to a counter. An increment needs a majority of the owners, whatever W is. */
-  add(key: string, amount: string, { timeoutMs }: Asked): Promise<Operation> {
+  add(key: string, amount: string, { timeoutMs }: Asked): Promise<ClientOperation> {
     const terms = { timeoutMs, quorum: (this.#defaults.n >> 1) + 1, sloppy: false };
     const operation = this.#begin({ kind: "put", key, value: amount, adds: true, ...terms });
     return this.#settle(operation, async () => {
@@ -213,12 +213,12 @@ export class Caller {
 
   /** The next number that no write of a counter has used. */
   nextAmount(): string {
-    const isUsed = ({ key, value }: Operation) => value !== null && typeOf(key) === "counter";
+    const isUsed = ({ key, value }: ClientOperation) => value !== null && typeOf(key) === "counter";
     return amountOf(this.#history.operations.filter(isUsed).length);
   }
 
   /** List all items. Listings never ask stand-ins. */
-  range({ timeoutMs, isFinal = false }: Pick<Asked, "timeoutMs" | "isFinal">): Promise<Operation> {
+  range({ timeoutMs, isFinal = false }: Pick<Asked, "timeoutMs" | "isFinal">): Promise<ClientOperation> {
     const quorum = this.#defaults.r;
     const operation = this.#begin({ kind: "range", key: PARENT, timeoutMs, quorum, isFinal, sloppy: false });
     return this.#settle(operation, async () => {
@@ -228,7 +228,7 @@ export class Caller {
   }
 
   /** Change at the Redis port when a string or a counter expires: after `ttlMs`, or never. */
-  expire(key: string, { ttlMs }: Pick<Asked, "ttlMs">): Promise<Operation> {
+  expire(key: string, { ttlMs }: Pick<Asked, "ttlMs">): Promise<ClientOperation> {
     const terms = { timeoutMs: REDIS_TIMEOUT_MS, quorum: this.#defaults.r, sloppy: false };
     const operation = this.#begin({ kind: "expire", key, ...terms, ...(ttlMs !== undefined && { ttlMs }) });
     return this.#settle(operation, async () => {
@@ -237,16 +237,16 @@ export class Caller {
     });
   }
 
-  #begin(call: Omit<Parameters<History["begin"]>[0], "client">): Operation {
+  #begin(call: Omit<Parameters<History["begin"]>[0], "client">): ClientOperation {
     return this.#history.begin({ client: this.#name, ...call });
   }
 
   /** Record how a call ends. `last` returns the operation that is then under way. */
   async #settle(
-    operation: Operation,
+    operation: ClientOperation,
     call: () => Promise<readonly string[]>,
-    last: () => Operation = () => operation,
-  ): Promise<Operation> {
+    last: () => ClientOperation = () => operation,
+  ): Promise<ClientOperation> {
     try {
       const values = await call();
       this.#history.succeed(last(), values);

@@ -2,7 +2,7 @@
 
 import { atomicCallsByKey, isQuiet, isRead } from "./atomic_effects.ts";
 import type { Ending, Evidence, Violation } from "./evidence.ts";
-import { brief, describe, type Operation } from "./history.ts";
+import { brief, type ClientOperation, describe } from "./history.ts";
 import { WRONG_TYPE } from "./redis_model.ts";
 
 /**
@@ -17,7 +17,7 @@ export function refusalsHaveCauses(
     return calls.filter(isQuiet).flatMap((refused) => {
       const seen = refused.verb === "WATCH" ? refused : calls.find(({ id }) => id === refused.context);
       if (seen === undefined) return [];
-      const isCause = (write: Operation) => {
+      const isCause = (write: ClientOperation) => {
         const { startMs, endMs, outcome, ttlMs } = write;
         if (startMs > refused.endMs) return false;
         if (outcome !== "ok" || write !== seen && endMs > seen.startMs) return true;

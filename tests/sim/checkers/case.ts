@@ -1,6 +1,6 @@
 /** Prepares the evidence once for all checkers. */
 
-import type { Operation } from "./history.ts";
+import type { ClientOperation } from "./history.ts";
 import { amountsIn, originsOf, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
 import { KeyHistory } from "./key_history.ts";
@@ -33,7 +33,7 @@ export function caseOf(evidence: Evidence, strict = false): Case {
  * The operations of each key. A read of a counter shows the writes that the number consists of. A read of a shared
  * key shows the writes that appends have joined. A listing becomes one read of each item.
  */
-function byKey(operations: readonly Operation[]): Map<string, Operation[]> {
+function byKey(operations: readonly ClientOperation[]): Map<string, ClientOperation[]> {
   const keys = Map.groupBy(operations.filter(({ kind }) => kind !== "range"), ({ key }) => key);
   for (const [key, some] of keys) {
     if (typeOf(key) === "counter") {
@@ -46,7 +46,9 @@ function byKey(operations: readonly Operation[]): Map<string, Operation[]> {
         })),
       );
     } else if (typeOf(key) === "shared") {
-      const partsOf = ({ values }: Operation) => [...new Set(values.flatMap((text) => originsOf(key, text)))];
+      const partsOf = (
+        { values }: ClientOperation,
+      ) => [...new Set(values.flatMap((text) => originsOf(key, text)))];
       keys.set(key, some.map((one) => ({ ...one, values: partsOf(one) })));
     }
   }
@@ -57,7 +59,7 @@ function byKey(operations: readonly Operation[]): Map<string, Operation[]> {
     );
     for (const key of items) {
       const values = (found.get(key) ?? []).map(([, value]) => value!);
-      const read: Operation = { ...range, kind: "get", key, values };
+      const read: ClientOperation = { ...range, kind: "get", key, values };
       keys.set(key, [...keys.get(key) ?? [], read]);
     }
   }

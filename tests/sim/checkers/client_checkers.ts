@@ -1,6 +1,6 @@
 /** Checkers of what clients were told: invariants 1, 2 and 3, and the first halves of 6 and 7 (see `checkers.ts`). */
 
-import { describe, type Operation } from "./history.ts";
+import { type ClientOperation, describe } from "./history.ts";
 import { typeOf } from "../plans/key_types.ts";
 import type { Case } from "./case.ts";
 import type { Violation } from "./evidence.ts";
@@ -56,7 +56,9 @@ export function siblingsAreConcurrent(evidence: Case): Violation[] {
  * Finds every write `back` that a read shows although it was replaced. The write that replaced it is also shown by
  * the read, or the read must have known it.
  */
-export function* returned({ keys }: Case): Generator<Readonly<Record<"read" | "write" | "back", Operation>>> {
+export function* returned(
+  { keys }: Case,
+): Generator<Readonly<Record<"read" | "write" | "back", ClientOperation>>> {
   for (const history of keys.values()) {
     for (const read of history.reads) {
       const shown = history.shown(read);
@@ -172,7 +174,7 @@ export function listingsAreInOrder({ operations }: Case): Violation[] {
  * is reported too, because nothing is known about it.
  */
 export function everythingIsReadable({ operations }: Case): Violation[] {
-  const last = new Map<string, Operation | null>();
+  const last = new Map<string, ClientOperation | null>();
   for (const operation of operations) {
     if (operation.isFinal) last.set(operation.key, operation);
     else if (!last.has(operation.key)) last.set(operation.key, null);
@@ -202,7 +204,7 @@ const MAX_PAGES = 20;
  */
 export function deadlinesAreKept({ operations }: Case): Violation[] {
   // The call `WATCH` is two requests, each with its own deadline: a read, and then `EXEC` (seed 396755598).
-  const limitMs = ({ kind, verb, timeoutMs }: Operation) =>
+  const limitMs = ({ kind, verb, timeoutMs }: ClientOperation) =>
     (verb === "WATCH" ? 2 : 1) * ((kind === "range" ? MAX_PAGES : 1) * timeoutMs + LATE_MS);
   return operations
     .filter((operation) => operation.endMs - operation.startMs > limitMs(operation))
@@ -243,7 +245,7 @@ export function quorumsAreFound({ operations, replicas, troubled }: Case): Viola
 
 function eachRead(
   keys: ReadonlyMap<string, KeyHistory>,
-  judge: (read: Operation, history: KeyHistory) => Violation[],
+  judge: (read: ClientOperation, history: KeyHistory) => Violation[],
 ): Violation[] {
   return [...keys.values()].flatMap((history) => history.reads.flatMap((read) => judge(read, history)));
 }

@@ -1,13 +1,13 @@
 /** Finds the calls that prove a violation, and the events that led to it. */
 
 import type { Violation } from "./checkers.ts";
-import { describe, type Operation } from "./history.ts";
+import { type ClientOperation, describe } from "./history.ts";
 import type { Report } from "../scenario.ts";
 
 /** The evidence for a violation. */
 export interface Conviction {
   /** The calls that the violation names. */
-  readonly calls: readonly Operation[];
+  readonly calls: readonly ClientOperation[];
   /**
    * When the violation was certain: at the end of the last call that it names. If it names none, at the end of the
    * last call for its key, or of the last call at all.
@@ -16,7 +16,7 @@ export interface Conviction {
 }
 
 /** Find the calls that a violation names. Its text contains them in the format of `describe`. */
-export function convictionOf({ detail, key }: Violation, operations: readonly Operation[]): Conviction {
+export function convictionOf({ detail, key }: Violation, operations: readonly ClientOperation[]): Conviction {
   const cited = new Set([...detail.matchAll(/#(\d+) \d+\.\d/g)].map(([, id]) => Number(id)));
   const calls = [...cited].flatMap((id) => operations[id] ?? []);
   const about = calls.length > 0 ? calls : operations.filter((one) => one.key === key);

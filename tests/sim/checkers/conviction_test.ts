@@ -2,13 +2,13 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Violation } from "./checkers.ts";
-import { describe, type Operation } from "./history.ts";
+import { type ClientOperation, describe } from "./history.ts";
 import { planOf } from "../plans/plan.ts";
 import type { Report } from "../scenario.ts";
 import { explainRun } from "./conviction.ts";
 
 /** A call that takes 5 ms. */
-function call(id: number, startMs: number, key: string): Operation {
+function call(id: number, startMs: number, key: string): ClientOperation {
   return {
     ...{ id, client: "c0", kind: "get", key, value: null, context: null, asked: 0 },
     ...{ quorum: 2, timeoutMs: 500, startMs },

@@ -18,7 +18,7 @@ import type { SimulatedDisk } from "../../../actors/simulated/disk.ts";
 import type { Change, Engine } from "../../../storage/engine/engine.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
 import type { Violation } from "./checkers.ts";
-import { describe, type Operation } from "./history.ts";
+import { type ClientOperation, describe } from "./history.ts";
 
 /** A place on a disk where some bytes were found. */
 interface Found {
@@ -108,7 +108,7 @@ export class Durability {
   }
 
   /** Check a write that a client was told has succeeded. `operations`: all calls of clients so far. */
-  onAcknowledged(operation: Operation, operations: readonly Operation[]): void {
+  onAcknowledged(operation: ClientOperation, operations: readonly ClientOperation[]): void {
     const { key, value } = operation;
     const quorum = Math.min(operation.quorum, this.#members);
     if (value === null || operations.some((other) => mayReplace(other, operation))) return;
@@ -131,7 +131,7 @@ export class Durability {
 }
 
 /** Whether another write may have replaced this one before it reached all replicas. Then they need not store it. */
-function mayReplace(other: Operation, { id, key, startMs }: Operation): boolean {
+function mayReplace(other: ClientOperation, { id, key, startMs }: ClientOperation): boolean {
   const isOver = other.outcome === "ok" || other.outcome === "failed";
   return other.id !== id && other.key === key && other.kind !== "get" &&
     (other.context !== null || other.asked > 0) && !(isOver && other.endMs <= startMs);

@@ -1,6 +1,6 @@
 /** The input of the checkers and their findings. Both are plain data, so that a test can write them by hand. */
 
-import type { Operation } from "./history.ts";
+import type { ClientOperation } from "./history.ts";
 
 /** The answers of a node about itself and its cluster, limited to the fields that are checked or counted. */
 export interface NodeView {
@@ -144,7 +144,7 @@ export interface Evidence {
    */
   readonly troubled?: number;
   /** The calls of all clients, and the answers. */
-  readonly operations: readonly Operation[];
+  readonly operations: readonly ClientOperation[];
   /** The state of the cluster in the end. */
   readonly ending: Ending;
 }

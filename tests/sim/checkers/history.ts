@@ -30,7 +30,7 @@ export type AtomicVerb = (typeof ATOMIC_VERBS)[number];
 export const WRITTEN = "written";
 
 /** One call of one client. Times are true simulated milliseconds. */
-export interface Operation {
+export interface ClientOperation {
   /** The index of the call in the history. */
   readonly id: number;
   /** The name of the client. */
@@ -95,10 +95,10 @@ export interface Operation {
 
 /** The properties of a call that are known when it begins. */
 export type Call =
-  & Pick<Operation, "client" | "kind" | "key" | "quorum" | "timeoutMs">
+  & Pick<ClientOperation, "client" | "kind" | "key" | "quorum" | "timeoutMs">
   & Partial<
     Pick<
-      Operation,
+      ClientOperation,
       | "value"
       | "adds"
       | "context"
@@ -117,19 +117,19 @@ export type Call =
 /** Records operations as they begin and end. */
 export class History {
   /** All operations, in the order in which they began. */
-  readonly operations: Operation[] = [];
+  readonly operations: ClientOperation[] = [];
   readonly #now: () => number;
-  readonly #onSuccess: (operation: Operation) => void;
+  readonly #onSuccess: (operation: ClientOperation) => void;
 
   /** @param now returns the true time @param onSuccess called with every operation that succeeds, when it does */
-  constructor(now: () => number, onSuccess: (operation: Operation) => void = () => {}) {
+  constructor(now: () => number, onSuccess: (operation: ClientOperation) => void = () => {}) {
     this.#now = now;
     this.#onSuccess = onSuccess;
   }
 
   /** Record the start of a call. */
-  begin(call: Call): Operation {
-    const operation: Operation = {
+  begin(call: Call): ClientOperation {
+    const operation: ClientOperation = {
       value: null,
       context: null,
       asked: 0,
@@ -147,7 +147,7 @@ export class History {
   }
 
   /** Record that a call succeeded. */
-  succeed(operation: Operation, values: readonly string[] = []): void {
+  succeed(operation: ClientOperation, values: readonly string[] = []): void {
     operation.endMs = this.#now();
     operation.outcome = "ok";
     operation.values = values;
@@ -155,7 +155,7 @@ export class History {
   }
 
   /** Record that a call failed. */
-  fail(operation: Operation, error: { readonly definite: boolean; readonly message: string }): void {
+  fail(operation: ClientOperation, error: { readonly definite: boolean; readonly message: string }): void {
     operation.endMs = this.#now();
     operation.outcome = error.definite ? "failed" : "unknown";
     operation.error = error.message;
@@ -163,7 +163,7 @@ export class History {
 }
 
 /** Describe an operation on one line, for people. */
-export function describe(operation: Operation): string {
+export function describe(operation: ClientOperation): string {
   const { id, client, kind, verb, key, value, adds, startMs, endMs, outcome, values, error } = operation;
   const what = `${verb ?? kind} ${key}${value === null ? "" : ` ${adds ? "+=" : "="} ${brief(value)}`}`;
   const isRead = kind === "get" || kind === "range" || kind === "atomic";
@@ -174,7 +174,7 @@ export function describe(operation: Operation): string {
 }
 
 /** The options of a call, in brackets. */
-function termsOf({ context, asked, sloppy, ttlMs, hasBadContext }: Operation): string {
+function termsOf({ context, asked, sloppy, ttlMs, hasBadContext }: ClientOperation): string {
   const terms = [
     ...(asked > 0 ? ["replacing all"] : context === null ? [] : [`having read #${context}`]),
     ...(hasBadContext ? ["with a bad context"] : []),

@@ -20,7 +20,7 @@
  * plain write must not remove a change that began after it had ended, even if it has failed.
  */
 
-import type { Operation } from "./history.ts";
+import type { ClientOperation } from "./history.ts";
 import { type KeyType, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
 
@@ -49,37 +49,37 @@ export type Guarantees =
 /** The operations of one key. */
 export class KeyHistory {
   /** The reads that were answered, in the order in which they began. */
-  readonly reads: readonly Operation[];
+  readonly reads: readonly ClientOperation[];
   /** All writes, also those that failed. */
-  readonly writes: readonly Operation[];
+  readonly writes: readonly ClientOperation[];
   /** The type of the key. */
   readonly type: KeyType | undefined;
   readonly #terms: Guarantees;
   /** The writes that took effect at most once. */
   readonly #once: Writes;
   /** The calls that may have changed when a value expires. */
-  readonly #changes: readonly Operation[];
+  readonly #changes: readonly ClientOperation[];
   /** The index into `writes` of the write with this value. */
   readonly #byValue = new Map<string, number>();
   /** The answered reads, by id. */
-  readonly #causes = new Map<number, Operation>();
+  readonly #causes = new Map<number, ClientOperation>();
   /** For a write that replaces whatever is there: the read that its coordinator made first. */
-  readonly #questions = new Map<Operation, Operation>();
-  readonly #known = new Map<Operation, Writes>();
-  readonly #stale = new Map<Operation, Writes>();
+  readonly #questions = new Map<ClientOperation, ClientOperation>();
+  readonly #known = new Map<ClientOperation, Writes>();
+  readonly #stale = new Map<ClientOperation, Writes>();
   /**
    * The expiry that each write has set. An updated value depends on all values that the update read. Without
    * this memory the computation would take exponential time.
    */
-  readonly #expires = new Map<Operation, Expiry>();
-  readonly #atLeast = new Map<Operation, Writes>();
-  readonly #atMost = new Map<Operation, Writes>();
+  readonly #expires = new Map<ClientOperation, Expiry>();
+  readonly #atLeast = new Map<ClientOperation, Writes>();
+  readonly #atMost = new Map<ClientOperation, Writes>();
 
   /**
    * @param operations all operations of one key @param terms the highest N that applied, and what may
    * have been lost
    */
-  constructor(operations: readonly Operation[], terms: Guarantees) {
+  constructor(operations: readonly ClientOperation[], terms: Guarantees) {
     this.#terms = terms;
     this.reads = operations.filter(({ kind, outcome }) => kind === "get" && outcome === "ok");
     this.writes = operations.filter(({ kind }) => kind === "put" || kind === "del");
@@ -95,17 +95,17 @@ export class KeyHistory {
   }
 
   /** The write that put this value. */
-  writeOf(value: string): Operation | undefined {
+  writeOf(value: string): ClientOperation | undefined {
     return this.writes[this.#byValue.get(value) ?? -1];
   }
 
   /** The writes of a set, as a list. */
-  listed(set: Writes): Operation[] {
+  listed(set: Writes): ClientOperation[] {
     return this.writes.filter((_, index) => (set & bit(index)) !== NONE);
   }
 
   /** The writes whose values a read shows. */
-  shown({ values }: Operation): Writes {
+  shown({ values }: ClientOperation): Writes {
     let shown = NONE;
     for (const value of values) {
       const index = this.#byValue.get(value);
@@ -123,7 +123,7 @@ export class KeyHistory {
    * power cut. If the write or the read was sloppy, stand-ins may have counted towards W or R. Then only reads
    * after healing must know the write, because all hints have been delivered by then.
    */
-  known(read: Operation): Writes {
+  known(read: ClientOperation): Writes {
     return memoized(this.#known, read, () => {
       const { n, losses, restores = false } = this.#terms;
       if (this.#isSloppy(read) && !read.isFinal) return NONE;
@@ -138,7 +138,7 @@ export class KeyHistory {
     });
   }
 
-  #isSloppy({ sloppy }: Operation): boolean {
+  #isSloppy({ sloppy }: ClientOperation): boolean {
     return sloppy ?? this.#terms.sloppy ?? false;
   }
 
@@ -146,16 +146,17 @@ export class KeyHistory {
    * The earliest and the latest time at which the value of a write may expire. The latest acknowledged change of its
    * time to live decides. `readMs`: the bounds need to hold only for reads that begin at this time or later.
    */
-  expires(write: Operation, readMs = -Infinity): Expiry {
+  expires(write: ClientOperation, readMs = -Infinity): Expiry {
     if (write.adds) return this.#expiresWithValue(write, readMs);
     const changes = this.#changes.filter((change) => latestMs(change) > write.startMs);
     if (changes.length === 0) return this.#ownExpiry(write);
-    const isSure = (call: Operation) => call.outcome === "ok" && !this.#terms.losses && !this.#isSloppy(call);
+    const isSure = (call: ClientOperation) =>
+      call.outcome === "ok" && !this.#terms.losses && !this.#isSloppy(call);
     const sure = isSure(write) ? changes.filter(isSure) : [];
     // An acknowledged change has found a value. It was this value if the old time had not come yet, or if the key had
     // no other value. The second reason needs no clock, so it also holds while a node is paused or cut off.
     const aloneUntilMs = Math.min(readMs, this.#nextValueMs(write));
-    const isReplaced = (call: Operation) => {
+    const isReplaced = (call: ClientOperation) => {
       const untilMs = Math.max(this.#ownExpiry(call)[0], aloneUntilMs);
       return sure.some(({ startMs, endMs }) => startMs > latestMs(call) && endMs < untilMs);
     };
@@ -167,7 +168,7 @@ export class KeyHistory {
   }
 
   /** The earliest time from which the key may have a value that `write` has not replaced, besides its own. */
-  #nextValueMs(write: Operation): number {
+  #nextValueMs(write: ClientOperation): number {
     const others = this.#where((other) =>
       other !== write && other.kind === "put" && other.outcome !== "failed"
     );
@@ -175,7 +176,7 @@ export class KeyHistory {
   }
 
   /** An increment is gone when the value expires to which it was added. Which value that is can be unknown. */
-  #expiresWithValue({ startMs }: Operation, readMs: number): Expiry {
+  #expiresWithValue({ startMs }: ClientOperation, readMs: number): Expiry {
     const values = this.writes.filter(({ adds, outcome }) => !adds && outcome !== "failed");
     const expiries = values.map((write) => this.expires(write, readMs)).filter(([, latest]) =>
       latest > startMs
@@ -184,13 +185,13 @@ export class KeyHistory {
   }
 
   /** When a value expires if no later call has changed it. Or, for such a call: when the value expires after it. */
-  #ownExpiry(write: Operation): Expiry {
+  #ownExpiry(write: ClientOperation): Expiry {
     const expiry = this.#expires.get(write) ?? this.#expirySetBy(write);
     this.#expires.set(write, expiry);
     return expiry;
   }
 
-  #expirySetBy(write: Operation): Expiry {
+  #expirySetBy(write: ClientOperation): Expiry {
     const { startMs, ttlMs, context } = write;
     if (ttlMs === undefined) return NEVER;
     if (ttlMs === "kept") {
@@ -207,7 +208,7 @@ export class KeyHistory {
   }
 
   /** The writes that were replaced by writes that a read shows or must have known. */
-  stale(read: Operation): Writes {
+  stale(read: ClientOperation): Writes {
     return memoized(
       this.#stale,
       read,
@@ -221,9 +222,9 @@ export class KeyHistory {
    * The values that a change may have carried into a new version, which a concurrent plain write does not replace. A
    * read is no such change. On a counter, the change must have missed a set or delete, and must have lost to it.
    */
-  #carried(read: Operation): Writes {
+  #carried(read: ClientOperation): Writes {
     if (this.type !== "shared" && this.type !== "counter") return NONE;
-    const isRacing = (change: Operation) =>
+    const isRacing = (change: ClientOperation) =>
       this.writes.some((set) =>
         !set.adds && set.startMs < latestMs(change) && (change.startMs <= set.endMs || this.#mayBeLate(set))
       );
@@ -241,7 +242,7 @@ export class KeyHistory {
    * The values of a shared key that may stay although a context has covered them. A compare-and-set leaves a value that
    * no majority has. A sloppy write leaves the value of a compare-and-set that a linearizable read has written again.
    */
-  #leftBeside(read: Operation): Writes {
+  #leftBeside(read: ClientOperation): Writes {
     if (this.type !== "shared") return NONE;
     const begun = this.#where(({ outcome, startMs }) => outcome !== "failed" && startMs < read.endMs);
     const swaps = begun & this.#where(({ verb }) => verb === "compareAndSet");
@@ -256,11 +257,11 @@ export class KeyHistory {
    * This is the only allowance for a re-sent write: if it took effect twice, a read may have shown the first version,
    * and its context does not cover the second. The allowance ends for every read that must have known the write.
    */
-  readonly atLeast = (read: Operation): Writes =>
+  readonly atLeast = (read: ClientOperation): Writes =>
     memoized(this.#atLeast, read, () => this.shown(read) & this.#once | this.known(read) | this.stale(read));
 
   /** The writes that the context of a read may cover. */
-  readonly atMost = (read: Operation): Writes =>
+  readonly atMost = (read: ClientOperation): Writes =>
     memoized(this.#atMost, read, () => {
       if (read.asked > 0) return this.#before(read);
       const possible = this.#where((write) =>
@@ -281,7 +282,7 @@ export class KeyHistory {
    * none if that one is `gone`, and the next change removes the others. An earlier write can be the younger one only by
    * a wrong clock. No clock decides on a string, because only atomic calls write it.
    */
-  #outshone(read: Operation, gone: Writes): Writes {
+  #outshone(read: ClientOperation, gone: Writes): Writes {
     if (this.type !== "counter" && this.type !== "string" && this.type !== "shared") return NONE;
     const sets = this.type === "shared"
       ? this.#carried(read) & this.#where(({ asked }) => asked > 0)
@@ -301,7 +302,7 @@ export class KeyHistory {
    * The increments that a Redis client may not see. A set or delete that was in doubt, sloppy or written to a minority
    * can arrive after later increments have missed it. It then wins, and only native reads show them as a sibling.
    */
-  #superseded(read: Operation, gone: Writes): Writes {
+  #superseded(read: ClientOperation, gone: Writes): Writes {
     if (this.type !== "counter" || !read.showsOne) return NONE;
     const adds = this.#where(({ adds = false }) => adds);
     const bases = this.shown(read) & ~adds || gone & ~adds;
@@ -309,13 +310,13 @@ export class KeyHistory {
   }
 
   /** Whether a majority of the owners may lack a write when its call has ended. */
-  #mayBeLate(write: Operation): boolean {
+  #mayBeLate(write: ClientOperation): boolean {
     if (write.outcome !== "ok") return write.outcome !== "failed";
     return this.#isSloppy(write) || 2 * write.quorum <= this.#terms.n;
   }
 
   /** The writes that a write certainly replaced. */
-  replacedBy(write: Operation): Writes {
+  replacedBy(write: ClientOperation): Writes {
     const cause = this.#causeOf(write);
     return cause === undefined ? NONE : this.atLeast(cause);
   }
@@ -324,7 +325,7 @@ export class KeyHistory {
    * The read whose context the write used. If the coordinator asked the replicas what there is, this is the
    * coordinator's own read.
    */
-  #causeOf(write: Operation): Operation | undefined {
+  #causeOf(write: ClientOperation): ClientOperation | undefined {
     if (write.asked === 0) return this.#causes.get(write.context ?? -1);
     const known = this.#questions.get(write);
     if (known !== undefined) return known;
@@ -338,7 +339,7 @@ export class KeyHistory {
    * writes that began before it ended, even if it has failed. If a change can miss the write, the cluster's clock
    * says which of them came first.
    */
-  #before(write: Operation): Writes {
+  #before(write: ClientOperation): Writes {
     const { wrongClocks, clockErrorMs = 0 } = this.#terms;
     const isLate = this.#mayBeLate(this.writes.find(({ id }) => id === write.id)!);
     const errorMs = !isLate ? 0 : wrongClocks ? Infinity : clockErrorMs;
@@ -346,7 +347,7 @@ export class KeyHistory {
   }
 
   /** The writes that the writes of a set replaced. `coverage` returns what the context of a read covers. */
-  #replaced(set: Writes, coverage: (read: Operation) => Writes): Writes {
+  #replaced(set: Writes, coverage: (read: ClientOperation) => Writes): Writes {
     let replaced = NONE;
     for (const write of this.listed(set)) {
       const cause = this.#causeOf(write);
@@ -356,7 +357,7 @@ export class KeyHistory {
   }
 
   /** The writes that satisfy the predicate. It also gets each write as a set. */
-  #where(isIn: (write: Operation, own: Writes) => boolean): Writes {
+  #where(isIn: (write: ClientOperation, own: Writes) => boolean): Writes {
     let set = NONE;
     for (const [index, write] of this.writes.entries()) if (isIn(write, bit(index))) set |= bit(index);
     return set;
@@ -364,7 +365,7 @@ export class KeyHistory {
 }
 
 /** The latest time at which a write may happen. */
-function latestMs({ outcome, startMs, endMs, timeoutMs }: Operation): number {
+function latestMs({ outcome, startMs, endMs, timeoutMs }: ClientOperation): number {
   return outcome === "ok" ? endMs : startMs + timeoutMs + LATE_MS;
 }
 
@@ -383,7 +384,7 @@ function bit(index: number): Writes {
  * Returns a remembered result, or computes it. A write begins after the read whose context it uses, so no result
  * depends on itself. If a faulty history has such a cycle, the result is taken as empty within it.
  */
-function memoized(memo: Map<Operation, Writes>, read: Operation, work: () => Writes): Writes {
+function memoized(memo: Map<ClientOperation, Writes>, read: ClientOperation, work: () => Writes): Writes {
   const known = memo.get(read);
   if (known !== undefined) return known;
   memo.set(read, NONE);

@@ -20,7 +20,7 @@
 import { originsOf } from "../plans/key_types.ts";
 import { atomicCallsByKey, isOverwrite, isQuiet, isRead } from "./atomic_effects.ts";
 import type { Evidence, Violation } from "./evidence.ts";
-import { type AtomicVerb, describe, type Operation, WRITTEN } from "./history.ts";
+import { type AtomicVerb, type ClientOperation, describe, WRITTEN } from "./history.ts";
 import { isCollection, isStepVerb, LOOK, runLines, STEPS, type StepVerb, WRONG_TYPE } from "./redis_model.ts";
 
 /** The search for one key gives up after this many steps. */
@@ -41,7 +41,7 @@ interface Effect {
 const NEVER = [Infinity, Infinity] as const;
 const ONE = ["1"], ZERO = ["0"];
 
-type Rule = (found: Held | null, given: Held, call: Operation) => Effect;
+type Rule = (found: Held | null, given: Held, call: ClientOperation) => Effect;
 
 const shown = (found: Held | null) => found === null ? [] : [found.value];
 const read: Rule = (found) => ({ reply: found && isCollection(found.value) ? [WRONG_TYPE] : shown(found) });
@@ -92,7 +92,7 @@ const RULES: Readonly<Record<AtomicVerb, Rule>> = {
 
 /** A call as the search sees it. */
 interface Step {
-  readonly call: Operation;
+  readonly call: ClientOperation;
   readonly given: Held;
   /** The call has taken effect by this time. Infinity if it need not take effect at all. */
   readonly endMs: number;
@@ -116,11 +116,11 @@ const FINDINGS: readonly (readonly [checker: string, Promises])[] = [
 ];
 
 /** The result of a search. `stuck` is the call that no order could get past. */
-export type Linearization = "found" | "undecided" | { readonly stuck: Operation };
+export type Linearization = "found" | "undecided" | { readonly stuck: ClientOperation };
 
 /** Searches for an order of the atomic calls of one key, which is absent at first. */
 export function linearize(
-  calls: readonly Operation[],
+  calls: readonly ClientOperation[],
   clockErrorMs = 0,
   maxSteps = MAX_STEPS,
   { overwritesEndDoubt, expiryIsFinal } = ALL_PROMISES,
@@ -246,9 +246,9 @@ const SHOWING: ReadonlySet<AtomicVerb> = new Set([
 
 /** The calls that may have had an effect or have got a reply, in the order of their starts. */
 function stepsOf(
-  calls: readonly Operation[],
+  calls: readonly ClientOperation[],
   clockErrorMs: number,
-  overwrites: readonly Operation[],
+  overwrites: readonly ClientOperation[],
 ): Step[] {
   /** When a reply first showed each value. */
   const seenMs = new Map<string, number>();

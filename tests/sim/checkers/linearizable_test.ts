@@ -2,14 +2,21 @@
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { portsAgree, refusalsHaveCauses } from "./atomic_checkers.ts";
-import { type AtomicVerb, History, type Operation, WRITTEN } from "./history.ts";
+import { type AtomicVerb, type ClientOperation, History, WRITTEN } from "./history.ts";
 import { atomicCallsAreLinearizable, linearize } from "./linearizable.ts";
 import { type Story, verdict } from "./testing/story.ts";
 
 /** A call: start, end, verb, argument (a value or a time to live), reply. The reply `?` is in doubt, `!` has failed. */
-type Line = readonly [number, number, AtomicVerb, string | number | null, string | null, Partial<Operation>?];
+type Line = readonly [
+  number,
+  number,
+  AtomicVerb,
+  string | number | null,
+  string | null,
+  Partial<ClientOperation>?,
+];
 
-function callsOf(lines: readonly Line[], key = "register"): Operation[] {
+function callsOf(lines: readonly Line[], key = "register"): ClientOperation[] {
   const history = new History(() => 0);
   return lines.map(([startMs, endMs, verb, argument, reply, more]) => ({
     ...history.begin({ client: "c", kind: "atomic", verb, key, quorum: 1, timeoutMs: 100, startMs }),

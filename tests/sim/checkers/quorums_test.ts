@@ -1,14 +1,14 @@
 /** Tests of the checker `quorumsAreFound`: which failed calls it reports. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { Operation } from "./history.ts";
+import type { ClientOperation } from "./history.ts";
 import { caseOf } from "./case.ts";
 import { quorumsAreFound } from "./client_checkers.ts";
 import type { Evidence } from "./evidence.ts";
 import { Story } from "./testing/story.ts";
 
 /** Returns how many calls the checker reports. The call failed for lack of a quorum; `call` overrides its fields. */
-function convicted(evidence: Pick<Evidence, "troubled">, call: Partial<Operation>): number {
+function convicted(evidence: Pick<Evidence, "troubled">, call: Partial<ClientOperation>): number {
   const told = new Story().evidence();
   const failed = new Story().put("a", { outcome: "unknown" });
   const operations = [{ ...failed, timeoutMs: 5_000, error: "quorum-unmet: 1 of 2", ...call }];

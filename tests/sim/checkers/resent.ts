@@ -1,11 +1,11 @@
 /**
  * Finds the writes that took effect twice. Clients cannot see this, so the simulator watches what the stores write.
- * The checkers make one allowance for such a write ({@link Operation.isTwice}).
+ * The checkers make one allowance for such a write ({@link ClientOperation.isTwice}).
  */
 
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Write } from "../../../actors/dynamo/object/object.ts";
-import type { Operation } from "./history.ts";
+import type { ClientOperation } from "./history.ts";
 
 /** The attempts of one write that have created a version. */
 interface Created {
@@ -38,7 +38,7 @@ export class Resent {
    * Whether several attempts of a put have created a version, and the newest did so before the put was acknowledged.
    * An older attempt may come later, because the retry marker drops its version.
    */
-  isTwice({ value, outcome, endMs }: Pick<Operation, "value" | "outcome" | "endMs">): boolean {
+  isTwice({ value, outcome, endMs }: Pick<ClientOperation, "value" | "outcome" | "endMs">): boolean {
     return value !== null && this.#byRequest.values().some(({ value: own, attempts }) => {
       if (attempts.size < 2 || own !== value) return false;
       return outcome !== "ok" || attempts.get(Math.max(...attempts.keys()))! <= endMs;

@@ -2,7 +2,7 @@
 
 import type { Cluster } from "../../../net/cluster/cluster.ts";
 import type { Ending, NodeView } from "../checkers/checkers.ts";
-import type { Operation } from "../checkers/history.ts";
+import type { ClientOperation } from "../checkers/history.ts";
 import { resumedMoves } from "./census.ts";
 
 /**
@@ -35,7 +35,7 @@ const QUORUM_FAILURES = /quorum-unmet|unavailable|timeout/;
 
 /** Count the events. Nodes count from their last start, so events before that are missing. */
 export function figuresOf(
-  operations: readonly Operation[],
+  operations: readonly ClientOperation[],
   cluster: Cluster,
   { nodes }: Ending,
   endsMs: readonly number[],

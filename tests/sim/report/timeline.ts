@@ -8,7 +8,7 @@ import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import type { LogLine } from "../../../actors/simulated/simulation.ts";
 import type { Violation } from "../checkers/checkers.ts";
 import { convictionOf } from "../checkers/conviction.ts";
-import type { Operation } from "../checkers/history.ts";
+import type { ClientOperation } from "../checkers/history.ts";
 import type { Report } from "../scenario.ts";
 import { READINGS, type Spoken, spokenIn } from "./tap.ts";
 import type {
@@ -111,7 +111,10 @@ function messageSent(
  * message at the moment of its call. So a client's machine is the one that sent the most messages at the moments
  * of its calls.
  */
-function namesOf(spoken: readonly Spoken[], operations: readonly Operation[]): (machine: string) => string {
+function namesOf(
+  spoken: readonly Spoken[],
+  operations: readonly ClientOperation[],
+): (machine: string) => string {
   const callers = new Map<string, string[]>();
   const callOf = (kind: string, key: string | null, atMs: number) => `${kind} ${key} ${atMs}`;
   for (const { kind, key, startMs, client } of operations) {
@@ -142,7 +145,7 @@ function short(value: string): string {
   return value.length <= SHOWN ? value : `${value.slice(0, SHOWN)}… (${value.length})`;
 }
 
-function callMade(operation: Operation, isViolated: boolean): CallMade {
+function callMade(operation: ClientOperation, isViolated: boolean): CallMade {
   const { id, client: who, kind, key, value, adds, context, quorum, startMs, endMs, outcome, values, error } =
     operation;
   const isRead = kind === "get" || kind === "range";
@@ -188,7 +191,7 @@ function lineLogged(
   return { type: "log", atMs: at, who: nameOf(node), level, text };
 }
 
-function violationFound(violation: Violation, operations: readonly Operation[]): ViolationFound {
+function violationFound(violation: Violation, operations: readonly ClientOperation[]): ViolationFound {
   const { checker, detail, key } = violation;
   const { calls, atMs } = convictionOf(violation, operations);
   return {

@@ -1,7 +1,7 @@
 /** The events of a timeline, as plain data. */
 
 import type { LogLine } from "../../../actors/simulated/simulation.ts";
-import type { Operation } from "../checkers/history.ts";
+import type { ClientOperation } from "../checkers/history.ts";
 import type { Spoken } from "./tap.ts";
 
 /** The groups of messages. Each has a colour, a count, and a button that hides it. */
@@ -36,7 +36,7 @@ export interface MessageSent extends Omit<Spoken, "sentMs" | "arrivedMs"> {
 }
 
 /** A call of a client, from beginning to end. */
-export interface CallMade extends Pick<Operation, "id" | "outcome"> {
+export interface CallMade extends Pick<ClientOperation, "id" | "outcome"> {
   /** The type of the event. */
   readonly type: "call";
   /** When the call began. */

@@ -9,7 +9,7 @@
  * show old values. A `lossy` store may forget writes that only one replica acknowledged.
  */
 
-import type { Operation } from "../history.ts";
+import type { ClientOperation } from "../history.ts";
 import type { Evidence } from "../evidence.ts";
 import { honestEnding } from "./story.ts";
 
@@ -71,7 +71,7 @@ export const applyWrite: Apply = ({ live, seen }, version, value, context) => ({
 });
 
 /** An operation that is not complete yet. */
-type Draft = { -readonly [Name in keyof Operation]: Operation[Name] };
+type Draft = { -readonly [Name in keyof ClientOperation]: ClientOperation[Name] };
 
 interface Scheduled {
   readonly operation: Draft;

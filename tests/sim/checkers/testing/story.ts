@@ -5,7 +5,7 @@
 
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";
 import { check } from "../checkers.ts";
-import type { CallOutcome, Operation } from "../history.ts";
+import type { CallOutcome, ClientOperation } from "../history.ts";
 import { PARENT } from "../../plans/key_types.ts";
 import type { Ending, Evidence, NodeView, ReplicaState } from "../evidence.ts";
 
@@ -13,14 +13,14 @@ import type { Ending, Evidence, NodeView, ReplicaState } from "../evidence.ts";
 export interface Told extends
   Partial<
     Pick<
-      Operation,
+      ClientOperation,
       "adds" | "verb" | "sloppy" | "ttlMs" | "hasBadContext" | "error" | "isTwice" | "showsOne" | "losers"
     >
   > {
   /** Default: `k`. */
   readonly key?: string;
   /** The read whose context the write uses. Default: none. */
-  readonly after?: Operation;
+  readonly after?: ClientOperation;
   /**
    * How many replicas the coordinator asked before the write, to replace what they know. Default 0: the write
    * replaces only what `after` has seen.
@@ -45,7 +45,7 @@ const TIMEOUT_MS = 1_000;
 /** A list of calls and answers, from which evidence is made. */
 export class Story {
   /** All calls so far, in the order in which they were told. */
-  readonly operations: Operation[] = [];
+  readonly operations: ClientOperation[] = [];
   readonly #members: number;
   readonly #terms: Omit<Evidence, "operations" | "ending">;
   #nowMs = 0;
@@ -57,32 +57,32 @@ export class Story {
   }
 
   /** Add a write. */
-  put(value: string, told: Told = {}): Operation {
+  put(value: string, told: Told = {}): ClientOperation {
     return this.#tell("put", { ...told, value });
   }
 
   /** Add a delete. */
-  del(told: Told = {}): Operation {
+  del(told: Told = {}): ClientOperation {
     return this.#tell("del", told);
   }
 
   /** Add a read that shows these values. */
-  get(values: readonly string[], told: Told = {}): Operation {
+  get(values: readonly string[], told: Told = {}): ClientOperation {
     return this.#tell("get", { ...told, values });
   }
 
   /** Add a listing of all items that shows `item=value` for each value. */
-  range(values: readonly string[], told: Told = {}): Operation {
+  range(values: readonly string[], told: Told = {}): ClientOperation {
     return this.#tell("range", { key: PARENT, ...told, values });
   }
 
   /** Add a change of the time at which a string expires. */
-  expire(told: Told): Operation {
+  expire(told: Told): ClientOperation {
     return this.#tell("expire", told);
   }
 
   /** Add a read of all replicas after everything has healed. */
-  final(values: readonly string[], told: Told = {}): Operation {
+  final(values: readonly string[], told: Told = {}): ClientOperation {
     return this.#tell("get", { quorum: this.#terms.n, ...told, values, isFinal: true });
   }
 
@@ -95,7 +95,7 @@ export class Story {
   }
 
   #tell(
-    kind: Operation["kind"],
+    kind: ClientOperation["kind"],
     {
       key = "k",
       after,
@@ -110,8 +110,8 @@ export class Story {
       ...options
     }:
       & Told
-      & Partial<Pick<Operation, "value" | "values" | "isFinal">>,
-  ): Operation {
+      & Partial<Pick<ClientOperation, "value" | "values" | "isFinal">>,
+  ): ClientOperation {
     const [startMs, endMs] = atMs ?? [this.#nowMs + 10, outcome === "open" ? Infinity : this.#nowMs + 20];
     this.#nowMs = Math.max(this.#nowMs, Number.isFinite(endMs) ? endMs : startMs);
     const operation = {
