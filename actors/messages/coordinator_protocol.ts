@@ -257,7 +257,7 @@ export type KvProtocol = {
 
 /** The messages that every actor accepts that listens for clients on a network port. */
 export type PortProtocol = KvProtocol & {
-  /** The node is stopping: accept no more requests. Replies with the number of requests that are still unanswered. */
+  /** The node is stopping: accept no more requests. `waiting` is 0 once the clients have all their answers. */
   drain: [Record<never, never>, { waiting: number }];
 };
 

@@ -18,6 +18,8 @@ export type PeersProtocol = {
   heard: [{ node: NodeId }, void];
   /** Describe the connections to all members to which this node has sent something. */
   describe: [Record<never, never>, readonly PeerStatus[]];
+  /** The node is stopping. Replies how many members have not yet confirmed the messages before the first `drain`. */
+  drain: [Record<never, never>, { waiting: number }];
   /** Ping all members, and close silent connections. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];
 };

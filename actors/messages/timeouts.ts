@@ -88,6 +88,23 @@ export const PORT_GRACE_MS = 400;
 /** The same for a listing. Its deadline only ends the search: the key lister still finishes the reads in flight. */
 export const LISTER_GRACE_MS = 5_000;
 
+// --- a planned stop ----------------------------------------------------------------------------------------------
+
+/** A stopping node closes after this time, whatever is still in flight. */
+export const DRAIN_MS = 5_000;
+/** How often it checks whether it may take its next step. */
+export const DRAIN_POLL_MS = 10;
+/** How long it serves on after it has turned not ready, so that a load balancer notices. */
+export const BALANCER_MS = 1_000;
+/** How long a Redis client may go on with a pipeline or a transaction that it has begun. */
+export const PIPELINE_MS = 1_500;
+/** How long the other side of a connection gets to read the last answers. */
+export const HANG_UP_MS = 1_000;
+
+assert(
+  Math.max(BALANCER_MS, HANDOVER_MS) + PIPELINE_MS + 2 * HANG_UP_MS < DRAIN_MS,
+  "idle clients leave time for all steps of a stop",
+);
 assert(
   MIN_HEDGE_MS <= MAX_HEDGE_MS && MAX_HEDGE_MS <= RESEND_MS,
   "a read asks other replicas before it asks again",

@@ -20,7 +20,8 @@ import { Budget } from "../runtime/budget.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import { processMetrics } from "../../storage/env/real/process.ts";
-import { depart, end, NodeState, REMOVED } from "./state.ts";
+import { depart } from "./drain.ts";
+import { end, NodeState, REMOVED } from "./state.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { ownFlags } from "../admin/server_command.ts";
 import * as passwords from "../../storage/env/real/passwords.ts";
@@ -137,7 +138,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     access,
     coordinator: {
       peers: services.peers,
-      isReady: () => wallMs() !== null && state.register.trust.now.isConfirmed,
+      isReady: () => state.hasMetCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
       onExpired: () => void services.metrics.expiredKeys++,
       conflicts,
@@ -284,9 +285,9 @@ function createBackupSource({ settings, env, journal, state, system }: NodeServi
 // --- news about this node from other members -------------------------------------------------------------------
 
 /** Stop this node, because it is no longer in the ring. */
-export function onRemoved({ state, system }: NodeServices, wasLeaving: boolean): void {
-  if (wasLeaving) void depart(state, system);
-  else end(state, system, REMOVED);
+export function onRemoved(services: NodeServices, wasLeaving: boolean): void {
+  if (wasLeaving) void depart(services);
+  else end(services.state, services.system, REMOVED);
 }
 
 export function duplicate({ facts }: NodeState): string {

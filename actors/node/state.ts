@@ -7,8 +7,6 @@ import { HASH_NAME, type Member, type Ring } from "../dynamo/ring/ring.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { sleep } from "../../storage/env/sleep.ts";
-import { holdsNothing } from "../membership/rebalancer.ts";
 import type { About, NodeFacts } from "../dynamo/gossip/facts.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { savedTrust } from "./trust_record.ts";
@@ -45,6 +43,8 @@ export class NodeState {
   ports: readonly PortName[] = ["listener"];
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
+  /** Whether anybody has asked `/readyz`. The actor `http` writes this. */
+  hasBalancer = false;
   /** The members that refuse this node, because they do not reach it at its new address. `peers` writes this. */
   readonly notReachedBy = new Set<NodeId>();
   readonly environment: Environment;
@@ -143,6 +143,7 @@ export class NodeState {
     return {
       clusterId: this.ring.clusterId,
       ...(this.settings.conflicts === "last-write-wins" && { isLastWriteWins: true }),
+      ...(this.#isStarting() && { isStarting: true }),
       refusing: this.whyRefusingWrites() ?? joining ?? cutOff,
       members: this.ring.members.map((one) => ({ address: this.register.addresses.of(one), zone: one.zone })),
     };
@@ -159,8 +160,17 @@ export class NodeState {
     if (handicapOf(this.member) === "slow-disk" && this.ring.members.some(isBetter)) {
       return "this node has a slow disk";
     }
-    const isStarting = this.wallMs() === null && this.environment.clock.now() - this.#startedAt < STARTING_MS;
-    return this.about().refusing ?? (isStarting ? "this node is starting" : null);
+    const { refusing, isStarting } = this.about();
+    return refusing ?? (isStarting ? "this node is starting" : null);
+  }
+
+  /** Whether the other members have told this node the time, and have confirmed its data directory. */
+  hasMetCluster(): boolean {
+    return this.wallMs() !== null && this.register.trust.now.isConfirmed;
+  }
+
+  #isStarting(): boolean {
+    return this.environment.clock.now() - this.#startedAt < STARTING_MS && !this.hasMetCluster();
   }
 
   /** Returns the metrics for the node's status report that concern the whole process, and not a single actor. */
@@ -199,46 +209,9 @@ export const REMOVED =
   "this node was removed from the cluster and stops; start it with an empty directory to join again";
 export const LEFT = "it has left the cluster, and holds nothing any more";
 
-/** How long a stopping node waits for running requests to end. */
-export const DRAIN_MS = 5_000;
-const DRAIN_POLL_MS = 20;
-
-/** Wait until the requests under way have ended, for at most `drainMs`. */
-export async function drain(state: NodeState, system: NodeSystem, drainMs: number): Promise<void> {
-  state.condition = "draining";
-  const { clock } = state.environment;
-  const ports = state.ports.map((name) => system.ref(name));
-  const coordinator = system.ref("coordinator");
-  const until = clock.now() + drainMs;
-  while (clock.now() < until) {
-    const drained = await Promise.all(
-      ports.map((port) => port.ask("drain", {}, { timeoutMs: drainMs }).catch(() => ({ waiting: 0 }))),
-    );
-    const own = await coordinator.ask("drain", {}, { timeoutMs: drainMs }).catch(() => null);
-    if (own === null || own.isHandedOver && [own, ...drained].every(({ waiting }) => waiting === 0)) return;
-    await sleep(clock, DRAIN_POLL_MS);
-  }
-}
-
 /** Stop this node at once, because it would harm the cluster if it went on. */
 export function end(state: NodeState, system: NodeSystem, reason: string): void {
   state.stopReason = reason;
   state.environment.log.error("this node stops", { reason });
   void system.stop();
-}
-
-/**
- * Stop this node, because it was leaving the cluster and is no longer a member. If the node has no data, it has left as
- * planned, and it answers the requests under way first. If it still has data, an operator has removed it by force.
- */
-export async function depart(state: NodeState, system: NodeSystem): Promise<void> {
-  if (state.isDeparting) return;
-  state.isDeparting = true;
-  const isEmpty = await holdsNothing(system, null, 0);
-  state.stopReason = isEmpty ? LEFT : REMOVED;
-  const { log } = state.environment;
-  if (isEmpty) log.info("this node has left the cluster and ends");
-  else log.error(REMOVED);
-  if (isEmpty) await drain(state, system, DRAIN_MS);
-  await system.stop();
 }

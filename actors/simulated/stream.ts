@@ -83,6 +83,10 @@ export class SimulatedStream implements Connection {
     return call.promise;
   }
 
+  closeWrite(): void {
+    if (!this.#closed && this.process.alive) this.#send("end", () => this.#peer?.onEnd());
+  }
+
   close(): void {
     if (this.#closed || !this.process.alive) return;
     this.#finish();

@@ -256,7 +256,8 @@ Deno.test("a call that is unsafe to repeat does not fail over when its node begi
   assertEquals([nodes[1]!.seen.length, ended], [2, false]);
   const error = await failure(simulation, () => join);
   assertEquals([error.code, error.definite], ["timeout", false]);
-  // No request is open now, so the node closes the connection.
+  // No request is open now, so the client closes the connection.
+  await simulation.runFor(50);
   assertEquals(await simulation.complete(nodes[0]!.listener.ask("drain", {}, { timeoutMs: 100 })), {
     waiting: 0,
   });

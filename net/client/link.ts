@@ -33,7 +33,7 @@ export const FITNESS = {
   far: 1,
   /** The node answers probes clearly later than another node does, or says that it is slow. */
   slow: 2,
-  /** The client avoids the node for a while, because it failed to serve recent calls. Probes cannot show that. */
+  /** The client avoids the node because it is starting, or failed to serve recent calls. Probes cannot show that. */
   resting: 3,
   /** The node has unanswered calls, and has sent nothing for a while. */
   silent: 4,
@@ -118,7 +118,8 @@ export class Link {
   fitness(nowMs: number, timeoutBeats: number): number {
     if (this.about.refusing !== null || this.hasMoved) return FITNESS.refusing;
     const isQuiet = this.#quietBeats >= timeoutBeats && this.channel.lastReadAt <= this.#heardAt;
-    return isQuiet ? FITNESS.silent : nowMs < this.#restsUntil ? FITNESS.resting : this.speed;
+    if (isQuiet) return FITNESS.silent;
+    return this.about.isStarting || nowMs < this.#restsUntil ? FITNESS.resting : this.speed;
   }
 
   /** How long an answer of the node will probably take. */

@@ -78,7 +78,7 @@ export class Links {
 
   /** Connect to a node. Resolves to null, or to the failure if no node can be reached. */
   async connect(): Promise<ClientFailure | null> {
-    const isUnserved = () => this.open.every(({ about }) => about.refusing !== null);
+    const isUnserved = () => this.open.every(({ about }) => about.refusing !== null || about.isStarting);
     const isClusterGiven = this.settings.home.clusterId !== null;
     const attempts = await this.#tryAll(this.given, isUnserved);
     if (this.open.length === 0) {
@@ -346,6 +346,7 @@ export class Links {
     // If the client's own node joins a cluster, the connection stays open, so that an operator can go on watching it.
     link.hasMoved = problem !== null && (wasHome || link.hasMoved);
     if (problem !== null && !link.hasMoved) link.channel.close(problem);
+    if (link.about.isStopping) this.retire(link);
     this.calls.onChange();
   }
 

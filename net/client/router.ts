@@ -127,15 +127,20 @@ export class Router {
       if (link.isFull && pending.call.key !== null) this.#waiting.force(pending);
       else this.#send(link, pending);
     } else {
-      const failure = this.#links.isSearching ? null : pending.refusals.at(-1)?.failure ?? this.#refusal();
+      const failure = this.#links.isSearching ? null : this.#refusal(pending);
       if (failure) this.#fail(pending, failure);
       else this.#stranded.add(pending);
     }
   }
 
-  /** Build the failure for a call that no connected node can serve. Null if no node is connected. */
-  #refusal(): ClientFailure | null {
-    const [link] = this.#links.open;
+  /**
+   * Build the failure for a call that no connected node can serve. Null if no node is connected. A stopping node counts
+   * as gone, because a load balancer may soon lead its address to another node.
+   */
+  #refusal({ refusals }: Pending): ClientFailure | null {
+    const refusal = refusals.findLast(({ link }) => !link.about.isStopping);
+    if (refusal !== undefined) return refusal.failure;
+    const link = this.#links.open.find(({ about }) => !about.isStopping);
     if (link === undefined) return null;
     return this.#links.lastingFailure ??
       definitely("unavailable", `${link.address}: ${link.about.refusing ?? "it is about to stop"}`);

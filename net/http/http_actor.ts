@@ -24,6 +24,7 @@ import { type Route, route, Routes } from "./route.ts";
 import { SlowRequests, slowRequestsRoute } from "./slow_requests.ts";
 import { refuseUnread } from "./unread_input.ts";
 import { watchRoute } from "./watch_route.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { NodeActor } from "../../actors/messages/directory.ts";
 
@@ -107,7 +108,8 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         ...kv.handlers(),
         notice: ({ key }) => kv.onNotice(key),
         drain() {
-          kv.isDraining = true;
+          // The port refuses new requests, and `kv` does not: a request that was taken may need further calls.
+          port.detach(definitely("stopping", "this node is stopping"));
           return { waiting: port.waiting };
         },
         tick: periodic(context, "tick", () => {

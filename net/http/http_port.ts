@@ -19,6 +19,7 @@ import { RealClock } from "../../storage/env/real/clock.ts";
 import { Stalls } from "../../actors/runtime/stalls.ts";
 import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
+import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import {
   createRequest,
@@ -66,13 +67,15 @@ const SMALL_BYTES = 64 * 1024;
 /** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
 const UNREAD_BYTES = 1024 * 1024;
 
+const NO_ACTOR = definitely("unavailable", "this node is starting or stopping");
+
 interface HttpConnection {
   readonly client: HttpClient;
   /** The limits for a client that has not logged in. Null if the client need not log in. */
   readonly stranger: Stranger | null;
   /** The answers that are not completely sent yet. */
   readonly waiting: Set<ServerResponse>;
-  /** Whether the client has sent an invalid request. If so, its further requests on this connection are ignored. */
+  /** Whether further requests are ignored: the client has sent an invalid one, or has got its last answer. */
   isOver: boolean;
   /** Resolves when all requests so far are answered. */
   last: Promise<void>;
@@ -80,13 +83,15 @@ interface HttpConnection {
 
 export class HttpPort {
   /** Answers the requests. The actor `http` sets it when it starts. */
-  answer: Answerer = answerWithoutActor;
+  answer: Answerer = refuseWith(NO_ACTOR);
   /** The certificates that the port uses now. */
   certificates: readonly CertificateStatus[];
   /** The address at which browsers reach this port through a proxy; null if none is set. */
   readonly publicUrl: URL | null;
   /** Whether the cluster has a secret. If so, clients on this machine must log in, too. */
   hasUsers = false;
+  /** Whether the node is stopping. If so, the last answer on a connection tells the client not to use it again. */
+  isStopping: () => boolean = () => false;
   readonly #server: Server;
   readonly #secure: SecureServer | null;
   /** The open connections. The first one has been unused for the longest time. */
@@ -148,16 +153,14 @@ export class HttpPort {
 
   /** The number of requests without a complete answer. Event streams do not count. */
   get waiting(): number {
-    let waiting = -this.#streams.size;
-    for (const connection of this.#connections.values()) waiting += unanswered(connection);
+    let waiting = 0;
+    for (const connection of this.#connections.values()) waiting += unanswered(connection, this.#streams);
     return waiting;
   }
 
-  /**
-   * Called when the actor `http` has stopped. Refuses requests, and ends all event streams; browsers then reconnect.
-   */
-  detach(): void {
-    this.answer = answerWithoutActor;
+  /** Refuses new requests with `failure`, and ends all event streams; browsers then reconnect. */
+  detach(failure: Failure = NO_ACTOR): void {
+    this.answer = refuseWith(failure);
     for (const response of this.#streams) response.end();
   }
 
@@ -241,10 +244,11 @@ export class HttpPort {
   async #serve(
     request: IncomingMessage,
     response: ServerResponse,
-    { client, stranger }: HttpConnection,
+    connection: HttpConnection,
     mustContinue: boolean,
     readAt: number,
   ): Promise<void> {
+    const { client, stranger } = connection;
     if (stranger?.isAnswered) return; // the connection is closing
     const ended = new Promise<void>((resolve) => {
       response.once("finish", resolve);
@@ -277,6 +281,10 @@ export class HttpPort {
       });
       if (stranger?.isLoggedIn === false) {
         stranger.isAnswered = true;
+        response.setHeader("connection", "close");
+      }
+      if (this.isStopping() && connection.waiting.size === 1) {
+        connection.isOver = true;
         response.setHeader("connection", "close");
       }
       if (response.destroyed || request.socket.destroyed) return;
@@ -361,9 +369,9 @@ export class HttpPort {
   }
 }
 
-function unanswered({ waiting, stranger }: HttpConnection): number {
+function unanswered({ waiting, stranger }: HttpConnection, except?: ReadonlySet<ServerResponse>): number {
   if (stranger?.isLingering) return 0;
-  return [...waiting].filter(({ writableFinished }) => !writableFinished).length;
+  return [...waiting].filter((response) => !response.writableFinished && !except?.has(response)).length;
 }
 
 /** Read the rest of a request that is already answered. Some clients read the answer only after sending everything. */
@@ -376,8 +384,7 @@ async function rest(request: IncomingMessage): Promise<void> {
   });
 }
 
-/** Answers requests while the actor `http` does not run. */
-function answerWithoutActor({ target }: HttpRequest): HttpAnswer {
-  if (target.split("?")[0] === ALIVE_PATH) return ALIVE;
-  return failed(definitely("unavailable", "this node is starting or stopping"));
+/** Refuses every request except the liveness probe. */
+function refuseWith(failure: Failure): Answerer {
+  return ({ target }) => target.split("?")[0] === ALIVE_PATH ? ALIVE : failed(failure);
 }

@@ -32,6 +32,7 @@ import type { ListenerOptions } from "./listener_options.ts";
 import { PeerSession } from "./peer_session.ts";
 import { ListeningEnd } from "../wire/frames/sent_at.ts";
 import type { ListenerProtocol, ListenerStatus } from "../../actors/messages/network_protocol.ts";
+import { HANG_UP_MS } from "../../actors/messages/timeouts.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /**
@@ -65,6 +66,7 @@ export class Connections {
   #contactedSince: number | null = null;
   /** This node's state and the list of members, as last sent to the clients, in JSON. */
   #told = "";
+  #drainingSince: number | null = null;
 
   constructor(
     readonly context: NodeContext<ListenerProtocol>,
@@ -93,7 +95,7 @@ export class Connections {
 
   #about(): About {
     const about = this.options.about();
-    return this.kv.isDraining ? { ...about, refusing: "this node is stopping" } : about;
+    return this.kv.isDraining ? { ...about, isStopping: true, refusing: "this node is stopping" } : about;
   }
 
   /**
@@ -134,17 +136,18 @@ export class Connections {
     return { clients: this.#clients.size, peers: this.#peers.size, inFlight: this.#inFlight() };
   }
 
+  /**
+   * Asks the clients to hang up, and returns for how many the node still waits. Only a client knows that none of its
+   * requests is on the way. Peers may still connect, because the requests in flight need their answers.
+   */
   drain(): number {
+    const now = this.context.environment.clock.now();
+    const since = this.#drainingSince ??= now;
     this.kv.isDraining = true;
     this.tellAbout();
-    this.socket.close();
-    let waiting = this.#inFlight();
-    for (const [channel, session] of this.#clients) {
-      if (session.inFlight === 0 && channel.queuedBytes > 0) waiting++;
-    }
-    if (waiting > 0) return waiting;
-    for (const channel of this.#clients.keys()) channel.close("this node is stopping");
-    return 0;
+    return [...this.#clients].filter(([{ queuedBytes, lastReadAt }, { inFlight }]) =>
+      inFlight > 0 || queuedBytes > 0 || now < Math.max(since, lastReadAt) + HANG_UP_MS
+    ).length;
   }
 
   tick(): void {
@@ -232,8 +235,8 @@ export class Connections {
       // copy of its data directory. If a process with the same node id is connected, report a duplicate node instead.
       return verdict.code === "forgotten-start" ? this.#refuseDuplicate(facts) ?? verdict : verdict;
     }
-    if (this.kv.isDraining) return { code: "draining", message: "this node is stopping" };
     if (facts) return this.#refuseDuplicate(facts) ?? this.#refuseStranger(facts) ?? verdict;
+    if (this.kv.isDraining) return { code: "draining", message: "this node is stopping" };
     if (user !== undefined && this.#connectionsOf(user) >= LIMITS.connectionsPerUser) {
       const limit = LIMITS.connectionsPerUser;
       return tooMany(`user ${user.name} has reached the limit of ${limit} connections to this node`);

@@ -413,6 +413,7 @@ async function nodeWithRoom(simulation: Simulation, room: number): Promise<TestN
           open++;
           return {
             remote: connection.remote,
+            closeWrite: () => connection.closeWrite(),
             read: (into) => connection.read(into),
             async write(bytes) {
               await new Promise<void>((resolve) => environment.clock.after(1, resolve)); // real writes take time
@@ -597,7 +598,7 @@ Deno.test("a node computes a request's deadline from the timeout in the request,
   left.forEach((ms, i) => assert(ms > expected[i]! - 20 && ms <= expected[i]!, `${ms}`));
 });
 
-Deno.test("when the listener is drained, it answers open requests, refuses new ones, and then disconnects the clients", async () => {
+Deno.test("when the listener is drained, it answers open requests, refuses new ones, and waits until the clients hang up", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const waiting: (() => void)[] = [];
   node!.answers.get = ({ origin, correlationId }) => {
@@ -619,8 +620,10 @@ Deno.test("when the listener is drained, it answers open requests, refuses new o
   const frame = await simulation.complete(channel.receive());
   assertEquals(readMessage(GOT, frame!).context, key);
   await simulation.runFor(10);
+  assertEquals(await drain(), { waiting: 1 });
+  channel.close("all requests are answered");
+  await simulation.runFor(10);
   assertEquals(await drain(), { waiting: 0 });
-  assertEquals(await simulation.complete(channel.receive()), null);
 });
 
 Deno.test("with port 0, the listener takes a free port and keeps it when its actor is restarted", async () => {

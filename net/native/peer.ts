@@ -17,6 +17,8 @@ import type { NodeContext } from "../../actors/messages/directory.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 
 const REDIAL_BACKOFF = { minMs: LIMITS.redialMinMs, maxMs: LIMITS.redialMaxMs };
+/** The number of the ping that follows the last answers of a stopping node. All other pings have the number 1. */
+const LAST_PING = 2;
 
 /** What happened to the connection to a member. `refused`: one side has refused the handshake. */
 export type PeerEvent = "connected" | "lost" | "refused";
@@ -57,6 +59,7 @@ export class Peer {
   #closed = false;
   /** Whether the member connected to this node while this node was still connecting to the member. */
   #wasHeard = false;
+  #lastPing: "unsent" | "sent" | "answered" = "unsent";
 
   constructor(
     readonly node: NodeId,
@@ -117,6 +120,14 @@ export class Peer {
     else channel.send(PING, { number: 1 }, null);
   }
 
+  /** Returns true once the member has read everything that was sent before the first call, or is not connected. */
+  drain(): boolean {
+    if (this.#lastPing === "unsent" && this.#channel?.send(PING, { number: LAST_PING }, null)) {
+      this.#lastPing = "sent";
+    }
+    return this.#lastPing === "answered" || !this.status().connected;
+  }
+
   status(): PeerStatus {
     const connected = this.#channel !== null && this.#silentMs(this.#channel) <= LIMITS.peerMuteMs;
     return { node: this.node, connected };
@@ -164,6 +175,7 @@ export class Peer {
       const reason = await channel.run((frame) => {
         readMessage(PONG, frame);
         if (frame.number === 0) this.options.onBusy?.(node); // no ping has this number
+        if (frame.number === LAST_PING) this.#lastPing = "answered";
       });
       this.#channel = null;
       if (!this.#closed) log.info("connection to peer lost", { peer: node, address, reason });

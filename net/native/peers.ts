@@ -50,6 +50,7 @@ export function peers(options: PeersOptions): NodeActor<PeersProtocol> {
         ring: ({ ring }) => all.learn(ring),
         heard: ({ node }) => all.onHeard(node),
         describe: () => all.describe(),
+        drain: () => ({ waiting: all.drain() }),
         tick: periodic(context, "tick", () => all.ping(), () => LIMITS.pingMs),
       };
     },
@@ -124,6 +125,10 @@ class Peers implements Transport {
 
   ping(): void {
     for (const peer of this.#peers.values()) peer.ping();
+  }
+
+  drain(): number {
+    return [...this.#peers.values()].filter((peer) => !peer.drain()).length;
   }
 
   describe(): readonly PeerStatus[] {

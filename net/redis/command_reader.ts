@@ -69,6 +69,11 @@ export class CommandReader {
   /** The memory that the current command takes. */
   #commandBytes = 0;
 
+  /** Whether the reader holds no part of a command. */
+  get isEmpty(): boolean {
+    return this.#at === this.#end && this.#missing === 0;
+  }
+
   /** Returns the buffer for the next bytes of the stream. It has room for at least one byte. */
   space(): Uint8Array<ArrayBuffer> {
     const { length } = this.#bytes;

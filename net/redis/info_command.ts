@@ -42,7 +42,10 @@ function sections({ server, user }: Session, count: KeyCount | null): Readonly<R
       keyspace_misses: server.misses,
     },
     // Report `loading` while the node cannot serve, because clients such as ioredis then wait before they send.
-    persistence: { loading: Number(about().refusing !== null), aof_enabled: 1 },
+    persistence: {
+      loading: Number(about().refusing !== null || about().isStarting === true),
+      aof_enabled: 1,
+    },
     replication: { role: "master", connected_slaves: 0 },
     cluster: { cluster_enabled: 1 },
     // Without a count the section is left out, because an empty one means that there are no keys.

@@ -52,7 +52,7 @@ export interface RedisPortOptions {
   readonly node: NodeId;
   readonly version: string;
   readonly ring: () => Ring;
-  readonly peers: Pick<PeerView, "answers" | "hedgeMs">;
+  readonly peers: Pick<PeerView, "answers" | "hedgeMs" | "suitabilityOf">;
   /** The address at which clients and other nodes reach this node, `host:port`. */
   readonly address: string;
   /** Whether clients must log in. */
@@ -63,6 +63,8 @@ export interface RedisPortOptions {
   /** Returns the wall-clock time on which the members agree, in milliseconds since 1970; null while it is not known. */
   readonly wallMs: () => number | null;
   readonly about: () => About;
+  /** False if clients should prefer other nodes, for example because this one is starting or stopping. */
+  readonly isReady: () => boolean;
   readonly memoryBytes: () => number;
 }
 
@@ -126,10 +128,9 @@ export class RedisServer {
   readonly own: Omit<RedisPort, "canServe">;
   /** When the port was opened, on the monotonic clock. */
   readonly startedAt: number;
-  /** Returns the Redis ports of all living nodes, this one first. */
-  readonly findPorts: () => Promise<readonly RedisPort[]>;
-  /** Whether this node could serve at the last sweep. */
-  #couldServe = false;
+  readonly #findOtherPorts: () => Promise<readonly RedisPort[]>;
+  /** Whether this node refused requests for keys at the last sweep. */
+  #wasRefusing = true;
   connectionCount = 0;
   commandCount = 0;
   /** How often a command that reads has found its key, and how often not. */
@@ -175,12 +176,20 @@ export class RedisServer {
     const isEverywhere = host === "0.0.0.0" || host === "::";
     this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };
     this.startedAt = environment.clock.now();
-    this.findPorts = cached(environment.clock, FRESH_MS, () => this.#askPorts());
+    this.#findOtherPorts = cached(environment.clock, FRESH_MS, () => this.#askPorts());
   }
 
-  /** Whether this node can serve requests for keys. */
+  /** Whether this node is ready for new clients. */
   get canServe(): boolean {
-    return this.options.about().refusing === null;
+    return this.options.isReady();
+  }
+
+  /** Returns the Redis ports of all living nodes, this one first. The news of a stop does not wait for the cache. */
+  async findPorts(): Promise<readonly RedisPort[]> {
+    const others = (await this.#findOtherPorts()).filter(({ node }) =>
+      this.options.peers.suitabilityOf(node).handicap !== "stopping"
+    );
+    return [{ ...this.own, canServe: this.canServe }, ...others];
   }
 
   async serve(connection: Connection): Promise<void> {
@@ -227,18 +236,19 @@ export class RedisServer {
     this.stalls.tick();
     this.relay.sweep();
     this.subscriptions.sweep();
-    const { canServe } = this;
-    if (this.#couldServe && !canServe) this.drain();
-    this.#couldServe = canServe;
+    const isRefusing = this.options.about().refusing !== null;
+    if (isRefusing && !this.#wasRefusing) this.drain();
+    this.#wasRefusing = isRefusing;
     for (const session of this.sessions) {
+      if (session.isFinishing) session.finish();
       if (session.isLoginOverdue || session.isFlushing && session.idleMs > LIMITS.idleMs) session.close();
     }
   }
 
-  /** Disconnect each client as soon as it has its replies. Returns how many clients still wait for replies. */
+  /** Disconnect each client as soon as it has its replies. Returns how many clients are still connected. */
   drain(): number {
     for (const session of this.sessions) session.finish();
-    return [...this.sessions].filter(({ isBusy }) => isBusy).length;
+    return this.sessions.size;
   }
 
   close(): void {
@@ -265,6 +275,6 @@ export class RedisServer {
         return endpoint && { node, ...endpoint, canServe: answer.canServe };
       }),
     );
-    return [{ ...this.own, canServe: this.canServe }, ...found.filter((port) => port !== null)];
+    return found.filter((port) => port !== null);
   }
 }

@@ -11,11 +11,17 @@
  * way use at most {@link MAX_KEYS} keys together, and further commands wait. A command with more keys runs alone.
  *
  * Until a client has logged in, it gets only an {@link Allowance} of bytes and time.
+ *
+ * The protocol cannot ask a client to leave, and many clients send their unanswered commands again on a new connection.
+ * So when the node sends a client away, each command must either get its reply or not run. The session waits for the
+ * end of a pipeline or transaction, and discards all later input. After the last reply it closes only its own
+ * direction. `actors/node/drain.ts` says why.
  */
 
 import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { HANG_UP_MS, PIPELINE_MS } from "../../actors/messages/timeouts.ts";
 import { MAX_KEYS } from "./gather.ts";
 import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
@@ -44,6 +50,9 @@ interface Allowance {
   readonly deadline: number;
 }
 
+/** All sessions read the input that they discard into this buffer. */
+const DISCARDED = new Uint8Array(16 * 1024);
+
 export class Session {
   /** The user who has logged in; null if nobody has. */
   user: User | null = null;
@@ -71,6 +80,12 @@ export class Session {
   /** Whether there are replies that the client has not read. */
   isFlushing = false;
   #isClosed = false;
+  /** How far {@link Session.finish} has come. A session that is `answering` or has `ended` discards its input. */
+  #phase: "serving" | "answering" | "ended" = "serving";
+  /** When the session stops serving, even within a pipeline. Null until it is asked to finish. */
+  #finishBy: number | null = null;
+  /** Whether the session has begun all commands that have arrived, and waits for more. */
+  #isBetweenPipelines = false;
   /** Whether the client sends no more commands. It has left, or only waits for its replies. */
   #hasInputEnded = false;
   /** Whether the last command was a PUBLISH. */
@@ -143,22 +158,27 @@ export class Session {
 
   async run(): Promise<void> {
     try {
+      let hasReadAll = true;
       while (!this.#isClosed && !this.isQuitting) {
-        const words = this.#reader.next();
+        const words = this.#phase === "serving" ? this.#reader.next() : null;
         const allowance = this.#allowance;
         if (allowance !== null && (words === null ? allowance.inBytes : allowance.outBytes) <= 0) {
           throw new ProtocolError("an unauthenticated client may not send so much; log in first");
         }
         if (words === null) {
-          const space = this.#reader.space();
+          this.#isBetweenPipelines = hasReadAll && this.#reader.isEmpty;
+          if (this.isFinishing) this.finish();
+          const space = this.#phase === "serving" ? this.#reader.space() : DISCARDED;
           const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
+          this.#isBetweenPipelines = false;
+          hasReadAll = count !== space.length;
           this.#hasInputEnded = count === null;
           if (count === null) break;
           this.#lastActiveAt = this.server.environment.clock.now();
           if (this.#replies.length === 0) this.#inputAt = this.#lastActiveAt;
           if (this.#closeIfStale()) break;
           if (allowance !== null) allowance.inBytes -= count;
-          this.#reader.fed(count);
+          if (this.#phase === "serving") this.#reader.fed(count);
           continue;
         }
         const call = findCommand(words);
@@ -172,6 +192,7 @@ export class Session {
         this.#hasPublished = publishes;
         if (!this.#hasRoom(room)) await this.#until(() => this.#hasRoom(room));
         if (this.#isClosed || this.#closeIfStale()) break;
+        if (this.#phase !== "serving") continue;
         this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount);
       }
       await this.#until(() => !this.isBusy);
@@ -185,10 +206,26 @@ export class Session {
     }
   }
 
-  /** Take no more commands, and close the connection as soon as the earlier commands are answered. */
+  get isFinishing(): boolean {
+    return this.#finishBy !== null;
+  }
+
+  /** Sends the client away without losing a reply. Call this again and again, until the session is closed. */
   finish(): void {
-    this.isQuitting = true;
-    if (!this.isBusy) this.close();
+    const now = this.server.environment.clock.now();
+    this.#finishBy ??= now + PIPELINE_MS;
+    if (this.#phase === "ended" && this.idleMs >= HANG_UP_MS) this.close();
+    const isAtBoundary = this.#isBetweenPipelines && this.transaction === null && this.watched === null;
+    if (this.#phase !== "serving" || !isAtBoundary && now < this.#finishBy) return;
+    this.#phase = "answering";
+    void this.#endOutput();
+  }
+
+  async #endOutput(): Promise<void> {
+    // A published message may arrive between the end of a wait and the next line.
+    while (this.isBusy && !this.#isClosed) await this.#until(() => !this.isBusy);
+    this.#phase = "ended";
+    this.connection.closeWrite();
   }
 
   close(): void {
@@ -324,7 +361,7 @@ export class Session {
 
   /** Write a reply, to be sent at the end of this turn of the event loop. Returns its size. */
   #send(reply: RedisReply): number {
-    if (this.#isClosed) return 0;
+    if (this.#isClosed || this.#phase === "ended") return 0;
     const before = this.#writer.length;
     this.#writer.write(reply);
     if (!this.isFlushing) {

@@ -37,6 +37,7 @@ function served(
       received += decodeUtf8(bytes);
       return Promise.resolve(bytes.length);
     },
+    closeWrite: () => isOpen = false,
     close: () => isOpen = false,
   };
   const getAsync = (_: null, key: Uint8Array) =>

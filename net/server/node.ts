@@ -21,7 +21,10 @@ import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/proto
 import { whyAddressIsTaken } from "./own_address.ts";
 import { createNetworkActors, type Ports } from "./socket_actors.ts";
 import { identify } from "../wire/greet.ts";
-import { drain, DRAIN_MS, LEFT, type NodeState, REMOVED } from "../../actors/node/state.ts";
+import { DRAIN_MS } from "../../actors/messages/timeouts.ts";
+import type { PeerView } from "../../actors/messages/peer_view.ts";
+import { drain } from "../../actors/node/drain.ts";
+import { LEFT, type NodeState, REMOVED } from "../../actors/node/state.ts";
 import { type NodeOptions, resolveSettings, secretProblem } from "../../actors/node/options.ts";
 import { createParts, createServices, type NodeServices, VERSION } from "../../actors/node/parts.ts";
 import { formatAddress } from "../../storage/env/address.ts";
@@ -54,18 +57,20 @@ export class Node implements AsyncDisposable {
   readonly terminated: Promise<{ reason: string }>;
   readonly #system: NodeSystem;
   readonly #state: NodeState;
+  readonly #peers: PeerView;
   readonly #http: HttpPort | null;
   readonly #redisTls: RedisTls | null;
   #stopping: Promise<void> | null = null;
 
   /** @ignore */
   private constructor(
-    { system, journal, state }: NodeServices,
+    { system, journal, state, peers }: NodeServices,
     { socket: { endpoint }, http, redisTls, traces }: Ports,
     log: CountedLog,
   ) {
     this.#system = system;
     this.#state = state;
+    this.#peers = peers;
     this.#http = http;
     this.#redisTls = redisTls;
     this.id = state.facts.nodeId;
@@ -169,8 +174,9 @@ export class Node implements AsyncDisposable {
   }
 
   /**
-   * Stop the node. First waits until the requests under way are answered, for at most `drainMs`. When the promise
-   * resolves, everything that was acknowledged is on disk, and the data directory is unlocked.
+   * Stop the node. It first turns not ready, hands over the keys that it leads, and answers the requests under way, for
+   * at most `drainMs`. When the promise resolves, everything that was acknowledged is on disk, and the data directory
+   * is unlocked.
    */
   stop(drainMs = DRAIN_MS): Promise<void> {
     this.#stopping ??= this.#stop(drainMs);
@@ -178,7 +184,7 @@ export class Node implements AsyncDisposable {
   }
 
   async #stop(drainMs: number): Promise<void> {
-    await drain(this.#state, this.#system, drainMs);
+    await drain({ state: this.#state, system: this.#system, peers: this.#peers }, drainMs);
     await this.#system.stop();
     await this.terminated;
   }
@@ -200,7 +206,10 @@ async function serve(
   const traces = tracing === undefined ? null : createTraceExport(tracing, env, tracer);
   const openHttp = openHttpOf(httpOptions);
   const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
-  if (http !== null) http.hasUsers = settings.keys.secrets.length > 0;
+  if (http !== null) {
+    http.hasUsers = settings.keys.secrets.length > 0;
+    http.isStopping = () => state.condition !== null;
+  }
   void system.terminated.then(() => http?.close());
   if (openHttp !== null) {
     env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });

@@ -165,7 +165,11 @@ function otherPorts(
   const common = { version: VERSION, address, access, metrics, sealKeys };
   const ports: OtherPort[] = [];
   if (httpPort !== null) {
-    ports.push(http({ ...common, port: httpPort, whyNotReady: () => state.whyNotReady(peers) }));
+    const whyNotReady = () => {
+      state.hasBalancer = true;
+      return state.whyNotReady(peers);
+    };
+    ports.push(http({ ...common, port: httpPort, whyNotReady }));
   }
   if (resp !== undefined) {
     ports.push(redisPort({
@@ -180,6 +184,7 @@ function otherPorts(
       hasUsers: settings.keys.secrets.length > 0,
       wallMs: state.wallMs,
       about: () => state.about(),
+      isReady: () => state.whyNotReady(peers) === null,
       memoryBytes: () => isSimulated ? 0 : processMetrics().residentBytes,
     }));
   }

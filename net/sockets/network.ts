@@ -61,6 +61,10 @@ class RealConnection implements Connection {
     });
   }
 
+  closeWrite(): void {
+    if (this.#open) this.#socket.closeWrite().catch(() => {}); // the next read reports a broken connection
+  }
+
   close(): void {
     if (!this.#open) return;
     this.#open = false;

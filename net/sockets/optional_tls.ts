@@ -39,6 +39,10 @@ export class OptionalTls implements Connection {
     this.#raw.takeTurns?.();
   }
 
+  closeWrite(): void {
+    (this.#chosen ?? this.#raw).closeWrite();
+  }
+
   close(): void {
     this.#chosen?.close();
     this.#raw.close();
@@ -74,6 +78,10 @@ class TlsConnection extends SocketConnection {
     const stream = new Duplex({
       read() {},
       write: (bytes, _encoding, done) => void writeAll(raw, bytes).then(() => done(), done),
+      final(done) {
+        raw.closeWrite();
+        done();
+      },
     });
     super(raw.remote, new TLSSocket(stream, { isServer: true, secureContext }));
     this.#stream = stream;

@@ -48,6 +48,10 @@ export class SocketConnection implements Connection {
     });
   }
 
+  closeWrite(): void {
+    if (this.#isOpen) this.socket.end();
+  }
+
   close(): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;

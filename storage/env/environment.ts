@@ -152,6 +152,8 @@ export interface Connection {
   read(into: Uint8Array): Promise<number | null>;
   /** Write some or all of `bytes`. Returns how many. Rejects if the connection is broken or closed. */
   write(bytes: Uint8Array): Promise<number>;
+  /** End the output, after all writes have resolved. The other side reads it to its end, and may still write. */
+  closeWrite(): void;
   /** Close both directions at once. Pending and later reads on this side return null. Closing again does nothing. */
   close(): void;
   /** Enable fair scheduling of reads for this client connection, so that no client starves under heavy load. */

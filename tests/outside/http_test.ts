@@ -424,9 +424,12 @@ Deno.test("HTTP: when a node stops, it answers the requests that it is reading, 
   assertMatch(new TextDecoder().decode(ready), /^HTTP\/1\.1 100 Continue/);
   const stopped = http.node.stop();
   await until("the node is stopping", async () => /is stopping/.test((await http.ask("/readyz")).text));
+  await until("new requests are refused", async () => (await http.ask("/v1/keys/b")).status === 503);
+  const refused = await http.ask("/v1/keys/b", { method: "PUT", body: "new" });
+  assertMatch(`${refused.status} ${refused.text}`, /^503 .*"code":"stopping".*"definite":true/s);
   await send("four");
   const answer = await new Response(connection.readable).text();
-  assertMatch(answer, /^HTTP\/1\.1 503 .*"code":"stopping".*"definite":true/s);
+  assertMatch(answer, /^HTTP\/1\.1 20\d .*connection: close/s);
   await stopped;
   await body!.pipeTo(new WritableStream()).catch(() => {}); // the stream has ended, too
 });

@@ -79,6 +79,10 @@ export const about = struct({
   isLastWriteWins: option(1),
   /** Whether the node finds itself or its disk slow. Pings do not show a slow disk. */
   isSlow: option(2),
+  /** The node has not heard from enough members yet. The client prefers other nodes. */
+  isStarting: option(4),
+  /** The node takes no more requests. The client closes the connection when it has all its answers. */
+  isStopping: option(8),
   /** Why this node cannot serve requests for keys now, in words; null if it can. */
   refusing: noneAs(sentence, null, ""),
 });

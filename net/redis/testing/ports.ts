@@ -40,13 +40,18 @@ export class BarePorts {
       version: "1",
       ring: () => this.#ring,
       address: addressOf(number),
-      peers: { answers: (peer) => !this.silent.has(peer), hedgeMs: () => MIN_HEDGE_MS },
+      peers: {
+        answers: (peer) => !this.silent.has(peer),
+        hedgeMs: () => MIN_HEDGE_MS,
+        suitabilityOf: () => ({}),
+      },
       hasUsers: true,
       access: this.access,
       sealKeys: () => [],
       metrics: new RequestMetrics(),
       wallMs: () => 0,
       about: () => about,
+      isReady: () => true,
       memoryBytes: () => 0,
     });
     // A deadline means nothing on the clock of another node.

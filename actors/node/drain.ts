@@ -1,0 +1,72 @@
+/**
+ * A planned stop. If a node simply closed its sockets, its clients could not know what became of their last calls. So
+ * the node goes through these steps, and gives up the rest of them at a deadline:
+ *
+ *  1. It turns not ready, and hands over the partitions that it leads. Native clients hear of it, and leave at once.
+ *  2. A load balancer hears of it only when it asks. If one has ever asked, the other ports serve on for a while.
+ *  3. The ports take no more calls, and answer those that they have taken. So does the coordinator, which also has the
+ *     calls of other nodes.
+ *  4. The peers confirm that they have received the last answers.
+ *
+ * An answer is not safe when the socket has taken it. If input arrives at a closed socket, the kernel resets the
+ * connection, and the other side may lose what it has not read yet. So the ports let their clients hang up first.
+ */
+
+import { sleep } from "../../storage/env/sleep.ts";
+import type { NodeSystem, PortName } from "../messages/directory.ts";
+import { BALANCER_MS, DRAIN_MS, DRAIN_POLL_MS, HANG_UP_MS } from "../messages/timeouts.ts";
+import type { PeerView } from "../messages/peer_view.ts";
+import { holdsNothing } from "../membership/rebalancer.ts";
+import { LEFT, type NodeState, REMOVED } from "./state.ts";
+
+/** The parts of a node that a planned stop needs. */
+export interface Drainable {
+  readonly state: NodeState;
+  readonly system: NodeSystem;
+  readonly peers: PeerView;
+}
+
+/** Resolves when the node's actors may stop, at the latest after `drainMs`. */
+export async function drain({ state, system, peers }: Drainable, drainMs: number): Promise<void> {
+  const { clock } = state.environment;
+  const begunAt = clock.now();
+  const deadline = begunAt + drainMs;
+  const until = async (isDone: () => boolean | Promise<boolean>, endAt = Infinity) => {
+    while (clock.now() < Math.min(endAt, deadline) && !await isDone()) await sleep(clock, DRAIN_POLL_MS);
+  };
+  const timeLeft = () => ({ timeoutMs: Math.max(1, deadline - clock.now()) });
+  // An actor that has crashed has lost its calls, so there is nothing to wait for.
+  const isDrained = (actor: PortName | "coordinator" | "peers") =>
+    system.ref(actor).ask("drain", {}, timeLeft()).then(({ waiting }) => waiting === 0, () => true);
+  const isHandedOver = () =>
+    system.ref("coordinator").ask("drain", {}, timeLeft()).then((reply) => reply.isHandedOver, () => true);
+  const isLastNode = () =>
+    state.ring.members.every(({ id }) =>
+      id === state.member.id || !peers.answers(id) || peers.suitabilityOf(id).handicap === "stopping"
+    );
+
+  state.condition = "draining";
+  await isDrained("listener");
+  await until(isHandedOver);
+  if (state.hasBalancer) await until(isLastNode, begunAt + BALANCER_MS);
+  await until(async () => (await Promise.all(state.ports.map(isDrained))).every(Boolean));
+  await until(() => isDrained("coordinator"));
+  await until(() => isDrained("peers"), clock.now() + HANG_UP_MS);
+}
+
+/**
+ * Stop this node, because it was leaving the cluster and is no longer a member. If the node has no data, it has left as
+ * planned, and it answers the requests under way first. If it still has data, an operator has removed it by force.
+ */
+export async function depart(node: Drainable): Promise<void> {
+  const { state, system } = node;
+  if (state.isDeparting) return;
+  state.isDeparting = true;
+  const isEmpty = await holdsNothing(system, null, 0);
+  state.stopReason = isEmpty ? LEFT : REMOVED;
+  const { log } = state.environment;
+  if (isEmpty) log.info("this node has left the cluster and ends");
+  else log.error(REMOVED);
+  if (isEmpty) await drain(node, DRAIN_MS);
+  await system.stop();
+}

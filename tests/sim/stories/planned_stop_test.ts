@@ -1,0 +1,141 @@
+/** The steps of a planned stop (`actors/node/drain.ts`). `tests/outside/restart_test.ts` has real processes. */
+
+import { DRAIN_MS, HANG_UP_MS } from "../../../actors/messages/timeouts.ts";
+import type { Cluster } from "../../../net/cluster/cluster.ts";
+import { simulated } from "../../../net/redis/testing/simulated.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { machine, onStage, startAlone } from "../stage.ts";
+
+/** Stops a node, and returns how much simulated time that took. */
+async function timeStop(cluster: Cluster, index: number): Promise<number> {
+  const { clock } = cluster.simulation!.environment("harness");
+  const begunAt = clock.now();
+  await cluster.stop(index);
+  return clock.now() - begunAt;
+}
+
+Deno.test("no call of a distant client fails while five nodes restart in turn", () =>
+  onStage({ nodes: 5 }, async ({ cluster, world, sleep }) => {
+    Object.assign(world.network.faults, { delayMinMs: 5, delayMaxMs: 30 });
+    const client = await cluster.connect();
+    let isOver = false;
+    const counting = Promise.allSettled(Array.from({ length: 12 }, async (_, key) => {
+      for (let next = 1; !isOver; next++) {
+        if (key < 8) assertEquals(await client.increment(`k${key}`), next);
+        else await client.set(`k${key}`, "v", { ttlMs: 60_000 });
+      }
+    }));
+    for (let index = 0; index < 5; index++) {
+      await sleep(1_500);
+      await cluster.stop(index);
+      await cluster.start(index);
+    }
+    isOver = true;
+    assertEquals((await counting).flatMap((one) => one.status === "rejected" ? `${one.reason}` : []), []);
+  }));
+
+Deno.test("a call waits for a new connection if the node at the client's only address is stopping", () =>
+  onStage({}, async ({ cluster }) => {
+    const client = await cluster.connect({ to: [0] });
+    const restarted = cluster.stop(0).then(() => cluster.start(0));
+    assertEquals(await client.increment("k"), 1);
+    await restarted;
+  }));
+
+Deno.test("a client prefers other nodes to one that has not heard from its cluster yet", () =>
+  onStage({}, async (stage) => {
+    await stage.cluster.stop(0);
+    await startAlone(stage, 0);
+    const client = await stage.cluster.connect();
+    const { clock } = stage.world.environment("harness");
+    const begunAt = clock.now();
+    await Promise.all([..."abcdefgh"].map((key) => client.increment(key)));
+    assert(clock.now() - begunAt < 500, `the calls took ${clock.now() - begunAt} ms`);
+  }));
+
+Deno.test("idle clients do not delay a stop", () =>
+  simulated(1, async (connect, cluster) => {
+    await (await cluster.connect({ to: [0] })).set("k", "v");
+    await (await connect(0)).ask("PING");
+    await cluster.sleep(HANG_UP_MS);
+    assert(await timeStop(cluster, 0) < 100);
+  }));
+
+Deno.test("a stopping node answers the whole pipeline that it has begun, and runs no later command", () =>
+  simulated(2, async (connect, cluster) => {
+    const client = await connect(0);
+    await client.write(encodeUtf8("INCR k\r\nINCR"));
+    assertEquals(await client.read(), 1);
+    const stopped = cluster.stop(0);
+    await cluster.sleep(200);
+    await client.write(encodeUtf8(" k\r\n"));
+    // A closed socket would answer the first of these commands with a reset, and the second write would fail.
+    for (let late = 0; late < 2; late++) {
+      await cluster.sleep(200);
+      await client.write(encodeUtf8("INCR k\r\n"));
+    }
+    assertEquals(await client.read(), 2);
+    await assertRejects(() => client.read(), Error, "closed");
+    await stopped;
+    assertEquals(await (await connect(1)).ask("GET k"), "2");
+  }));
+
+Deno.test("a transaction ends at a stopping node, and meanwhile no node sends Sentinel or Cluster clients there", () =>
+  simulated(3, async (connect, cluster) => {
+    const [client, other] = [await connect(0), await connect(1)];
+    const { id } = cluster.node(0);
+    const isNamed = () =>
+      Promise.all([client, other].map(async (one) => `${await one.ask("CLUSTER SLOTS")}`.includes(id)));
+    await client.ask("WATCH k");
+    assertEquals(await isNamed(), [true, true]);
+    const stopped = cluster.stop(0);
+    await cluster.sleep(200);
+    assertEquals(await isNamed(), [false, false]);
+    assertEquals(await client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"), null);
+    assertEquals(await client.pipeline(["MULTI", "INCR k", "EXEC"]), ["OK", "QUEUED", [1]]);
+    await stopped;
+  }));
+
+Deno.test("a returning node names itself to Sentinel clients only when it has heard from its cluster", () =>
+  simulated(4, async (connect, cluster) => {
+    await cluster.stop(0);
+    cluster.simulation!.network.partition([machine(0)], [machine(1), machine(2)]);
+    await cluster.start(0);
+    const client = await connect(0);
+    const findMaster = () => client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+    assertEquals(await findMaster(), null);
+    cluster.simulation!.heal();
+    while (await findMaster() === null) await cluster.sleep(1);
+    assertEquals(await client.ask("SET k v EX 60"), "OK");
+  }));
+
+Deno.test("a stopping node waits until a slow peer has read its last messages", () =>
+  simulated(5, async (connect, cluster) => {
+    const { network } = cluster.simulation!;
+    const client = await connect(0);
+    await client.ask("MULTI"); // holds the stop back until the handover is over
+    let hasStopped = false;
+    const stopped = cluster.stop(0).then(() => hasStopped = true);
+    await cluster.sleep(200);
+    network.cut(machine(0), machine(2));
+    client.close();
+    await cluster.sleep(HANG_UP_MS / 2);
+    assert(!hasStopped);
+    network.reconnect(machine(0), machine(2));
+    await cluster.sleep(100);
+    assert(hasStopped);
+    await stopped;
+  }));
+
+Deno.test("a client that never hangs up and a member that hangs delay a stop only until its deadline", () =>
+  simulated(6, async (connect, cluster) => {
+    const client = await connect(0);
+    await client.ask("MULTI");
+    const sending = assertRejects(async () => {
+      for (;; await cluster.sleep(100)) await client.write(encodeUtf8("PING\r\n"));
+    });
+    cluster.simulation!.network.partition([machine(0)], [machine(1)]);
+    assert(await timeStop(cluster, 0) < DRAIN_MS + 100);
+    await sending;
+  }));
