@@ -82,10 +82,10 @@ export function createServices(
   const { settings, env, journal } = prepared;
   const { identity: node, bootId } = journal;
   const { address, version } = start;
-  const budget = new Budget(env.clock);
-  const metrics = new RequestMetrics(budget);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
   const system: NodeSystem = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
+  const budget = new Budget(system.clock);
+  const metrics = new RequestMetrics(budget);
   const { register, registrar } = openRegister(journal, start, system);
   const clocks = new ClusterClock(node);
   const state = new NodeState(settings, env, journal, address, register, version, clocks);
@@ -101,7 +101,7 @@ export function createServices(
     }
   };
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
-  const peers = new PeerTable(node, env.clock);
+  const peers = new PeerTable(node, system.clock);
   const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));
   return { ...prepared, peers, syncs, state, registrar, clocks, budget, metrics, tracer, system, access };
 }

@@ -89,6 +89,11 @@ export class ActorSystem<D extends Directory = Directory> {
     };
   }
 
+  /** The clock of the actors, for state that they share. It reads the real clock only once for several messages. */
+  get clock(): Environment["clock"] {
+    return this.#host.environment.clock;
+  }
+
   /**
    * Start the supervisor tree. Each actor starts when the actor before it is ready. If an actor cannot start, the
    * actors before it are stopped, and this method rejects with the error. It also rejects if two actors have the
