@@ -154,6 +154,7 @@ Deno.test("500 messages from one turn of the event loop are sent in at most two 
   const writes: number[] = [];
   const environment = simulation.environment("n1");
   const counted = (inner: Connection): Connection => ({
+    closeWrite: () => inner.closeWrite(),
     remote: inner.remote,
     read: (into) => inner.read(into),
     write: (bytes) => (writes.push(bytes.length), inner.write(bytes)),
