@@ -218,10 +218,12 @@ export class Health {
   }
 }
 
-async function askStores({ context, replicaStore }: Operator) {
+async function askStores({ context, replicaStore, ringManager }: Operator) {
   const [store, hints] = await Promise.all([
     replicaStore.ask("describe", {}, ASK),
     context.ref("hint_store").ask("describe", {}, ASK),
+    // The answer comes after a ring that is being saved, so a status shows the change that an operator has just made.
+    ringManager.ask("current", {}, ASK),
   ]);
   const isComplete = store.suspects + store.incomplete === 0;
   return { store, hints, lacking: isComplete ? null : await replicaStore.ask("listIncomplete", {}, ASK) };
