@@ -22,6 +22,7 @@ import {
   MIN_HEDGE_MS,
   PEER_TIMEOUT_MS,
   PROBE_MS,
+  STORING_MS,
 } from "../messages/timeouts.ts";
 
 /** An answer is late if it takes this many times as long as usual. */
@@ -136,7 +137,7 @@ export class PeerTable implements PeerView {
     const entry = this.#entry(node);
     if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
     entry.isInUse = true; // if only this request was lost, the node answers a probe
-    if (this.silentMs(node, askedAt) < timeoutMs) return false;
+    if (this.silentMs(node, Math.max(askedAt, entry.busyAt + STORING_MS)) < timeoutMs) return false;
     return entry.isLost = true;
   }
 

@@ -26,6 +26,10 @@ export const FRESH_MS = 300;
  * at once, so that the client can try another coordinator.
  */
 export const PEER_TIMEOUT_MS = 1_000;
+/** A peer that has confirmed a part of a large message needs time to store it. It is lost this much later. */
+export const STORING_MS = 1_000;
+/** A disk is slow if several syncs in a row each take this long. A change waits for up to four of them. */
+export const SLOW_SYNC_MS = 300;
 /** The average and the minimum of a peer's round trips cover about this much time. */
 export const LATENCY_WINDOW_MS = 2_000;
 

@@ -2,7 +2,7 @@
  * The one place where a node measures the syncs of its disk.
  *
  * Only the syncs of the stores' journals count, because writes wait for them. A compaction syncs a large file at once,
- * which may take seconds on a good disk. A sync that hangs never reports its duration, so the meter judges the disk by
+ * which may take seconds on a good disk. A sync that hangs never reports its duration, so the meter also looks at
  * the age of the oldest sync in flight.
  *
  * An idle node syncs nothing, and neither does a node with `storage.sync: never`. So the meter also syncs an empty file
@@ -15,13 +15,17 @@ import { isSegment } from "../../storage/journal/segments.ts";
 import { STALL_MS } from "../dynamo/atomic/reading.ts";
 import { Histogram } from "../kv/request_metrics.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
-import { DISK_PROBE_MS } from "../messages/timeouts.ts";
+import { DISK_PROBE_MS, SLOW_SYNC_MS } from "../messages/timeouts.ts";
 import type { Chore } from "./housekeeper.ts";
+
+/** So many slow syncs in a row make a disk slow. A good disk has a single one now and then. */
+const SLOW_SYNCS = 5;
 
 export class SyncMeter implements Chore {
   /** The node's disk, with the syncs of journals measured. */
   readonly disk: Disk;
   readonly #durations = new Histogram();
+  #slowInARow = 0;
   /** Oldest first. */
   readonly #inFlight = new Set<{ readonly begunAt: number }>();
 
@@ -36,9 +40,9 @@ export class SyncMeter implements Chore {
     });
   }
 
-  /** Whether a sync in flight has already taken as long as a leader waits for its own disk. */
+  /** Whether a sync in flight has taken as long as a leader waits for its own disk, or all recent ones were slow. */
   isSlow(): boolean {
-    return this.#oldestMs() >= STALL_MS;
+    return this.#oldestMs() >= STALL_MS || this.#slowInARow >= SLOW_SYNCS;
   }
 
   status(): NodeStatus["syncs"] {
@@ -70,7 +74,9 @@ export class SyncMeter implements Chore {
     const sync = { begunAt: clock.now() };
     const onEnd = () => {
       this.#inFlight.delete(sync);
-      this.#durations.observe(clock.now() - sync.begunAt);
+      const tookMs = clock.now() - sync.begunAt;
+      this.#durations.observe(tookMs);
+      this.#slowInARow = tookMs >= SLOW_SYNC_MS ? this.#slowInARow + 1 : 0;
     };
     this.#inFlight.add(sync);
     synced.then(onEnd, onEnd);

@@ -16,3 +16,16 @@ Deno.test("sync meter: a long sync of a journal makes the disk slow until it end
   }
   assertEquals(meter.status().durations.sumS, 5);
 });
+
+Deno.test("sync meter: five syncs of 400 ms in a row make the disk slow, until one is fast", async () => {
+  const world = new Simulation({ seed: 1 });
+  const meter = new SyncMeter(world.environment("node"), "lock");
+  using file = meter.disk.open("0000000001.log", { write: true, create: true });
+  const verdicts = [];
+  for (const ms of [400, 400, 400, 400, 400, 1]) {
+    Object.assign(world.disk("node").faults, { syncMinMs: ms, syncMaxMs: ms });
+    await world.complete(file.sync());
+    verdicts.push(meter.isSlow());
+  }
+  assertEquals(verdicts, [false, false, false, false, true, false]);
+});
