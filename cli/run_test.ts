@@ -1,3 +1,4 @@
+import { Simulation } from "../actors/simulated/simulation.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../storage/util/testing/assert.ts";
 import { type Disk, DiskError, type Environment } from "../storage/env/environment.ts";
 import { COMMANDS } from "./commands.ts";
@@ -394,7 +395,10 @@ function machine(nodes: Readonly<Record<string, "runs" | "stopped">>): Environme
       return { release: () => {} };
     },
   };
-  return { disk: disk as unknown as Disk } as Environment;
+  return {
+    clock: new Simulation({ seed: 1 }).environment("node").clock,
+    disk: disk as unknown as Disk,
+  } as Environment;
 }
 
 Deno.test("server: it refuses to create a data directory next to the directory of a stopped node", async () => {
@@ -494,6 +498,19 @@ Deno.test("server: if a signal interrupts the start after the node has founded a
     assertEquals(await run(["server"], world), 0);
     assertEquals(world.stderr.includes("founds a new cluster"), hasFounded);
   }
+});
+
+Deno.test("server: if a hanging disk keeps the node from stopping, it says so and exits with 1", async () => {
+  const simulation = new Simulation({ seed: 1 });
+  const world = new CliWorld({ environment: simulation.environment("node") });
+  const startNode = world.startNode.bind(world);
+  world.startNode = async (options) => ({ ...await startNode(options), stop: () => new Promise(() => {}) });
+  const ended = run(["server"], world);
+  await world.nodeStarts.promise;
+  while (world.stdout === "") await Promise.resolve();
+  world.signal();
+  assertEquals(await simulation.complete(ended), 1);
+  assertMatch(world.stderr, /has not closed its files within 25 s/);
 });
 
 Deno.test("server: if the root supervisor gives up, it prints the reason and exits with 1", async () => {

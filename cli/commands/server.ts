@@ -3,7 +3,7 @@ import type { NodeOptions } from "../../net/server/node.ts";
 import { hostProblem, respProblem, secretProblem } from "../../actors/node/options.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { formatAddress } from "../../storage/env/address.ts";
-import { command, CommandError, type Context, EXIT, given } from "../common/command.ts";
+import { command, CommandError, type Context, EXIT, given, type RunningNode } from "../common/command.ts";
 import * as settings from "../common/config.ts";
 import { optional, toggled } from "../common/flags.ts";
 import { followKeys, type NodeKeys, nodeKeysFrom } from "../common/keys.ts";
@@ -71,12 +71,25 @@ export const server = command({
     const unfollow = followKeys(node, keys, readKeys, (await context.environment()).log);
     const end = await Promise.race([stopped, node.terminated]);
     unfollow();
-    if (!end) return await node.stop();
+    if (!end) return await stopInTime(node, context);
     const { LEFT, REMOVED } = await import("../../net/server/node.ts");
     if (end.reason === LEFT) say(end.reason);
     else throw new CommandError(end.reason === REMOVED ? end.reason : `the node has stopped: ${end.reason}`);
   },
 });
+
+/** How long a stop may take, with the closing of the stores. Kubernetes kills a process after 30 seconds. */
+const STOP_TIMEOUT_MS = 25_000;
+
+/** A store cannot close while its disk hangs. Giving up is like a kill: the next start runs crash recovery. */
+async function stopInTime(node: RunningNode, context: Context): Promise<void> {
+  const stopped = node.stop();
+  const { clock } = await context.environment();
+  const { promise: overdue, reject } = Promise.withResolvers<void>();
+  const message = `the node has not closed its files within ${STOP_TIMEOUT_MS / 1_000} s; check its disk`;
+  const timer = clock.after(STOP_TIMEOUT_MS, () => reject(new CommandError(message)));
+  await Promise.race([stopped, overdue]).finally(() => timer.cancel());
+}
 
 const FOUNDS =
   "this node has no data and no seeds, so it founds a new cluster; if it belongs to a cluster already, " +
