@@ -170,6 +170,7 @@ Deno.test("overview: a member that hangs does not delay the reports of the other
         seeds: [],
         quorum: { r: 2, w: 2, sloppy: true },
         addresses: { of: () => "" },
+        current: () => ({ ring }),
       };
       const self = { context, options, ringManager: context.ref("ring_manager") } as unknown as Operator;
       return { summary: () => summary(), overview: () => overview(self, new Reports()) } as never;
