@@ -1,5 +1,5 @@
 /**
- * Lets large writes take turns, whether they are plain or atomic.
+ * Lets large calls take turns, whether they are plain or atomic (`actors/messages/large_calls.ts`).
  *
  * The problem: twenty clients each send 8 MiB, or each append one byte to a value of that size. If the coordinator
  * began all these writes at once, their copies would overflow the queues to the replicas, and the backlog of its own
@@ -9,49 +9,54 @@
  * nothing yet. So a refusal is definite. Small writes never wait.
  *
  * A write that goes to another node may wait again there. If it kept its own node from creating versions meanwhile, two
- * nodes could wait for each other. So creating and forwarding each have a lane.
+ * nodes could wait for each other. So creating and forwarding each have a lane. Reads have a third one, because
+ * the answers to small requests wait behind theirs on the connections between the nodes.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import { definitely } from "../messages/coordinator_protocol.ts";
-import { type Operations, type Steps, until } from "./operation.ts";
+import { isLarge } from "../messages/large_calls.ts";
+import { type Operations, perform, type Steps } from "./operation.ts";
 
-/** A value of this size or more makes a write large. */
-const LARGE_BYTES = 64 * 1024;
+/** The failure of a call that has not got its turn in time. */
+export const NO_TURN = definitely("overloaded", "this node has too many large requests; try again");
 
-/** The failure of a write that has not got its turn in time. */
-export const NO_TURN = definitely("overloaded", "this node has too many large writes; try again");
-
-export function isLarge(sizeBytes: number): boolean {
-  return sizeBytes >= LARGE_BYTES;
-}
-
-export class WriteAdmission {
+export class CallAdmission {
   readonly creating: AdmissionLane;
   readonly forwarding: AdmissionLane;
+  readonly reading: AdmissionLane;
 
-  constructor(operations: Pick<Operations, "recheck">) {
-    this.creating = new AdmissionLane(operations);
-    this.forwarding = new AdmissionLane(operations);
+  constructor(operations: Pick<Operations, "end">) {
+    this.creating = new AdmissionLane(operations, LIMITS.largeWriteBytes);
+    this.forwarding = new AdmissionLane(operations, LIMITS.largeWriteBytes);
+    this.reading = new AdmissionLane(operations, LIMITS.largeReadBytes);
   }
 }
 
 export class AdmissionLane {
-  /** A set keeps the order in which its entries were added. */
-  readonly #waiting = new Set<{ readonly sizeBytes: number }>();
+  /** The sizes of the waiting calls by their correlation ids, in the order of their arrival. */
+  readonly #waiting = new Map<number, number>();
   #bytesInFlight = 0;
 
-  constructor(readonly operations: Pick<Operations, "recheck">) {}
+  /** A call that exceeds `maxBytes` runs alone. */
+  constructor(readonly operations: Pick<Operations, "end">, readonly maxBytes: number) {}
+
+  /** Takes a turn if that needs no waiting. If it returns true, the caller must `leave` later. */
+  tryEnter(sizeBytes: number): boolean {
+    return this.#waiting.size === 0 && this.#take(sizeBytes);
+  }
 
   /** Waits for a turn, at most until `deadline`. If it returns true, the caller must `leave` later. */
   *enter(sizeBytes: number, deadline: number): Steps<boolean> {
-    const waiter = { sizeBytes };
-    this.#waiting.add(waiter);
-    this.#admit();
-    yield* until(() => !this.#waiting.has(waiter), deadline);
-    if (!this.#waiting.delete(waiter)) return true;
-    this.#admit();
-    return false;
+    if (this.tryEnter(sizeBytes)) return true;
+    let correlationId = 0;
+    const hasTurn = yield* perform({
+      deadline,
+      start: (id) => void this.#waiting.set(correlationId = id, sizeBytes),
+      expire: () => !this.#waiting.delete(correlationId),
+    });
+    if (!hasTurn) this.#admit();
+    return hasTurn;
   }
 
   leave(sizeBytes: number): void {
@@ -79,13 +84,17 @@ export class AdmissionLane {
     return result;
   }
 
+  #take(sizeBytes: number): boolean {
+    if (this.#bytesInFlight > 0 && this.#bytesInFlight + sizeBytes > this.maxBytes) return false;
+    this.#bytesInFlight += sizeBytes;
+    return true;
+  }
+
   #admit(): void {
-    const { size } = this.#waiting;
-    for (const waiter of this.#waiting) {
-      if (this.#bytesInFlight > 0 && this.#bytesInFlight + waiter.sizeBytes > LIMITS.largeWriteBytes) break;
-      this.#waiting.delete(waiter);
-      this.#bytesInFlight += waiter.sizeBytes;
+    for (const [correlationId, sizeBytes] of this.#waiting) {
+      if (!this.#take(sizeBytes)) return;
+      this.#waiting.delete(correlationId);
+      this.operations.end(correlationId, true);
     }
-    if (this.#waiting.size < size) this.operations.recheck();
   }
 }

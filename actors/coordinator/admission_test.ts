@@ -1,6 +1,6 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { NO_TURN, WriteAdmission } from "./admission.ts";
+import { CallAdmission, NO_TURN } from "./admission.ts";
 import { until } from "./operation.ts";
 import { operationStage } from "./testing/operation_stage.ts";
 
@@ -8,7 +8,7 @@ const HALF = LIMITS.largeWriteBytes / 2;
 
 function begin() {
   const { operations, tickAt } = operationStage();
-  const admission = new WriteAdmission(operations);
+  const admission = new CallAdmission(operations);
   const events: string[] = [];
   const ended = new Set<string>();
   function* write(name: string) {
@@ -17,7 +17,7 @@ function begin() {
   }
   // Each method returns the writes that have begun or were refused.
   return {
-    add(sizes: Record<string, number>, deadline = Infinity, lane: keyof WriteAdmission = "creating") {
+    add(sizes: Record<string, number>, deadline = Infinity, lane: keyof CallAdmission = "creating") {
       for (const [name, sizeBytes] of Object.entries(sizes)) {
         const steps = admission[lane].inTurn(sizeBytes, deadline, write(name));
         operations.run(steps, (result) => result === NO_TURN && events.push(`${name} refused`));

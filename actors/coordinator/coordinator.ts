@@ -33,7 +33,8 @@ import {
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { MIN_LEFT_MS, PROBE_MS } from "../messages/timeouts.ts";
 import type { Handlers, Ref } from "../runtime/messages.ts";
-import { isLarge, WriteAdmission } from "./admission.ts";
+import { isLarge } from "../messages/large_calls.ts";
+import { CallAdmission } from "./admission.ts";
 import type { Consistency, PlainConsistency } from "./consistency.ts";
 import { DeliveryOperation } from "./delivery.ts";
 import { GetOperation } from "./get_operation.ts";
@@ -90,7 +91,7 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
 class Coordinator {
   readonly #context: NodeContext<CoordinatorProtocol>;
   readonly #operations: Operations;
-  readonly #admission: WriteAdmission;
+  readonly #admission: CallAdmission;
   readonly #router: LeaderRouter;
   readonly #handover: Handover;
   #callsInFlight = 0;
@@ -109,7 +110,7 @@ class Coordinator {
   ) {
     this.#context = messenger.context;
     this.#operations = new Operations(messenger);
-    this.#admission = new WriteAdmission(this.#operations);
+    this.#admission = new CallAdmission(this.#operations);
     const leader = new Leader(options, this.#operations, this.#admission);
     this.#router = new LeaderRouter(leader);
     this.#handover = new Handover(leader, isRestart ? null : options.peers.suitabilityOf(messenger.self));
@@ -238,7 +239,11 @@ class Coordinator {
   *#get(request: GetRequest, consistency: Consistency): Steps<GetOutcome> {
     if (request.isWatched) this.#askForNotices(request);
     const get = new GetOperation(this.messenger, request, consistency, this.options);
-    const outcome = yield* perform(get);
+    const outcome = yield* this.#admission.reading.inTurn(
+      request.maxBytes ?? 0,
+      request.deadline,
+      perform(get),
+    );
     get.repairReplicas(this.#operations);
     return outcome === "not-final" ? yield* this.#readAtLeader(request) : outcome;
   }

@@ -87,10 +87,11 @@ export class GetOperation implements Operation<GetResult> {
   /** Called after the result. Repairs the stale replicas as soon as all have answered, or `LINGER_MS` has passed. */
   repairReplicas(operations: Operations): void {
     const read = this.#read;
+    if (this.#correlationId === null || read.neededBytes > 0) return;
     if (read.isSettled) return this.repair();
     const expire = () => (this.repair(), true);
     const conclude = () => read.isSettled ? expire() : undefined;
-    operations.inherit(this.#correlationId!, {
+    operations.inherit(this.#correlationId, {
       deadline: this.messenger.now() + LINGER_MS,
       start: conclude,
       onReply: (replica, reply) => (this.#add(replica, reply), conclude()),

@@ -23,7 +23,8 @@ import type { Messenger } from "./messenger.ts";
 import type { PreferenceList } from "../dynamo/ring/preference_list.ts";
 import { ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
-import { definitely, type KeyCall } from "../messages/coordinator_protocol.ts";
+import { definitely, type ReadCall } from "../messages/coordinator_protocol.ts";
+import { type NeedsBytes, withHeadroom } from "../messages/large_calls.ts";
 import { carryMs, MIN_HEDGE_MS, PEER_TIMEOUT_MS } from "../messages/timeouts.ts";
 import { type Consistency, quorumSize } from "./consistency.ts";
 import { Resend } from "./resend.ts";
@@ -49,6 +50,8 @@ export class KeyRead {
   /** Decides when to repeat the read at nodes that have not answered. Null until the read has taken `MIN_HEDGE_MS`. */
   #resend: Resend | null = null;
   #answerBytes = 0;
+  /** Not 0 if a record exceeds the call's `maxBytes`. The read has then failed. */
+  neededBytes = 0;
   /** How many replicas were too busy to answer. */
   #busy = 0;
   /** Whether this read was also sent to nodes that may hold hints for the replicas that are away. */
@@ -66,12 +69,12 @@ export class KeyRead {
   /** Starts the read. A read of a majority is an atomic read. */
   constructor(
     readonly messenger: Messenger,
-    readonly call: KeyCall,
+    readonly call: ReadCall,
     correlationId: number,
     readonly consistency: Consistency,
     readonly forWrite?: ForWrite,
   ) {
-    const { key, deadline, span } = call;
+    const { key, deadline, maxBytes, span } = call;
     const { partition, epoch, replicas } = this.preferenceList = messenger.preferenceListOf(key);
     const needed = this.needed = quorumSize(consistency, replicas);
     const withoutValues = forWrite?.withoutValues;
@@ -87,6 +90,7 @@ export class KeyRead {
       from: messenger.self,
       withoutValues,
       isAtomic,
+      maxBytes,
     };
     this.#read = span === undefined ? read : { ...read, trace: span.trace };
     this.askedAt = messenger.now();
@@ -162,6 +166,10 @@ export class KeyRead {
       this.forWrite ? "read_answers" : "answers",
       `${this.messenger.nameOf(node)} ${answer.ok ? "ok" : answer.code}`,
     );
+    if (!answer.ok && answer.code === "too-large") {
+      this.neededBytes = withHeadroom(answer.sizeBytes);
+      return this.quorum.add(node, SILENT);
+    }
     const isHeard = answer.ok || answer.code !== "unavailable" && answer.code !== "overloaded";
     if (isHeard && !this.heard.includes(node)) this.heard.push(node);
     if ("object" in answer && answer.object !== null) {
@@ -227,6 +235,7 @@ export class KeyRead {
 
   /** `enough`: R replicas have answered. `impossible`: R replicas can no longer answer. `open`: neither. */
   state(): "open" | "enough" | "impossible" {
+    if (this.neededBytes > 0) return "impossible";
     if (this.quorum.enough()) return "enough";
     if (this.#isHopeful) return "open";
     const isImpossible = () => this.quorum.impossible((node) => this.isLost(node));
@@ -247,8 +256,11 @@ export class KeyRead {
   }
 
   /** The failure of a read that fewer than R replicas can answer. It is `overloaded` if busy replicas are the cause. */
-  get shortage(): Failure {
-    const { needed, quorum: { answered }, preferenceList: { replicas } } = this;
+  get shortage(): Failure | NeedsBytes {
+    const { needed, neededBytes, quorum: { answered }, preferenceList: { replicas } } = this;
+    if (neededBytes > 0) {
+      return { ...definitely("overloaded", "the value is too large to read now"), neededBytes };
+    }
     const possible = this.quorum.possible((node) => this.isLost(node));
     const code = this.#busy > 0 && this.#busy + possible >= needed ? "overloaded" : "quorum-unmet";
     const message = `only ${possible} of ${replicas.length} replicas can answer a read, and ${needed} must`;

@@ -8,7 +8,7 @@ import { backoffMs } from "../../storage/util/backoff.ts";
 import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
 import { redisTypes } from "../datatypes/redis_types.ts";
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
-import type { AtomicChange, DataTypes } from "../dynamo/atomic/change.ts";
+import { type AtomicChange, type DataTypes, sizeOfChange } from "../dynamo/atomic/change.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
 import {
   type AtomicOutcome,
@@ -21,7 +21,7 @@ import {
   type StepResult,
   type WaitingChange,
 } from "../dynamo/atomic/leader.ts";
-import { majorityOf, needsTombstone } from "../dynamo/atomic/reading.ts";
+import { majorityOf, type MajorityReading, needsTombstone } from "../dynamo/atomic/reading.ts";
 import { isWorse } from "../dynamo/gossip/suitability.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
@@ -30,9 +30,10 @@ import { isItemKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 import { ScriptEngine } from "../lua/engine.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../messages/coordinator_protocol.ts";
+import { firstReadBytes, isLarge, needsBytes, withHeadroom } from "../messages/large_calls.ts";
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../messages/timeouts.ts";
 import { Stalls } from "../runtime/stalls.ts";
-import { isLarge, NO_TURN, type WriteAdmission } from "./admission.ts";
+import { type CallAdmission, NO_TURN } from "./admission.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
 import type { Messenger } from "./messenger.ts";
 import { type Operations, pauseUntil, perform, type Steps, until } from "./operation.ts";
@@ -78,7 +79,7 @@ export class Leader {
   constructor(
     readonly options: CoordinatorOptions,
     readonly operations: Operations,
-    readonly admission: WriteAdmission,
+    readonly admission: CallAdmission,
   ) {
     this.messenger = operations.messenger;
     const { clock } = this.messenger.context.environment;
@@ -117,7 +118,11 @@ export class Leader {
       // A term without a majority would still spread by repair, and would depose the owner that is able to lead.
       const shortage = leadership.term === null ? yield* this.findShortage(replicas) : null;
       if (shortage !== null) batch.forEach(({ done }) => done(shortage));
-      else yield* decideBatch(new BatchHost(this, partition, leadership, batch), leadership, batch);
+      else {
+        const host = new BatchHost(this, partition, leadership, batch);
+        yield* decideBatch(host, leadership, batch);
+        host.endTurn();
+      }
       if (--this.batchesInFlight === 0 && this.held === "batches") this.operations.recheck();
     }
     this.#batches.leave(turn);
@@ -146,15 +151,19 @@ export class Leader {
   }
 }
 
-/** Carries out the steps of one batch. */
+/**
+ * Carries out the steps of one batch. A batch with a large object waits for its turn before it reads, so it holds no
+ * value while it waits.
+ */
 class BatchHost implements LeaderHost {
   readonly key: Uint8Array;
   readonly clusterId: string;
   readonly conflicts: ConflictPolicy;
   readonly types: DataTypes;
   readonly #messenger: Messenger;
-  readonly #call: KeyCall;
-  /** The bytes for which the batch has its turn, from the creation of a version to the end of its replication. */
+  readonly #call: KeyCall & { readonly patient: boolean };
+  /** The bytes for which the batch needs a turn, and those for which it has one. */
+  #neededBytes = 0;
   #admittedBytes = 0;
 
   constructor(
@@ -168,6 +177,8 @@ class BatchHost implements LeaderHost {
     this.clusterId = leader.messenger.ring.clusterId;
     this.conflicts = leader.options.conflicts;
     this.types = leader.types;
+    const sizeBytes = batch.reduce((max, { change }) => Math.max(max, sizeOfChange(change)), 0);
+    if (isLarge(sizeBytes)) this.#neededBytes = withHeadroom(sizeBytes);
     this.#call = {
       key: this.key,
       deadline: batch.reduce((latest, { routed }) => Math.max(latest, routed.deadline), -Infinity),
@@ -196,19 +207,25 @@ class BatchHost implements LeaderHost {
     return yield* perform(new StoreStep<Replicable & { term: Term }>(this.#call.deadline, send));
   }
 
-  read(term: Term) {
-    return perform(
-      new LeaderRead(this.#messenger, this.#messenger.context.tracer.follow("read", this.#call), term),
-    );
+  *read(term: Term): Steps<StepResult<MajorityReading>> {
+    const { key, deadline, patient, trace } = this.#call;
+    for (;;) {
+      const setback = this.#neededBytes > this.#admittedBytes ? yield* this.#awaitTurn() : null;
+      if (setback !== null) return setback;
+      const maxBytes = this.#admittedBytes || firstReadBytes(this.leader.batchesInFlight);
+      const call = this.#messenger.context.tracer.follow("read", { key, deadline, patient, trace, maxBytes });
+      const reading = yield* perform(new LeaderRead(this.#messenger, call, term));
+      if (!needsBytes(reading)) return reading;
+      this.#neededBytes = reading.neededBytes;
+    }
   }
 
   *create(draft: ChangeDraft, createBy: number): Steps<Created> {
     const sizeBytes = sizeOfDraft(draft);
     const created = yield* isLarge(sizeBytes)
-      ? this.#createInTurn(draft, createBy, sizeBytes)
+      ? this.#createLarge(draft, createBy, sizeBytes)
       : this.#createNow(draft, createBy);
-    if (!created.ok) this.#leave();
-    else if (needsTombstone(draft.read, draft.nowMs) && !isItemKey(this.key)) {
+    if (created.ok && needsTombstone(draft.read, draft.nowMs) && !isItemKey(this.key)) {
       this.leader.options.onExpired?.();
     }
     return created;
@@ -224,11 +241,9 @@ class BatchHost implements LeaderHost {
     const call = what === "key"
       ? tracer.follow("write", this.#call)
       : tracer.follow("take the term", { ...this.#call, key: termKeyOf(this.partition), patient: false });
-    const written = yield* perform(
+    return yield* perform(
       new LeaderWrite(this.#messenger, call, term, record ?? encodeObject(object), gcRound),
     );
-    this.#leave();
-    return written;
   }
 
   *pause(attempt: number): Steps<void> {
@@ -247,23 +262,37 @@ class BatchHost implements LeaderHost {
     return perform(new StoreStep<Replicable & CreatedChange>(this.#call.deadline, send));
   }
 
-  /** A large version waits for its turn, and then for room in the journal, which other leaders fill, too. */
-  *#createInTurn(draft: ChangeDraft, createBy: number, sizeBytes: number): Steps<Created> {
+  /** A large version needs a turn. It then waits for room in the journal, which other leaders fill, too. */
+  *#createLarge(draft: ChangeDraft, createBy: number, sizeBytes: number): Steps<Created> {
     const { stalls, admission } = this.leader;
-    const begunAt = stalls.tick();
-    const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);
-    if (yield* admission.creating.enter(sizeBytes, deadline)) {
-      this.#admittedBytes = sizeBytes;
-      do {
-        const created = stalls.hasStalledSince(begunAt) ? LATE : yield* this.#createNow(draft, createBy);
-        if (created.ok || created.isLate || created.code !== "overloaded") return created;
-        yield* pauseUntil(this.now() + RETRY_MS);
-      } while (this.now() < deadline);
+    if (sizeBytes > this.#admittedBytes) {
+      this.endTurn();
+      this.#neededBytes = withHeadroom(sizeBytes);
+      // After `LATE` the batch drops its draft, and begins again with the read.
+      if (!admission.creating.tryEnter(this.#neededBytes)) return LATE;
+      this.#admittedBytes = this.#neededBytes;
     }
-    return this.now() >= createBy ? LATE : NO_TURN;
+    const begunAt = stalls.tick();
+    do {
+      const created = stalls.hasStalledSince(begunAt) ? LATE : yield* this.#createNow(draft, createBy);
+      if (created.ok || created.isLate || created.code !== "overloaded") return created;
+      yield* pauseUntil(this.now() + RETRY_MS);
+    } while (this.now() < this.#call.deadline - MIN_LEFT_MS);
+    return NO_TURN;
   }
 
-  #leave(): void {
+  *#awaitTurn(): Steps<Setback | null> {
+    this.endTurn();
+    const createBy = Math.max(...this.batch.map(({ createBy }) => createBy));
+    const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);
+    if (!(yield* this.leader.admission.creating.enter(this.#neededBytes, deadline))) {
+      return this.now() >= createBy ? LATE : NO_TURN;
+    }
+    this.#admittedBytes = this.#neededBytes;
+    return null;
+  }
+
+  endTurn(): void {
     if (this.#admittedBytes > 0) this.leader.admission.creating.leave(this.#admittedBytes);
     this.#admittedBytes = 0;
   }

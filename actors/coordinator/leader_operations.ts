@@ -16,7 +16,7 @@ import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { NO_TERM, type Term } from "../dynamo/object/winner.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
-import { definitely, type KeyCall } from "../messages/coordinator_protocol.ts";
+import { definitely, type KeyCall, type ReadCall } from "../messages/coordinator_protocol.ts";
 import type { TellResult } from "../runtime/messages.ts";
 import { KeyRead } from "./key_read.ts";
 import type { Messenger } from "./messenger.ts";
@@ -68,7 +68,7 @@ abstract class MajorityOperation {
   /** The highest term of the replicas that did not count because of their term; undefined if there was none. */
   protected otherTerm: Term | undefined;
 
-  constructor(readonly messenger: Messenger, readonly call: KeyCall, readonly term: Term) {}
+  constructor(readonly messenger: Messenger, readonly call: ReadCall, readonly term: Term) {}
 
   get deadline(): number {
     return this.call.deadline;
@@ -139,6 +139,10 @@ export class LeaderRead extends MajorityOperation implements Operation<StepResul
   #conclude(): StepResult<MajorityReading> | undefined {
     const { messenger, messenger: { self, peers } } = this;
     const read = this.#read;
+    if (read.neededBytes > 0) {
+      this.call.span?.end();
+      return read.shortage;
+    }
     const state = read.state();
     // If a replica has another term, the leader must act, and waiting longer is of no use.
     const hasMetOtherTerm = this.otherTerm !== undefined;

@@ -134,6 +134,11 @@ export class Operations {
     }
   }
 
+  /** Gives a waiting operation its result. */
+  end(correlationId: number, result: unknown): void {
+    this.#settle(this.#waiting.get(correlationId)!, result);
+  }
+
   onReply(correlationId: number, from: NodeId, reply: OperationReply): void {
     const task = this.#waiting.get(correlationId);
     if (task === undefined) return;

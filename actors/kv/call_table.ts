@@ -19,6 +19,8 @@ export class PendingCall {
   actor: CallActor | null = null;
   /** The context of a plain write, without its seal. */
   context: Uint8Array | null = null;
+  /** The limit of a read (`actors/messages/large_calls.ts`). */
+  maxBytes = 0;
   /** The call's place in the queue of its key, and the reads that share its outcome (`coalescer.ts`). */
   turn: Turn<PendingCall> | null = null;
   followers: PendingCall[] | null = null;
@@ -46,6 +48,10 @@ export class CallTable {
   add(call: PendingCall): void {
     call.correlationId = ++this.#lastId;
     this.#calls.set(call.correlationId, call);
+  }
+
+  get size(): number {
+    return this.#calls.size;
   }
 
   get(correlationId: number): PendingCall | undefined {

@@ -68,6 +68,7 @@ export class Dispatcher {
       r: isPlain ? request.r ?? 0 : 0,
       sloppy: isPlain ? request.sloppy : false,
       isLinearizable: !isPlain,
+      maxBytes: call.maxBytes,
       isWatched: request.kind === "watch",
       ignoresContext: ignoresContext(call) && (call.followers?.every(ignoresContext) ?? true),
       patient: this.#isPatient,

@@ -16,6 +16,7 @@ import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { type CallActor, definitely, type KvProtocol } from "../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
+import { firstReadBytes, needsBytes } from "../messages/large_calls.ts";
 import { LISTER_GRACE_MS, PORT_GRACE_MS } from "../messages/timeouts.ts";
 import { mayDo, type Role, type User } from "../messages/users.ts";
 import type { Handlers } from "../runtime/messages.ts";
@@ -94,6 +95,7 @@ export class Kv {
       now + Math.min(request.timeoutMs ?? LIMITS.defaultDeadlineMs, LIMITS.deadlineMs);
     const call = new PendingCall(request, reply, now, deadline, this.#beginSpan(request, reply));
     this.#calls.add(call);
+    call.maxBytes = firstReadBytes(this.#calls.size);
     const refusal = this.#admit(user, call);
     if (refusal !== null) return this.#finish(call, refusal);
     if (request.kind === "watch") this.#watchers.add(request.key, request.watcher, now);
@@ -117,6 +119,10 @@ export class Kv {
   onAnswer(correlationId: number, outcome: KvOutcome): void {
     const call = this.#calls.get(correlationId);
     if (call === undefined) return;
+    if (needsBytes(outcome)) {
+      call.maxBytes = outcome.neededBytes;
+      return this.#send(call);
+    }
     // The leader of a change may have crashed, too.
     const isLost = !outcome.ok && !outcome.definite && outcome.code === "unavailable";
     if (isLost && call.request.kind === "change") this.#abandon(call, outcome.message);

@@ -112,7 +112,12 @@ export interface ForwardedChange extends Origin {
   readonly routed: RoutedChange;
 }
 
-export interface GetCall extends KeyCall {
+export interface ReadCall extends KeyCall {
+  /** The read fails with `neededBytes` if a replica has a larger record (`large_calls.ts`). Default: no limit. */
+  readonly maxBytes?: number | undefined;
+}
+
+export interface GetCall extends ReadCall {
   /** Whether nobody uses the context of the outcome, so that it may be empty. */
   readonly ignoresContext?: boolean;
 }

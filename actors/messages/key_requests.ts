@@ -12,10 +12,12 @@ import {
   inHeader,
   type LaidOut,
   option,
+  optional,
   rest,
   sized,
   struct,
   u16,
+  u32,
   u64,
   u8,
 } from "../../storage/util/binary.ts";
@@ -50,6 +52,8 @@ export const replicaRead = struct({
   withoutValues: option(1),
   /** Whether the read is part of an atomic call. The replica then names its term, and answers only with synced data. */
   isAtomic: option(2),
+  /** The replica names only the size of a larger record. */
+  maxBytes: optional(4, u32),
   key: rest,
 });
 export type ReplicaRead = LaidOut<typeof replicaRead> & Traced;

@@ -338,6 +338,9 @@ class HintStore {
     if (found === UNREADABLE) return this.#objects.answerRead(read, { ok: false, code: "unreadable" });
     const { announced } = this.options.gcRounds;
     const object = found?.bytes ?? null;
+    if (object !== null && object.length > (read.maxBytes ?? Infinity)) {
+      return this.#objects.answerRead(read, { ok: false, code: "too-large", sizeBytes: object.length });
+    }
     this.#objects.answerRead(read, { ok: true, object, gcRound: found?.gcRound ?? announced });
   }
 

@@ -123,6 +123,8 @@ export const LIMITS = {
   requestsInFlight: 16384,
   /** Total size of the large values that one coordinator writes at the same time. Further large writes wait. */
   largeWriteBytes: 16 * MIB,
+  /** The same for reads. */
+  largeReadBytes: 4 * MIB,
   /** Maximum size of an atomic batch of changes to a store. */
   batchBytes: 48 * MIB,
   /**

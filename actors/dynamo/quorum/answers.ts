@@ -10,6 +10,7 @@ import {
   optional,
   rest,
   struct,
+  u32,
   u64,
   u8,
   variants,
@@ -52,7 +53,10 @@ const wholeHash = optional(2, hex(HASH_BYTES));
 /** Set in an answer to an atomic read if the last change of the object came late (`comesLate` in `reading.ts`). */
 const isLateCopy = option(4);
 
-/** A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now. */
+/**
+ * A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now. `too-large`: the
+ * record exceeds the `maxBytes` of the read.
+ */
 export const readAnswer = variants(
   struct({ ok: constant(true), ...termed, wholeHash, isLateCopy, ...found }),
   struct({ ok: constant(true), ...termed, ...missing }),
@@ -61,6 +65,7 @@ export const readAnswer = variants(
   ...(["unreadable", "wrong-epoch", "overloaded", "unavailable"] as const).map((code) =>
     struct({ ok: constant(false), code: constant(code), flags: u8, epoch })
   ),
+  struct({ ok: constant(false), code: constant("too-large"), sizeBytes: u32 }),
 );
 
 export type ReadAnswer = LaidOut<typeof readAnswer>;

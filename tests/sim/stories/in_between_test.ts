@@ -1,6 +1,7 @@
 /** Members that are neither well nor dead: slow, far away, stopping, or busy with large values. */
 
 import { Handover } from "../../../actors/coordinator/handover.ts";
+import { KeyRead } from "../../../actors/coordinator/key_read.ts";
 import { until } from "../../../actors/coordinator/operation.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -109,9 +110,12 @@ async function restartUnderIncrements(): Promise<string[]> {
   return failures;
 }
 
-Deno.test("a graceful restart fails no atomic call at the other nodes, neither when the node goes nor when it returns", async () => {
-  assertEquals(await restartUnderIncrements(), []);
-});
+Deno.test(
+  "a graceful restart fails no atomic call at the other nodes, neither when the node goes nor when it returns",
+  async () => {
+    assertEquals(await restartUnderIncrements(), []);
+  },
+);
 
 for (const [method, what] of [["finishBatches", "stopping"], ["settle", "returning"]] as const) {
   Deno.test(
@@ -132,3 +136,26 @@ Deno.test("64 concurrent writes of 4 MiB succeed, and so does a one-byte APPEND 
     assertEquals(await all("SET", value), new Set(["OK"]));
     assertEquals(await all("APPEND", "y"), new Set([value.length + 1]));
   }));
+
+Deno.test(
+  "calls that wait for their turn have not fetched their large values yet",
+  () =>
+    simulated(1, async (connect) => {
+      const clients = await Promise.all(Array.from({ length: 48 }, () => connect(0)));
+      const grown = await Promise.all(clients.map((redis, n) => redis.ask(`SETRANGE large${n} 3999999 x`)));
+      assertEquals(new Set(grown), new Set([4_000_000]));
+      let fetched = 0;
+      substituteMethod(KeyRead.prototype, "onAnswer", (real) =>
+        function (this: KeyRead, node, answer) {
+          if (answer.ok && (answer.object?.length ?? 0) > 4_000_000) fetched++;
+          real.call(this, node, answer);
+        });
+      for (const command of ["APPEND KEY y", "STRLEN KEY"]) {
+        fetched = 0;
+        const replies = clients.map((redis, n) => redis.ask(command.replace("KEY", `large${n}`)));
+        await Promise.race(replies);
+        assert(fetched > 0 && fetched <= 16, `${fetched} values before the first reply to ${command}`);
+        assertEquals(new Set(await Promise.all(replies)), new Set([4_000_001]));
+      }
+    }),
+);

@@ -1,0 +1,42 @@
+/**
+ * Which calls are large. Large calls take turns, and small ones never wait for them.
+ *
+ * The problem: a request of ten bytes may read a value of 8 MiB. Nobody knows that before the read, and afterwards the
+ * memory is taken already.
+ *
+ * The idea: a read first asks with a small limit, and a replica names only the size of a larger record. The call then
+ * waits for its turn while it holds nothing, and reads again. So only large values pay a further round trip, and not
+ * even that if the node is one of their replicas.
+ */
+
+import type { Failure } from "../dynamo/quorum/failure.ts";
+
+/** A value of this size or more makes a call large. */
+const LARGE_BYTES = 64 * 1024;
+/** So many first reads in flight get the full limit. */
+const FULL_READS = 64;
+const MIN_READ_BYTES = 1024;
+
+/** A read has failed only because its `maxBytes` was too low. This failure stays in the node. */
+export interface NeedsBytes extends Failure {
+  /** A limit that suffices. */
+  readonly neededBytes: number;
+}
+
+export function needsBytes(outcome: { readonly ok: boolean }): outcome is NeedsBytes {
+  return !outcome.ok && "neededBytes" in outcome;
+}
+
+export function isLarge(sizeBytes: number): boolean {
+  return sizeBytes >= LARGE_BYTES;
+}
+
+/** The `maxBytes` of a first read. It falls with the calls in flight, so all these reads fetch less than 33 MiB. */
+export function firstReadBytes(callsInFlight: number): number {
+  return Math.max(MIN_READ_BYTES, Math.floor((LARGE_BYTES - 1) * Math.min(1, FULL_READS / callsInFlight)));
+}
+
+/** The `maxBytes` for a record of a known size, which may grow a little until it is read. */
+export function withHeadroom(sizeBytes: number): number {
+  return sizeBytes + (sizeBytes >> 4);
+}
