@@ -180,13 +180,14 @@ export class PeerTable implements PeerView {
 
   // --- probes ------------------------------------------------------------------------------------------------
 
-  /** Called by a timer of `PROBE_MS`. Returns whether this process was held up since the last call. */
-  onBeat(): boolean {
+  /** Called by a timer of `PROBE_MS`. Returns how many milliseconds the timer is late. */
+  onBeat(): number {
     const now = this.clock.now();
     const wasHeldUp = this.#isWaking(now);
+    const lateMs = Math.max(0, now - this.#beatDueAt);
     if (wasHeldUp && this.#pauses.push({ from: this.#beatDueAt, to: now }) > MAX_PAUSES) this.#pauses.shift();
     this.#beatDueAt = now + PROBE_MS;
-    return wasHeldUp;
+    return lateMs;
   }
 
   /**

@@ -54,12 +54,12 @@ Deno.test("peers: a burst of quick answers does not make a slow node fast, but s
 
 Deno.test("peers: a pause of this process makes no peer slow or lost, before or after the overdue beat", () => {
   const { peers, time } = begin({ b: 1 });
-  assertEquals(peers.onBeat(), false);
+  assertEquals(peers.onBeat(), 0);
   time.now = 5_000;
-  for (const wasHeldUp of [true, false]) {
+  for (const lateMs of [5_001 - PROBE_MS, 0]) {
     time.now++;
     peers.onProbed("b", 0);
-    assertEquals([peers.latencyMs("b"), peers.isLost("c", 0), peers.onBeat()], [1, false, wasHeldUp]);
+    assertEquals([peers.latencyMs("b"), peers.isLost("c", 0), peers.onBeat()], [1, false, lateMs]);
   }
   for (; time.now < 5_000 + PEER_TIMEOUT_MS; time.now += PROBE_MS) peers.onBeat();
   assertEquals(peers.isLost("c", 0), true);

@@ -10,20 +10,22 @@ import { majorityOf } from "../dynamo/atomic/reading.ts";
 import { FAR_MS, type Handicap, type Suitability } from "../dynamo/gossip/suitability.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
-import { RECOVERY_MS } from "../messages/timeouts.ts";
+import { HELD_UP_MS, RECOVERY_MS } from "../messages/timeouts.ts";
 import type { CoordinatorOptions } from "./options.ts";
 
-/** A node is slow if it was held up before `SLOW_BEATS` of its last `BEATS` beats. One long pause is not enough. */
-const BEATS = 10;
-const SLOW_BEATS = 3;
+/** A node is slow if its last `BEATS` beats were `SLOW_MS` late in total. It has then lost a third of about 5 s. */
+const BEATS = 16;
+const SLOW_MS = 1_500;
+/** A beat counts as at most this late, so that one or two long pauses are not enough. */
+const MAX_LATE_MS = SLOW_MS / 3;
 /** The distance is the median over at most this many of the node's partitions. */
 const MAX_PARTITIONS = 15;
 
 export class SelfCheck {
   isStopping = false;
   #hasStarted = false;
-  /** For each recent beat, whether the process was held up before it. */
-  readonly #beats: boolean[] = [];
+  /** How late each recent beat was. */
+  readonly #latenessMs: number[] = [];
   #slowUntil = -Infinity;
   #slowDiskUntil = -Infinity;
   #distanceMs = 0;
@@ -45,12 +47,14 @@ export class SelfCheck {
     }
   }
 
-  onBeat(wasHeldUp: boolean): void {
+  onBeat(lateMs: number): void {
     const now = this.options.peers.clock.now();
-    if (this.#beats.push(wasHeldUp) > BEATS) this.#beats.shift();
-    if (wasHeldUp && this.#beats.filter(Boolean).length >= SLOW_BEATS) this.#slowUntil = now + RECOVERY_MS;
+    if (this.#latenessMs.push(Math.min(lateMs, MAX_LATE_MS)) > BEATS) this.#latenessMs.shift();
+    const totalMs = this.#latenessMs.reduce((sum, ms) => sum + ms);
+    // The recovery counts from the last late beat, although the total stays high for longer.
+    if (totalMs >= SLOW_MS && lateMs >= SLOW_MS / BEATS) this.#slowUntil = now + RECOVERY_MS;
     // After a pause of the process, a sync may look old only because its end has not been handled yet.
-    if (!wasHeldUp && this.options.isDiskSlow()) this.#slowDiskUntil = now + RECOVERY_MS;
+    if (lateMs <= HELD_UP_MS && this.options.isDiskSlow()) this.#slowDiskUntil = now + RECOVERY_MS;
     const measuredMs = this.#measureDistance();
     const isNearer = isMuchMore(this.#distanceMs, measuredMs);
     if (isNearer ? now >= this.#distanceUntil : isMuchMore(measuredMs, this.#distanceMs)) {

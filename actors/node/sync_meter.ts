@@ -6,7 +6,8 @@
  * the age of the oldest sync in flight.
  *
  * An idle node syncs nothing, and neither does a node with `storage.sync: never`. So the meter also syncs an empty file
- * as a probe. It writes nothing, because a write to a disk that hangs could block the whole process.
+ * as a probe. It writes nothing, because a write to a disk that hangs could block the whole process. Another
+ * probe follows a slow sync at once, so that an idle node finds its disk slow as soon as a busy one does.
  */
 
 import { type Clock, type Disk, DiskError, type Environment } from "../../storage/env/environment.ts";
@@ -26,6 +27,7 @@ export class SyncMeter implements Chore {
   readonly disk: Disk;
   readonly #durations = new Histogram();
   #slowInARow = 0;
+  #timers: Pick<Clock, "after"> | null = null;
   /** Oldest first. */
   readonly #inFlight = new Set<{ readonly begunAt: number }>();
 
@@ -34,7 +36,7 @@ export class SyncMeter implements Chore {
     this.disk = diskWith(environment.disk, {
       open: (path, options) => {
         const file = environment.disk.open(path, options);
-        const isMeasured = options?.write && isSegment(path) || path === probePath;
+        const isMeasured = options?.write && isSegment(path);
         return isMeasured ? fileWith(file, { sync: () => this.#measure(file.sync()) }) : file;
       },
     });
@@ -51,32 +53,39 @@ export class SyncMeter implements Chore {
   }
 
   keep(timers: Pick<Clock, "after">): void {
+    this.#timers = timers;
     timers.after(DISK_PROBE_MS, () => {
       this.keep(timers);
-      if (this.#inFlight.size === 0) this.#probe();
+      this.#probe();
     });
   }
 
-  stop(): void {}
+  stop(): void {
+    this.#timers = null;
+  }
 
   /** Ignores a failure. The journals report what is wrong with the disk. */
-  #probe(): void {
+  #probe(isFollowUp = false): void {
+    if (this.#inFlight.size > 0) return;
     try {
-      const file = this.disk.open(this.probePath);
-      file.sync().finally(() => file.close()).catch(() => {});
+      const file = this.environment.disk.open(this.probePath);
+      this.#measure(file.sync(), isFollowUp).finally(() => file.close()).catch(() => {});
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
     }
   }
 
-  #measure(synced: Promise<void>): Promise<void> {
+  #measure(synced: Promise<void>, isFollowUp = false): Promise<void> {
     const { clock } = this.environment;
     const sync = { begunAt: clock.now() };
     const onEnd = () => {
       this.#inFlight.delete(sync);
       const tookMs = clock.now() - sync.begunAt;
       this.#durations.observe(tookMs);
-      this.#slowInARow = tookMs >= SLOW_SYNC_MS ? this.#slowInARow + 1 : 0;
+      if (tookMs < SLOW_SYNC_MS) {
+        // Some file systems sync an empty file without the device. There, follow-ups would hide every slow sync.
+        if (!isFollowUp) this.#slowInARow = 0;
+      } else if (++this.#slowInARow < SLOW_SYNCS) this.#timers?.after(0, () => this.#probe(true));
     };
     this.#inFlight.add(sync);
     synced.then(onEnd, onEnd);

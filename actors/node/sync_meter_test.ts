@@ -29,3 +29,18 @@ Deno.test("sync meter: five syncs of 400 ms in a row make the disk slow, until o
   }
   assertEquals(verdicts, [false, false, false, false, true, false]);
 });
+
+Deno.test("sync meter: the fast probes that follow slow syncs of a journal do not hide them", async () => {
+  const world = new Simulation({ seed: 1 });
+  const meter = new SyncMeter(world.environment("node"), "lock");
+  meter.disk.open("lock", { write: true, create: true }).close();
+  using file = meter.disk.open("0000000001.log", { write: true, create: true });
+  meter.keep(meter.environment.clock);
+  for (let n = 0; n < 5; n++) {
+    Object.assign(world.disk("node").faults, { syncMinMs: 350, syncMaxMs: 350 });
+    file.sync();
+    Object.assign(world.disk("node").faults, { syncMinMs: 1, syncMaxMs: 1 });
+    await world.runFor(360);
+  }
+  assertEquals([meter.isSlow(), meter.status().durations.counts.reduce((a, b) => a + b)], [true, 5 + 4]);
+});

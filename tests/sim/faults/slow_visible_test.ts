@@ -23,13 +23,13 @@ function moveFarAway({ simulation }: Cluster): void {
   }
 }
 
-/** Lets the third node run for only 100 ms of every 600. */
-async function throttle(cluster: Cluster, forMs: number): Promise<void> {
-  for (let ms = 600; ms <= forMs; ms += 600) {
+/** Lets the third node pause for `pauseMs` of every `periodMs`. */
+async function throttle(cluster: Cluster, forMs: number, pauseMs = 500, periodMs = 600): Promise<void> {
+  for (let ms = periodMs; ms <= forMs; ms += periodMs) {
     cluster.simulation!.pauseNode("node3");
-    await cluster.sleep(500);
+    await cluster.sleep(pauseMs);
     cluster.simulation!.resumeNode("node3");
-    await cluster.sleep(100);
+    await cluster.sleep(periodMs - pauseMs);
   }
 }
 
@@ -73,6 +73,32 @@ Deno.test("a member that runs for 100 ms of every 600 is named in every verdict 
     assertAllLogOnce(cluster, lines, "a member is no longer slow");
   });
 });
+
+for (const [pauseMs, periodMs] of [[900, 2_000], [140, 160]]) {
+  Deno.test(`a member that pauses for ${pauseMs} ms of every ${periodMs} is named within 10 s`, () =>
+    onStage({ nodes: 3, node: SMALL }, async ({ cluster }) => {
+      await throttle(cluster, 10_000, pauseMs, periodMs);
+      await assertVerdicts(cluster, "member-slow");
+    }));
+}
+
+for (const syncMs of [310, 990]) {
+  Deno.test(`an idle member whose syncs take ${syncMs} ms is named within 10 s, whenever that begins`, async () => {
+    for (let startMs = 10_000; startMs < 12_000; startMs += 400) {
+      const lines: LogLine[] = [];
+      await onStage(
+        { nodes: 3, node: SMALL, onLog: (line) => lines.push(line) },
+        async ({ cluster, sleep }) => {
+          await sleep(startMs);
+          setSyncMs(cluster, 2, syncMs);
+          await sleep(10_000);
+          assertAllLogOnce(cluster, lines, "a member is slow");
+          await assertVerdicts(cluster, "disk-slow");
+        },
+      );
+    }
+  });
+}
 
 for (
   const [engine, sync, writes] of [
@@ -138,7 +164,7 @@ Deno.test("a node reports its status while its vote on a ring change waits for a
 
 Deno.test("one long pause of a process during a sync makes neither the member nor its disk slow", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
-    setSyncMs(cluster, 2, 300);
+    setSyncMs(cluster, 2, 250);
     await (await cluster.connect({ to: [0] })).set("k", "v");
     world.pauseNode("node3");
     await sleep(1_500);
