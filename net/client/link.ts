@@ -9,6 +9,10 @@ import { readMessage } from "../wire/messages/message.ts";
 import { Window } from "../wire/window.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { Frame } from "../wire/frames/frame.ts";
+import { FAILED, GET } from "../wire/messages/key_messages.ts";
+import { isAnswer } from "./giving_up.ts";
 
 /** How often the client checks for slow calls and silent nodes, while calls are under way. */
 export const BEAT_MS = 20;
@@ -31,9 +35,9 @@ export const FITNESS = {
   fit: 0,
   /** The node works, but is outside the client's zone. Not used if the client's zone has no members. */
   far: 1,
-  /** The node answers probes clearly later than another node does, or says that it is slow. */
+  /** The node is clearly slower than another one, counting the way to its peers, or says that it is slow. */
   slow: 2,
-  /** The client avoids the node because it is starting, or failed to serve recent calls. Probes cannot show that. */
+  /** The client avoids the node because it is starting, or failed to serve recent calls. Pings cannot show that. */
   resting: 3,
   /** The node has unanswered calls, and has sent nothing for a while. */
   silent: 4,
@@ -68,7 +72,10 @@ export class Link {
   /** Limits how many calls may be under way at the node. */
   readonly window: Window = new Window();
   #faults = 0;
-  #restsUntil = -Infinity;
+  /** When the node's rest may end; null if it does not rest. It ends only when the node has served a read or a call. */
+  #restsUntil: number | null = null;
+  /** The latest read that probes the resting node, and the time by which its answer must arrive. */
+  readProbe: { readonly number: number; readonly deadline: number } | null = null;
 
   private constructor(
     /** The address to which the client has connected. */
@@ -115,16 +122,17 @@ export class Link {
    * Returns the node's rank in {@link FITNESS}: 0 is best, and higher is worse. The node counts as `silent` after
    * `timeoutBeats` periodic checks without an answer.
    */
-  fitness(nowMs: number, timeoutBeats: number): number {
+  fitness(timeoutBeats: number): number {
     if (this.about.refusing !== null || this.hasMoved) return FITNESS.refusing;
     const isQuiet = this.#quietBeats >= timeoutBeats && this.channel.lastReadAt <= this.#heardAt;
     if (isQuiet) return FITNESS.silent;
-    return this.about.isStarting || nowMs < this.#restsUntil ? FITNESS.resting : this.speed;
+    return this.about.isStarting || this.#restsUntil !== null ? FITNESS.resting : this.speed;
   }
 
-  /** How long an answer of the node will probably take. */
+  /** How long an answer of the node will probably take: the way to the node, and from there to its peers. */
   get costMs(): number {
-    return this.about.isSlow ? Infinity : Math.max(this.latency.averageMs, this.#probeBeats * BEAT_MS);
+    const { isSlow, distanceMs = 0 } = this.about;
+    return isSlow ? Infinity : distanceMs + Math.max(this.latency.averageMs, this.#probeBeats * BEAT_MS);
   }
 
   isProbeDue(nowMs: number): boolean {
@@ -182,10 +190,35 @@ export class Link {
     const often = ++this.#faults < MAX_FAULTS ? 0 : backoffMs(REST_BACKOFF, this.#faults - MAX_FAULTS);
     const late = afterMs < LATE_MS ? 0 : 10 * afterMs;
     const restMs = Math.min(REST_BACKOFF.maxMs, Math.max(often, late));
-    if (restMs > 0) this.#restsUntil = Math.max(this.#restsUntil, nowMs + restMs);
+    if (restMs > 0) this.#restsUntil = Math.max(this.#restsUntil ?? nowMs, nowMs + restMs);
   }
 
-  onServed(): void {
+  onServed(nowMs: number): void {
     this.#faults = 0;
+    this.#endRest(nowMs);
+  }
+
+  isReadProbeDue(nowMs: number): boolean {
+    if (this.#restsUntil === null || this.isRetired || this.isFull) return false;
+    return nowMs >= Math.max(this.#restsUntil, (this.readProbe?.deadline ?? -Infinity) + REST_BACKOFF.minMs);
+  }
+
+  /** Send a read for which no caller waits. The node has `slowMs` to serve it. No call may have the same number. */
+  probeByRead(number: number, key: Uint8Array, nowMs: number, slowMs: number): void {
+    this.readProbe = {
+      number,
+      deadline: nowMs + this.latency.averageMs + (this.about.distanceMs ?? 0) + slowMs,
+    };
+    this.channel.send(GET, { number, remainingMs: LIMITS.defaultDeadlineMs }, { key, r: 0 });
+  }
+
+  /** The count of faults stays, so that a node that serves only reads rests longer after each write that it fails. */
+  endReadProbe(answer: Frame, nowMs: number): void {
+    const isServed = answer.message !== FAILED.number || isAnswer([readMessage(FAILED, answer)]);
+    if (isServed && nowMs <= this.readProbe!.deadline) this.#endRest(nowMs);
+  }
+
+  #endRest(nowMs: number): void {
+    if (this.#restsUntil !== null && nowMs >= this.#restsUntil) this.#restsUntil = null;
   }
 }

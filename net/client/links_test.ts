@@ -163,6 +163,7 @@ for (const code of ["quorum-unmet", "unavailable"] as const) {
     assertEquals(requests.filter(({ attempt }) => attempt === 256).length, 3);
     await simulation.runFor(2_000);
     await slowest(simulation, 3, () => client.get("k"));
+    await simulation.runFor(2 * BEAT_MS);
     assertEquals(asked(nodes)[0], 4, "after a while it is tried again");
   });
 
@@ -175,6 +176,29 @@ for (const code of ["quorum-unmet", "unavailable"] as const) {
     assertEquals([error.code, error.definite], [code, true]);
     assert(simulation.now() - since < 50, `${simulation.now() - since} ms`);
     assertEquals(asked(nodes).reduce((sum, count) => sum + count, 0), 2);
+  });
+}
+
+for (const [trouble, get] of [["fails", () => failed("quorum-unmet")], ["ignores", () => null]] as const) {
+  Deno.test(`a node that ${trouble} reads is tried again by probes, and gets calls only when it has served one`, async () => {
+    const { simulation, nodes } = await cluster(3);
+    const client = await settled(simulation, 1, 2, 3);
+    const node = nodes[0]!;
+    node.answers.get = get;
+    await slowest(simulation, 12, () => client.get("k"));
+    const writeFor10S = async () => {
+      node.seen.length = 0;
+      for (let n = 0; n < 100; n++) {
+        await simulation.complete(client.set("k", "v"));
+        await simulation.runFor(100);
+      }
+      return { calls: node.heard("coordinator.put").length, probes: node.heard("coordinator.get").length };
+    };
+    const resting = await writeFor10S();
+    assert(resting.calls === 0 && resting.probes <= 10, JSON.stringify(resting));
+    node.answers.get = () => FOUND;
+    const recovered = await writeFor10S();
+    assert(recovered.calls >= 28 && recovered.probes === 1, JSON.stringify(recovered));
   });
 }
 

@@ -24,8 +24,6 @@ const TIMEOUT_MAX_MS = 1_000;
 
 export class NodeChooser {
   readonly #links: Links;
-  /** When the router last set its periodic timer. The ranks use this time, to save reading the clock. */
-  beatAt = 0;
   /** The index of the connection that was chosen last. The next search starts after it (round robin). */
   #chosen = 0;
   /**
@@ -47,7 +45,7 @@ export class NodeChooser {
 
   /** Returns a node's health rank, one of {@link FITNESS}. A lower number is better. */
   fitnessOf(link: Link): number {
-    return link.fitness(this.beatAt, this.#timeoutBeats);
+    return link.fitness(this.#timeoutBeats);
   }
 
   /** Compare each node with the fastest one that serves calls. */

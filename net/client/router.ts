@@ -9,6 +9,7 @@
  * - A slow read is hedged: it is also sent to a second node, within a budget. Writes are never hedged.
  * - If a node answers that it cannot serve a call, the cause may be a network partition that isolates only this node.
  *   So the client asks a second node before the call fails.
+ * - A node that fails calls may still answer pings. It rests until it has served a read for which no caller waits.
  * - If there is no other node to ask, the call fails at once, not at its deadline.
  *
  * To save CPU time, a call has no promise and no timer of its own. A single periodic timer checks all calls that are in
@@ -60,7 +61,11 @@ export class Router {
   #last = 0;
   /** When the client next asks a node which members own the partitions. */
   #askForRingAt = Infinity;
+  /** The key of the latest call that has succeeded. A node that works can read it, so it serves for probes. */
+  #servedKey: Uint8Array | null = null;
   #beat: Timer | null = null;
+  /** When the periodic timer was last set. */
+  #beatAt = 0;
   /** Whether the periodic timer that checks the calls last fired more than {@link HELD_UP_MS} late. */
   #wasHeldUp = false;
 
@@ -239,6 +244,7 @@ export class Router {
     if (frame.number === link.probeNumber) return this.#onProbed(link);
     const pending = this.#pending.get(frame.number);
     if (COUNTED.has(frame.message)) link.window.onAnswer();
+    if (frame.number === link.readProbe?.number) link.endReadProbe(frame, this.#clock.now());
     if (pending?.release(link)) {
       const outcome = pending.call.read(frame);
       if (outcome.ok) this.#succeed(pending, link, outcome);
@@ -256,7 +262,8 @@ export class Router {
     const now = this.#clock.now();
     this.#hedges.observe(now - pending.sentAt);
     pending.call.retries?.onSuccess(now - pending.sentAt);
-    link.onServed();
+    link.onServed(now);
+    this.#servedKey = pending.call.key ?? this.#servedKey;
     for (const { link, afterMs } of pending.refusals) link.onFault(now, afterMs);
     // The call has succeeded. Record a fault for each node that also received it and has not answered, unless that node
     // already counts as unresponsive.
@@ -329,12 +336,12 @@ export class Router {
   // --- the regular check of all calls ------------------------------------------------------------------------
 
   #startBeat(): void {
-    this.#chooser.beatAt = this.#clock.now();
+    this.#beatAt = this.#clock.now();
     this.#beat = this.#clock.after(BEAT_MS, () => this.#onBeat());
   }
 
   #isBeatLate(): boolean {
-    return this.#clock.now() - this.#chooser.beatAt > BEAT_MS + HELD_UP_MS;
+    return this.#clock.now() - this.#beatAt > BEAT_MS + HELD_UP_MS;
   }
 
   #onBeat(): void {
@@ -346,7 +353,7 @@ export class Router {
     if (this.#wasHeldUp) return this.#startBeat();
     this.#chooser.onBeat(this.#hedges.usualMs);
     const now = this.#clock.now();
-    this.#chooser.toProbe(now)?.probe(++this.#last, now);
+    this.#probe(now);
     for (const pending of this.#pending.values()) this.#look(pending, now);
     if (now >= this.#askForRingAt) {
       this.#askForRingAt = now + RING_MS;
@@ -358,6 +365,13 @@ export class Router {
     this.#links.search(this.#links.open.length === 0);
     this.onChange();
     if (this.#pending.size > 0 && this.#beat === null) this.#startBeat();
+  }
+
+  #probe(now: number): void {
+    this.#chooser.toProbe(now)?.probe(++this.#last, now);
+    if (this.#servedKey === null) return;
+    this.#links.open.find((link) => link.isReadProbeDue(now) && this.fitnessOf(link) === FITNESS.resting)
+      ?.probeByRead(++this.#last, this.#servedKey, now, this.#hedges.slowMs);
   }
 
   /** Fail a call that is past its deadline. Also ask another node if the call's node is silent, or a read is slow. */

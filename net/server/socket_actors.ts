@@ -139,8 +139,8 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
         incoming: state.incoming,
         about() {
-          const { handicap } = services.peers.suitabilityOf(facts.nodeId);
-          return { ...state.about(), isSlow: handicap === "slow" || handicap === "slow-disk" };
+          const { handicap, distanceMs } = services.peers.suitabilityOf(facts.nodeId);
+          return { ...state.about(), distanceMs, isSlow: handicap === "slow" || handicap === "slow-disk" };
         },
       }),
       ...others,

@@ -1,6 +1,7 @@
 /** The facts that a node tells other nodes and clients about itself. */
 
 import type { NodeId } from "../object/ids.ts";
+import { suitabilityFields } from "./suitability.ts";
 import {
   array,
   hex,
@@ -83,6 +84,8 @@ export const about = struct({
   isStarting: option(4),
   /** The node takes no more requests. The client closes the connection when it has all its answers. */
   isStopping: option(8),
+  /** The node's round trip to a majority of owners, unless it is short. Pings do not show it. */
+  distanceMs: suitabilityFields.distanceMs,
   /** Why this node cannot serve requests for keys now, in words; null if it can. */
   refusing: noneAs(sentence, null, ""),
 });

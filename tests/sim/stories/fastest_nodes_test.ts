@@ -115,3 +115,24 @@ for (const [who, options] of [["with a zone", { zone: "a" }], ["without a zone",
       }),
   );
 }
+
+testWithSubstitutes(
+  "a node that is near to a client gets no calls while it is far from its peers",
+  () =>
+    onStage({ nodes: 3 }, async (stage) => {
+      const { network } = stage.world;
+      const counts = countCalls();
+      const client = await stage.cluster.connect();
+      for (const delayMs of [75, 1]) {
+        for (const peer of others(3, 0).map(machine)) {
+          for (const link of [network.link(machine(0), peer), network.link(peer, machine(0))]) {
+            link.delayMinMs = link.delayMaxMs = delayMs;
+          }
+        }
+        await measure(stage, client, 200);
+        counts.fill(0);
+        await measure(stage, client, 50);
+        assert(delayMs === 75 ? counts[0] === 0 : counts[0]! >= 35, `${counts}`);
+      }
+    }),
+);
