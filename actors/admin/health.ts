@@ -89,7 +89,9 @@ export class Health {
     this.#logSlowMembers(verdict);
     this.#counts = [this.#counts[1], countRequests(coordinator)];
     const { log, environment: { clock } } = this.self.context;
-    const failing = verdict.problems.filter(({ severity }) => severity === "failing");
+    const failing = verdict.problems.filter(({ severity, code }) =>
+      severity === "failing" && code !== "stopping"
+    );
     // A joining node briefly refuses writes. Do not log these refusals as an error.
     const isJoining = failing.every(({ code }) => code === "not-let-in") && this.self.candidacy.isAsking;
     if (failing.length > 0 && this.#failingSince === null && !isJoining) {

@@ -104,10 +104,12 @@ export const BALANCER_MS = 1_000;
 export const PIPELINE_MS = 1_500;
 /** How long the other side of a connection gets to read the last answers. */
 export const HANG_UP_MS = 1_000;
+/** The same for a Redis client. It gets longer, because it repeats the commands whose replies it has lost. */
+export const REDIS_HANG_UP_MS = DRAIN_MS - HANG_UP_MS;
 
 assert(
   Math.max(BALANCER_MS, HANDOVER_MS) + PIPELINE_MS + 2 * HANG_UP_MS < DRAIN_MS,
-  "idle clients leave time for all steps of a stop",
+  "clients that hang up leave time for all steps of a stop",
 );
 assert(
   MIN_HEDGE_MS <= MAX_HEDGE_MS && MAX_HEDGE_MS <= RESEND_MS,

@@ -52,6 +52,11 @@ export async function drain({ state, system, peers }: Drainable, drainMs: number
   await until(async () => (await Promise.all(state.ports.map(isDrained))).every(Boolean));
   await until(() => isDrained("coordinator"));
   await until(() => isDrained("peers"), clock.now() + HANG_UP_MS);
+  if (drainMs > 0 && clock.now() >= deadline) {
+    state.environment.log.warn("the stop has reached its deadline, so some clients may lose answers", {
+      drainMs,
+    });
+  }
 }
 
 /**

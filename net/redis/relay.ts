@@ -38,7 +38,7 @@ const MESSAGE_OVERHEAD_BYTES = 512;
 const MAX_SENDERS = 4 * LIMITS.members;
 
 type RelayContext = Pick<NodeContext, "ref" | "environment" | "crash" | "announce">;
-type Peers = Pick<PeerView, "answers" | "hedgeMs">;
+type Peers = Pick<PeerView, "answers" | "hedgeMs" | "suitabilityOf">;
 
 /** A message in the queue of a member. */
 interface Waiting {
@@ -162,7 +162,7 @@ class Link {
       const waiting = { message, settle };
       this.#queue.force(waiting);
       this.#queuedBytes += sizeOf(message);
-      if (this.answers) this.#awaited.add(waiting);
+      if (this.#isAwaited) this.#awaited.add(waiting);
       else settle(0);
       this.flush();
     });
@@ -175,7 +175,7 @@ class Link {
   }
 
   async survey(query: SubscriptionQuery): Promise<SubscriptionReport | null> {
-    if (!this.answers) return null;
+    if (!this.#isAwaited) return null;
     return await this.#answerOf(this.#port.ask("subscriptions", query, { timeoutMs: LIMITS.peerSilentMs }));
   }
 
@@ -190,6 +190,11 @@ class Link {
       this.#sending = null;
       if (this.#queue.length > 0) this.flush();
     }, this.context.crash);
+  }
+
+  /** A stopping member sends its subscribers away, and may end before it has answered. */
+  get #isAwaited(): boolean {
+    return this.answers && this.peers.suitabilityOf(this.node).handicap !== "stopping";
   }
 
   async #sendBatch(): Promise<void> {

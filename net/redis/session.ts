@@ -21,7 +21,7 @@
 import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { HANG_UP_MS, PIPELINE_MS } from "../../actors/messages/timeouts.ts";
+import { PIPELINE_MS, REDIS_HANG_UP_MS } from "../../actors/messages/timeouts.ts";
 import { MAX_KEYS } from "./gather.ts";
 import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
@@ -214,7 +214,7 @@ export class Session {
   finish(): void {
     const now = this.server.environment.clock.now();
     this.#finishBy ??= now + PIPELINE_MS;
-    if (this.#phase === "ended" && this.idleMs >= HANG_UP_MS) this.close();
+    if (this.#phase === "ended" && this.idleMs >= REDIS_HANG_UP_MS) this.close();
     const isAtBoundary = this.#isBetweenPipelines && this.transaction === null && this.watched === null;
     if (this.#phase !== "serving" || !isAtBoundary && now < this.#finishBy) return;
     this.#phase = "answering";

@@ -1,6 +1,6 @@
 /** The steps of a planned stop (`actors/node/drain.ts`). `tests/outside/restart_test.ts` has real processes. */
 
-import { DRAIN_MS, HANG_UP_MS } from "../../../actors/messages/timeouts.ts";
+import { DRAIN_MS, HANG_UP_MS, REDIS_HANG_UP_MS } from "../../../actors/messages/timeouts.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -58,7 +58,7 @@ Deno.test("idle clients do not delay a stop", () =>
   simulated(1, async (connect, cluster) => {
     await (await cluster.connect({ to: [0] })).set("k", "v");
     await (await connect(0)).ask("PING");
-    await cluster.sleep(HANG_UP_MS);
+    await cluster.sleep(REDIS_HANG_UP_MS);
     assert(await timeStop(cluster, 0) < 100);
   }));
 
@@ -138,4 +138,33 @@ Deno.test("a client that never hangs up and a member that hangs delay a stop onl
     cluster.simulation!.network.partition([machine(0)], [machine(1)]);
     assert(await timeStop(cluster, 0) < DRAIN_MS + 100);
     await sending;
+  }));
+
+Deno.test("a Redis client that is busy for three seconds still gets its last reply from a stopping node", () =>
+  simulated(5, async (connect, cluster) => {
+    const client = await connect(0);
+    await client.write(encodeUtf8("INCR k\r\n"));
+    await cluster.sleep(100);
+    const stopped = cluster.stop(0);
+    await cluster.sleep(3_000);
+    for (let late = 0; late < 2; late++) {
+      await client.write(encodeUtf8("PING\r\n"));
+      await cluster.sleep(100);
+    }
+    assertEquals(await client.read(), 1);
+    await stopped;
+  }));
+
+Deno.test("the stop of another node does not hold publishers up", () =>
+  simulated(6, async (connect, cluster) => {
+    const client = await connect(0);
+    const simulation = cluster.simulation!;
+    await client.ask("PUBLISH c x");
+    const stopped = cluster.stop(1);
+    for (const endAt = simulation.now() + 500; simulation.now() < endAt;) {
+      const begunAt = simulation.now();
+      await client.pipeline(["PUBLISH c x", "PUBSUB NUMSUB c"]);
+      assert(simulation.now() - begunAt < 200, `a publisher waited for ${simulation.now() - begunAt} ms`);
+    }
+    await stopped;
   }));
