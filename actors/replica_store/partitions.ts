@@ -22,7 +22,7 @@ import { sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
-import { findTerms, holdsClientData, statsWithoutTerms } from "./client_data.ts";
+import { holdsClientData, statsWithoutTerms } from "./client_data.ts";
 import type { UpkeepKeys } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
@@ -140,7 +140,7 @@ export class Partitions implements CopyStates {
   weigh(): StoreWeights {
     const { engine } = this.objects;
     if (this.objects.isClosed) return { partitions: [], keys: [], bytes: [] };
-    const terms = findTerms(engine);
+    const terms = this.objects.termBytes;
     const { keys: all, liveBytes } = statsWithoutTerms(engine, terms);
     const partitions = engine.partitions();
     const keys = partitions.map((partition) => engine.count(partition) - Number(terms.has(partition)));

@@ -15,6 +15,7 @@ import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { termOf } from "../dynamo/atomic/term.ts";
 import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
+import { findTerms } from "./client_data.ts";
 import { RecentRecords } from "./recent_records.ts";
 
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
@@ -31,6 +32,7 @@ export class Records {
   readonly #recent = new RecentRecords();
   /** The terms by their partitions. Every atomic read and write needs one. */
   readonly #terms = new Map<number, Term>();
+  #termBytes: Map<number, number> | null = null;
 
   constructor(readonly engine: Engine, readonly log: Log) {}
 
@@ -73,12 +75,20 @@ export class Records {
     return term;
   }
 
+  /** See {@link findTerms}. Every status needs this, so it is kept in memory. */
+  get termBytes(): ReadonlyMap<number, number> {
+    return this.#termBytes ??= findTerms(this.engine);
+  }
+
   /** See {@link Engine.write}. Even if the promise rejects, the engine returns the new records from now on. */
   write(changes: readonly Change[]): Promise<void> {
     const durable = this.engine.write(changes);
     for (const { partition, key, record } of changes) {
       this.#recent.onWrite(partition, key, record);
-      if (isTermKey(key)) this.#terms.delete(partition);
+      if (!isTermKey(key)) continue;
+      this.#terms.delete(partition);
+      if (record === null) this.#termBytes?.delete(partition);
+      else this.#termBytes?.set(partition, key.length + record.length);
     }
     return durable;
   }
@@ -127,5 +137,6 @@ export class Records {
   #forget(): void {
     this.#recent.clear();
     this.#terms.clear();
+    this.#termBytes = null;
   }
 }

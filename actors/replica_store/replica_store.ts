@@ -47,7 +47,7 @@ import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { isUnchanged, merge } from "../dynamo/object/merge.ts";
 import { isStale } from "../dynamo/recovery/gc_rounds.ts";
-import { findTerms, statsWithoutTerms } from "./client_data.ts";
+import { statsWithoutTerms } from "./client_data.ts";
 import { Terms } from "./terms.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { isTermKey } from "../dynamo/object/stored_key.ts";
@@ -153,7 +153,7 @@ class ReplicaStore {
       refilled: (loss) => void partitions.onRefilled(loss),
       fence: ({ raised, ifEmpty }) => partitions.fence(raised, ifEmpty),
       holdsData: () => partitions.holdsData(),
-      listTerms: () => [...findTerms(engine).keys()],
+      listTerms: () => [...this.#objects.termBytes.keys()],
       copyStore: ({ directory, onProgress }) => {
         const stats = statsWithoutTerms(engine);
         const copied = engine.copyTo(directory, onProgress).then(() => stats);
@@ -237,7 +237,7 @@ class ReplicaStore {
     const { incomplete, outdated, damaged } = this.#partitions;
     const { tombstones, trees } = this.#index;
     return {
-      engine: { ...statsWithoutTerms(engine), refusing },
+      engine: { ...statsWithoutTerms(engine, this.#objects.termBytes), refusing },
       writerId: dots.writerId,
       incomplete: incomplete.size,
       awaited: incomplete.awaited,

@@ -238,19 +238,15 @@ Deno.test("DBSIZE is exact, also for very many keys", async () => {
   assertEquals(await KEYSPACE["dbsize"]!.run(client, []), 50_000);
 });
 
-Deno.test("INFO counts the keys of each database, hits, misses and expired keys", () =>
+Deno.test("INFO counts hits, misses and expired keys, and leaves the keyspace out", () =>
   withCluster(async (connect, cluster) => {
     const clients = [await connect(0), await connect(1), await connect(2)];
     const client = clients[0]!;
-    assertEquals(await client.ask("INFO keyspace"), "# Keyspace\r\n");
     await send(client, "SET a v|SET b v EX 1000|SET c v EX 3000|SET brief v PX 1|SELECT 9|HSET h f v");
     await cluster.sleep(5_000);
     const [, , , , stats] = await send(client, "HGET h other|GET a|EXISTS h x y|INCR n|INFO stats");
     assertMatch(stats as string, /keyspace_hits:2\r\nkeyspace_misses:3\r\n/);
-    assertMatch(
-      await client.ask("INFO") as string,
-      /# Keyspace\r\ndb0:keys=3,expires=2,avg_ttl=199\d{4}\r\ndb9:keys=2,expires=0,avg_ttl=0\r\n$/,
-    );
+    assertEquals(await client.ask("INFO keyspace"), "");
     const texts = await Promise.all(clients.map((one) => one.ask("INFO stats")));
     assertEquals(texts.map((text) => /expired_keys:(\d+)/.exec(text as string)![1]).sort(), ["0", "0", "1"]);
   }));
@@ -265,17 +261,6 @@ Deno.test("without a majority DBSIZE fails, and INFO answers soon and leaves the
     const text = await client.ask("INFO") as string;
     assert(text.includes("keyspace_hits:0") && !text.includes("# Keyspace") && clock.now() - begunAt < 300);
     assertMatch(await client.ask("DBSIZE") as string, /^-CLUSTERDOWN only 1 of 3 owners/);
-  }));
-
-Deno.test("INFO says how old its count is, if it cannot count again", () =>
-  withCluster(async (connect, cluster) => {
-    const client = await connect(0);
-    await send(client, "SET a v|INFO keyspace");
-    for (const index of [1, 2]) cluster.kill(index, { power: true });
-    assertMatch(
-      await client.ask("INFO keyspace") as string,
-      /db0:keys=1,.*\r\ndenamo_keyspace_age_seconds:1\r\n$/,
-    );
   }));
 
 testWithSubstitutes(
@@ -302,7 +287,6 @@ Deno.test("no Redis command sees or deletes a lock, so the next holder gets the 
       await redis.ask(command);
     }
     assertEquals(await redis.pipeline(["GET l", "KEYS *", "DBSIZE", "RANDOMKEY"]), [null, [], 0, null]);
-    assertEquals(/keys=/.test(String(await redis.ask("INFO keyspace"))), false);
     assertEquals(await Array.fromAsync(client.keys()), []);
     for (const command of ["SELECT 16", "MOVE l 16", "COPY l l DB 16"]) {
       assertEquals(await redis.ask(command), "-ERR DB index is out of range");

@@ -14,8 +14,6 @@ import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { Kv } from "../../actors/kv/kv.ts";
 import type { About } from "../../actors/dynamo/gossip/facts.ts";
 import { Cursors } from "./cursors.ts";
-import type { KeyCensus } from "./key_census.ts";
-import { Recent } from "../../storage/util/recent.ts";
 import type { RedisTls } from "./redis_tls.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./store.ts";
@@ -38,8 +36,6 @@ const RECALL_MS = 1_000;
 const FRESH_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
-/** For how many different sets of prefixes the port remembers a count of keys. */
-const MAX_CENSUSES = 1_024;
 
 export interface RedisPortOptions {
   readonly endpoint: Endpoint;
@@ -136,8 +132,6 @@ export class RedisServer {
   /** How often a command that reads has found its key, and how often not. */
   hits = 0;
   misses = 0;
-  /** The counts of keys for INFO. Users with the same prefixes share one. */
-  readonly censuses: Recent<string, KeyCensus> = new Recent(MAX_CENSUSES);
 
   constructor(
     readonly context: NodeContext<RedisPortProtocol>,

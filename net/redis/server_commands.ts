@@ -107,7 +107,7 @@ export const SERVER: Commands = {
     run: () => Object.entries(COMMANDS).map(([name, command]) => description(name, command)),
   },
   info: {
-    ...keyless(-1, "Describes the node, and counts the keys of each database.", info),
+    ...keyless(-1, "Describes the node. It does not count keys.", info),
     runsAlone: true,
   },
   config: container("config", "Returns settings that Redis clients read.", {

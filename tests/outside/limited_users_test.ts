@@ -51,15 +51,6 @@ async function shopNode() {
   };
 }
 
-/** Sends INFO until its answer matches. A count of keys may take longer than INFO waits. */
-async function untilShown(redis: RedisClient, wanted: RegExp): Promise<string> {
-  for (const end = performance.now() + 30_000;;) {
-    const info = await redis.ask("INFO") as string;
-    if (wanted.test(info)) return info;
-    assert(performance.now() < end, info);
-  }
-}
-
 Deno.test("limited users: pages and cursors are the same with and without forbidden keys, at every port", async () => {
   await using node = await shopNode();
   const { root, shop, redis, admin, get } = node;
@@ -94,10 +85,8 @@ Deno.test("limited users: pages and cursors are the same with and without forbid
   for (const database of [5, 6]) await root.set("token:5", "hidden", { timeoutMs, database });
   assertEquals(await look(), alone);
   assertEquals(alone.slice(-4, -1), [1, ["cart:9"], "-NOPERM user shop may not read this key"]);
-  // An administrator's count is the latest one of the node, but the limited user must not get it.
-  await untilShown(admin, /db6:keys=1/);
-  const info = await untilShown(redis, /# Keyspace/);
-  assertEquals(info.match(/^db\d+:keys=\d+|expired_keys/gm), ["db0:keys=3", "db5:keys=1"]);
+  assertMatch(await admin.ask("INFO") as string, /expired_keys/);
+  assert(!/keys=|expired_keys/.test(await redis.ask("INFO") as string));
   assertEquals(await Array.fromAsync(shop.keys()), own);
 });
 
