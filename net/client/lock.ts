@@ -13,6 +13,8 @@
  * monotonic clock, from before it sent the request. So its signal fires before another client may take the lock.
  *
  * Each call of `lock` has a random holder id. If a write is in doubt, the next read looks for that id.
+ *
+ * Waiters have no queue. They get their turns because a client that takes a lock in a loop pauses (`lock_turn.ts`).
  */
 
 import { LOCKS_DATABASE, storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
@@ -21,9 +23,11 @@ import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 import { decodeUtf8, toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { Recent } from "../../storage/util/recent.ts";
 import type { ClientChange } from "../wire/messages/key_messages.ts";
 import type { CallOptions, LockOptions } from "./client_options.ts";
 import { type ClientErrorCode, type ClientFailure, DenamoError, type Outcome } from "./errors.ts";
+import { type LockTurn, MAX_POLL_MS, pauseMsAfter, turnOf } from "./lock_turn.ts";
 import { decodeLock, encodeLock, type LockValue } from "./lock_value.ts";
 import type { RequestBuilder } from "./request_builder.ts";
 import { compareAndSetOf } from "./retrier.ts";
@@ -55,7 +59,9 @@ const TRUSTED_SHARE = 0.9;
 /** The least time for one request, however little time the lease or the caller has left. */
 const REQUEST_MIN_MS = 1_000;
 /** The pause before a waiter reads again, and after a failed request. */
-const BACKOFF = { minMs: 10, maxMs: 250 };
+const BACKOFF = { minMs: 10, maxMs: MAX_POLL_MS };
+/** For how many locks a client remembers its latest turn. */
+const MAX_TURNS = 1_024;
 /** A later request may succeed after these failures, because nodes come back or another one leads. */
 const RETRYABLE: ReadonlySet<ClientErrorCode> = new Set([
   ...["overloaded", "ring-changing", "timeout", "quorum-unmet"] as const,
@@ -67,6 +73,7 @@ const NO_TIME = definitely("unavailable", "the nodes do not know the cluster's t
 /** The locks that one client holds or waits for. */
 export class Locks {
   readonly #claims = new Set<LockClaim>();
+  readonly #turns = new Recent<string, LockTurn>(MAX_TURNS);
 
   constructor(readonly requests: RequestBuilder) {}
 
@@ -74,15 +81,22 @@ export class Locks {
   async acquire(name: Uint8Array, options: LockOptions): Promise<HeldLock> {
     const claim = new LockClaim(this.requests, name, options, () => this.#claims.delete(claim));
     this.#claims.add(claim);
-    const failure = await claim.acquire();
+    const { clock } = this.requests.environment;
+    const id = toHex(name);
+    const [before, calledAt] = [this.#turns.get(id), clock.now()];
+    const failure = await claim.acquire(pauseMsAfter(before, calledAt));
     if (failure !== null) throw new DenamoError(failure);
+    const use = { token: claim.token, calledAt, takenAt: clock.now() };
+    const remember = () => this.#turns.set(id, turnOf({ ...use, releasedAt: clock.now() }, before));
+    let released: Promise<void> | undefined;
+    const release = () => released ??= claim.release().then(remember);
     return {
       token: claim.token,
       get signal() {
         return claim.checkedSignal();
       },
-      release: () => claim.release(),
-      [Symbol.asyncDispose]: () => claim.release(),
+      release,
+      [Symbol.asyncDispose]: release,
     };
   }
 
@@ -119,7 +133,6 @@ class LockClaim {
   #expiry: Timer | null = null;
   /** Whether a write of this claim may have taken effect. */
   #mayHaveWritten = false;
-  #released: Promise<void> | null = null;
 
   constructor(
     readonly requests: RequestBuilder,
@@ -134,12 +147,12 @@ class LockClaim {
   }
 
   /** Waits for the lock, takes it, and begins to renew it. Returns the failure if it gives up. */
-  async acquire(): Promise<ClientFailure | null> {
+  async acquire(pauseMs: number): Promise<ClientFailure | null> {
     const { signal } = this.options;
     const giveUp = () => this.end(definitely("aborted", "the caller gave up"));
     if (signal?.aborted) giveUp();
     const stopListening = onAbort(signal, giveUp);
-    const failure = await this.#wait();
+    const failure = await this.#wait(pauseMs);
     stopListening();
     if (failure === null) {
       void this.#renew();
@@ -150,12 +163,15 @@ class LockClaim {
     return { ...failure, definite: !this.#mayHaveWritten };
   }
 
-  async #wait(): Promise<ClientFailure | null> {
+  async #wait(pauseMs: number): Promise<ClientFailure | null> {
     const { timeoutMs = Infinity, trace } = this.options;
     const { signal } = this.#ended;
     const deadline = this.#clock.now() + timeoutMs;
+    const firstAt = this.#clock.now() + Math.min(pauseMs, timeoutMs / 2);
+    if (pauseMs > 0) await waitFor(this.#clock, firstAt, signal);
     let servedAt = this.#clock.now();
-    for (let tries = 0;; tries++) {
+    // After a pause, this caller must not poll more often than those that have waited longer.
+    for (let tries = pauseMs > 0 ? Infinity : 0;; tries++) {
       const call = {
         signal,
         timeoutMs: requestMs(deadline - this.#clock.now()),
@@ -232,7 +248,7 @@ class LockClaim {
 
   release(): Promise<void> {
     this.#lose("was released");
-    return this.#released ??= this.#free();
+    return this.#free();
   }
 
   /** Marks the lock as free, if its value still names this holder. */

@@ -7,7 +7,7 @@ import type { HeldLock } from "../../../net/client/lock.ts";
 import { RequestBuilder } from "../../../net/client/request_builder.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
+import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 const NODES = others(3).map(machine);
 const LEASE = { ttlMs: 3_000 };
@@ -217,4 +217,40 @@ Deno.test("a key with another value is no lock, and stays as it is; a holder not
     assertEquals([(await client.get("set", RAW)).texts(), (await client.get("put", RAW)).values.length], [[
       "data",
     ], 2]);
+  }));
+
+/** Each worker takes one lock in a loop, for `forMs`. Returns how often each has got it. */
+function loop({ world, sleep }: Stage, workers: Client[], holdMs: number, forMs: number): Promise<number[]> {
+  const endsAt = world.now() + forMs;
+  return Promise.all(workers.map(async (client) => {
+    for (let turns = 0;; turns++) {
+      await using _ = await client.lock("l");
+      if (world.now() >= endsAt) return turns;
+      await sleep(holdMs);
+    }
+  }));
+}
+
+for (const isShared of [false, true]) {
+  Deno.test(`three workers with ${isShared ? "one client" : "three clients"} each get a fifth of a lock's turns`, () =>
+    onStage({ nodes: 3 }, async (stage) => {
+      const clients = await Promise.all(others(3).map(() => stage.cluster.connect()));
+      if (isShared) clients.fill(clients[0]!);
+      for (const [holdMs, forMs] of [[500, 25_000], [10, 8_000], [100, 10_000], [2_000, 80_000]] as const) {
+        const turns = await loop(stage, clients, holdMs, forMs);
+        const all = turns.reduce((sum, count) => sum + count);
+        assert(Math.min(...turns) >= all / 5, `${turns} turns of ${holdMs} ms`);
+      }
+    }));
+}
+
+Deno.test("a worker that is alone with a lock rarely pauses, and a latecomer still gets the lock", () =>
+  onStage({ nodes: 3 }, async (stage) => {
+    const [ann, bob] = await annAndBob(stage.cluster);
+    const [turns] = await loop(stage, [ann], 200, 20_000);
+    assert(turns! >= 85, `${turns} turns`);
+    const looping = loop(stage, [ann], 200, 6_000);
+    await stage.sleep(500);
+    await (await bob.lock("l", { timeoutMs: 5_000 })).release();
+    await looping;
   }));
