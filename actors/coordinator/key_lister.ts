@@ -13,6 +13,9 @@
  *
  * The Redis port asks for strict listings, which must agree with linearizable reads. They ask a majority of the owners,
  * whatever R is, and leave the keys on which the owners differ to such a read (`keepWinners`).
+ *
+ * Listings must not hold up other requests, however many clients list. So only a few are in flight, they ask the stores
+ * for one slice of keys per turn of the event loop, and a long search ends its page early if other listings wait.
  */
 
 import { majorityOf } from "../dynamo/atomic/reading.ts";
@@ -30,6 +33,9 @@ import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { justAfter } from "../../storage/keys/neighbours.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type AskOptions } from "../runtime/messages.ts";
+import { Semaphore } from "../runtime/semaphore.ts";
+import { Slices } from "../runtime/slices.ts";
+import { definitely } from "../messages/coordinator_protocol.ts";
 import {
   agreeOnSkipped,
   first,
@@ -58,8 +64,9 @@ import {
   type ListingCall,
   MAX_LISTED,
   type NarrowedRequest,
+  SLICE_KEYS,
 } from "../messages/listing_protocol.ts";
-import { isOfItems, itemRange, type KeyRange, rangesAfter, reversed, startingAt } from "./range.ts";
+import { abridged, isOfItems, itemRange, type KeyRange, rangesAfter, reversed, startingAt } from "./range.ts";
 
 export interface KeyListerOptions {
   readonly peers: Pick<PeerView, "rank" | "answers" | "hedgeMs">;
@@ -69,9 +76,15 @@ export interface KeyListerOptions {
   readonly wallMs: () => number | null;
 }
 
-/** The maximum number of requests that are handled at the same time. Further requests wait. */
-const MAX_REQUESTS = 64;
-const MAX_WAITING = 16_384;
+/** A listing of at most this many keys is short. */
+const SHORT_KEYS = 100;
+/** How many requests may wait in one lane. */
+const MAX_WAITING = 4_096;
+const TOO_MANY = definitely("overloaded", "this node lists keys for too many clients; try again");
+/** While other listings wait, a page ends after this many rounds of reads. */
+const MAX_ROUNDS = MAX_LISTED / SLICE_KEYS;
+/** A read counts as at least this many keys, for its messages and for the tombstones that it may pass. */
+const MIN_READ_KEYS = 32;
 const MAX_PARTITIONS = TREE_ITEMS;
 const NOTHING: KeyBatch<never> = { keys: [], next: null };
 /** This key is read only to learn whether an owner's copy of a partition is complete. Any key works. */
@@ -82,28 +95,56 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
     name: "key_lister",
     reentrant: true,
     start(context) {
+      const { clock } = context.environment;
       const lister = new KeyLister(options, context);
+      const laneOf = (maxInFlight: number): Lane => ({
+        requests: new Semaphore(maxInFlight),
+        reads: new Slices(clock, SLICE_KEYS),
+      });
+      const lanes = { items: laneOf(32), short: laneOf(8), long: laneOf(4) };
       const serve = async (
-        { origin, correlationId }: ListingCall<unknown>,
-        read: () => Promise<Listed | ListedItems | Failure>,
-      ) => void context.ref(origin).tell("answer", { correlationId, outcome: await lister.limited(read) });
+        { origin, correlationId, request }: ListingCall<{ readonly timeoutMs: number }>,
+        lane: Lane,
+        read: (turn: ListingTurn) => Promise<Listed | ListedItems | Failure>,
+      ) => {
+        const deadline = clock.now() + request.timeoutMs;
+        const begin = async () =>
+          clock.now() > deadline + LIST_RETRY_FOR_MS ? TOO_MANY : await read({ lane, deadline });
+        const outcome = lane.requests.waiting < MAX_WAITING ? await lane.requests.run(begin) : TOO_MANY;
+        context.ref(origin).tell("answer", { correlationId, outcome });
+      };
       context.onStop((hasCrashed) => {
         if (hasCrashed) context.ref("listener").tell("abandoned", { actor: "key_lister" });
       });
       return {
-        list: (call) => serve(call, () => lister.list(call.request)),
-        items: (call) => serve(call, () => lister.items(call.request)),
+        list: (call) =>
+          serve(
+            call,
+            call.request.most > SHORT_KEYS ? lanes.long : lanes.short,
+            (turn) => lister.list(call.request, turn),
+          ),
+        items: (call) => serve(call, lanes.items, (turn) => lister.items(call.request, turn)),
         peerLost: ({ node }) => lister.questions.onPeerLost(node),
       };
     },
   };
 }
 
-interface ReadTask {
+/** Requests wait only for those of their own lane, so that long listings delay neither short ones nor items. */
+interface Lane {
+  readonly requests: Semaphore;
+  readonly reads: Slices;
+}
+
+interface ListingTurn {
+  readonly lane: Lane;
+  readonly deadline: number;
+}
+
+interface ReadTask extends ListingTurn {
   readonly partition: number;
   readonly range: KeyRange;
   readonly most: number;
-  readonly deadline: number;
   /** Default: `plain`. */
   readonly consistency?: ListConsistency;
   /** Whether the objects must have their values. */
@@ -119,33 +160,17 @@ interface Fetched {
 
 class KeyLister {
   readonly questions = new Questions();
-  #requests = 0;
-  readonly #waiting: (() => void)[] = [];
 
   constructor(readonly options: KeyListerOptions, readonly context: NodeContext<KeyListerProtocol>) {}
 
-  async limited<T>(handle: () => Promise<T | Failure>): Promise<T | Failure> {
-    if (this.#waiting.length >= MAX_WAITING) {
-      const message = "this node lists keys for too many clients; try again";
-      return { ok: false, code: "overloaded", message, definite: true };
-    }
-    if (this.#requests < MAX_REQUESTS) this.#requests++;
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    try {
-      return await handle();
-    } finally {
-      const next = this.#waiting.shift();
-      if (next === undefined) this.#requests--;
-      else next();
-    }
-  }
-
-  async items({ key, from, to, reverse, most, timeoutMs }: ItemsRequest): Promise<ListedItems | Failure> {
+  async items(
+    { key, from, to, reverse, most }: ItemsRequest,
+    turn: ListingTurn,
+  ): Promise<ListedItems | Failure> {
     const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
     const ascending = itemRange(key, from, to);
     const range = reverse ? reversed(ascending) : ascending;
-    const deadline = this.#now() + timeoutMs;
-    const task = { partition, range, most: Math.min(most, MAX_LISTED), deadline, withValues: true };
+    const task = { partition, range, most: Math.min(most, SLICE_KEYS), ...turn, withValues: true };
     const part = await this.#readExisting(task);
     if ("ok" in part) return part;
     const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!;
@@ -160,10 +185,10 @@ class KeyLister {
   }
 
   async list(
-    { place, prefix, database, within, consistency = "plain", most, timeoutMs }: NarrowedRequest,
+    { place, prefix, database, within, consistency = "plain", most }: NarrowedRequest,
+    turn: ListingTurn,
   ): Promise<Listed | Failure> {
     const { ring } = this.options;
-    const deadline = this.#now() + timeoutMs;
     const keys: Named[] = [];
     const begin = place ?? { partition: 0, after: null };
     let next = begin;
@@ -171,23 +196,30 @@ class KeyLister {
     const prefixes = within ?? [prefix];
     /** How many keys to read from a partition at least. It grows while deleted keys fill the reads. */
     let least = 0;
+    /** The last partition that has needed several reads. */
+    let lastLong = -Infinity;
     // A limited user's listing skips no empty partitions: its progress would show which ones have forbidden keys.
     let empty: ReadonlySet<number> | null = within === undefined ? null : new Set();
-    while (next.partition < ring().partitions) {
+    for (let rounds = 0; next.partition < ring().partitions; rounds++) {
       const looked = next.partition - begin.partition;
       const missing = Math.min(most, MAX_LISTED) - keys.length;
-      const isOver = missing === 0 || looked >= MAX_PARTITIONS || this.#now() >= deadline;
+      const isOver = missing === 0 || looked >= MAX_PARTITIONS || this.#now() >= turn.deadline ||
+        rounds >= MAX_ROUNDS && turn.lane.requests.waiting > 0;
       if (next !== begin && (isOver || failure !== null)) return { ok: true, keys: keys.map(listed), next };
       if (failure !== null) return failure;
       const { partition: from, after } = next;
-      const length = Math.ceil(lookahead(looked, keys.length, missing) / prefixes.length);
-      const perRead = Math.max(missing, least);
+      const wanted = Math.min(Math.max(missing, least), SLICE_KEYS);
+      // If a partition needs several reads, the answers for the partitions behind it are wasted.
+      const length = from <= lastLong + 1
+        ? 1
+        : Math.ceil(lookahead(looked, keys.length, wanted) / prefixes.length);
+      const perRead = Math.min(wanted, Math.ceil(2 * SLICE_KEYS / length));
       const answers = await Promise.all(
         Array.from({ length }, (_, i) => {
           if (empty?.has(from + i)) return NOTHING;
           const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null, database));
           return this.#readAll(
-            { partition: from + i, most: perRead, deadline },
+            { partition: from + i, most: perRead, ...turn },
             ranges,
             consistency,
           );
@@ -205,7 +237,7 @@ class KeyLister {
       const found = joined(from, parts, missing);
       keys.push(...found.keys);
       next = found.next;
-      if (next.after !== null) least = Math.min(4 * perRead, MAX_LISTED);
+      if (next.after !== null) [least, lastLong] = [4 * perRead, next.partition];
       if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition, consistency);
     }
     return { ok: true, keys: keys.map(listed), next: null };
@@ -302,15 +334,19 @@ class KeyLister {
       range: consistency === "majority" ? range : startingAt(range, part.keys[0]!.key),
     };
     const hasSkipped = pages.some((page) => page.hasSkipped);
-    const all = await this.#askOwners(ring, { ...rest, most: hasSkipped ? MAX_LISTED : most }, true);
+    const all = await this.#askOwners(ring, {
+      ...rest,
+      most: hasSkipped ? Math.min(4 * most, SLICE_KEYS) : most,
+    }, true);
     return "ok" in all ? all : mergePages(all, range.reverse);
   }
 
   /** Returns the pages of a quorum. At least one page has objects. All have them if `withDeleted` is set. */
-  #askOwners(ring: Ring, task: ReadTask, withDeleted: boolean): Promise<OwnerPage[] | Failure> {
+  async #askOwners(ring: Ring, task: ReadTask, withDeleted: boolean): Promise<OwnerPage[] | Failure> {
     const { partition, range, most, withValues } = task;
-    const request = { partition, epoch: ring.epoch, ...range, most, withDeleted };
-    return this.#askQuorum(ring, task, async (owner, onlyConfirms) => {
+    const request = { partition, epoch: ring.epoch, ...abridged(range), most, withDeleted };
+    await task.lane.reads.take(Math.max(most, MIN_READ_KEYS));
+    return await this.#askQuorum(ring, task, async (owner, onlyConfirms) => {
       const shows = onlyConfirms && !withDeleted ? "hashes" : withValues ? "objects" : "outlines";
       const page = await this.#ask(
         owner,

@@ -94,6 +94,15 @@ export function startingAt(range: KeyRange, key: Uint8Array): KeyRange {
   return { ...range, after: range.reverse ? keyAfter(key) : keyBefore(key) };
 }
 
+/** Returns a range as the message `listKeys` has it: without the bytes that {@link filledUp} has added. */
+export function abridged(range: KeyRange): KeyRange & { fillsAfter?: boolean; fillsUpTo?: boolean } {
+  const [after, upTo] = [range.after, range.upTo].map((key) =>
+    key?.length === LIMITS.storedKeyBytes &&
+    key.slice(0, Math.max(1, key.findLastIndex((byte) => byte < 0xff) + 1))
+  );
+  return { ...range, ...after && { after, fillsAfter: true }, ...upTo && { upTo, fillsUpTo: true } };
+}
+
 /** The later of two positions at which a range can begin. Null is the beginning of the partition. */
 function later(a: Cut, b: Cut): Cut {
   if (a === null || b === null) return a ?? b;

@@ -30,6 +30,17 @@ export function matches(pattern: Uint8Array, key: Uint8Array): boolean {
   return at >= pattern.length;
 }
 
+/** Returns how often a match may look at each byte of a name: it tries the part after a `*` at every position. */
+export function costOf(pattern: Uint8Array): number {
+  const star = pattern.indexOf(STAR);
+  return star < 0 ? 1 : pattern.length - star;
+}
+
+/** Returns how many steps {@link matches} takes at most. */
+export function maxStepsOf(pattern: Uint8Array, name: Uint8Array): number {
+  return pattern.length + costOf(pattern) * name.length;
+}
+
 /** If the part of the pattern at `at` matches `byte`, returns the position after that part; otherwise 0. */
 function after(pattern: Uint8Array, at: number, byte: number): number {
   switch (pattern[at]) {

@@ -69,6 +69,8 @@ export type Listed = {
 };
 
 export const MAX_LISTED = 1000;
+/** The key lister asks a store for at most this many keys at once. They take a few milliseconds at each of the two. */
+export const SLICE_KEYS = 250;
 
 /** Asks for the next items of a key (`actors/dynamo/object/stored_key.ts`). */
 export type ItemsRequest = {

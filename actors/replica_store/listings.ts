@@ -6,11 +6,12 @@
  */
 
 import { DeadRanges, LONG_RUN } from "../../storage/keys/dead_ranges.ts";
+import { filledUp } from "../../storage/keys/neighbours.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { isDeleted } from "../dynamo/object/history.ts";
 import { isLoneTombstone } from "../dynamo/object/outline.ts";
-import { PAGE_ENTRIES } from "../messages/store_protocol.ts";
+import { SLICE_KEYS } from "../messages/listing_protocol.ts";
 import { NO_LISTING, type StoreListing, type StoreListRequest } from "../messages/tree_protocol.ts";
 import { readHead, readWhole, scanHeads } from "./heads.ts";
 import type { Records } from "./records.ts";
@@ -18,7 +19,7 @@ import type { Trees } from "./trees.ts";
 
 /** An answer ends when it has read this many bytes of live keys, or passed this many tombstones. */
 const PAGE_BYTES = 512 * 1024;
-const PAGE_TOMBSTONES = 8_192;
+const PAGE_TOMBSTONES = 1_024;
 const FIRST_KEY = Uint8Array.of(0);
 
 export class Listings {
@@ -40,9 +41,12 @@ export class Listings {
   }
 
   async #list(
-    { partition, after, upTo, reverse = false, most, shows, withDeleted }: StoreListRequest,
+    { partition, after, upTo, fillsAfter, fillsUpTo, reverse = false, most, shows, withDeleted }:
+      StoreListRequest,
   ): Promise<StoreListing> {
     const { records, deleted } = this;
+    if (fillsAfter) after &&= filledUp(after);
+    if (fillsUpTo) upTo &&= filledUp(upTo);
     const keys: StoreListing["keys"][number][] = [];
     const headsOnly = shows !== "objects";
     let [readBytes, skipped] = [0, 0];
@@ -61,7 +65,7 @@ export class Listings {
       throw error;
     };
     // The first page is short, because it may only show that a known run of tombstones begins.
-    for (let longest = LONG_RUN;; longest = Math.min(4 * longest, PAGE_ENTRIES)) {
+    for (let longest = LONG_RUN;; longest = Math.min(4 * longest, SLICE_KEYS)) {
       const limit = Math.min(longest, most - keys.length + skipped);
       const scanned = scanHeads(records, partition, after, upTo, { reverse, headsOnly, limit, onDamaged });
       // An `await` would let a write run between reading a run of tombstones and remembering it.

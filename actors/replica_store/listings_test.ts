@@ -53,7 +53,7 @@ Deno.test("store listing: only the first listing reads a long run of tombstones,
   for (let n = 0; n < 20_000; n++) stage.store(n, n % 9 === 0 ? objectOf(null, null) : objectOf(null));
   stage.store(20_000, objectOf({}));
   const { keys, next, hasSkipped } = await stage.page({ most: 1 });
-  assert(keys.length === 0 && next !== null && hasSkipped && stage.reads < 10_000);
+  assert(keys.length === 0 && next !== null && hasSkipped && stage.reads < 1_500);
   assertEquals(await stage.list({ most: 1 }), [20_000]);
   stage.reads = 0;
   assertEquals([await stage.list({ most: 1 }), stage.reads], [[20_000], 2]);

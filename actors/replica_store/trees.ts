@@ -225,7 +225,7 @@ export class Trees {
     let unknown = 0;
     for (const tree of this.#trees.values()) {
       leaves += tree.leaves;
-      if (tree.digest() === null) unknown++;
+      if (!tree.isSettled && tree.digest() === null) unknown++;
     }
     return { unknown, leaves, wrong: this.#wrong };
   }

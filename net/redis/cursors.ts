@@ -35,7 +35,11 @@ export interface CursorsOptions {
 export class Cursors {
   readonly #known = new Recent<
     number,
-    { readonly user: string | null; readonly after: ListPosition["after"] }
+    {
+      readonly user: string | null;
+      readonly after: ListPosition["after"];
+      readonly count: number | undefined;
+    }
   >(
     REMEMBERED,
   );
@@ -43,14 +47,19 @@ export class Cursors {
   constructor(readonly options: CursorsOptions) {}
 
   /** Returns the cursor for a position in a user's listing. It is never 0, because 0 stands for the beginning. */
-  cursorOf({ partition, after }: ListPosition, user: string | null): number {
+  cursorOf({ partition, after }: ListPosition, user: string | null, count?: number): number {
     const { node, random } = this.options;
     const first = (partition + 1) * RANGE + firstByte(node) * RANDOM_RANGE;
     let cursor: number;
     // A listing that got the position of another listing would leave keys out.
     do cursor = first + random.integer(RANDOM_RANGE); while (this.#known.get(cursor) !== undefined);
-    this.#known.set(cursor, { user, after });
+    this.#known.set(cursor, { user, after, count });
     return cursor;
+  }
+
+  /** Returns the `count` that was given for a cursor of this node: the size of the next page, unless SCAN names one. */
+  countOf(cursor: number): number | undefined {
+    return this.#known.get(cursor)?.count;
   }
 
   /** Returns the key after which a listing continues, if this node remembers it for the cursor and user; else null. */

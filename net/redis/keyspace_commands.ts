@@ -1,8 +1,13 @@
 /** Commands that look at all keys of a database, in the whole cluster. */
 
-import { ALL_DATABASES, type ListPosition } from "../../actors/messages/listing_protocol.ts";
+import {
+  ALL_DATABASES,
+  type ListPosition,
+  MAX_LISTED,
+  SLICE_KEYS,
+} from "../../actors/messages/listing_protocol.ts";
 import { readStoredKey } from "../../actors/dynamo/object/stored_key.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
+import { concatBytes } from "../../storage/util/bytes.ts";
 import {
   type Arguments,
   parseCursor,
@@ -12,28 +17,50 @@ import {
   word,
 } from "../../actors/datatypes/arguments.ts";
 import type { Commands, RedisCommand } from "./resp_command.ts";
-import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { gather } from "./gather.ts";
 import { listPage, listPages } from "./listing.ts";
-import { bulk, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import {
+  bulk,
+  EncodedReply,
+  type RedisReply,
+  ReplyError,
+  ReplyWriter,
+} from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 import { COLLECTION_CONTENT_TYPES, redisTypeOf } from "../../actors/datatypes/key_value.ts";
 import { inSteps, remove } from "./store.ts";
 
 /** The types that SCAN knows. No key is a stream, but Redis has that type. */
 const TYPES = ["string", ...Object.keys(COLLECTION_CONTENT_TYPES), "stream"];
+/** How many keys RANDOMKEY and the first page of SCAN look at. It is the default COUNT of Redis. */
+const FEW_KEYS = 10;
+/** KEYS is refused as soon as its reply exceeds this size. */
+const MAX_REPLY_BYTES = 32 * 1024 * 1024;
+/** Only one reply to KEYS at a time may grow beyond this size. */
+const SMALL_REPLY_BYTES = 128 * 1024;
 
+/** Encodes each page at once: a million keys would take long at the end, and far more memory until then. */
 async function keys(client: Session, [pattern]: Arguments): Promise<RedisReply> {
-  const found: Uint8Array[] = [];
-  let sizeBytes = 0;
-  for await (const keys of listPages(client, { pattern: parsePattern(pattern!) })) {
-    for (const { key } of keys) {
-      found.push(key);
-      sizeBytes += key.length + ARGUMENT_OVERHEAD_BYTES;
+  const pages = listPages(client, { pattern: parsePattern(pattern!) });
+  const parts: Uint8Array[] = [];
+  let [count, sizeBytes] = [0, 0];
+  const endsWithin = async (maxBytes: number) => {
+    while (sizeBytes <= maxBytes) {
+      const page = await pages.next();
+      if (page.done) return true;
+      if (page.value.length === 0) continue;
+      const writer = new ReplyWriter();
+      for (const { key } of page.value) writer.write(key);
+      parts.push(writer.result.slice());
+      count += page.value.length;
+      sizeBytes += writer.length;
     }
-    if (sizeBytes > LIMITS.messageBytes) throw new ReplyError("ERR too many keys match; use SCAN");
-  }
-  return found;
+    return false;
+  };
+  const fits = await endsWithin(SMALL_REPLY_BYTES) ||
+    await client.server.largeListings.run(() => endsWithin(MAX_REPLY_BYTES));
+  if (!fits) throw new ReplyError("ERR too many keys match; use SCAN");
+  return new EncodedReply(concatBytes(bulk(`*${count}\r\n`), ...parts));
 }
 
 async function size(client: Session): Promise<RedisReply> {
@@ -52,7 +79,7 @@ async function flush(client: Session, options: Arguments, databases: readonly nu
   }
   for (const listed of databases) {
     for await (const keys of listPages({ server, user, database: listed })) {
-      await gather(keys, ({ key, database }) => remove(client, key, database));
+      await server.flushes.run(() => gather(keys, ({ key, database }) => remove(client, key, database)));
     }
   }
   return "OK";
@@ -71,9 +98,10 @@ async function scan(client: Session, parameters: Arguments): Promise<RedisReply>
   const { cursors } = client.server;
   const user = client.user?.name ?? null;
   const place = inDatabase(await cursors.placeOf(cursor, user), client.database);
-  // Without COUNT, a page is as large as possible. The default of Redis, 10, would take many more messages.
-  const { keys, next } = await listPage(client, { pattern, place, ...(count && { most: count }) });
-  const following = next === null ? 0 : cursors.cursorOf(next, user);
+  // Without COUNT, each page is twice as large as the last. So a glance is cheap, and a full scan takes few calls.
+  const most = count || (place === null ? FEW_KEYS : cursors.countOf(cursor) ?? SLICE_KEYS);
+  const { keys, next } = await listPage(client, { pattern, place, most });
+  const following = next === null ? 0 : cursors.cursorOf(next, user, Math.min(2 * most, MAX_LISTED));
   const wanted = keys.filter((found) => type === undefined || redisTypeOf(found) === type);
   return [bulk(String(following)), wanted.map(({ key }) => key)];
 }
@@ -82,7 +110,7 @@ async function scan(client: Session, parameters: Arguments): Promise<RedisReply>
 async function randomKey(client: Session): Promise<RedisReply> {
   const { environment: { random }, options } = client.server;
   for (const partition of [random.integer(options.ring().partitions), 0]) {
-    for await (const keys of listPages(client, { place: { partition, after: null }, most: 100 })) {
+    for await (const keys of listPages(client, { place: { partition, after: null }, most: FEW_KEYS })) {
       if (keys.length > 0) return keys[random.integer(keys.length)]!.key;
     }
   }

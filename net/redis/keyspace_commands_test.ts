@@ -1,5 +1,8 @@
 import * as pagesModule from "../../actors/coordinator/key_pages.ts";
 import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
+import { Semaphore } from "../../actors/runtime/semaphore.ts";
+import { Slices } from "../../actors/runtime/slices.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { substitute, substituteIn, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
@@ -102,7 +105,7 @@ Deno.test("the cursor of another database skips no key of its partition", () =>
     const fill = (prefix: string) => names(prefix, 40).map((key) => `SET ${key} v`);
     await client.pipeline([...fill("a"), "SELECT 1", ...fill("z")]);
     const [cursor] = await client.ask("SCAN 0 COUNT 1") as [string];
-    const [, page] = await send(client, `SELECT 0|SCAN ${cursor}`) as [string, [string, string[]]];
+    const [, page] = await send(client, `SELECT 0|SCAN ${cursor} COUNT 100`) as [string, [string, string[]]];
     assertEquals(sorted(page[1]), names("a", 40));
   }));
 
@@ -236,6 +239,24 @@ Deno.test("DBSIZE is exact, also for very many keys", async () => {
     Promise.resolve({ ok: true, keys, next: ++pages < 50 ? { partition: pages, after: null } : null });
   const client = { server: { kv: { ask } }, user: null, database: 0 } as unknown as Session;
   assertEquals(await KEYSPACE["dbsize"]!.run(client, []), 50_000);
+});
+
+Deno.test("KEYS builds one large reply at a time, and is refused as soon as the reply has 32 MiB", async () => {
+  const keys = Array.from({ length: 1_024 }, () => ({ key: new Uint8Array(1_024), agreed: {} }));
+  let asked = "";
+  const ask = (user: string) =>
+    Promise.resolve((asked += user, { ok: true, keys, next: { partition: 0, after: null } }));
+  const server = {
+    kv: { ask },
+    slices: new Slices(new RealClock(), Infinity),
+    largeListings: new Semaphore(1),
+  };
+  await Promise.all(["a", "b"].map((user) => {
+    const list = async () =>
+      await KEYSPACE["keys"]!.run({ server, user } as unknown as Session, [encodeUtf8("*")]);
+    return assertRejects(list, Error, "too many keys match; use SCAN");
+  }));
+  assertEquals(asked, `ab${"a".repeat(31)}${"b".repeat(31)}`);
 });
 
 Deno.test("INFO counts hits, misses and expired keys, and leaves the keyspace out", () =>

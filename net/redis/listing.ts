@@ -6,8 +6,8 @@
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { matches, prefixOf } from "../../actors/datatypes/glob.ts";
-import { type ListPosition, MAX_LISTED } from "../../actors/messages/listing_protocol.ts";
+import { matches, maxStepsOf, prefixOf } from "../../actors/datatypes/glob.ts";
+import { type ListedKey, type ListPosition, MAX_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
 import type { Session } from "./session.ts";
@@ -16,7 +16,7 @@ import { unwrap } from "./store.ts";
 /** The user for whom keys are listed, and the database. That may also be `OTHER_DATABASES`. */
 export type KeyReader = Pick<Session, "server" | "user" | "database">;
 
-export interface ExistingKey extends Pick<SiblingValue, "contentType" | "expiresMs"> {
+export interface ExistingKey extends Pick<SiblingValue, "contentType"> {
   readonly key: Uint8Array;
   readonly database: number;
 }
@@ -34,7 +34,7 @@ const NO_PREFIX = new Uint8Array(0);
 
 /** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
 export async function listPage(
-  { server: { kv }, user, database }: KeyReader,
+  { server: { kv, slices }, user, database }: KeyReader,
   { pattern, place = null, most = MAX_LISTED }: PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: ListPosition | null }> {
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
@@ -42,7 +42,13 @@ export async function listPage(
   const listed = unwrap(
     await kv.ask(user, { kind: "list", consistency: "majority", place, prefix, database, most, timeoutMs }),
   );
-  const wanted = listed.keys.filter(({ key }) => pattern === undefined || matches(pattern, key));
+  const wanted: ListedKey[] = pattern === undefined ? [...listed.keys] : [];
+  if (pattern !== undefined) {
+    await slices.each(listed.keys, (one) => {
+      if (matches(pattern, one.key)) wanted.push(one);
+      return maxStepsOf(pattern, one.key);
+    });
+  }
   const keys: ExistingKey[] = wanted.flatMap(({ key, database = 0, agreed }) =>
     agreed ? [{ key, database, ...agreed }] : []
   );
@@ -51,8 +57,8 @@ export async function listPage(
       unwrap(await kv.ask(user, { kind: "linearizable-get", key: storedKeyOf(key, database) })),
     );
     if (found === null) return;
-    const { contentType, expiresMs } = found; // the value is not kept, because it may be large
-    keys.push({ key, database, ...contentType && { contentType }, ...expiresMs && { expiresMs } });
+    const { contentType } = found; // the value is not kept, because it may be large
+    keys.push({ key, database, ...contentType && { contentType } });
   });
   return { keys, next: listed.next };
 }

@@ -15,7 +15,7 @@ import type { CommandCall } from "./command_table.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import { isSentinelEvent } from "./sentinel_commands.ts";
 import type { Session } from "./session.ts";
-import type { SubscriptionKind } from "./subscriptions.ts";
+import { type SubscriptionKind, TOPIC_STEPS } from "./subscriptions.ts";
 
 /** The reply of a command that has pushed its confirmations. */
 const NO_REPLY = new EncodedReply(new Uint8Array(0));
@@ -91,8 +91,8 @@ function publishing(isSharded: boolean, summary: string): RedisCommand {
       const { relay, subscriptions } = client.server;
       const message = { channel, payload, isSharded };
       const elsewhere = relay.send(message);
-      const here = subscriptions.deliver(message);
-      return Promise.all(elsewhere).then((counts) => counts.reduce((sum, count) => sum + count, here));
+      const here = subscriptions.deliver(message, client);
+      return Promise.all([here, ...elsewhere]).then((counts) => counts.reduce((sum, count) => sum + count));
     },
   };
 }
@@ -156,14 +156,15 @@ async function survey(
   const topics = new Map<string, { name: Uint8Array; count: number }>();
   // A Cluster client adds up the replies of all nodes, and the master's reply already covers the whole cluster.
   if (await isToReplica(client)) return topics;
-  for (const { found } of [server.subscriptions.report(query), ...await server.relay.survey(query)]) {
+  for (const { found } of [await server.subscriptions.report(query), ...await server.relay.survey(query)]) {
     if (found === null) {
       throw new ReplyError("ERR a node has too many channels for this query; narrow the pattern");
     }
-    for (const { name, count } of found) {
+    await server.slices.each(found, ({ name, count }) => {
       const id = decodeLatin1(name);
       topics.set(id, { name, count: count + (topics.get(id)?.count ?? 0) });
-    }
+      return TOPIC_STEPS + name.length;
+    });
   }
   return topics;
 }

@@ -276,7 +276,7 @@ Deno.test("planted bug: a node delivers every batch that arrives", async () => {
     substituteMethod(
       MessageRelay.prototype,
       "receive",
-      () => ({ messages }, _, deliver) => messages.map(deliver),
+      () => ({ messages }, _, deliver) => Promise.all(messages.map(deliver)),
     );
   await convict(plant, publishThroughFaults, "twice or out of order");
 });
@@ -475,3 +475,14 @@ Deno.test("a subscription to keyspace notifications is refused, because no messa
     assertEquals(await client.ask("PSUBSCRIBE *"), ["psubscribe", "*", 1]);
     assertEquals(await client.ask("PSUBSCRIBE __keyboard*"), ["psubscribe", "__keyboard*", 2]);
   }));
+
+Deno.test("a port drops further batches while 16 MiB of messages wait for its patterns", async () => {
+  const relay = new MessageRelay(null!, null!, () => []);
+  const messages = [{ channel: encodeUtf8("c"), payload: new Uint8Array(8 * MIB), isSharded: false }];
+  const matched = Promise.withResolvers<number>();
+  const receive = (serial: number) =>
+    relay.receive({ sender: 1, serial, messages }, undefined, () => matched.promise);
+  const answers = [1, 2, 3].map(receive);
+  matched.resolve(1);
+  assertEquals([...await Promise.all(answers), await receive(4)], [[1], [1], [], [1]]);
+});

@@ -7,6 +7,8 @@ import type { Ring } from "../../actors/dynamo/ring/ring.ts";
 import type { Connection, Endpoint, Network } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
+import { Semaphore } from "../../actors/runtime/semaphore.ts";
+import { Slices } from "../../actors/runtime/slices.ts";
 import { Stalls } from "../../actors/runtime/stalls.ts";
 import { acceptAll } from "../sockets/accept.ts";
 import { listen } from "../native/listener.ts";
@@ -36,6 +38,8 @@ const RECALL_MS = 1_000;
 const FRESH_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
+/** How many steps of matching patterns make a slice. They take about 2 ms. */
+const SLICE_STEPS = 250_000;
 
 export interface RedisPortOptions {
   readonly endpoint: Endpoint;
@@ -75,6 +79,7 @@ export interface RedisPort extends Endpoint {
 export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtocol> {
   return {
     name: "redis_port",
+    reentrant: true,
     async start(context) {
       const socket = await listen(options.network, options.endpoint);
       const server = new RedisServer(context, options, socket.endpoint);
@@ -88,11 +93,11 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
         ...server.kv.handlers(),
         address: () => ({ address: formatAddress(server.own), canServe: server.canServe }),
         recall: (query) => ({ after: server.cursors.recall(query) }),
-        published: (batch, from) => ({
-          receivers: server.relay.receive(
+        published: async (batch, from) => ({
+          receivers: await server.relay.receive(
             batch,
             from?.node,
-            (message) => server.subscriptions.deliver(message),
+            (message) => server.subscriptions.deliver(message, batch.sender),
           ),
         }),
         subscriptions: (query) => server.subscriptions.report(query),
@@ -119,6 +124,12 @@ export class RedisServer {
   readonly relay: MessageRelay;
   readonly scripts: ScriptCache;
   readonly stalls: Stalls;
+  /** Keys and channels are matched with patterns in these slices. */
+  readonly slices: Slices;
+  /** FLUSHDB and FLUSHALL delete one page of keys at a time, however many clients send them. */
+  readonly flushes: Semaphore = new Semaphore(1);
+  /** KEYS builds one large reply at a time. */
+  readonly largeListings: Semaphore = new Semaphore(1);
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
   readonly own: Omit<RedisPort, "canServe">;
@@ -158,7 +169,9 @@ export class RedisServer {
         })
           .then(({ after }) => after, () => null),
     });
+    this.slices = new Slices(environment.clock, SLICE_STEPS);
     this.subscriptions = new Subscriptions(
+      this.slices,
       (user) => options.access.isCurrent(user),
       ({ remote, unreadBytes }) =>
         log.warn("closed a Redis subscriber that reads too slowly", { remote, unreadBytes }),

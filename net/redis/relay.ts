@@ -32,6 +32,8 @@ import { LIMITS } from "../../storage/util/limits.ts";
 
 /** A batch takes no further message when it has this size. */
 const BATCH_BYTES = 1024 * 1024;
+/** A port drops further batches while messages of this size wait to be matched with its patterns. */
+const MAX_UNDELIVERED_BYTES = 16 * BATCH_BYTES;
 /** The memory that a waiting message takes besides its channel and its payload. */
 const MESSAGE_OVERHEAD_BYTES = 512;
 /** For how many senders a port remembers the last batch. Each restart of a member's port makes a new sender. */
@@ -50,7 +52,9 @@ interface Waiting {
 export class MessageRelay {
   readonly #links = new Map<NodeId, Link>();
   /** The last batch of each sender, with its answer. The sender that was silent longest comes first. */
-  readonly #received = new Map<number, { readonly serial: number; readonly receivers: readonly number[] }>();
+  readonly #received = new Map<number, { readonly serial: number; readonly receivers: Promise<number[]> }>();
+  /** The size of the received batches that still wait for slices. */
+  #undeliveredBytes = 0;
 
   /** @param others returns the other members of the cluster */
   constructor(
@@ -87,13 +91,21 @@ export class MessageRelay {
   receive(
     { sender, serial, messages }: PublishedBatch,
     from: NodeId | undefined,
-    deliver: (message: Publication) => number,
-  ): readonly number[] {
+    deliver: (message: Publication) => number | Promise<number>,
+  ): number[] | Promise<number[]> {
     if (from !== undefined) this.#links.get(from)?.onHeard();
     const last = this.#received.get(sender);
     // The answer to a duplicate may arrive first, so it must be the same.
     if (last !== undefined && serial <= last.serial) return serial === last.serial ? last.receivers : [];
-    const receivers = messages.map(deliver);
+    // A sender that has given up waiting sends its next batch, so the batches can pile up here.
+    if (this.#undeliveredBytes >= MAX_UNDELIVERED_BYTES) return [];
+    const counts = messages.map(deliver);
+    const sizeBytes = messages.reduce(
+      (sum, one, at) => sum + (counts[at] instanceof Promise ? sizeOf(one) : 0),
+      0,
+    );
+    this.#undeliveredBytes += sizeBytes;
+    const receivers = Promise.all(counts).finally(() => this.#undeliveredBytes -= sizeBytes);
     this.#received.delete(sender);
     this.#received.set(sender, { serial, receivers });
     if (this.#received.size > MAX_SENDERS) this.#received.delete(this.#received.keys().next().value!);

@@ -1,6 +1,6 @@
 /** The subscriptions of this node's Redis clients, and the delivery of published messages to them. */
 
-import { matches } from "../../actors/datatypes/glob.ts";
+import { costOf, matches, maxStepsOf } from "../../actors/datatypes/glob.ts";
 import {
   bulk,
   EncodedReply,
@@ -15,6 +15,7 @@ import type {
   SubscriptionReport,
 } from "../../actors/messages/redis_port_protocol.ts";
 import { mayDo, type User } from "../../actors/messages/users.ts";
+import type { Slices } from "../../actors/runtime/slices.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Session } from "./session.ts";
@@ -35,7 +36,8 @@ interface Topic {
 const GRANTED_SUBSCRIPTIONS = 16;
 /** How many bytes a query of PUBSUB CHANNELS may compare at one node. That takes less than a second. */
 const MAX_QUERY_STEPS = 100_000_000;
-const STAR = 42;
+/** Looking at a topic takes as long as this many steps of a match. */
+export const TOPIC_STEPS = 100;
 const MESSAGE = bulk("message"), PATTERN_MESSAGE = bulk("pmessage"), SHARD_MESSAGE = bulk("smessage");
 
 export class Subscriptions {
@@ -47,6 +49,8 @@ export class Subscriptions {
   };
   /** The topics of each open connection that has ever subscribed. */
   readonly #receivers = new Map<Receiver, Record<SubscriptionKind, Set<Topic>>>();
+  /** The last message of each source whose messages wait for slices. */
+  readonly #delivering = new Map<unknown, Promise<number>>();
   #count = 0;
   /** The sum of {@link costOf} over all patterns. */
   #patternCost = 0;
@@ -57,7 +61,11 @@ export class Subscriptions {
    * @param isCurrent whether a user is unchanged since the login
    * @param onSlow called before a subscriber is disconnected because it has too many unread bytes
    */
-  constructor(readonly isCurrent: (user: User) => boolean, readonly onSlow: (client: Receiver) => void) {}
+  constructor(
+    readonly slices: Slices,
+    readonly isCurrent: (user: User) => boolean,
+    readonly onSlow: (client: Receiver) => void,
+  ) {}
 
   /** Returns the number of a client's subscriptions of one kind, or of all kinds. */
   countOf(client: Receiver, kind?: SubscriptionKind): number {
@@ -133,36 +141,51 @@ export class Subscriptions {
     this.#receivers.delete(client);
   }
 
-  /** Send a message to its subscribers at this node. Returns how many subscriptions got it. */
-  deliver({ channel, payload, isSharded }: Publication): number {
+  /**
+   * Send a message to its subscribers at this node. Returns how many subscriptions got it. Many patterns take several
+   * slices. The later messages of the same `source` then wait, so that they stay in order.
+   */
+  deliver(message: Publication, source?: unknown): number | Promise<number> {
+    const count = this.#delivering.get(source)?.then(() => this.#deliver(message)) ?? this.#deliver(message);
+    if (typeof count === "number") return count;
+    this.#delivering.set(source, count);
+    return count.finally(() => this.#delivering.get(source) === count && this.#delivering.delete(source));
+  }
+
+  #deliver({ channel, payload, isSharded }: Publication): number | Promise<number> {
     const topic = this.#topics[isSharded ? "shard" : "channel"].get(decodeLatin1(channel));
     let count = topic
       ? this.#push(topic, channel, [isSharded ? SHARD_MESSAGE : MESSAGE, channel, payload])
       : 0;
-    if (isSharded) return count;
-    for (const pattern of this.#topics.pattern.values()) {
-      if (!matches(pattern.name, channel)) continue;
-      count += this.#push(pattern, channel, [PATTERN_MESSAGE, pattern.name, channel, payload]);
-    }
-    return count;
+    if (isSharded || this.#topics.pattern.size === 0) return count;
+    // The copy keeps a pattern that is subscribed anew between two slices from getting the message twice.
+    const matching = this.slices.each([...this.#topics.pattern.values()], (pattern) => {
+      if (matches(pattern.name, channel)) {
+        count += this.#push(pattern, channel, [PATTERN_MESSAGE, pattern.name, channel, payload]);
+      }
+      return maxStepsOf(pattern.name, channel);
+    });
+    return matching?.then(() => count) ?? count;
   }
 
   /** Returns the topics that a query asks for, each with the number of its subscribers. */
-  report({ kind, names, pattern, prefixes }: SubscriptionQuery): SubscriptionReport {
+  async report({ kind, names, pattern, prefixes }: SubscriptionQuery): Promise<SubscriptionReport> {
     const topics = this.#topics[kind];
-    const asked = names?.flatMap((name) => topics.get(decodeLatin1(name)) ?? []) ?? topics.values();
-    const stepsPerByte = pattern === null ? 0 : costOf(pattern);
-    const found = [];
-    let steps = 0, sizeBytes = 0;
-    for (const { name, receivers } of new Set(asked)) {
-      if (!mayDo({ role: "read", prefixes }, "read", name)) continue;
-      steps += stepsPerByte * name.length;
-      if (steps > MAX_QUERY_STEPS || sizeBytes > LIMITS.valueBytes) return { found: null };
-      if (pattern !== null && !matches(pattern, name)) continue;
-      found.push({ name, count: receivers.size });
-      sizeBytes += name.length;
-    }
-    return { found };
+    const named = names && new Set(names.flatMap((name) => topics.get(decodeLatin1(name)) ?? []));
+    const found: { name: Uint8Array; count: number }[] = [];
+    let allSteps = 0, sizeBytes = 0;
+    const isTooMuch = () => allSteps > MAX_QUERY_STEPS || sizeBytes > LIMITS.valueBytes;
+    await this.slices.each(named ?? topics.values().take(topics.size), ({ name, receivers }) => {
+      if (isTooMuch() || !mayDo({ role: "read", prefixes }, "read", name)) return TOPIC_STEPS;
+      const steps = pattern === null ? 0 : maxStepsOf(pattern, name);
+      allSteps += steps;
+      if (pattern === null || matches(pattern, name)) {
+        found.push({ name, count: receivers.size });
+        sizeBytes += name.length;
+      }
+      return TOPIC_STEPS + steps;
+    });
+    return { found: isTooMuch() ? null : found };
   }
 
   /** Disconnect the subscribers whose users were changed or removed. */
@@ -213,12 +236,6 @@ export class Subscriptions {
     this.forget(client);
     client.close();
   }
-}
-
-/** Returns how often a match may look at each byte of a channel: it tries the part after a `*` at every position. */
-function costOf(pattern: Uint8Array): number {
-  const star = pattern.indexOf(STAR);
-  return star < 0 ? 1 : pattern.length - star;
 }
 
 function encode(push: Push, protocol: 2 | 3): EncodedReply {

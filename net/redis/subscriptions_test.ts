@@ -1,4 +1,6 @@
 import { type EncodedReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { Slices } from "../../actors/runtime/slices.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
@@ -22,7 +24,7 @@ class Stuck {
 }
 
 function setUp() {
-  const subscriptions = new Subscriptions(() => true, () => {});
+  const subscriptions = new Subscriptions(new Slices(new RealClock(), Infinity), () => true, () => {});
   const subscribe = (kind: SubscriptionKind, texts: readonly string[], client = new Stuck()) => {
     const names = texts.map(encodeUtf8);
     subscriptions.checkRoom(client, kind, names);
@@ -61,13 +63,14 @@ Deno.test("costly patterns are limited, but a Sentinel client can always subscri
   subscribe("pattern", ["*a"]);
 });
 
-Deno.test("the subscriptions of a node are limited, and so is the work of a query", () => {
+Deno.test("the subscriptions of a node are limited, and so is the work of a query", async () => {
   const { subscriptions, subscribe } = setUp();
   const greedy = subscribe("channel", Array.from({ length: LIMITS.subscriptions }, (_, i) => `room${i}`));
   assertThrows(() => subscribe("channel", ["more"], greedy), ReplyError, "at most 100000 subscriptions");
   subscribe("channel", ["room0"], greedy);
   subscribe("channel", ["+switch-master"]);
-  const found = (pattern: string) =>
-    subscriptions.report({ kind: "channel", names: null, pattern: encodeUtf8(pattern), prefixes: [] }).found;
-  assertEquals([found("*m9999?")?.length, found("*".padEnd(1024, "a"))], [10, null]);
+  const found = async (pattern: string) =>
+    (await subscriptions.report({ kind: "channel", names: null, pattern: encodeUtf8(pattern), prefixes: [] }))
+      .found;
+  assertEquals([(await found("*m9999?"))?.length, await found("*".padEnd(1024, "a"))], [10, null]);
 });
