@@ -28,6 +28,7 @@ import { hottest } from "./profile.ts";
 import { besideEtcd, besideRedis } from "./rivals.ts";
 import { scanCosts } from "./scans.ts";
 import { benchStorage } from "./storage/main.ts";
+import { benchTail, TAIL_ROWS } from "./tail.ts";
 import { benchTrees } from "./trees.ts";
 
 const FLAGS = {
@@ -99,6 +100,17 @@ const STEADY_FLAGS = {
   rate: optional(kind.integer(1, 1e6), "Writes per second; without it, as many as possible"),
 };
 
+const TAIL_FLAGS = {
+  keys: defaulted(KEYS, 1_000_000, "Keys written beforehand"),
+  memory: defaulted(kind.integer(0, 1e6), 400, "MiB of memory for each node; 0 leaves the node's default"),
+  seconds: defaulted(kind.number(0.1, 1e6), 12, "How long a row lasts, unless its neighbour needs longer"),
+  rows: defaulted(
+    kind.list(kind.choice(...TAIL_ROWS)),
+    [...TAIL_ROWS],
+    `Rows besides the calm one: ${TAIL_ROWS}`,
+  ),
+};
+
 const OTHER_FLAGS = {
   rounds: defaulted(
     kind.integer(1, 100),
@@ -153,6 +165,7 @@ if (import.meta.main) {
   if (what === "large") Deno.exit(await benchLarge(flagsIn(args, LARGE_FLAGS)));
   if (what === "join") Deno.exit(await benchJoin(flagsIn(args, JOIN_FLAGS)));
   if (what === "steady") Deno.exit(await benchSteady(flagsIn(args, STEADY_FLAGS)));
+  if (what === "tail") Deno.exit(await tail(flagsIn(args, TAIL_FLAGS)));
   if (what !== undefined && Object.hasOwn(OTHERS, what)) Deno.exit(await other(what, args));
   Deno.exit(await main(flagsIn(Deno.args, FLAGS)));
 }
@@ -179,6 +192,12 @@ async function benchJoin(flags: Values<typeof JOIN_FLAGS> | null): Promise<numbe
 async function benchSteady(flags: Values<typeof STEADY_FLAGS> | null): Promise<number> {
   if (flags === null) return 2;
   await steady(new Dataset(flags.keys, flags["value-bytes"]), flags.minutes, flags.rate);
+  return 0;
+}
+
+async function tail(flags: Values<typeof TAIL_FLAGS> | null): Promise<number> {
+  if (flags === null) return 2;
+  await benchTail(flags);
   return 0;
 }
 

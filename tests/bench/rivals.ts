@@ -144,8 +144,8 @@ async function measureDenamo(seconds: number) {
   return await measured(streams, sleep(1000 * seconds).then(() => streams.stop()));
 }
 
-async function measureEtcd() {
-  await using stack = new AsyncDisposableStack();
+/** Starts three nodes of etcd, which end with `stack`. Returns their URLs for clients. */
+export async function startEtcd(stack: AsyncDisposableStack): Promise<string[]> {
   const directory = Deno.makeTempDirSync({ prefix: "etcd-bench-" });
   stack.defer(() => Deno.removeSync(directory, { recursive: true }));
   const urls = freePorts(6, 12_379).map((port) => `http://127.0.0.1:${port}`);
@@ -158,6 +158,12 @@ async function measureEtcd() {
     stack.use(serve("etcd", `${own} ${forClients} ${forPeers}`));
   }
   await untilReady("etcdctl", `--endpoints ${clients} endpoint health`);
+  return clients;
+}
+
+async function measureEtcd() {
+  await using stack = new AsyncDisposableStack();
+  const clients = await startEtcd(stack);
   const [output, probes] = await Promise.all([
     outputOf("etcdctl", `--endpoints ${clients} check perf --load=xl`),
     probeEtcd(clients),

@@ -1,0 +1,240 @@
+/** Measures the latency of small requests, alone and beside each client of `neighbours.ts`. */
+
+import { LatencyHistogram } from "../../cli/bench/histogram.ts";
+import { eachLine, sleep } from "../../cli/common/local_node.ts";
+import type { RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { atMost, BenchCluster, print, rounded, say } from "./bench_cluster.ts";
+import { Dataset } from "./dataset.ts";
+import { type NeighbourPlan, NEIGHBOURS } from "./neighbours.ts";
+import { startEtcd } from "./rivals.ts";
+import { type BenchPort, nativePort, VerifiedLoad } from "./verified_load.ts";
+
+/** The rows after the calm one, in their order. The join leaves a fourth node, so no neighbour follows it. */
+export const TAIL_ROWS: readonly string[] = [...Object.keys(NEIGHBOURS), "join", "etcd"];
+/** These neighbours run long steps. They may delay other requests, but must not make them fail. */
+const LONG_STEPS = ["endless", "sort", "format"];
+
+const PER_SECOND = 200;
+const VALUE_BYTES = 100;
+/** The number of keys that get atomic changes. */
+const COUNTERS = 1_000;
+/** etcd gets at most this many keys, because its JSON gateway is slow. */
+const MAX_ETCD_KEYS = 100_000;
+/** A request without an answer fails after this time. */
+const REQUEST_TIMEOUT_MS = 30_000;
+/** A neighbour is killed if it overruns the time of its row by this much. */
+const NEIGHBOUR_TIMEOUT_MS = 300_000;
+/** A node may have this much resident memory for each MiB that it is given. */
+const RESIDENT_FACTOR = 512 / 400;
+
+/** The flags of `deno task bench tail`. */
+export interface TailOptions {
+  readonly keys: number;
+  /** The MiB of each node; 0 leaves the default. */
+  readonly memory: number;
+  readonly seconds: number;
+  readonly rows: readonly string[];
+}
+
+interface TailPort extends BenchPort {
+  change(key: string): Promise<unknown>;
+}
+
+interface TailFigures {
+  /** Failed requests count, too. */
+  readonly latencies: LatencyHistogram;
+  readonly failures: readonly string[];
+}
+
+/** `deno task bench tail`: prints each row when it ends. @throws {Error} if a node dies */
+export async function benchTail(options: TailOptions): Promise<void> {
+  await measureCluster(options);
+  if (options.rows.includes("etcd")) await measureCalmEtcd(options);
+}
+
+async function measureCluster({ keys, memory, seconds, rows }: TailOptions): Promise<void> {
+  await using cluster = await BenchCluster.start(3, memory === 0 ? [] : ["--memory", `${memory}`]);
+  const data = new Dataset(keys, VALUE_BYTES);
+  await VerifiedLoad.fill(cluster, data);
+  say(await cluster.awaitCompaction(60));
+  const ports = await portsOf(cluster);
+  await measure(ports, data, sleep(1000 * seconds)); // warm-up
+  print(
+    `${PER_SECOND} requests a second on ${data}. The peak of the fill was ${await takePeakMib(cluster)} MiB.`,
+  );
+  printCells("beside", ["p50 ms", "p99 ms", "p99.9 ms", "failed", "peak MiB"], "goals");
+  const plan = {
+    addresses: cluster.nodes.map(({ address }) => address),
+    redisPorts: cluster.redisPorts,
+    keys,
+    seconds,
+  };
+  let goalMs: number | undefined;
+  for (const row of ["calm", ...TAIL_ROWS.filter((row) => row !== "etcd" && rows.includes(row))]) {
+    const { outcome } = row === "calm"
+      ? { outcome: sleep(1000 * seconds).then(() => "") }
+      : await (row === "join" ? startJoin(cluster) : startNeighbour(row, plan));
+    const figures = await measure(ports, data, outcome);
+    const [p99Ms, peakMib] = [figures.latencies.quantile(0.99), await takePeakMib(cluster)];
+    const goals = [`no failure: ${figures.failures.length === 0 ? "met" : "missed"}`];
+    if (goalMs !== undefined && !LONG_STEPS.includes(row)) goals.push(`p99 ${atMost(p99Ms, goalMs)}`);
+    if (memory > 0 && peakMib > 0) {
+      goals.push(`peak ${atMost(peakMib, Math.round(memory * RESIDENT_FACTOR))}`);
+    }
+    goalMs ??= Math.max(100, Math.round(3 * p99Ms));
+    printRow(row, figures, peakMib, goals.join("; "), await outcome);
+    const dead = cluster.nodes.find(({ isRunning }) => !isRunning);
+    if (dead) throw new Error(`${dead.name} has died in the row ${row}`);
+  }
+}
+
+/**
+ * Sends gets, sets and atomic changes in turn to each port, until `period` ends. No request waits for another one, and
+ * each is timed from the moment when it was due.
+ */
+async function measure(
+  ports: readonly TailPort[],
+  data: Dataset,
+  period: Promise<unknown>,
+): Promise<TailFigures> {
+  const [latencies, failures, requests] = [new LatencyHistogram(), [] as string[], [] as Promise<void>[]];
+  const timed = async (request: Promise<unknown>, dueAt: number) => {
+    const late = Promise.withResolvers();
+    const timer = setTimeout(() => late.reject(new Error("no answer")), REQUEST_TIMEOUT_MS);
+    await Promise.race([request, late.promise]).catch((error) => failures.push(error.message));
+    clearTimeout(timer);
+    latencies.add(performance.now() - dueAt);
+  };
+  let endAt = Infinity;
+  const end = () => endAt = performance.now();
+  period.then(end, end);
+  for (let i = 0, dueAt = performance.now(); dueAt < endAt; i++, dueAt += 1000 / PER_SECOND) {
+    while (performance.now() < dueAt) await sleep(Math.max(0, dueAt - performance.now()));
+    requests.push(timed(send(ports[i % ports.length]!, data, Math.floor(i / ports.length)), dueAt));
+  }
+  await Promise.all(requests);
+  return { latencies, failures };
+}
+
+async function send(port: TailPort, data: Dataset, turn: number): Promise<void> {
+  const number = Math.floor(Math.random() * data.keys);
+  if (turn % 3 === 0) {
+    const { key, accepts } = data.beginRead(number);
+    if (!accepts(await port.get(key))) throw new Error(`the key ${key} has a wrong value`);
+  } else if (turn % 3 === 1) {
+    const { key, value, acknowledge } = data.beginWrite(number);
+    await port.set(key, value);
+    acknowledge();
+  } else await port.change(`counter-${number % COUNTERS}`);
+}
+
+/** The native port and the Redis port of each node. A Redis request opens a connection if none is idle. */
+async function portsOf(cluster: BenchCluster): Promise<TailPort[]> {
+  const ports: TailPort[] = [];
+  for (const node of cluster.nodes.keys()) {
+    const client = await cluster.connect(node);
+    const idle: RedisClient[] = [];
+    const ask = async (command: string) => {
+      const redis = idle.pop() ?? await cluster.connectRedis(node);
+      const reply = await redis.ask(command);
+      idle.push(redis);
+      if (typeof reply === "string" && reply.startsWith("-")) throw new Error(reply.slice(1));
+      return reply;
+    };
+    ports.push({ ...nativePort(client), change: (key) => client.increment(key) }, {
+      get: (key) => ask(`GET ${key}`),
+      set: (key, value) => ask(`SET ${key} ${value}`),
+      change: (key) => ask(`INCR ${key}`),
+    });
+  }
+  return ports;
+}
+
+/** Resolves when the neighbour begins to disturb. Its `outcome` comes when it has ended, and the row's time is over. */
+async function startNeighbour(name: string, plan: NeighbourPlan) {
+  const program = new URL("./neighbours.ts", import.meta.url).href;
+  const process = new Deno.Command(Deno.execPath(), {
+    args: ["run", "--quiet", "--no-prompt", "--allow-net", program, JSON.stringify({ name, ...plan })],
+    stdout: "piped",
+    signal: AbortSignal.timeout(1000 * plan.seconds + NEIGHBOUR_TIMEOUT_MS),
+  }).spawn();
+  const prepared = Promise.withResolvers<void>();
+  let lastLine = "";
+  const output = eachLine(process.stdout, (line) => {
+    lastLine = line;
+    prepared.resolve();
+  });
+  await Promise.race([prepared.promise, output]);
+  const outcome = Promise.all([process.status, output, sleep(1000 * plan.seconds)]).then(([{ success }]) =>
+    success ? lastLine : "THIS ROW IS NOT VALID: the neighbour has crashed or hung"
+  );
+  return { outcome };
+}
+
+/** The start of the process is left out. It would not use the CPU of the other nodes on a machine of its own. */
+async function startJoin(cluster: BenchCluster) {
+  await cluster.add();
+  const startedAt = performance.now();
+  const seconds = () => rounded((performance.now() - startedAt) / 1000, 1);
+  return { outcome: cluster.awaitJoin().then(() => `the join took ${seconds()} s`) };
+}
+
+/**
+ * The most resident memory that a node had since the last call, or since its start if the kernel cannot reset the
+ * figure. NaN except on Linux. Deno lets a program use `/proc` only if it has all permissions, so a shell does it.
+ */
+async function takePeakMib({ nodes }: BenchCluster): Promise<number> {
+  if (Deno.build.os !== "linux") return NaN;
+  const script = nodes.map(({ pid }) => `grep VmHWM /proc/${pid}/status; echo 5 > /proc/${pid}/clear_refs`);
+  const { stdout } = await new Deno.Command("sh", { args: ["-c", script.join(";")] }).output();
+  return Math.round(Math.max(...new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [NaN]) / 1024);
+}
+
+async function measureCalmEtcd({ keys, seconds }: TailOptions): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const urls = await startEtcd(stack).catch((error) => {
+    if (!(error instanceof Deno.errors.NotFound)) throw error;
+  });
+  if (!urls) return print("etcd is skipped: it needs the programs etcd and etcdctl.");
+  const call = async (url: string, name: string, body: object) => {
+    const response = await fetch(`${url}/v3/kv/${name}`, { method: "POST", body: JSON.stringify(body) });
+    if (!response.ok) throw new Error(await response.text());
+    return await response.json();
+  };
+  const pair = (key: string, value: string) => ({ key: btoa(key), value: btoa(value) });
+  const data = new Dataset(Math.min(keys, MAX_ETCD_KEYS), VALUE_BYTES);
+  for (const numbers = [...data.shuffled()]; numbers.length > 0;) {
+    const success = numbers.splice(-128).map((n) => ({ requestPut: pair(data.key(n), data.value(n)) }));
+    await call(urls[0]!, "txn", { success });
+  }
+  const ports = urls.map((url): TailPort => ({
+    get: async (key) => atob((await call(url, "range", { key: btoa(key) })).kvs[0].value),
+    set: (key, value) => call(url, "put", pair(key, value)),
+    // etcd has no increment. This transaction also reads and writes one key.
+    change: (key) =>
+      call(url, "txn", {
+        compare: [{ key: btoa(key), target: "VERSION", result: "GREATER", version: -1 }],
+        success: [{ requestPut: pair(key, "1") }],
+      }),
+  }));
+  await measure(ports, data, sleep(250 * seconds)); // warm-up
+  const figures = await measure(ports, data, sleep(1000 * seconds));
+  printRow("etcd", figures, NaN, "", `calm, with ${data}, through its JSON gateway`);
+}
+
+function printRow(
+  row: string,
+  { latencies, failures }: TailFigures,
+  peakMib: number,
+  goals: string,
+  note: string,
+) {
+  const times = [0.5, 0.99, 0.999].map((share) => latencies.quantile(share).toFixed(1));
+  printCells(row, [...times, `${failures.length}/${latencies.count}`, `${peakMib || "-"}`], goals);
+  if (note !== "") printCells("", [], note);
+  if (failures.length > 0) printCells("", [], `the first failure of the others: ${failures[0]}`);
+}
+
+function printCells(first: string, figures: readonly string[], last: string): void {
+  print(`${first.padEnd(8)}${figures.map((cell) => cell.padStart(10)).join("")}  ${last}`.trimEnd());
+}
