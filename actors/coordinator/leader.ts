@@ -28,6 +28,7 @@ import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { isItemKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
+import { commandNames, type SlowLog } from "../kv/slow_log.ts";
 import { ScriptEngine } from "../lua/engine.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../messages/coordinator_protocol.ts";
 import { firstReadBytes, isLarge, needsBytes, withHeadroom } from "../messages/large_calls.ts";
@@ -84,7 +85,7 @@ export class Leader {
     this.messenger = operations.messenger;
     const { clock } = this.messenger.context.environment;
     this.stalls = new Stalls(clock);
-    this.types = redisTypes(new ScriptEngine(clock).run);
+    this.types = timed(redisTypes(new ScriptEngine(clock).run), options.slow);
   }
 
   /** Whether a change may write, and this node has stalled since `begunAt`. Its client may have given up. */
@@ -296,6 +297,17 @@ class BatchHost implements LeaderHost {
     if (this.#admittedBytes > 0) this.leader.admission.creating.leave(this.#admittedBytes);
     this.#admittedBytes = 0;
   }
+}
+
+/** Makes `types` record their slow steps. */
+function timed(types: DataTypes, slow: SlowLog | undefined): DataTypes {
+  if (slow === undefined) return types;
+  const runStep: DataTypes["runStep"] = (change, input) =>
+    slow.timeStep(
+      () => types.runStep(change, input),
+      () => ({ command: commandNames(change.calls), key: input.name, user: change.user }),
+    );
+  return { ...types, runStep };
 }
 
 /** About how large the object of a draft will be. */

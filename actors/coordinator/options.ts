@@ -1,5 +1,6 @@
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { GcRounds } from "../dynamo/recovery/gc_rounds.ts";
+import type { SlowLog } from "../kv/slow_log.ts";
 import type { Budget } from "../runtime/budget.ts";
 import type { PeerTable } from "./peer_table.ts";
 
@@ -12,6 +13,8 @@ export interface CoordinatorOptions {
   readonly isDiskSlow: () => boolean;
   /** Called when this node has replaced a value that had expired. Items do not count. */
   readonly onExpired?: () => void;
+  /** Times the steps that this node runs as a leader. */
+  readonly slow?: SlowLog | undefined;
   /** The default R and W, and whether quorums are sloppy by default. The ring defines N. */
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly conflicts: ConflictPolicy;

@@ -17,6 +17,8 @@ export class PendingCall {
   dueAt = Infinity;
   /** The actor that has the call; null if the call was not sent. */
   actor: CallActor | null = null;
+  /** The name of the user, for the slow requests. */
+  userName: string | undefined = undefined;
   /** The context of a plain write, without its seal. */
   context: Uint8Array | null = null;
   /** The limit of a read (`actors/messages/large_calls.ts`). */

@@ -36,6 +36,7 @@ import {
 } from "./kv_request.ts";
 import type { RequestMetrics } from "./request_metrics.ts";
 import { narrowed } from "./rights.ts";
+import { SLOW_REQUEST_MS } from "./slow_log.ts";
 import { validateChecksum, validateCollection, validateKey, validateValue } from "./validate.ts";
 import { WatchTable } from "./watch_table.ts";
 
@@ -171,6 +172,7 @@ export class Kv {
   /** Returns why the call is refused. Otherwise returns null, and has prepared the call for sending. */
   #admit(user: User | null, call: PendingCall): Failure | null {
     if (this.isDraining) return STOPPING;
+    call.userName = user?.name;
     const { request } = call;
     const role = mayWrite(request) ? "write" : "read";
     switch (request.kind) {
@@ -276,11 +278,12 @@ export class Kv {
     const { request, reply, followers } = call;
     this.#coalescers.get(request.kind)?.leave(call);
     followers?.forEach((follower) => this.#finish(follower, outcome));
-    this.options.metrics.record(
-      mayWrite(request) ? "writes" : "reads",
-      outcome,
-      this.#now() - call.startedAt,
-    );
+    const { metrics, timesCommands } = this.options;
+    const elapsedMs = this.#now() - call.startedAt;
+    metrics.record(mayWrite(request) ? "writes" : "reads", outcome, elapsedMs);
+    if (call.span || elapsedMs >= SLOW_REQUEST_MS && !timesCommands) {
+      metrics.slow?.addCall(elapsedMs, request, outcome, call.userName, call.span?.trace);
+    }
     call.span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
     reply.answer(reply.ignoresContext ? outcome : this.#sealed(outcome));
   }

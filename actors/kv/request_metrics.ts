@@ -1,6 +1,7 @@
 import type { RequestCounts } from "../messages/coordinator_protocol.ts";
 import type { Budget } from "../runtime/budget.ts";
 import type { KvOutcome } from "./kv_request.ts";
+import type { SlowLog } from "./slow_log.ts";
 
 /** Counts durations in buckets. All nodes have the same buckets, so their counts can be added up. */
 export class Histogram {
@@ -34,7 +35,7 @@ export class RequestMetrics {
   /** How long each call took, from its arrival at `Kv` to its outcome. */
   readonly durations: Histogram = new Histogram();
 
-  constructor(readonly budget?: Pick<Budget, "observe">) {}
+  constructor(readonly budget?: Pick<Budget, "observe">, readonly slow?: SlowLog) {}
 
   record(among: "reads" | "writes", outcome: KvOutcome, elapsedMs: number): void {
     const counts = among === "writes" ? this.writes : this.reads;

@@ -16,6 +16,7 @@ import { SecretFile } from "./secret_file.ts";
 import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import { RequestMetrics } from "../kv/request_metrics.ts";
+import { SlowLog } from "../kv/slow_log.ts";
 import { Budget } from "../runtime/budget.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
@@ -85,7 +86,7 @@ export function createServices(
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
   const system: NodeSystem = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
   const budget = new Budget(system.clock);
-  const metrics = new RequestMetrics(budget);
+  const metrics = new RequestMetrics(budget, new SlowLog(env));
   const { register, registrar } = openRegister(journal, start, system);
   const clocks = new ClusterClock(node);
   const state = new NodeState(settings, env, journal, address, register, version, clocks);
@@ -141,6 +142,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       isReady: () => state.hasMetCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
       onExpired: () => void services.metrics.expiredKeys++,
+      slow: services.metrics.slow,
       conflicts,
       wallMs,
       budget,

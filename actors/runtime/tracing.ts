@@ -89,7 +89,8 @@ export class Tracer {
   onSpan: ((span: Span) => void) | null = null;
   /** The node traces this share (from 0 to 1) of the requests that arrive without a trace context. */
   sample = 0;
-  readonly #node: string;
+  /** The name of this node in spans. */
+  readonly node: string;
   readonly #clock: Clock;
   readonly #seed: Uint8Array;
   readonly #spans: Span[] = [];
@@ -106,7 +107,7 @@ export class Tracer {
   /** Create a tracer. `node` is the node's name in spans. `process` is a text that differs for each process. */
   constructor(options: { readonly node: string; readonly process: string; readonly clock: Clock }) {
     const { node, process, clock } = options;
-    this.#node = node;
+    this.node = node;
     this.#clock = clock;
     const name = encodeUtf8(process);
     this.#seed = new Uint8Array(Uint32Array.from([1, 2, 3, 4], (seed) => murmur3(name, seed)).buffer);
@@ -150,11 +151,11 @@ export class Tracer {
     return new OpenSpan(trace, (attributes, error) => {
       const parentId = toHex(parent.subarray(PARENT_AT, FLAGS_AT));
       this.#record({
-        traceId: toHex(trace.subarray(0, PARENT_AT)),
+        traceId: traceIdOf(trace),
         id: toHex(trace.subarray(PARENT_AT, FLAGS_AT)),
         parentId: parentId === NO_PARENT ? null : parentId,
         name,
-        node: this.#node,
+        node: this.node,
         startMs,
         durationMs: this.#clock.now() - beganAt,
         attributes,
@@ -228,6 +229,11 @@ export class OpenSpan {
     this.#lastStep?.end(error);
     this.#onEnd(this.#attributes, error);
   }
+}
+
+/** Returns the id of the trace that a trace context belongs to. */
+export function traceIdOf(trace: Uint8Array): string {
+  return toHex(trace.subarray(0, PARENT_AT));
 }
 
 /** Convert a W3C `traceparent` (`00-TRACE-SPAN-FLAGS`, in hex) to a trace context. Null if the text is not valid. */

@@ -61,7 +61,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
       const { delays, stop } = measureDelays(clock);
       context.onStop(stop);
       const operators = new Operators(context, (user) => access.isCurrent(user));
-      const slow = new SlowRequests(context);
+      const slow = new SlowRequests(context, metrics.slow);
       const readMetrics = async () => metricsText(nodeMetrics(await operator.ask("status", {}, ASK)));
       const recentMetrics = cached(clock, RECENT_MS, readMetrics);
       const watcher = new Watcher(operator);

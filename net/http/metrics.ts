@@ -39,7 +39,7 @@ export function portMetrics(requests: RequestMetrics, delays: Histogram): Metric
       requests.siblings,
     ],
     denamo_event_loop_delay_seconds: [
-      "How late timers have run, because the node was busy. Two timers run each second.",
+      "How late timers have run, because the node was busy. Ten timers run each second.",
       delays,
     ],
   };
@@ -181,7 +181,8 @@ function shownHistogram(name: string, { counts, sumS }: Histogram): string {
   return `${text}${name}_sum ${sumS}\n${name}_count ${sum}\n`;
 }
 
-const EVERY_MS = 500;
+/** A block of the event loop seems shorter than it is by at most this time. */
+const EVERY_MS = 100;
 
 /** Measure every {@link EVERY_MS} how late a timer runs. The busier the node is, the later its timers run. */
 export function measureDelays(clock: Clock): { readonly delays: Histogram; readonly stop: () => void } {

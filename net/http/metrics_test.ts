@@ -45,5 +45,16 @@ Deno.test("metrics: the delay of the event loop is measured by how late a timer 
   stop();
   assertEquals(clock.pending, 0);
   const late = delays.counts.flatMap((count, at) => count === 0 ? [] : [[Histogram.BOUNDS_S[at], count]]);
-  assertEquals(late, [[0.0005, 3], [2.5, 1]]);
+  assertEquals(late, [[0.0005, 17], [2.5, 1]]);
+});
+
+Deno.test("metrics: a block of 250 ms shows as a delay of the event loop, whenever it begins", async () => {
+  for (let beginMs = 0; beginMs < 500; beginMs += 30) {
+    const { clock } = fake();
+    const { delays } = measureDelays(clock);
+    await clock.advance(beginMs);
+    clock.jump(250);
+    await clock.advance(500);
+    assertEquals(delays.counts[Histogram.BOUNDS_S.indexOf(0.25)], 1, `after ${beginMs} ms`);
+  }
 });

@@ -1,7 +1,8 @@
-/** Remembers the slowest requests of the last minutes, with the steps that each node took for them. */
+/** Shows the slow requests (`actors/kv/slow_log.ts`). Those that were traced have the steps that each node took. */
 
+import type { SlowEntry, SlowLog } from "../../actors/kv/slow_log.ts";
 import { mayDo } from "../../actors/messages/users.ts";
-import type { Span } from "../../actors/runtime/tracing.ts";
+import { type Span, traceIdOf } from "../../actors/runtime/tracing.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
 import { json, refusal } from "./http_message.ts";
@@ -9,8 +10,6 @@ import { type Route, route } from "./route.ts";
 import { describeAnswer } from "./openapi.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
-/** How many of the slowest requests are remembered, and for how long. */
-const MAX = 10, MEMORY_MS = 600_000;
 /** How long tracing stays switched on after somebody has asked for the slowest requests. */
 const WANTED_MS = 30_000;
 /** How many requests to trace per second. At a higher rate, nodes would drop spans before this node fetches them. */
@@ -19,16 +18,9 @@ const PER_SECOND = 10;
 const LATE_MS = 200;
 const ASK = { timeoutMs: 2_000 };
 
-interface Slow {
-  /** The root span of the request's trace. */
-  readonly whole: Span;
-  readonly endedAt: number;
-  /** The request's spans from all nodes; null until they are collected. */
-  steps: readonly Span[] | null;
-}
-
 export class SlowRequests {
-  #slowest: readonly Slow[] = [];
+  /** The spans of traced requests from all nodes, once they are collected. */
+  readonly #steps = new WeakMap<SlowEntry, readonly Span[]>();
   #wantedUntil = -Infinity;
   /** Whether the node exports traces to a tool such as Jaeger. If so, this class leaves the sampling rate alone. */
   readonly #isExporting: boolean;
@@ -37,13 +29,14 @@ export class SlowRequests {
 
   constructor(
     readonly context: Pick<NodeContext, "environment" | "ref" | "self" | "tracer" | "onStop">,
+    readonly log: SlowLog | undefined,
   ) {
     const { tracer } = context;
     const { onSpan } = tracer;
     this.#isExporting = onSpan !== null;
     tracer.onSpan = (span) => {
       onSpan?.(span);
-      if (span.parentId === null) this.#add(span);
+      if (span.parentId === null) this.#traced++;
     };
     context.onStop(() => {
       tracer.onSpan = onSpan;
@@ -60,36 +53,47 @@ export class SlowRequests {
     this.#traced = 0;
   }
 
-  /** Returns the trace spans of each of the slowest requests. */
+  /** Returns the spans of each slow request. */
   async list(): Promise<readonly (readonly Span[])[]> {
     const { tracer, environment: { clock } } = this.context;
     if (!this.#isExporting && tracer.sample === 0) tracer.sample = 1;
     const now = clock.now();
     this.#wantedUntil = now + WANTED_MS;
-    this.#slowest = this.#slowest.filter(({ endedAt }) => endedAt > now - MEMORY_MS);
-    const fresh = this.#slowest.filter(({ steps, endedAt }) => steps === null && endedAt + LATE_MS <= now);
+    const entries = this.log?.entries() ?? [];
+    const fresh = entries.filter((one) => one.trace && !this.#steps.has(one) && one.endedAt + LATE_MS <= now);
     if (fresh.length > 0) await this.#collect(fresh);
-    return this.#slowest.map(({ whole, steps }) => steps ?? tracer.spansOf(whole.traceId));
+    return entries.map((entry) => this.#spansOf(entry));
   }
 
-  #add(whole: Span): void {
-    this.#traced++;
-    const endedAt = this.context.environment.clock.now();
-    const last = this.#slowest.at(-1);
-    const isFull = this.#slowest.length === MAX && last!.endedAt > endedAt - MEMORY_MS;
-    if (isFull && whole.durationMs <= last!.whole.durationMs) return;
-    this.#slowest = [...this.#slowest, { whole, endedAt, steps: null }]
-      .filter((slow) => slow.endedAt > endedAt - MEMORY_MS)
-      .sort((a, b) => b.whole.durationMs - a.whole.durationMs)
-      .slice(0, MAX);
+  /** The first span names the request. It exists only here, so no key and no user reaches a trace collector. */
+  #spansOf(entry: SlowEntry): readonly Span[] {
+    const { tracer, environment: { clock } } = this.context;
+    const { number, cause, durationMs, endedAt, trace, names: { command, ...names } } = entry;
+    const id = number.toString(16).padStart(16, "0");
+    const traceId = trace ? traceIdOf(trace) : id.padStart(32, "0");
+    const steps = trace ? this.#steps.get(entry) ?? tracer.spansOf(traceId) : [];
+    const ids = new Set<string | null>(steps.map((span) => span.id));
+    const first = steps.find(({ parentId }) => !ids.has(parentId));
+    const whole: Span = {
+      traceId,
+      id,
+      parentId: null,
+      name: command,
+      node: tracer.node,
+      startMs: first?.startMs ?? clock.wall() - (clock.now() - endedAt) - durationMs,
+      durationMs,
+      attributes: { cause, ...names },
+      error: first?.error ?? null,
+    };
+    return [whole, ...steps.map((span) => ids.has(span.parentId) ? span : { ...span, parentId: id })];
   }
 
   /** Fetch the trace spans of the given requests from all live members. */
-  async #collect(requests: readonly Slow[]): Promise<void> {
+  async #collect(requests: readonly SlowEntry[]): Promise<void> {
     const { environment, ref, self, tracer } = this.context;
     const { members, clusterId } = await ref("operator").ask("clusterState", {}, ASK);
     const others = members.filter(({ id, liveness }) => liveness === "alive" && id !== self.address.node);
-    const ids = requests.map(({ whole }) => whole.traceId);
+    const ids = requests.map(({ trace }) => traceIdOf(trace!));
     const theirs = await Promise.all(others.map(async ({ address }) => {
       try {
         await using client = await Client.connect(address, { environment, discover: false, clusterId });
@@ -100,7 +104,7 @@ export class SlowRequests {
       }
     }));
     for (const [at, request] of requests.entries()) {
-      request.steps = [...tracer.spansOf(ids[at]!), ...theirs.flatMap((lists) => lists[at] ?? [])];
+      this.#steps.set(request, [...tracer.spansOf(ids[at]!), ...theirs.flatMap((lists) => lists[at] ?? [])]);
     }
   }
 }
@@ -109,7 +113,8 @@ export function slowRequestsRoute(slow: SlowRequests): Route {
   return route("GET /v1/slow-requests", {
     summary: "Show the slowest requests of the last ten minutes, and what each node did for them",
     description:
-      "Requests are traced only for half a minute after each call. So the first answer is empty. " +
+      "The first span of a request has the name of its command, and the attributes key, user and cause. " +
+      "Further spans exist for a sample of the requests, for half a minute after each call. " +
       "Only users who may read all keys may see this.",
     answers: describeAnswer("Traces"),
     async answer({ user }) {

@@ -2,6 +2,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { type Span, type Traced, Tracer } from "../../actors/runtime/tracing.ts";
+import { SlowLog } from "../../actors/kv/slow_log.ts";
 import { SlowRequests } from "./slow_requests.ts";
 
 function begin(onSpan: ((span: Span) => void) | null = null) {
@@ -10,13 +11,15 @@ function begin(onSpan: ((span: Span) => void) | null = null) {
   tracer.onSpan = onSpan;
   const ref = () => ({ ask: () => Promise.resolve({ members: [] }) });
   const others = { ref: ref as never, self: {} as never };
-  const slow = new SlowRequests({ environment, tracer, ...others, onStop: () => {} });
+  const log = new SlowLog(environment);
+  const slow = new SlowRequests({ environment, tracer, ...others, onStop: () => {} }, log);
   /** Make a request that takes this long. */
   const request = async (ms: number) => {
     const trace = tracer.begin();
     const { span } = tracer.follow<Traced>("read", trace === undefined ? {} : { trace });
     await clock.advance(ms);
     span?.end();
+    if (span) log.add("waiting", ms, () => ({ command: "get", key: undefined, user: undefined, trace }));
     return span !== undefined;
   };
   return { clock, request, slow, tracer };
@@ -29,6 +32,8 @@ Deno.test("the list of slow requests has the ten slowest, and tracing is on only
   await clock.advance(1_000);
   const listed = await slow.list();
   assertEquals(listed.map(([span]) => span!.durationMs), [15, 14, 13, 12, 11, 10, 9, 8, 7, 6]);
+  const [whole, step] = listed[0]!;
+  assertEquals([whole!.name, step!.name, step!.parentId], ["get", "read", whole!.id]);
   await clock.advance(31_000);
   slow.adjust();
   assertEquals(await request(5), false);

@@ -158,7 +158,7 @@ export class RedisServer {
         log.warn("this node has stalled; it closes the Redis connections with waiting input", { stallMs }),
     );
     const { sealKeys, metrics } = options;
-    this.kv = new Kv(context, { sealKeys, metrics, isPatient: true });
+    this.kv = new Kv(context, { sealKeys, metrics, isPatient: true, timesCommands: true });
     this.cursors = new Cursors({
       node: options.node,
       random: environment.random,

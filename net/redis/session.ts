@@ -18,6 +18,7 @@
  * direction. `actors/node/drain.ts` says why.
  */
 
+import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../actors/kv/slow_log.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -40,6 +41,7 @@ interface ReplySlot {
   readonly sizeBytes: number;
   /** The number of keys that the command uses. All commands under way may use at most {@link MAX_KEYS} together. */
   readonly keyCount: number;
+  readonly onSent: (sizeBytes: number) => void;
 }
 
 /** What a client may still use before it has to be logged in. */
@@ -193,7 +195,8 @@ export class Session {
         if (!this.#hasRoom(room)) await this.#until(() => this.#hasRoom(room));
         if (this.#isClosed || this.#closeIfStale()) break;
         if (this.#phase !== "serving") continue;
-        this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount);
+        const onSent = call instanceof ReplyError ? undefined : this.#time(call, ended);
+        this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount, onSent);
       }
       await this.#until(() => !this.isBusy);
     } catch (error) {
@@ -315,6 +318,21 @@ export class Session {
     }
   }
 
+  /** Begins to time a command. The result ends this, and takes the size of the command with its reply. */
+  #time({ words, keys }: CommandCall, ended: Transaction | null): (sizeBytes: number) => void {
+    const { environment: { clock }, options: { metrics } } = this.server;
+    const startedAt = clock.now();
+    return (sizeBytes) => {
+      const elapsedMs = clock.now() - startedAt;
+      if (elapsedMs < SLOW_REQUEST_MS) return;
+      metrics.slow?.add(causeBySize(sizeBytes), elapsedMs, () => ({
+        command: commandNames([words]),
+        key: (ended?.keys() ?? keys)[0],
+        user: this.user?.name,
+      }));
+    };
+  }
+
   #errorReplyOf(error: unknown): ReplyError {
     if (error instanceof ReplyError) return error;
     this.server.log.error("a Redis command failed because of a bug", { error });
@@ -327,16 +345,25 @@ export class Session {
    * Send a reply after the replies to all earlier commands. Until then, `sizeBytes` and `keyCount` count towards the
    * connection's limits on commands under way.
    */
-  answer(reply: RedisReply | Promise<RedisReply>, sizeBytes = 0, keyCount = 1): void {
-    if (!(reply instanceof Promise) && this.#replies.length === 0) return void this.#send(reply);
-    const place: ReplySlot = { reply: undefined, sizeBytes, keyCount };
+  answer(
+    reply: RedisReply | Promise<RedisReply>,
+    sizeBytes = 0,
+    keyCount = 1,
+    onSent: ReplySlot["onSent"] = () => {},
+  ): void {
+    if (!(reply instanceof Promise) && this.#replies.length === 0) {
+      return onSent(sizeBytes + this.#send(reply));
+    }
+    const place: ReplySlot = { reply: undefined, sizeBytes, keyCount, onSent };
     this.#inFlight.begin(sizeBytes, keyCount);
     this.#replies.push(place);
     const fill = (reply: RedisReply) => {
       place.reply = reply;
       while (this.#replies[0]?.reply !== undefined) {
-        const { reply, sizeBytes, keyCount } = this.#replies.shift()!;
-        this.#inFlight.end(sizeBytes, this.#send(reply!), keyCount);
+        const { reply, sizeBytes, keyCount, onSent } = this.#replies.shift()!;
+        const replyBytes = this.#send(reply!);
+        this.#inFlight.end(sizeBytes, replyBytes, keyCount);
+        onSent(sizeBytes + replyBytes);
       }
       this.#wake();
     };

@@ -11,6 +11,7 @@ import { Entries } from "../../actors/datatypes/entries.ts";
 import { KeySpace, StepAborted, type StepSetting } from "../../actors/datatypes/key_space.ts";
 import { expiryOf, type KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { encodeCalls, findDataCommand, runStep } from "../../actors/datatypes/step.ts";
+import { commandNames } from "../../actors/kv/slow_log.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
@@ -153,8 +154,10 @@ export function runHere(client: Session, keys: FoundKeys, calls: readonly Argume
     mayWrite: keys.length === 0,
     runScript: client.server.scripts.engine.run,
   };
+  const step = () => runStep(new KeySpace(setting), calls, client.protocol);
+  const describe = () => ({ command: commandNames(calls), key: keys[0]?.[0], user: client.user?.name });
   try {
-    return runStep(new KeySpace(setting), calls, client.protocol).map((bytes) => new EncodedReply(bytes));
+    return (options.metrics.slow?.timeStep(step, describe) ?? step()).map((bytes) => new EncodedReply(bytes));
   } catch (error) {
     if (!(error instanceof StepAborted)) throw error;
     throw new RequestFailed({ ok: false, code: error.code, message: error.message, definite: true });
@@ -198,6 +201,7 @@ export function change(
     if (inputs) {
       step = { ...step, inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) };
     }
+    if (user) step = { ...step, user: user.name };
     if (watched) step = { ...step, watched };
     kv.submit(user, { kind: "change", key: storedKeyOf(key, database), change: step }, {
       ignoresContext: true,

@@ -82,6 +82,8 @@ const commands = struct({
   watched: optional(2, struct({ exists: boolean, context: sized(u32) })),
   /** The other keys that the commands read, as the Redis port has found them. */
   inputs: optional(4, array(u32, input)),
+  /** The name of the user, only for the slow requests of the leader. */
+  user: optional(8, text(u16)),
   /** The result of `encodeCalls`. */
   calls: rest,
 });

@@ -65,9 +65,9 @@ export function Slow({ members, marks }) {
       </header>
       ${error && html`<p class="error">${error}</p>`}
       ${requests.length === 0 &&
-        html`<p>Requests are traced only while you look at this. None has come yet.</p>`}
+        html`<p>No request was slow in the last ten minutes.</p>`}
       ${requests.map((spans, index) =>
-        html`<${Request} key=${spans[0]?.traceId} ...${{ spans, index, markOf }} />`
+        html`<${Request} key=${spans[0]?.traceId + spans[0]?.id} ...${{ spans, index, markOf }} />`
       )}
     </section>
   `;
@@ -79,9 +79,11 @@ function Request({ spans, index, markOf }) {
   const [{ span: whole }] = steps;
   const maxMs = Math.max(...steps.map(({ fromMs, span }) => fromMs + span.durationMs));
   const isFailed = whole.error !== null;
+  const { key, user, cause } = whole.attributes;
+  const name = [whole.name, key, user && `by ${user}`, cause && `(${cause})`].filter(Boolean).join(" ");
   return html`
     <details open=${index === 0}>
-      <summary><strong>${duration(whole.durationMs)}</strong> ${whole.name} at ${whole.node},
+      <summary><strong>${duration(whole.durationMs)}</strong> ${name} at ${whole.node},
         ${" "}${clock(whole.startMs)}${isFailed &&
           html`, <span class="error">${whole.error}</span>`}</summary>
       <ol>
