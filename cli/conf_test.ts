@@ -77,7 +77,7 @@ Deno.test("the systemd template starts a further node, which shares no port or d
   assert(
     further.storage!.path!.startsWith("/var/lib/denamo/") && further.storage!.path !== first.storage!.path,
   );
-  assertEquals(further.storage!.memoryBytes, 512 * 2 ** 20);
+  assertEquals(further.memoryBytes, 512 * 2 ** 20);
   const common = (service: string) =>
     service.split("\n").filter((line) => !/^(#|Description|ExecStart)/.test(line));
   assertEquals(common(template), common(unit));

@@ -467,22 +467,22 @@ Deno.test("server: without configuration it starts a single node, and a signal s
   }
 });
 
-Deno.test("server: storage.memory reaches the node in bytes, and is refused if it is too small or has no effect", async () => {
+Deno.test("server: memory reaches the node in bytes with any engine, and is refused if it is too small", async () => {
   const world = new CliWorld({ environment: machine({}) });
   let memoryBytes: number | undefined;
-  world.startNode = ({ storage }) => {
-    memoryBytes = storage?.memoryBytes;
+  world.startNode = (options) => {
+    memoryBytes = options.memoryBytes;
     world.signal();
     return new Promise(() => {});
   };
-  assertEquals([await run(["server", "--storage-memory", "100"], world), memoryBytes], [
+  assertEquals([await run(["server", "--memory=400", "--storage-engine=bitcask"], world), memoryBytes], [
     0,
-    100 * 1024 * 1024,
+    400 * 1024 * 1024,
   ]);
-  for (const wrong of ["63", "1G", "100 --storage-engine bitcask", "100 --storage-persist false"]) {
+  for (const wrong of ["319", "1G"]) {
     const world = new CliWorld();
-    assertEquals(await run(["server", "--storage-memory", ...wrong.split(" ")], world), 2);
-    assertMatch(world.stderr, /storage.memory/);
+    assertEquals(await run(["server", "--memory", wrong], world), 2);
+    assertMatch(world.stderr, /memory.*320/);
   }
 });
 

@@ -1,9 +1,13 @@
 /**
- * Divides a node's memory for storage (`storage.memory`) among the memtables and block caches of its two stores.
+ * Divides a node's memory (the setting `memory`) among everything that keeps bytes.
  *
- * The hint store gets an eighth, and the store for the node's own data gets the rest. Each store needs memory for the
- * memtable that takes writes, for full memtables that wait to be flushed, and for its block cache. Only the `lsm`
- * engine has these: the other engines keep all keys in memory, however many there are.
+ * The problem: limits that are chosen one by one add up to more than a small machine has, and waste a large one.
+ *
+ * The idea: the runtime and the scripts need fixed amounts, and the clients' requests get a fixed fraction. `SHARES`
+ * divides the rest. No part borrows from another, so clients cannot take the memory that replication needs. A part
+ * takes its memory only when it needs it.
+ *
+ * Only the `lsm` engine has memtables and tables. The other engines keep all keys in memory, in addition to the setting.
  */
 
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -14,22 +18,63 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 
 const MIB = 1024 * 1024;
 /** The largest default. The operating system caches files too, so a larger block cache saves little. */
-const DEFAULT_MAX_BYTES = 512 * MIB;
-/** The hint store usually has few hints, so its memtable and its block cache have at most this size each. */
-const HINTS_MAX_BYTES = 4 * MIB;
-/** Writes are refused when this many full memtables wait to be flushed. */
-const WAITING_MEMTABLES = 4;
+const DEFAULT_MAX_BYTES = 1024 * MIB;
+/** Deno, the compiled code, and the young generation of V8's heap. */
+const RUNTIME_BYTES = 112 * MIB;
+const SCRIPTS_BYTES = LIMITS.scriptMemoryBytes + LIMITS.scriptCacheBytes;
+const REQUESTS_PERCENT = 24;
+/** One memtable takes writes, and the others wait to be flushed. */
+const MEMTABLES = 4;
+/** The index and the filter of one open table take about this much. */
+const OPEN_TABLE_BYTES = 100 * 1024;
 
-/** The options of an `lsm` engine that take memory. It needs at most their sum. */
-export type StoreMemory = Pick<LsmSettings, "memtableBytes" | "waitingBytes" | "cacheBytes">;
+/** Each part's percentage of the rest, and the size above which it gains nothing. The block cache gets what remains. */
+const SHARES = {
+  /** The memtables of the node's own data. They also hold the records that wait for the log. */
+  memtables: { percent: 32, maxMiB: 160 },
+  /** The indexes and filters of the open tables. */
+  tables: { percent: 9, maxMiB: 50 },
+  /** The whole hint store. */
+  hints: { percent: 8, maxMiB: 64 },
+  /** The messages that wait to be sent, to all peers together. */
+  peerOutput: { percent: 32, maxMiB: 512 },
+  /** The answers to reads that wait for a sync. */
+  readers: { percent: 6, maxMiB: 64 },
+  /** The queues of the keys that expire. */
+  expiry: { percent: 5, maxMiB: 256 },
+} as const;
+
+/** The bytes of each part of a node. They add up to the setting. */
+export type MemoryShares = Readonly<
+  Record<keyof typeof SHARES | "runtime" | "scripts" | "requests" | "blockCache", number>
+>;
+
+/** The options of an `lsm` engine that take memory. */
+export type StoreMemory = Pick<LsmSettings, "memtableBytes" | "waitingBytes" | "cacheBytes" | "openTables">;
 
 /**
- * Returns the default of `storage.memory` in bytes: a quarter of the machine's memory, divided among the `nodes` that
- * run on it. The result is a whole number of MiB from 64 to 512. `machineBytes` is null if it is unknown.
+ * Returns the default of `memory` in bytes: half of the machine's memory, divided among the `nodes` that run on it. The
+ * result is a whole number of MiB from 320 to 1024. `machineBytes` is null if it is unknown.
  */
 export function defaultMemoryBytes(machineBytes: number | null, nodes = 1): number {
-  const shareBytes = (machineBytes === null ? DEFAULT_MAX_BYTES : machineBytes / 4) / nodes;
+  const shareBytes = (machineBytes === null ? DEFAULT_MAX_BYTES : machineBytes / 2) / nodes;
   return Math.max(LIMITS.minMemoryBytes, Math.min(DEFAULT_MAX_BYTES, Math.floor(shareBytes / MIB) * MIB));
+}
+
+/** Returns the memory for the requests, replies and subscribers of all ports. */
+export function requestsBytes(memoryBytes: number): number {
+  return Math.floor(memoryBytes * REQUESTS_PERCENT / 100);
+}
+
+export function divideMemory(memoryBytes: number): MemoryShares {
+  const first = { runtime: RUNTIME_BYTES, scripts: SCRIPTS_BYTES, requests: requestsBytes(memoryBytes) };
+  const restBytes = memoryBytes - sum(first);
+  const shares = Object.fromEntries(
+    Object.entries(SHARES).map(([part, { percent, maxMiB }]) => {
+      return [part, Math.min(maxMiB * MIB, Math.floor(restBytes * percent / 100))];
+    }),
+  ) as Record<keyof typeof SHARES, number>;
+  return { ...first, ...shares, blockCache: restBytes - sum(shares) };
 }
 
 /**
@@ -38,23 +83,28 @@ export function defaultMemoryBytes(machineBytes: number | null, nodes = 1): numb
  * they would all flush at the same time, and every quorum would be slow.
  */
 export function dataMemory(memoryBytes: number, node: NodeId): StoreMemory {
-  const shareBytes = memoryBytes - hintsShareBytes(memoryBytes);
+  const { memtables, tables, blockCache } = divideMemory(memoryBytes);
   // The table of a larger memtable may not fit into the reserve of a full disk.
-  const fullBytes = Math.min(DEFAULTS.memtableBytes, Math.floor(shareBytes / 8));
+  const fullBytes = Math.min(DEFAULTS.memtableBytes, Math.floor(memtables / MEMTABLES));
   return {
     memtableBytes: fullBytes - murmur3(encodeUtf8(node)) % Math.floor(fullBytes / 4),
-    waitingBytes: WAITING_MEMTABLES * fullBytes,
-    cacheBytes: shareBytes - (WAITING_MEMTABLES + 1) * fullBytes,
+    waitingBytes: memtables - fullBytes,
+    cacheBytes: blockCache,
+    openTables: Math.floor(tables / OPEN_TABLE_BYTES),
   };
 }
 
-/** Returns the sizes for the hint store. */
+/** Returns the sizes for the hint store. It is seldom read, so most of its memory is for bursts of writes. */
 export function hintsMemory(memoryBytes: number): StoreMemory {
-  const shareBytes = hintsShareBytes(memoryBytes);
-  const smallBytes = Math.min(HINTS_MAX_BYTES, Math.floor(shareBytes / 8));
-  return { memtableBytes: smallBytes, waitingBytes: shareBytes - 2 * smallBytes, cacheBytes: smallBytes };
+  const sixteenth = Math.floor(divideMemory(memoryBytes).hints / 16);
+  return {
+    memtableBytes: 2 * sixteenth,
+    waitingBytes: 10 * sixteenth,
+    cacheBytes: sixteenth,
+    openTables: Math.floor(3 * sixteenth / OPEN_TABLE_BYTES),
+  };
 }
 
-function hintsShareBytes(memoryBytes: number): number {
-  return Math.floor(memoryBytes / 8);
+function sum(parts: Readonly<Record<string, number>>): number {
+  return Object.values(parts).reduce((sum, sizeBytes) => sum + sizeBytes, 0);
 }

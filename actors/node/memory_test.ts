@@ -3,33 +3,46 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Node } from "../../net/server/node.ts";
 import { openEngine } from "../../storage/open.ts";
 import { Simulation } from "../simulated/simulation.ts";
-import { dataMemory, defaultMemoryBytes, hintsMemory, type StoreMemory } from "./memory.ts";
+import { dataMemory, defaultMemoryBytes, divideMemory, hintsMemory, type StoreMemory } from "./memory.ts";
 import type { EngineOpener } from "./stores.ts";
 
 const MIB = 1024 * 1024;
 
-const sum = (stores: readonly StoreMemory[]) =>
-  stores.reduce((sum, store) => sum + store.memtableBytes + store.waitingBytes + store.cacheBytes, 0);
+/** An open table counts 100 KiB. */
+const sizeOf = (store: StoreMemory) =>
+  store.memtableBytes + store.waitingBytes + store.cacheBytes + store.openTables * 100 * 1024;
 
-Deno.test("memory: the default is a quarter of the machine, shared by its nodes, from 64 MiB to 512 MiB", () => {
+function assertSharesUsed([data, forHints]: readonly StoreMemory[], memoryBytes: number): void {
+  const { memtables, tables, blockCache, hints } = divideMemory(memoryBytes);
+  for (const used of [sizeOf(data!) / (memtables + tables + blockCache), sizeOf(forHints!) / hints]) {
+    assert(used <= 1 && used > 0.95, `${used}`);
+  }
+}
+
+Deno.test("memory: the default is half of the machine, shared by its nodes, from 320 MiB to 1 GiB", () => {
   const mebibytes = (machine: number, nodes?: number) => defaultMemoryBytes(machine * MIB, nodes) / MIB;
-  assertEquals([128, 513, 2048, 65_536].map((machine) => mebibytes(machine)), [64, 128, 512, 512]);
-  assertEquals([3, 20].map((nodes) => mebibytes(4096, nodes)), [341, 64]);
-  assertEquals(defaultMemoryBytes(null) / MIB, 512);
+  assertEquals([512, 1025, 2048, 65_536].map((machine) => mebibytes(machine)), [320, 512, 1024, 1024]);
+  assertEquals([3, 20].map((nodes) => mebibytes(4096, nodes)), [682, 320]);
+  assertEquals(defaultMemoryBytes(null) / MIB, 1024);
 });
 
-Deno.test("memory: both stores together take at most the setting, and can flush while they take writes", () => {
-  fc.assert(fc.property(fc.integer({ min: 64 * MIB, max: 2 ** 31 - 1 }), fc.string(), (memoryBytes, node) => {
-    const stores = [dataMemory(memoryBytes, node), hintsMemory(memoryBytes)];
-    assert(sum(stores) <= memoryBytes && sum(stores) > 0.95 * memoryBytes);
-    for (const { memtableBytes, waitingBytes, cacheBytes } of stores) {
-      assert(waitingBytes >= 4 * memtableBytes && cacheBytes >= memtableBytes && memtableBytes >= MIB);
-    }
-  }));
+Deno.test("memory: the parts add up to the setting, and both stores can flush while they take writes", () => {
+  fc.assert(
+    fc.property(fc.integer({ min: 320 * MIB, max: 2 ** 31 - 1 }), fc.string(), (memoryBytes, node) => {
+      const stores = [dataMemory(memoryBytes, node), hintsMemory(memoryBytes)];
+      const shares = divideMemory(memoryBytes);
+      assertEquals(Object.values(shares).reduce((sum, sizeBytes) => sum + sizeBytes), memoryBytes);
+      assert(Object.values(shares).every((sizeBytes) => sizeBytes >= 2 * MIB) && shares.requests >= 64 * MIB);
+      assertSharesUsed(stores, memoryBytes);
+      for (const { memtableBytes, waitingBytes } of stores) {
+        assert(waitingBytes >= 3 * memtableBytes && memtableBytes >= MIB / 2);
+      }
+    }),
+  );
 });
 
 Deno.test("memory: a node opens its engines with the setting, and logs it; a simulated node ignores the machine", async () => {
-  for (const [given, expectedMiB] of [[{ memoryBytes: 100 * MIB }, 100], [{}, 512]] as const) {
+  for (const [given, expectedMiB] of [[{ memoryBytes: 400 * MIB }, 400], [{}, 1024]] as const) {
     let logged: unknown;
     const world = new Simulation({
       seed: 1,
@@ -40,10 +53,10 @@ Deno.test("memory: a node opens its engines with the setting, and logs it; a sim
       stores.push(options as unknown as StoreMemory);
       return openEngine(name, options);
     };
-    const options = { partitions: 1, storage: { path: "data", reserveBytes: 0, ...given } };
+    const options = { partitions: 1, storage: { path: "data", reserveBytes: 0 }, ...given };
     const node = await world.complete(Node.start(options, world.environment("m1"), { openEngine: watching }));
     await world.complete(node.stop());
     assertEquals([stores.length, logged], [2, expectedMiB]);
-    assert(sum(stores) <= expectedMiB * MIB && sum(stores) > 0.95 * expectedMiB * MIB, `${sum(stores)}`);
+    assertSharesUsed(stores, expectedMiB * MIB);
   }
 });

@@ -65,12 +65,12 @@ export interface NodeOptions {
     readonly persist?: boolean;
     /** Disk space to reserve for restarts and membership changes on a full disk. Default 72 MiB; 0 reserves none. */
     readonly reserveBytes?: number;
-    /**
-     * Memory for the memtables and block caches of the `lsm` engine, from 64 MiB to 64 GiB. Default: a quarter of the
-     * memory of the machine or its container, but at most 512 MiB; 512 MiB without `--allow-sys=systemMemoryInfo`.
-     */
-    readonly memoryBytes?: number;
   };
+  /**
+   * The memory of the whole node, from 320 MiB to 64 GiB. It sizes all caches and buffers. Default: half of the memory
+   * of the machine or its container, but at most 1 GiB; 1 GiB without `--allow-sys=systemMemoryInfo`.
+   */
+  readonly memoryBytes?: number;
   /** A port for Redis clients. Default none. */
   readonly resp?: RespOptions | undefined;
   /** A port for HTTP, with a dashboard, an API, and `/healthz`, `/readyz` and `/metrics`. Default none. */
@@ -151,9 +151,6 @@ export function resolveSettings(options: NodeOptions, machineBytes: number | nul
   if (!persist && engine !== "memory") {
     throw new RangeError(`storage: persist: false needs the memory engine, not ${engine}`);
   }
-  if (storage.memoryBytes !== undefined && engine !== "lsm") {
-    throw new RangeError(`storage.memoryBytes: expected only with the lsm engine, not with ${engine}`);
-  }
   if (advertise !== undefined && parseAddress(advertise) === null) {
     throw new RangeError(`advertise: ${advertise} is not host:port`);
   }
@@ -179,7 +176,7 @@ export function resolveSettings(options: NodeOptions, machineBytes: number | nul
     sync,
     persist,
     reserveBytes,
-    memoryBytes: storage.memoryBytes ?? defaultMemoryBytes(machineBytes),
+    memoryBytes: options.memoryBytes ?? defaultMemoryBytes(machineBytes),
     flags: options.flags ?? {},
   };
 }

@@ -58,8 +58,8 @@ const OPTIONS = group<NodeOptions>({
     sync,
     persist: flag,
     reserveBytes: integer(0),
-    memoryBytes: integer(LIMITS.minMemoryBytes, LIMITS.maxMemoryBytes),
   }),
+  memoryBytes: integer(LIMITS.minMemoryBytes, LIMITS.maxMemoryBytes),
   resp: group<NodeOptions["resp"]>({
     port,
     host: string,

@@ -14,8 +14,7 @@ Deno.test("a node refuses an option that is unknown, misplaced or of the wrong k
       [{ seeds: "a:3001" }, "seeds"],
       [{ storage: { sync: 100 } }, "storage.sync"],
       [{ storage: { reserve: 0 } }, "storage.reserve"],
-      [{ storage: { memoryBytes: 512 } }, "storage.memoryBytes"],
-      [{ storage: { engine: "bitcask", memoryBytes: 2 ** 30 } }, "storage.memoryBytes"],
+      [{ memoryBytes: 512 }, "memoryBytes"],
       [{ http: { port: 80, cert: "" } }, "http.cert"],
     ] as const
   ) assertThrows(() => resolveSettings(options as NodeOptions), RangeError, `${name}: expected`);

@@ -169,10 +169,9 @@ async function wrongDirectory(
 
 /** The configuration as `Node.start` expects it, without the secrets and the ports that have certificates. */
 function nodeOptions(config: settings.Config): NodeOptions {
-  const { host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts } = config;
+  const { host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts, memory } = config;
   const { "quorum.n": n, "quorum.r": r, "quorum.w": w, "quorum.sloppy": sloppy } = config;
   const sync = config["storage.sync"];
-  const memory = config["storage.memory"];
   const endpoint = config["tracing.endpoint"];
   return given({
     ...{ host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts },
@@ -185,8 +184,8 @@ function nodeOptions(config: settings.Config): NodeOptions {
       sync: typeof sync === "number" ? { intervalMs: sync } : sync,
       persist: config["storage.persist"],
       reserveBytes: config["storage.reserve"] * settings.MIB,
-      memoryBytes: memory === undefined ? undefined : memory * settings.MIB,
     }),
+    memoryBytes: memory === undefined ? undefined : memory * settings.MIB,
     tracing: endpoint === undefined ? undefined : { endpoint, sample: config["tracing.sample"] },
     logLevel: config["log.level"],
     logFormat: config["log.format"],

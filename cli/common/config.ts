@@ -86,10 +86,10 @@ export const FIELDS = {
     LIMITS.reserveBytes / MIB,
     "Mebibytes of disk space in reserve, so that the node can restart and vote when the disk is full; 0 for none",
   ),
-  "storage.memory": unset(
+  "memory": unset(
     kind.integer(LIMITS.minMemoryBytes / MIB, LIMITS.maxMemoryBytes / MIB, "MIB"),
     "by the machine",
-    "Mebibytes for memtables and block caches (lsm engine only); by default a quarter of the memory, at most 512",
+    "Mebibytes for the whole node; by default half of the machine's memory, at most 1024",
   ),
   "resp.port": unset(kind.port, "off", "Port for Redis clients"),
   "resp.host": defaulted(
@@ -349,13 +349,9 @@ const SWITCHES: Readonly<Record<string, FieldPath>> = {
   tracing: "tracing.endpoint",
 };
 
-/** Returns a problem for each field that has no effect, because its group or its engine is not switched on. */
+/** Returns a problem for each field that has no effect, because its group is not switched on. */
 export function idleFields(config: Config): string[] {
-  const engine = config["storage.engine"] ?? (config["storage.persist"] ? DEFAULT_ENGINE : "memory");
   return PATHS.flatMap((path) => {
-    if (path === "storage.memory" && config[path] !== undefined && engine !== "lsm") {
-      return [`${path}: has no effect with the engine ${engine}, which keeps all keys in memory`];
-    }
     const needed = SWITCHES[path.split(".")[0]!];
     if (needed === undefined || config[needed] !== undefined) return [];
     // The Redis port uses the certificate of the HTTP port.

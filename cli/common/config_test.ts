@@ -131,7 +131,7 @@ Deno.test("config: a setting has the same value whether it is given as a flag, a
     "storage.sync": [50, "50"],
     "storage.persist": [false, "false"],
     "storage.reserve": [8, "8"],
-    "storage.memory": [256, "256"],
+    "memory": [400, "400"],
     "resp.port": [6379, "6379"],
     "resp.host": ["127.0.0.1", "127.0.0.1"],
     "resp.plaintext": [true, "true"],

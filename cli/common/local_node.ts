@@ -102,11 +102,10 @@ export async function memoryFlags(
   nodes: number,
   variables: Readonly<Record<string, string>>,
 ): Promise<string[]> {
-  const deciding = ["STORAGE_MEMORY", "STORAGE_ENGINE", "STORAGE_PERSIST", "CONFIG_PATH"];
-  if (deciding.some((name) => variables[`DENAMO_${name}`])) return [];
+  if (variables.DENAMO_MEMORY || variables.DENAMO_CONFIG_PATH) return [];
   const { defaultMemoryBytes } = await import("../../actors/node/memory.ts");
   const { machineMemoryBytes } = await import("../../storage/env/real/process.ts");
-  return ["--storage-memory", `${defaultMemoryBytes(machineMemoryBytes(), nodes) / 2 ** 20}`];
+  return ["--memory", `${defaultMemoryBytes(machineMemoryBytes(), nodes) / 2 ** 20}`];
 }
 
 /** Start one node of a local cluster, named `n1`, `n2` and so on. Its seed is `n1`. `print` gets its log lines. */

@@ -32,7 +32,7 @@ Deno.test("freePorts: ports that the caller has reserved are skipped", () => {
 });
 
 Deno.test("the nodes of a local cluster share the default memory, unless a variable decides it", async () => {
-  assertEquals(await memoryFlags(1_000_000, {}), ["--storage-memory", "64"]);
-  assertEquals(await memoryFlags(4, { DENAMO_STORAGE_MEMORY: "128" }), []);
-  assertEquals(await memoryFlags(4, { DENAMO_STORAGE_ENGINE: "bitcask" }), []);
+  assertEquals(await memoryFlags(1_000_000, {}), ["--memory", "320"]);
+  assertEquals(await memoryFlags(4, { DENAMO_MEMORY: "400" }), []);
+  assertEquals(await memoryFlags(4, { DENAMO_CONFIG_PATH: "denamo.json" }), []);
 });

@@ -221,7 +221,7 @@ async function serve(
     address: state.facts.address,
     node: state.facts.nodeId,
     epoch: state.ring.epoch,
-    ...settings.engine === "lsm" && { memoryMiB: Math.round(settings.memoryBytes / 2 ** 20) },
+    memoryMiB: Math.round(settings.memoryBytes / 2 ** 20),
   });
   return ports;
 }

@@ -21,9 +21,9 @@ export const LIMITS = {
   /** How many loops and calls the Lua interpreter may begin in one step. That takes up to a second. */
   scriptSteps: 100_000_000,
   /** Maximum memory of the Lua interpreter during one script. */
-  scriptMemoryBytes: 128 * MIB,
+  scriptMemoryBytes: 32 * MIB,
   /** Maximum size of the scripts that a node keeps for EVALSHA. */
-  scriptCacheBytes: 32 * MIB,
+  scriptCacheBytes: 8 * MIB,
   /** The number of databases of the Redis port. Database 0 is the key space of the other ports. */
   databases: 16,
   /** Maximum number of siblings of a key. Checked when a node creates a version, but not when it merges versions. */
@@ -136,9 +136,9 @@ export const LIMITS = {
   journalBacklogBytes: 64 * MIB,
   /** Disk space that a node reserves for times when the disk is full, for example to repair its log after a crash. */
   reserveBytes: 72 * MIB,
-  /** The least memory that a node may be given for its memtables and block caches. */
-  minMemoryBytes: 64 * MIB,
-  /** The most memory that a node may be given for its memtables and block caches. */
+  /** The least memory that a node may be given. */
+  minMemoryBytes: 320 * MIB,
+  /** The most memory that a node may be given. */
   maxMemoryBytes: 65_536 * MIB,
   /** Size of the hints for one member that is away. At the limit, the node accepts no more hints for this member. */
   hintTargetBytes: 256 * MIB,
