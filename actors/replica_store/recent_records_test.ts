@@ -22,7 +22,7 @@ function countLookups(stage: StoreStage) {
   const counts = { key: 0, others: 0 };
   const engine = stage.engine();
   const get = engine.get.bind(engine);
-  engine.get = (partition, key) => {
+  engine.get = (partition: number, key: Uint8Array) => {
     counts[equalBytes(key, KEY) ? "key" : "others"]++;
     return get(partition, key);
   };

@@ -38,12 +38,21 @@ export class Records {
 
   /**
    * Returns the record of a key, null if there is none, or why it cannot be read. If `isNeededAgain` is true, the
-   * record is kept for {@link Records.recall}.
+   * record is kept for {@link Records.recall}. If the record exceeds `maxBytes`, only its size is returned.
    */
-  read(partition: number, key: Uint8Array, isNeededAgain = false): EncodedObject | null | RecordTrouble {
+  read(partition: number, key: Uint8Array, isNeededAgain?: boolean): EncodedObject | null | RecordTrouble;
+  read(
+    partition: number,
+    key: Uint8Array,
+    isNeededAgain?: boolean,
+    maxBytes?: number,
+  ): EncodedObject | null | RecordTrouble | number;
+  read(partition: number, key: Uint8Array, isNeededAgain = false, maxBytes = Infinity) {
     if (this.isClosed) return "unavailable";
     try {
-      const record = this.engine.get(partition, key);
+      const record = this.engine.get(partition, key, maxBytes);
+      if (typeof record === "number") return record;
+      if (record !== null && record.length > maxBytes) return record.length;
       this.#recent.onRead(record);
       if (isNeededAgain) this.#recent.keep(partition, key, record);
       return record;

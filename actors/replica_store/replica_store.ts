@@ -286,9 +286,9 @@ class ReplicaStore {
     const misplaced = this.#misplaced(read);
     if (misplaced !== null) return this.#objects.answerRead(read, { ok: false, ...misplaced });
     // An overwrite asks only for the versions. Its write will follow, and so will that of a leader.
-    const record = this.#objects.read(partition, key, read.withoutValues || read.isAtomic);
-    if (record instanceof Uint8Array && record.length > (read.maxBytes ?? Infinity)) {
-      return this.#objects.answerRead(read, { ok: false, code: "too-large", sizeBytes: record.length });
+    const record = this.#objects.read(partition, key, read.withoutValues || read.isAtomic, read.maxBytes);
+    if (typeof record === "number") {
+      return this.#objects.answerRead(read, { ok: false, code: "too-large", sizeBytes: record });
     }
     const answer: ReadAnswer = typeof record === "string"
       ? { ok: false, code: record }

@@ -88,7 +88,7 @@ async function measure(seed: number, requests = REQUESTS, bug?: EngineBug): Prom
   const openCounted: EngineOpener = async (name, options) => {
     const engine = await openEngine(name, options);
     const get = engine.get.bind(engine);
-    engine.get = (...parameters) => (cost.lookups++, get(...parameters));
+    engine.get = (partition: number, key: Uint8Array) => (cost.lookups++, get(partition, key));
     bug?.(engine, options);
     return engine;
   };

@@ -122,10 +122,14 @@ class BitcaskEngine implements Engine, Cleanable {
     return durable;
   }
 
-  get(partition: number, key: Uint8Array): Uint8Array | null {
+  get(partition: number, key: Uint8Array): Uint8Array | null;
+  get(partition: number, key: Uint8Array, maxBytes: number): Uint8Array | null | number;
+  get(partition: number, key: Uint8Array, maxBytes = Infinity): Uint8Array | null | number {
     this.#check();
     const entry = this.#keydir.find(partition, key);
-    return entry < 0 ? null : this.#recordOf(entry, partition, key);
+    if (entry < 0) return null;
+    const sizeBytes = this.#keydir.recordBytes[entry]!;
+    return sizeBytes > maxBytes ? sizeBytes : this.#recordOf(entry, partition, key);
   }
 
   /**

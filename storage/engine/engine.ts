@@ -199,6 +199,8 @@ export interface Engine {
   write(changes: readonly Change[]): Promise<void>;
   /** Returns null if the key has no record. @throws {EngineError} `corrupt` or `io` if its record cannot be read */
   get(partition: number, key: Uint8Array): Uint8Array | null;
+  /** The same, but the engine may return only the size of a record that exceeds `maxBytes`, to save reading it. */
+  get(partition: number, key: Uint8Array, maxBytes: number): Uint8Array | null | number;
   /**
    * Return one page of a partition, in key order. The page shows the state at a single moment. To get the next page,
    * pass the last key of this page as `after`.

@@ -80,9 +80,11 @@ export class LsmEngine implements Engine {
     return this.#background.onWrite(changes, durable, pressure);
   }
 
-  get(partition: number, key: Uint8Array): Uint8Array | null {
+  get(partition: number, key: Uint8Array): Uint8Array | null;
+  get(partition: number, key: Uint8Array, maxBytes: number): Uint8Array | null | number;
+  get(partition: number, key: Uint8Array, maxBytes = Infinity): Uint8Array | null | number {
     this.#check();
-    return this.#tree.view.get(partition, key);
+    return this.#tree.view.get(partition, key, maxBytes);
   }
 
   scan(options: ScanOptions): ScanPage {

@@ -9,9 +9,9 @@
  */
 
 import { zstdDecompressSync } from "node:zlib";
-import { varintAt, varintBytes } from "../util/bytes.ts";
+import { u32At, varintAt, varintBytes } from "../util/bytes.ts";
 import { Slab } from "../util/slab.ts";
-import { EngineError, isDamage } from "../engine/engine.ts";
+import { EngineError, HEAD_BYTES, isDamage } from "../engine/engine.ts";
 import { asEngineError } from "../engine/files.ts";
 import { READ_TRIES } from "../journal/reader.ts";
 import { BlockWalker, findInBlock } from "./block.ts";
@@ -74,14 +74,30 @@ export class Table {
     this.#owner = owner;
   }
 
-  /** Returns the record of a key: null if this table marks the key as removed, undefined if the table lacks the key. */
-  get(key: Uint8Array, keyBytes: number, hash: number): Uint8Array | null | undefined {
+  /**
+   * Returns the record of a key: null if this table marks the key as removed, undefined if the table lacks the key.
+   * Returns only the size if the record's head says that it exceeds `maxBytes`.
+   */
+  get(
+    key: Uint8Array,
+    keyBytes: number,
+    hash: number,
+    maxBytes = Infinity,
+  ): Uint8Array | number | null | undefined {
     const filter = this.#filter === undefined ? this.#loadFilter() : this.#filter;
     if (filter !== null && !mayHold(filter, hash)) return undefined;
     const block = this.index.find(key, keyBytes);
     const { cache } = this.#owner;
     let slot = cache.find(this.meta.number, block);
     if (slot < 0) {
+      // The filter may be wrong. The head of a large record tells that for much less than the record itself.
+      const head = this.readHead(block);
+      if (head !== null) {
+        const start = findRecord(head, 0, head.length, key, keyBytes, false);
+        if (!start) return undefined;
+        const recordBytes = start.length > HEAD_BYTES ? u32At(start, HEAD_BYTES) : 0; // older tables lack the size
+        if (recordBytes > maxBytes) return recordBytes;
+      }
       const sizeBytes = this.index.sizeBytes(block);
       if (sizeBytes <= scratch.length && !cache.admits(this.meta.number, block)) {
         const offset = this.index.offset(block);
@@ -89,9 +105,6 @@ export class Table {
         const content = this.contentOf(scratch, 0, sizeBytes, offset);
         return findRecord(content, 0, content.length, key, keyBytes, true);
       }
-      // The filter may be wrong. The head of a large record tells that for much less than the record itself.
-      const head = this.readHead(block);
-      if (head !== null && findInBlock(head, 0, head.length, key, keyBytes) < 0) return undefined;
       const alone = this.#fetch(block);
       if (typeof alone !== "number") return findRecord(alone, 0, alone.length, key, keyBytes, false);
       slot = alone;
@@ -138,7 +151,8 @@ export class Table {
 
   /** Returns a block with the head of the only record of `block`. Null if the table has no intact one. */
   readHead(block: number): Uint8Array | null {
-    const [offset, headBytes] = [this.index.offset(block), this.index.headBytes(block)];
+    const offset = this.index.offset(block);
+    const headBytes = this.index.headBytes(block);
     return headBytes === 0 ? null : this.#accessory(offset - headBytes, offset);
   }
 

@@ -6,6 +6,7 @@
 
 import { zstdCompressSync } from "node:zlib";
 import { ByteWriter } from "../util/byte_writer.ts";
+import { putU32 } from "../util/bytes.ts";
 import type { DiskFile } from "../env/environment.ts";
 import { HEAD_BYTES } from "../engine/engine.ts";
 import { writeAll } from "../engine/files.ts";
@@ -68,7 +69,10 @@ export class TableWriter {
     }
     if (length >= LARGE_TIMES * Math.max(this.#options.blockBytes, HEAD_BYTES)) {
       // The record gets a block of its own. Its head stands before that block, so a scan of heads reads only the head.
-      this.#block.add(key, keyBytes, bytes, recordAt, HEAD_BYTES);
+      const head = new Uint8Array(HEAD_BYTES + 4);
+      head.set(bytes.subarray(recordAt, recordAt + HEAD_BYTES));
+      putU32(head, HEAD_BYTES, length);
+      this.#block.add(key, keyBytes, head, 0, head.length);
       this.#frame(FRAME.head, COMPRESSION.none, this.#block.finish());
     }
     this.#block.add(key, keyBytes, bytes, recordAt, recordBytes);

@@ -62,7 +62,7 @@ export class View {
     this.#tables = tables;
   }
 
-  get(partition: number, key: Uint8Array): Uint8Array | null {
+  get(partition: number, key: Uint8Array, maxBytes = Infinity): Uint8Array | null | number {
     const hash = hashKey(key);
     for (const memtable of this.memtables) {
       const record = memtable.get(partition, hash, key);
@@ -81,7 +81,7 @@ export class View {
       for (let i = from; i < to; i++) {
         const table = tables[i]!;
         if (table.age <= line || !isWithin(table, keyBytes)) continue;
-        const record = this.#tables.get(table).get(wanted, keyBytes, ofFilter);
+        const record = this.#tables.get(table).get(wanted, keyBytes, ofFilter, maxBytes);
         if (record !== undefined) return record;
       }
     }

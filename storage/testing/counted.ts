@@ -6,12 +6,12 @@
 
 import type { Disk } from "../env/environment.ts";
 
-/** Count the reads from files, and the bytes that are written to them, from now on. `ignored`: paths not to count. */
+/** Count the reads from files, and the bytes that are read and written, from now on. `ignored`: paths not to count. */
 export function counted(
   disk: Disk,
   ignored: RegExp,
-): { readonly reads: number; readonly writtenBytes: number } {
-  const counts = { reads: 0, writtenBytes: 0 };
+): { readonly reads: number; readonly readBytes: number; readonly writtenBytes: number } {
+  const counts = { reads: 0, readBytes: 0, writtenBytes: 0 };
   const open = disk.open.bind(disk);
   disk.open = (path, options) => {
     const file = open(path, options);
@@ -20,6 +20,7 @@ export function counted(
     const write = file.write.bind(file);
     file.read = (into, position) => {
       counts.reads++;
+      counts.readBytes += into.length;
       return read(into, position);
     };
     file.write = (bytes, position) => {

@@ -138,7 +138,7 @@ testWithSubstitutes(
       const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
       const read = (key: Uint8Array, record: Uint8Array) =>
         rotten.has(new TextDecoder().decode(key)) ? record.slice(0, -1) : record;
-      engine.get = (partition, key) => {
+      engine.get = (partition: number, key: Uint8Array) => {
         const record = get(partition, key);
         return record && read(key, record);
       };

@@ -225,8 +225,8 @@ Deno.test("listing: no item is missing if a replica's record is damaged after th
     const engine = await openEngine(...how);
     const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
     const damaged = (record: Uint8Array) => isDamaged ? record.slice(0, -1) : record;
-    engine.get = (...where) => {
-      const record = get(...where);
+    engine.get = (partition: number, key: Uint8Array) => {
+      const record = get(partition, key);
       return record && damaged(record);
     };
     engine.scan = async (options) => {

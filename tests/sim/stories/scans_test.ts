@@ -17,8 +17,8 @@ function counting() {
   const openData: typeof openEngine = async (...how) => {
     const engine = await openEngine(...how);
     const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
-    engine.get = (...where) => {
-      const record = get(...where);
+    engine.get = (partition: number, key: Uint8Array) => {
+      const record = get(partition, key);
       return count(record), record;
     };
     engine.scan = (options) => {
