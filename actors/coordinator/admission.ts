@@ -26,9 +26,9 @@ export class CallAdmission {
   readonly forwarding: AdmissionLane;
   readonly reading: AdmissionLane;
 
-  constructor(operations: Pick<Operations, "end">) {
-    this.creating = new AdmissionLane(operations, LIMITS.largeWriteBytes);
-    this.forwarding = new AdmissionLane(operations, LIMITS.largeWriteBytes);
+  constructor(operations: Pick<Operations, "end">, writeBytes: number = LIMITS.largeWriteBytes) {
+    this.creating = new AdmissionLane(operations, writeBytes);
+    this.forwarding = new AdmissionLane(operations, writeBytes);
     this.reading = new AdmissionLane(operations, LIMITS.largeReadBytes);
   }
 }

@@ -110,7 +110,7 @@ class Coordinator {
   ) {
     this.#context = messenger.context;
     this.#operations = new Operations(messenger);
-    this.#admission = new CallAdmission(this.#operations);
+    this.#admission = new CallAdmission(this.#operations, options.largeWriteBytes);
     const leader = new Leader(options, this.#operations, this.#admission);
     this.#router = new LeaderRouter(leader);
     this.#handover = new Handover(leader, isRestart ? null : options.peers.suitabilityOf(messenger.self));

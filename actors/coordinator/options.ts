@@ -15,6 +15,8 @@ export interface CoordinatorOptions {
   readonly onExpired?: () => void;
   /** Times the steps that this node runs as a leader. */
   readonly slow?: SlowLog | undefined;
+  /** Total size of the large writes in flight. Default: `LIMITS.largeWriteBytes`. */
+  readonly largeWriteBytes?: number;
   /** The default R and W, and whether quorums are sloppy by default. The ring defines N. */
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly conflicts: ConflictPolicy;

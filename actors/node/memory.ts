@@ -105,6 +105,11 @@ export function hintsMemory(memoryBytes: number): StoreMemory {
   };
 }
 
+/** Returns the size of each lane of large writes. Both lanes and the answers to reads must fit into one peer's queue. */
+export function largeWriteBytes(memoryBytes: number): number {
+  return Math.min(LIMITS.largeWriteBytes, Math.floor(divideMemory(memoryBytes).peerOutput / 6));
+}
+
 function sum(parts: Readonly<Record<string, number>>): number {
   return Object.values(parts).reduce((sum, sizeBytes) => sum + sizeBytes, 0);
 }

@@ -5,6 +5,7 @@ import { PeerTable } from "../coordinator/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
+import { divideMemory, largeWriteBytes } from "./memory.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { expiryBudget, type Reclaimer } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
@@ -139,6 +140,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     access,
     coordinator: {
       peers: services.peers,
+      largeWriteBytes: largeWriteBytes(settings.memoryBytes),
       isReady: () => state.hasMetCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
       onExpired: () => void services.metrics.expiredKeys++,
@@ -175,6 +177,7 @@ function storeOptions(
     },
     replicaStore: {
       ...common,
+      memory: divideMemory(services.settings.memoryBytes),
       leafKeys: services.tuning.leafKeys,
       longHistory: services.tuning.longHistory,
       async open(owner) {

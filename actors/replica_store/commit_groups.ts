@@ -41,8 +41,6 @@ export interface Space {
 
 /** A record takes at most this many bytes of a log, in addition to itself and its key. */
 const OVERHEAD_BYTES = 96;
-/** The reads that wait for one sync may keep this much memory. Otherwise a disk that hangs would exhaust it. */
-const READERS_BYTES = 64 * 1024 * 1024;
 /** The memory that a waiting read keeps, in addition to its record. */
 const READER_BYTES = 1024;
 const NO_DELETE = () => false;
@@ -80,6 +78,8 @@ export class CommitGroups {
     /** Crashes the store's actor, after an assertion has failed in the engine. */
     readonly crash: (error: unknown) => void,
     readonly space?: Space,
+    /** The reads that wait for one sync may keep this much memory. Otherwise a disk that hangs would exhaust it. */
+    readonly maxReadersBytes: number = Infinity,
   ) {}
 
   /**
@@ -131,7 +131,7 @@ export class CommitGroups {
   afterSync(partition: number, then: (isDurable: boolean) => void, sizeBytes = 0): void {
     const group = this.#latest[partition];
     if (group === undefined || group.isSettled) then(!this.#isInDoubt);
-    else if (group.readersBytes >= READERS_BYTES) then(false);
+    else if (group.readersBytes >= this.maxReadersBytes) then(false);
     else {
       group.readersBytes += READER_BYTES + sizeBytes;
       group.readers.push(then);

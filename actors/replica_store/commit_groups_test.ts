@@ -11,10 +11,17 @@ function open() {
   const heard: string[] = [];
   let group = Promise.withResolvers<void>();
   const engine = { write: () => group.promise };
-  const groups = new CommitGroups(engine, fake().environment.log, (waiters, answer) => {
-    const outcome = answer.ok ? "ok" : answer.definite ? "refused" : "in doubt";
-    heard.push(...waiters.map(({ correlationId }) => `${correlationId} ${outcome}`));
-  }, () => heard.push("crash"));
+  const groups = new CommitGroups(
+    engine,
+    fake().environment.log,
+    (waiters, answer) => {
+      const outcome = answer.ok ? "ok" : answer.definite ? "refused" : "in doubt";
+      heard.push(...waiters.map(({ correlationId }) => `${correlationId} ${outcome}`));
+    },
+    () => heard.push("crash"),
+    undefined,
+    64 * 1024 * 1024,
+  );
   return {
     heard,
     groups,

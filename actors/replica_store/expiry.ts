@@ -32,8 +32,6 @@ const DELETE_RETRY_MS = 30_000;
 /** A step ends after this many keys or bytes. */
 const STEP_KEYS = 256;
 const STEP_BYTES = 512 * 1024;
-/** The memory of all queues together. It holds some 200,000 keys of 16 bytes. */
-const MAX_BYTES = 32 * 1024 * 1024;
 
 class ExpiringKeys {
   readonly queue = new TimeQueue();
@@ -48,7 +46,7 @@ export class ExpiryIndex {
   #sizeBytes = 0;
 
   /** @param maxBytes the memory that the index may take */
-  constructor(readonly records: Records, readonly maxBytes: number = MAX_BYTES) {}
+  constructor(readonly records: Records, readonly maxBytes: number = Infinity) {}
 
   /** Remembers when an object expires. Called for each object that is written, or read to build a hash tree. */
   note(partition: number, key: Uint8Array, object: StoredObject): void {

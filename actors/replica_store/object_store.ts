@@ -36,6 +36,7 @@ export class ObjectStore extends Records {
     engine: Engine,
     readonly context: Pick<NodeContext, "environment" | "log" | "ref" | "crash">,
     space?: Space,
+    maxReadersBytes?: number,
   ) {
     const { log, environment: { random } } = context;
     super(engine, log);
@@ -46,6 +47,7 @@ export class ObjectStore extends Records {
       (...group) => this.#answerGroup(...group),
       context.crash,
       space,
+      maxReadersBytes,
     );
   }
 

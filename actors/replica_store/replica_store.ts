@@ -93,7 +93,13 @@ class ReplicaStore {
     engine: Engine,
   ) {
     const { node } = options;
-    const objects = this.#objects = new ObjectStore(node, engine, context, options.space);
+    const objects = this.#objects = new ObjectStore(
+      node,
+      engine,
+      context,
+      options.space,
+      options.memory?.readers,
+    );
     const index = this.#index = new UpkeepKeys(options, objects, context);
     const partitions = this.#partitions = new Partitions(options, context, objects, index);
     this.#notifier = new Notifier(context);

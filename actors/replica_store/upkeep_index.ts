@@ -40,12 +40,12 @@ export class UpkeepKeys {
   #isSurveying = false;
 
   constructor(
-    { leafKeys, longHistory }: ReplicaStoreOptions,
+    { leafKeys, longHistory, memory }: ReplicaStoreOptions,
     readonly objects: ObjectStore,
     readonly context: Pick<NodeContext<ReplicaStoreProtocol>, "after">,
   ) {
     this.histories = new KnownKeys((object) => hasLongHistory(object, longHistory));
-    this.expiry = new ExpiryIndex(objects);
+    this.expiry = new ExpiryIndex(objects, memory?.expiry);
     this.trees = new Trees({
       leafKeys,
       objects,

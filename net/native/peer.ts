@@ -15,6 +15,7 @@ import type { PeerStatus } from "../../actors/messages/network_protocol.ts";
 import { publish } from "../../actors/messages/subscribers.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
+import { estimateBytes, type PeerOutput } from "./peer_output.ts";
 
 const REDIAL_BACKOFF = { minMs: LIMITS.redialMinMs, maxMs: LIMITS.redialMaxMs };
 /** The number of the ping that follows the last answers of a stopping node. All other pings have the number 1. */
@@ -47,6 +48,7 @@ export class Peer {
   #channel: Channel | null = null;
   /** Messages that wait until a connection is open. Null if no connection is being opened. */
   #early: Envelope[] | null = null;
+  #earlyBytes = 0;
   /** The connection whose handshake is under way. */
   #shaking: Channel | null = null;
   #redial: Timer | null = null;
@@ -67,18 +69,26 @@ export class Peer {
     readonly context: Pick<NodeContext, "environment" | "log" | "crash" | "announce">,
     readonly options: PeerOptions,
     readonly codec: EnvelopeCodec,
+    readonly output: PeerOutput,
   ) {}
+
+  /** The size of the messages that wait to be sent. */
+  get queuedBytes(): number {
+    return this.#early ? this.#earlyBytes : this.#channel?.queuedBytes ?? 0;
+  }
 
   /** Send a message, or keep it until the connection is open. Returns false if the message is dropped. */
   send(envelope: Envelope): boolean {
+    if (!this.output.hasRoom(this.queuedBytes)) return false;
     if (this.#channel) return this.#sendNow(this.#channel, envelope);
     if (!this.#early || this.#early.length >= LIMITS.requestsInFlight) return false;
     this.#early.push(envelope);
+    this.#earlyBytes += estimateBytes(envelope.body);
     return true;
   }
 
   #sendNow(channel: Channel, envelope: Envelope): boolean {
-    if (channel.queuedBytes >= LIMITS.peerOutputBytes || channel.closed !== null) return false;
+    if (channel.closed !== null) return false;
     if (!this.codec.encode(channel.writer, envelope)) return false;
     channel.flush();
     return true;
@@ -109,6 +119,7 @@ export class Peer {
     if (address === null) return this.#wait(Infinity);
     this.address = address;
     this.#early = [];
+    this.#earlyBytes = 0;
     this.#connect().catch((error) => this.context.crash(error));
   }
 

@@ -24,10 +24,13 @@ import type { Envelope, Transport } from "../../actors/runtime/messages.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { Peer, type PeerOptions } from "./peer.ts";
+import { PeerOutput } from "./peer_output.ts";
 import type { PeersProtocol, PeerStatus } from "../../actors/messages/network_protocol.ts";
 import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
 
 export interface PeersOptions extends PeerOptions {
+  /** The memory for the messages that wait to be sent, to all members together. */
+  readonly outputBytes: number;
   /** Turns control messages into frames and back. The listener uses the same codec. */
   readonly control: ControlCodec;
   /** Called at every start of the actor, with the transport that the actor system uses from now on. */
@@ -59,6 +62,7 @@ export function peers(options: PeersOptions): NodeActor<PeersProtocol> {
 
 class Peers implements Transport {
   readonly #codec: EnvelopeCodec;
+  readonly #output: PeerOutput;
   readonly #members = new Map<NodeId, Member>();
   readonly #peers = new Map<NodeId, Peer>();
   /** The member that is gone for good, and that the current membership change removes. Null if there is none. */
@@ -67,6 +71,7 @@ class Peers implements Transport {
   constructor(readonly context: NodeContext<PeersProtocol>, readonly options: PeersOptions) {
     const { clock } = context.environment;
     this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
+    this.#output = new PeerOutput(options.outputBytes, this.#peers);
   }
 
   send(envelope: Envelope): boolean {
@@ -143,7 +148,14 @@ class Peers implements Transport {
 
   #meet(node: NodeId): Peer | undefined {
     if (this.#placeOf(node) === null) return undefined;
-    const peer = new Peer(node, () => this.#placeOf(node), this.context, this.options, this.#codec);
+    const peer = new Peer(
+      node,
+      () => this.#placeOf(node),
+      this.context,
+      this.options,
+      this.#codec,
+      this.#output,
+    );
     this.#peers.set(node, peer);
     peer.dial();
     return peer;

@@ -534,3 +534,30 @@ Deno.test("a message with an invalid partition number is dropped, and the peer's
   await simulation.runFor(100);
   assertEquals(b!.heard("replica_store.write"), [{ ...write, from: idOf(1), correlationId: 2 }]);
 });
+
+Deno.test("peers that hang share one limit of output, also during their handshakes, and a healthy peer still gets messages", async () => {
+  for (const isConnected of [true, false]) {
+    const { simulation, nodes } = await cluster(7, new Simulation({ seed: 1 }));
+    const write = (to: number, object: Uint8Array) =>
+      nodes[0]!.send(to, "replica_store", "write", {
+        ...place,
+        gcRound: 0,
+        key,
+        object,
+        correlationId: 0,
+        from: "",
+      });
+    const hung = [3, 4, 5, 6, 7];
+    write(2, key);
+    if (isConnected) hung.forEach((to) => write(to, key));
+    await simulation.runFor(100);
+    hung.forEach((to) => simulation.pauseNode(`n${to}`));
+    const large = new Uint8Array(4 << 20);
+    let taken = 0;
+    for (let round = 0; round < 20; round++) taken += hung.filter((to) => write(to, large)).length;
+    assertEquals(taken * large.length, 128 * 2 ** 20);
+    assert(write(2, large) && write(2, key));
+    await simulation.runFor(1_000);
+    assertEquals(nodes[1]!.heard("replica_store.write").length, 3);
+  }
+});

@@ -13,6 +13,7 @@ import type { HttpPort } from "../http/http_port.ts";
 import type { TraceExport } from "../http/trace_export.ts";
 import { listener } from "../native/listener.ts";
 import { peers } from "../native/peers.ts";
+import { divideMemory } from "../../actors/node/memory.ts";
 import { end } from "../../actors/node/state.ts";
 import { askAt } from "../native/operator_requests.ts";
 import { redisPort } from "../redis/redis_port.ts";
@@ -88,6 +89,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
       traces: traces?.status ?? null,
     }),
     peers: peers({
+      outputBytes: divideMemory(state.settings.memoryBytes).peerOutput,
       facts,
       control,
       currentRing: () => state.ring,

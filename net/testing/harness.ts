@@ -181,6 +181,7 @@ export class TestNode {
   #net() {
     return [
       peers({
+        outputBytes: 128 * 2 ** 20,
         facts: this.facts,
         control: this.control,
         setTransport: (transport) => {
@@ -281,7 +282,7 @@ export async function cluster(
 ): Promise<{ simulation: Simulation; nodes: TestNode[] }> {
   const nodes: TestNode[] = [];
   for (let i = 1; i <= count; i++) {
-    const node = new TestNode(i, simulation.environment(`n${i}`));
+    const node = new TestNode(i, simulation.environment(`n${i}`), {}, ringOf(Math.max(3, count)));
     node.about = { refusing: null, members: ringOf(count).members };
     nodes.push(await simulation.complete(node.start()));
   }

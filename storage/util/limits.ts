@@ -117,11 +117,11 @@ export const LIMITS = {
   watchLeaseMs: 7_000,
   /** Bytes of published messages that wait for one member. */
   relayBytes: 64 * MIB,
-  /** Bytes that wait to be sent to one peer. At the limit further messages to the peer are dropped and counted. */
+  /** Bytes that wait to be sent to one peer, or less with little memory. Further messages are dropped and counted. */
   peerOutputBytes: 64 * MIB,
   /** Client requests that one coordinator handles at the same time. Further requests are answered with `overloaded`. */
   requestsInFlight: 16384,
-  /** Total size of the large values that one coordinator writes at the same time. Further large writes wait. */
+  /** Total size of the large values that one coordinator writes at once, or less with little memory. */
   largeWriteBytes: 16 * MIB,
   /** The same for reads. */
   largeReadBytes: 4 * MIB,
