@@ -20,6 +20,10 @@ export async function main(): Promise<void> {
     async startNode(options) {
       Deno.permissions.revokeSync({ name: "run" }); // a node never starts another program
       const { Node } = await import("../net/server/node.ts");
+      const { defaultMemoryBytes } = await import("../actors/node/memory.ts");
+      const { machineMemoryBytes } = await import("../storage/env/real/process.ts");
+      const { limitGarbage } = await import("./common/garbage.ts");
+      limitGarbage(options.memoryBytes ?? defaultMemoryBytes(machineMemoryBytes()));
       return await Node.start(options);
     },
     async environment() {
