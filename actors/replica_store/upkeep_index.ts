@@ -22,6 +22,8 @@ import type { ReplicaStoreOptions } from "./options.ts";
 /** {@link KnownKeys} remembers at most `MAX_OF_ONE` keys per partition, and at most `MAX` keys in total. */
 const MAX_OF_ONE = 1_000;
 const MAX = 65_536;
+/** It remembers fewer long keys: their hex strings have about this size together. */
+const MAX_BYTES = 8 * 1024 * 1024;
 
 /** The pause between two steps of building the hash trees. A failed step is retried after `SURVEY_RETRY_MS`. */
 const SURVEY_PAUSE_MS = 1;
@@ -118,6 +120,7 @@ export class KnownKeys {
   /** For each partition: the range of the keys that were left out because this set was full. Both ends are in hex. */
   readonly #more = new Map<number, { first: string; last: string }>();
   readonly #keys = new Map<number, Set<string>>();
+  #sizeBytes = 0;
 
   constructor(readonly isOne: (object: StoredObject) => boolean) {}
 
@@ -127,6 +130,7 @@ export class KnownKeys {
     if (object === null || !this.isOne(object)) {
       if (keys === undefined || !keys.delete(toHex(key))) return;
       this.size--;
+      this.#sizeBytes -= 2 * key.length;
       if (keys.size === 0) this.#keys.delete(partition);
       return;
     }
@@ -136,6 +140,7 @@ export class KnownKeys {
     if (keys === undefined) this.#keys.set(partition, new Set([name]));
     else keys.add(name);
     this.size++;
+    this.#sizeBytes += name.length;
   }
 
   /** Returns at most `most` of the remembered keys of a partition, in the order in which they became known. */
@@ -148,6 +153,7 @@ export class KnownKeys {
   }
 
   forget(partition: number): void {
+    for (const name of this.#keys.get(partition) ?? []) this.#sizeBytes -= name.length;
     this.size -= this.#keys.get(partition)?.size ?? 0;
     this.#keys.delete(partition);
     this.#more.delete(partition);
@@ -178,7 +184,8 @@ export class KnownKeys {
   }
 
   #hasRoom(partition: number): boolean {
-    return this.size < MAX && (this.#keys.get(partition)?.size ?? 0) < MAX_OF_ONE;
+    return this.size < MAX && this.#sizeBytes < MAX_BYTES &&
+      (this.#keys.get(partition)?.size ?? 0) < MAX_OF_ONE;
   }
 
   #leaveOut(partition: number, name: string): void {

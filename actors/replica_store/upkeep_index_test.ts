@@ -58,3 +58,14 @@ Deno.test("known keys: at most 65,536 tombstones are indexed in total; the rest 
   await tombstones.search(stage.records);
   assertEquals(tombstones.of(PARTITION, 1), [A]);
 });
+
+Deno.test("known keys: long keys take at most 8 MiB, and a key that goes makes room for another", () => {
+  const tombstones = new KnownKeys(isDeleted);
+  const key = new Uint8Array(1024);
+  for (let partition = 0; partition < 5_000; partition++) tombstones.note(partition, key, DELETED);
+  assertEquals(tombstones.size, 4_096);
+  tombstones.forget(0);
+  tombstones.note(1, key, null);
+  for (const partition of [5_000, 5_001, 5_002]) tombstones.note(partition, key, DELETED);
+  assertEquals(tombstones.size, 4_096);
+});
