@@ -7,7 +7,7 @@
  * divides the rest. No part borrows from another, so clients cannot take the memory that replication needs. A part
  * takes its memory only when it needs it.
  *
- * Only the `lsm` engine has memtables and tables. The other engines keep all keys in memory, in addition to the setting.
+ * Only the `lsm` engine has memtables and tables. The other engines keep their keys in addition to the setting.
  */
 
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -19,7 +19,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 const MIB = 1024 * 1024;
 /** The largest default. The operating system caches files too, so a larger block cache saves little. */
 const DEFAULT_MAX_BYTES = 1024 * MIB;
-/** Deno, the compiled code, and the young generation of V8's heap. */
+/** Deno, the compiled code, V8's young generation, and the store's small indexes, such as the hash trees. */
 const RUNTIME_BYTES = 112 * MIB;
 const SCRIPTS_BYTES = LIMITS.scriptMemoryBytes + LIMITS.scriptCacheBytes;
 const REQUESTS_PERCENT = 24;
@@ -30,7 +30,7 @@ const OPEN_TABLE_BYTES = 100 * 1024;
 
 /** Each part's percentage of the rest, and the size above which it gains nothing. The block cache gets what remains. */
 const SHARES = {
-  /** The memtables of the node's own data. They also hold the records that wait for the log. */
+  /** The memtables of the node's own data. Their limit also ends the growth of the log's backlog. */
   memtables: { percent: 32, maxMiB: 160 },
   /** The indexes and filters of the open tables. */
   tables: { percent: 9, maxMiB: 50 },
@@ -105,7 +105,7 @@ export function hintsMemory(memoryBytes: number): StoreMemory {
   };
 }
 
-/** Returns the size of each lane of large writes. Both lanes and the answers to reads must fit into one peer's queue. */
+/** Returns the size of each lane of large writes. Both lanes and the answers to reads must fit one peer's queue. */
 export function largeWriteBytes(memoryBytes: number): number {
   return Math.min(LIMITS.largeWriteBytes, Math.floor(divideMemory(memoryBytes).peerOutput / 6));
 }

@@ -3,7 +3,9 @@
 x-node: &node
   image: denamo
   restart: unless-stopped
+  mem_limit: 1280m
   environment:
+    DENAMO_MEMORY: "1024"
     DENAMO_SECRET: ${DENAMO_SECRET:?is the text of a file that "denamo secret new" makes}
     DENAMO_SEEDS: node1:3001,node2:3001,node3:3001
 

@@ -47,6 +47,8 @@ spec:
               value: "denamo-0.denamo:3001,denamo-1.denamo:3001,denamo-2.denamo:3001"
             - { name: DENAMO_HTTP_PORT, value: "9001" }
             - { name: DENAMO_HTTP_HOST, value: 0.0.0.0 }
+            - { name: DENAMO_MEMORY, value: "1024" }
+          resources: { requests: { memory: 1280Mi }, limits: { memory: 1280Mi } }
           readinessProbe: { httpGet: { path: /readyz, port: 9001 }, timeoutSeconds: 3 }
           livenessProbe: { httpGet: { path: /healthz, port: 9001 }, timeoutSeconds: 10 }
           volumeMounts: [{ name: data, mountPath: /var/lib/denamo }]
