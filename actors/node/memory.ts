@@ -19,7 +19,10 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 const MIB = 1024 * 1024;
 /** The largest default. The operating system caches files too, so a larger block cache saves little. */
 const DEFAULT_MAX_BYTES = 1024 * MIB;
-/** Deno, the compiled code, V8's young generation, and the store's small indexes, such as the hash trees. */
+/**
+ * Deno, the compiled code and V8's heap, in an idle node. A busy node takes some 60 MiB more for them, so the manual
+ * asks for a machine that is larger than the setting.
+ */
 const RUNTIME_BYTES = 112 * MIB;
 const SCRIPTS_BYTES = LIMITS.scriptMemoryBytes + LIMITS.scriptCacheBytes;
 const REQUESTS_PERCENT = 24;

@@ -7,7 +7,7 @@ export const PERMISSIONS: readonly string[] =
     .split(" ");
 
 /** Enlarges the young generation of V8's heap. This makes writes cheaper in CPU time, but uses more memory. */
-export const V8_FLAGS = "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64";
+export const V8_FLAGS = "--v8-flags=--min-semi-space-size=32,--max-semi-space-size=32";
 
 /** Time limit for a new node to serve requests, and then for all nodes to see each other. */
 const TIMEOUT_MS = 60_000;
