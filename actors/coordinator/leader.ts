@@ -6,9 +6,15 @@
 
 import { backoffMs } from "../../storage/util/backoff.ts";
 import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { redisTypes } from "../datatypes/redis_types.ts";
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
-import { type AtomicChange, type DataTypes, sizeOfChange } from "../dynamo/atomic/change.ts";
+import {
+  type AtomicChange,
+  type ChangeInput,
+  type DataTypes,
+  sizeOfChange,
+} from "../dynamo/atomic/change.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
 import {
   type AtomicOutcome,
@@ -33,6 +39,8 @@ import { ScriptEngine } from "../lua/engine.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../messages/coordinator_protocol.ts";
 import { firstReadBytes, isLarge, needsBytes, withHeadroom } from "../messages/large_calls.ts";
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../messages/timeouts.ts";
+import type { LongTurn } from "../runtime/actor.ts";
+import { SHORT_STEP_WORK } from "../runtime/long_turns.ts";
 import { Stalls } from "../runtime/stalls.ts";
 import { type CallAdmission, NO_TURN } from "./admission.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
@@ -42,6 +50,8 @@ import type { CoordinatorOptions } from "./options.ts";
 
 /** The most changes in one batch. A batch is applied without a pause, so it must not take long. */
 const BATCH_CHANGES = 256;
+/** A short step gets one more unit of work for so many bytes, because the leader has to copy them anyway. */
+const BYTES_PER_FREE_UNIT = 8;
 
 const HANDED_OVER: Setback = { ...definitely("unavailable", "another owner leads now"), declined: "unable" };
 
@@ -49,19 +59,18 @@ type Created = StepResult<Replicable & CreatedChange>;
 
 class QueuedChange implements WaitingChange {
   readonly change: AtomicChange;
-  readonly #queuedAt: number;
 
   constructor(
     readonly leader: Leader,
     readonly routed: RoutedChange,
     readonly done: (outcome: AtomicOutcome) => void,
+    readonly queuedAt: number,
   ) {
     this.change = routed.change;
-    this.#queuedAt = leader.stalls.tick();
   }
 
   get createBy(): number {
-    return this.leader.isStale(this.change, this.#queuedAt) ? -Infinity : this.routed.createBy;
+    return this.leader.isStale(this.change, this.queuedAt) ? -Infinity : this.routed.createBy;
   }
 }
 
@@ -76,6 +85,8 @@ export class Leader {
   /** A batch that has begun is empty here, and so takes no further changes. */
   readonly #batches = new KeyQueue<QueuedChange[]>((turn) => this.operations.run(this.#decide(turn)));
   readonly #leaderships: (Leadership | undefined)[] = [];
+  /** The steps that have a long turn, or wait for one outside the batches. */
+  readonly #longSteps = new Map<AtomicChange, LongTurn>();
 
   constructor(
     readonly options: CoordinatorOptions,
@@ -85,7 +96,9 @@ export class Leader {
     this.messenger = operations.messenger;
     const { clock } = this.messenger.context.environment;
     this.stalls = new Stalls(clock);
-    this.types = timed(redisTypes(new ScriptEngine(clock).run), options.slow);
+    const types = redisTypes(new ScriptEngine(clock).run, (change, input) => this.#maxWorkOf(change, input));
+    this.types = timed(types, options.slow);
+    this.messenger.context.onStop(() => this.#longSteps.forEach((turn) => turn.end()));
   }
 
   /** Whether a change may write, and this node has stalled since `begunAt`. Its client may have given up. */
@@ -95,8 +108,49 @@ export class Leader {
 
   /** Queues a change, and calls `done` once with its outcome. */
   add(routed: RoutedChange, done: (outcome: AtomicOutcome) => void): void {
-    const queued = new QueuedChange(this, routed, done);
-    const turn = this.#batches.join(routed.key, "write", [queued]);
+    const { change } = routed;
+    const queuedAt = this.stalls.tick();
+    const onOutcome = (outcome: AtomicOutcome) => {
+      if (outcome.ok || outcome.code !== "too-large" || !outcome.definite || change.kind !== "commands") {
+        done(outcome);
+      } else this.operations.run(this.#repeatInLongTurn(routed, change.client ?? 0, queuedAt), done);
+    };
+    this.#enqueue(new QueuedChange(this, routed, onOutcome, queuedAt));
+  }
+
+  #maxWorkOf(change: AtomicChange, { current }: ChangeInput): number {
+    if (this.#longSteps.has(change)) return LIMITS.stepWork;
+    const sizeBytes = Math.min(LIMITS.valueBytes, sizeOfChange(change) + (current?.value.length ?? 0));
+    return SHORT_STEP_WORK + Math.floor(sizeBytes / BYTES_PER_FREE_UNIT);
+  }
+
+  /** Repeats a step that was stopped (`actors/runtime/long_turns.ts`). Other changes of its key pass it meanwhile. */
+  *#repeatInLongTurn(routed: RoutedChange, client: number, queuedAt: number): Steps<AtomicOutcome> {
+    const { operations, messenger, messenger: { context } } = this;
+    const { change, createBy, deadline } = routed;
+    let hasTurn = false;
+    const turn = context.turns.askForLongTurn(client, () => {
+      hasTurn = true;
+      context.self.tell("recheck", {});
+    });
+    this.#longSteps.set(change, turn);
+    yield* until(() => hasTurn, Math.min(createBy, deadline - MIN_LEFT_MS));
+    let outcome: AtomicOutcome | undefined;
+    if (hasTurn) {
+      const done = (result: AtomicOutcome) => {
+        outcome = result;
+        operations.recheck();
+      };
+      this.#enqueue(new QueuedChange(this, routed, done, queuedAt));
+      yield* until(() => outcome !== undefined, Infinity);
+    }
+    this.#longSteps.delete(change);
+    turn.end();
+    return outcome ?? (messenger.now() >= createBy ? LATE : NO_TURN);
+  }
+
+  #enqueue(queued: QueuedChange): void {
+    const turn = this.#batches.join(queued.routed.key, "write", [queued]);
     const last = turn.before?.value;
     if (last === undefined) this.operations.run(this.#decide(turn));
     else if (last.length > 0 && last.length < BATCH_CHANGES) {

@@ -44,6 +44,8 @@ export interface StepSetting {
   /** Decides the choices of commands such as SPOP. From 0 to 2^32 - 1. */
   readonly seed: number;
   readonly mayWrite: boolean;
+  /** A lower limit of work than `LIMITS.stepWork`. */
+  readonly maxWork?: number;
   /** Absent if the step can run no scripts. */
   readonly runScript?: ScriptRunner | undefined;
 }
@@ -51,10 +53,11 @@ export interface StepSetting {
 export class KeySpace implements WorkMeter {
   readonly #keys: readonly KeyState[];
   #byName: ReadonlyMap<string, KeyState> | undefined;
-  #work = 0;
+  #work: number;
   #draws = 0;
 
   constructor(readonly setting: StepSetting) {
+    this.#work = LIMITS.stepWork - (setting.maxWork ?? LIMITS.stepWork);
     this.#keys = setting.keys.map(([name, value]) => new KeyState(this, name, value));
   }
 

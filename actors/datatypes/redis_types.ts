@@ -13,9 +13,18 @@ import { KeySpace, type ScriptRunner, StepAborted } from "./key_space.ts";
 import { redisTypeOf } from "./key_value.ts";
 import { decodeCalls, findDataCommand, runStep } from "./step.ts";
 
+/** Returns how much work a step may do. */
+type WorkLimit = (change: AtomicChange, input: ChangeInput) => number;
+
 /** Returns Redis's data types for a leader. Without `runScript`, scripts are refused. */
-export function redisTypes(runScript?: ScriptRunner): DataTypes {
-  return { runStep: (change, input) => decideStep(change, input, runScript), typeOf: redisTypeOf };
+export function redisTypes(
+  runScript?: ScriptRunner,
+  maxWorkOf: WorkLimit = () => LIMITS.stepWork,
+): DataTypes {
+  return {
+    runStep: (change, input) => decideStep(change, input, runScript, maxWorkOf(change, input)),
+    typeOf: redisTypeOf,
+  };
 }
 
 /** Whether a change writes no new value, so that a node with a full disk may still make it. */
@@ -31,13 +40,14 @@ function decideStep(
   change: AtomicChange & { kind: "commands" },
   input: ChangeInput,
   runScript: ScriptRunner | undefined,
+  maxWork: number,
 ): ChangeEffect {
   const { name, current, hasSiblings, nowMs } = input;
   const { protocol, seed, mayWrite, inputs = [] } = change;
   const calls = decodeCalls(change.calls);
   if (calls === null) throw new ImpossibleChange("bad-request", "the commands are damaged");
   const keys = [[name, current] as const, ...inputs.map((one) => [one.name, one.held] as const)];
-  const space = new KeySpace({ keys, nowMs, seed, mayWrite, runScript });
+  const space = new KeySpace({ keys, nowMs, seed, mayWrite, runScript, maxWork });
   try {
     const answer = encodeEntries(runStep(space, calls, protocol as 2 | 3));
     const key = space.key(name);
@@ -48,6 +58,6 @@ function decideStep(
   } catch (error) {
     throw error instanceof StepAborted ? new ImpossibleChange(error.code, error.message) : error;
   } finally {
-    input.onWork?.(LIMITS.stepWork - space.workLeft);
+    input.onWork?.(maxWork - space.workLeft);
   }
 }

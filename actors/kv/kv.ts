@@ -109,6 +109,10 @@ export class Kv {
     return new Promise((answer) => this.submit(user, request, { answer }));
   }
 
+  get callsInFlight(): number {
+    return this.#calls.size;
+  }
+
   handlers(): Handlers<KvProtocol> {
     return {
       answer: ({ correlationId, outcome }) => this.onAnswer(correlationId, outcome),

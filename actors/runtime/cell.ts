@@ -170,18 +170,18 @@ export class Cell implements Child, Runnable {
     this.#onCrash(error);
   }
 
-  run(limit: number): number {
+  run(limit: number): void {
     let handled = 0;
     while (handled < limit && this.#canRun()) {
       const message = this.#mailbox.take();
       if (message === undefined) break;
       handled++;
       this.#handle(this.#instance as Instance, message);
+      if (!this.#host.scheduler.onHandled()) break;
     }
     this.#handled += handled;
     this.#ready = false;
     if (this.#mailbox.length > 0) this.#wake();
-    return handled;
   }
 
   #canRun(): boolean {

@@ -6,48 +6,57 @@
  * microtask handles all of them before the event loop looks at sockets again. So all output that one turn of the event
  * loop produces for a socket can be sent in a single write.
  *
- * But if actors kept sending messages, no socket would be served. So one turn of the event loop handles at most
- * `LIMITS.messagesPerTurn` messages. To notice when the next turn begins, the scheduler sets a timer of 0 ms.
+ * But if actors kept sending messages, no socket would be served. So they work for at most `LIMITS.sliceMs` in one turn
+ * of the event loop. After half of that time the scheduler sets a timer of 0 ms, which shows when the next turn begins.
+ * The clock of a simulation stands still while code runs, so `LIMITS.messagesPerTurn` ends a slice, too.
  *
  * An actor handles at most `LIMITS.messagesPerSlice` messages, and then goes to the end of the queue. So no actor has
- * to wait for the backlog of another one. The clock that actors see is also updated only once for this many messages,
- * because reading the real clock costs as much as handling a small message.
+ * to wait for the backlog of another one. A port also works outside its handlers, and passes that work to
+ * {@link Turns.inSlice}. Work that cannot fit into a slice waits in `long_turns.ts`.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import type { LongTurn, Turns } from "./actor.ts";
+import { LongTurns } from "./long_turns.ts";
 import { Mailbox } from "./mailbox.ts";
 
 /** An actor that the scheduler can run. */
 export interface Runnable {
-  /** Handle up to `limit` messages. Returns how many messages were handled. */
-  run(limit: number): number;
+  /** Handles up to `limit` messages, and calls {@link Scheduler.onHandled} after each. */
+  run(limit: number): void;
 }
 
-/** After this many messages, the scheduler sets a 0 ms timer, which tells it when the event loop's next turn begins. */
-const LONG_TURN = LIMITS.messagesPerTurn / 10;
+/** Reading the real clock costs as much as a small message. So this many share one reading, while they are quick. */
+const MESSAGES_PER_READING = 8;
+const QUICK_MS = 0.5;
 
 /** The run queue of one actor system. */
-export class Scheduler {
+export class Scheduler implements Turns {
   readonly #clock: Clock;
   /** The actors that are ready to run. Each is in the queue at most once, so the queue cannot grow without limit. */
   readonly #queue = new Mailbox<Runnable>(Infinity);
+  /** The waiting tasks of each client. The first client is next. */
+  readonly #tasks = new Map<number, (() => void)[]>();
+  readonly #longTurns: LongTurns;
+  /** The messages and the time that this slice has used. */
   #handled = 0;
+  #usedMs = 0;
   #drainDue = false;
   #turnMark: Timer | undefined;
   #isAtWork = false;
-  /** The cached time that `now` returns while actors run. Null until one of them reads the clock. */
-  #nowMs: number | null = null;
-  /** How many messages were handled since the cached clock reading (`#nowMs`) was last refreshed. */
-  #handledSince = 0;
+  /** The last reading of the clock, and the number of messages until the next one. */
+  #nowMs = 0;
+  #untilReading = MESSAGES_PER_READING;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.#longTurns = new LongTurns(clock);
   }
 
   /**
-   * Put an actor into the run queue, so that it runs once. If this turn of the event loop has already handled too many
-   * messages, the actor runs in a later turn. The caller must not add the actor again before it has run.
+   * Put an actor into the run queue, so that it runs once. If this slice is over, the actor runs in a later turn of the
+   * event loop. The caller must not add the actor again before it has run.
    */
   ready(runnable: Runnable): void {
     this.#queue.force(runnable);
@@ -56,42 +65,104 @@ export class Scheduler {
     queueMicrotask(this.#drain);
   }
 
-  /** The clock that actors use. While actors run, `now` returns a cached time, refreshed once per message batch. */
+  /** Counts a message. Returns whether the slice has time for another one. */
+  onHandled(): boolean {
+    this.#handled++;
+    if (--this.#untilReading <= 0 || this.#longTurns.isTaken) this.#readClock();
+    return this.#hasTime;
+  }
+
+  inSlice<T>(client: number, task: () => T): T | Promise<Awaited<T>> {
+    if (this.#isAtWork) return task();
+    if (!this.#hasTime || this.#tasks.size > 0) return this.#later(client, task);
+    this.#begin();
+    try {
+      return task();
+    } finally {
+      this.#end();
+    }
+  }
+
+  askForLongTurn(client: number, onTurn: () => void): LongTurn {
+    return this.#longTurns.ask(client, onTurn);
+  }
+
+  /** The clock that actors use. While actors run, `now` returns the scheduler's last reading. */
   readonly clock: Clock = {
-    now: () => this.#isAtWork ? this.#nowMs ??= this.#clock.now() : this.#clock.now(),
+    now: () => this.#isAtWork ? this.#nowMs : this.#clock.now(),
     wall: () => this.#clock.wall(),
     after: (delayMs, task) => this.#clock.after(delayMs, task),
   };
 
-  /** Cancel the scheduler's timer. Called when the actor system has ended. */
+  /** Cancel the scheduler's timers. Called when the actor system has ended. */
   close(): void {
     this.#turnMark?.cancel();
+    this.#longTurns.close();
   }
 
-  readonly #drain = (): void => {
-    this.#isAtWork = true;
-    this.#nowMs = null;
-    while (this.#handled < LIMITS.messagesPerTurn) {
-      const next = this.#queue.take();
-      if (next === undefined) {
-        this.#drainDue = false;
-        break;
-      }
-      const handled = next.run(LIMITS.messagesPerSlice);
-      this.#handled += Math.max(1, handled);
-      this.#handledSince += handled;
-      if (this.#handledSince >= LIMITS.messagesPerSlice) {
-        this.#handledSince = 0;
-        this.#nowMs = null;
-      }
-      if (this.#handled >= LONG_TURN) this.#turnMark ??= this.#clock.after(0, this.#nextTurn);
-    }
-    this.#isAtWork = false;
+  get #hasTime(): boolean {
+    return this.#usedMs < LIMITS.sliceMs && this.#handled < LIMITS.messagesPerTurn;
+  }
+
+  #later<T>(client: number, task: () => T): Promise<Awaited<T>> {
+    return new Promise((resolve) => {
+      if (this.#tasks.size === 0) this.ready(this.#clients);
+      const tasks = this.#tasks.get(client) ?? [];
+      tasks.push(() => resolve(Promise.try(task)));
+      this.#tasks.set(client, tasks);
+    });
+  }
+
+  /** All clients share one place in the run queue, so a message waits for at most one of their tasks. */
+  readonly #clients: Runnable = {
+    run: () => {
+      const [client, tasks] = this.#tasks.entries().next().value!;
+      this.#tasks.delete(client);
+      if (tasks.length > 1) this.#tasks.set(client, tasks);
+      tasks.shift()!();
+      this.#readClock();
+      if (this.#tasks.size > 0) this.ready(this.#clients);
+    },
   };
 
+  readonly #drain = (): void => {
+    this.#begin();
+    while (this.#hasTime && this.#queue.length > 0) this.#queue.take()!.run(LIMITS.messagesPerSlice);
+    this.#drainDue = this.#queue.length > 0;
+    this.#end();
+  };
+
+  #begin(): void {
+    this.#isAtWork = true;
+    this.#nowMs = this.#clock.now();
+  }
+
+  #end(): void {
+    this.#isAtWork = false;
+    this.#readClock();
+    if (this.#usedMs >= LIMITS.sliceMs / 2 || this.#handled >= LIMITS.messagesPerTurn / 10) {
+      this.#turnMark ??= this.#clock.after(0, this.#nextTurn);
+    }
+  }
+
+  #readClock(): void {
+    const now = this.#clock.now();
+    const tookMs = now - this.#nowMs;
+    this.#nowMs = now;
+    this.#usedMs += tookMs;
+    this.#untilReading = tookMs < QUICK_MS && this.#hasTime ? MESSAGES_PER_READING : 1;
+  }
+
   readonly #nextTurn = (): void => {
+    // Up to three timers of 0 ms may run before Deno looks at its sockets (`storage/env/real/bursts.ts`). That is too
+    // late after a slice that has overrun by far, so the actors then wait for a real timer.
+    if (this.#usedMs > 3 * LIMITS.sliceMs) {
+      this.#usedMs = LIMITS.sliceMs;
+      this.#turnMark = this.#clock.after(1, this.#nextTurn);
+      return;
+    }
     this.#turnMark = undefined;
-    this.#handled = 0;
+    this.#handled = this.#usedMs = 0;
     if (this.#drainDue) this.#drain();
   };
 }

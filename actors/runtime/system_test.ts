@@ -365,3 +365,25 @@ Deno.test("if a reentrant actor crashes, all requests that it is handling fail",
   assertEquals(await outcome(pending), "!crashed");
   await system.stop();
 });
+
+Deno.test("slow messages end a slice by their time, and the clock of the actors follows them", async () => {
+  type Slow = { go: [null, void] };
+  const lagsMs: number[] = [];
+  const slow: ActorSpec<Slow> = {
+    name: "slow",
+    start: ({ environment }) => ({
+      go: () => {
+        lagsMs.push(clock.now() - environment.clock.now());
+        clock.jump(2);
+      },
+    }),
+  };
+  const { system, clock } = await stage(oneForOne(slow));
+  for (let n = 0; n < 100; n++) system.ref<Slow>("slow").tell("go", null);
+  let handledWhenFired = 0;
+  clock.after(0, () => handledWhenFired = lagsMs.length);
+  await clock.advance(1_000);
+  assertEquals([handledWhenFired, lagsMs.length], [8, 100]);
+  assert(Math.max(...lagsMs) < 2 * LIMITS.sliceMs);
+  await system.stop();
+});

@@ -40,7 +40,7 @@ export class SimulatedClock {
   /** Create the clock of a process. Its monotonic time is shifted by `originMs`, which differs for each process. */
   forProcess(process: Process, originMs: number): Clock {
     return {
-      now: () => originMs + this.#monotonic(),
+      now: () => originMs + this.#monotonic() + this.#events.aheadMs(process) * this.#rate,
       wall: () => EPOCH_MS + this.skewMs + this.#events.now,
       after: (delayMs: number, task: () => void): Timer =>
         this.#events.schedule(delayMs / this.#rate, process, "timer", task),

@@ -27,6 +27,8 @@ export class Process {
   busyMs = 0;
   /** The time until which the process is busy. */
   busyUntil = 0;
+  /** The time that the running code of the process has reached, if a test lets it take time. */
+  workedUntil = 0;
 
   /** Create a process. `start` is 1 for the node's first process, and grows by 1 with each restart. */
   constructor(readonly node: string, readonly start: number) {}
@@ -62,6 +64,8 @@ export class Events {
   /** The true time since the simulation began. Nodes see only their own clocks. */
   now = 0;
   count = 0;
+  /** The process whose code has run last. */
+  #running: Process | null = null;
   /** Checksum over the times, nodes and labels of all events so far. */
   traceHash = 0;
   /** How often each kind of fault was injected. */
@@ -79,7 +83,7 @@ export class Events {
 
   /** Run `task` after a delay. `label` is the text of the event in the trace. */
   schedule(delayMs: number, owner: Process | null, label: string, task: () => void): Timer {
-    const delay = delayMs > 0 ? delayMs : 0;
+    const delay = (delayMs > 0 ? delayMs : 0) + this.aheadMs(this.#running);
     const event: Scheduled = { at: this.now + delay, sequence: this.#sequence++, owner, label, task };
     this.#heap.push(event);
     return { cancel: () => void (event.task = null) };
@@ -88,9 +92,24 @@ export class Events {
   /** Run `task` as soon as the process `owner` is neither paused nor busy. Drops the task if the process has ended. */
   wake(owner: Process, label: string, task: () => void): void {
     if (!owner.alive) return;
-    if (owner.busyMs > 0 && !owner.paused) return void this.schedule(0, owner, label, task);
-    if (!owner.paused) return task();
+    const isBusy = owner.busyMs > 0 || this.now < owner.workedUntil;
+    if (isBusy && !owner.paused) return void this.schedule(0, owner, label, task);
+    if (!owner.paused) {
+      this.#running = owner;
+      return task();
+    }
     owner.held.push({ at: this.now, sequence: this.#sequence++, owner, label, task });
+  }
+
+  /** Lets the running code take time. The clock of its process runs ahead, and all that it causes comes later. */
+  work(durationMs: number): void {
+    const process = this.#running!;
+    process.busyUntil = process.workedUntil = Math.max(this.now, process.workedUntil) + durationMs;
+  }
+
+  /** How far {@link Events.work} has taken a process beyond the true time. */
+  aheadMs(process: Process | null): number {
+    return process === null ? 0 : Math.max(0, process.workedUntil - this.now);
   }
 
   resume(process: Process): void {
@@ -145,13 +164,14 @@ export class Events {
     this.now = event.at;
     const { owner } = event;
     if (owner?.paused) return void owner.held.push(event);
-    if (owner !== null && owner.busyMs > 0) {
+    if (owner !== null && (owner.busyMs > 0 || this.now < owner.workedUntil)) {
       if (this.now < owner.busyUntil) {
         event.at = owner.busyUntil;
         return this.#heap.push(event);
       }
       owner.busyUntil = this.now + owner.busyMs;
     }
+    this.#running = owner;
     this.#record(event);
     event.task?.();
   }

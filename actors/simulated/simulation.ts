@@ -175,6 +175,11 @@ export class Simulation {
     if (running) running.process.busyMs = busyMs;
   }
 
+  /** Lets the running code of a node take `durationMs`, in which that node does nothing else. */
+  work(durationMs: number): void {
+    this.#events.work(durationMs);
+  }
+
   /** Resume a paused process as SIGCONT does. */
   resumeNode(node: string): void {
     const { running } = this.#machine(node);

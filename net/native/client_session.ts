@@ -114,7 +114,10 @@ export class ClientSession {
   }
 
   #full(): boolean {
-    return this.#inFlight.isFull(this.#window.size, this.channel.queuedBytes);
+    return this.#inFlight.isFull(
+      Math.min(this.#window.size, this.owner.maxInFlight),
+      this.channel.queuedBytes,
+    );
   }
 
   async #untilRoom(): Promise<void> {

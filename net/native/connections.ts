@@ -84,6 +84,15 @@ export class Connections {
     return acceptAll(this.socket, this.context, (connection) => this.#serve(connection), makeRoom);
   }
 
+  /**
+   * How many requests one connection may have in flight. On a crowded node the connections share half of its limit, so
+   * that a flood waits in its own sockets, and other clients do not get `overloaded`.
+   */
+  get maxInFlight(): number {
+    if (this.kv.callsInFlight < LIMITS.requestsInFlight / 4) return Infinity;
+    return Math.ceil(LIMITS.requestsInFlight / 2 / this.#clients.size);
+  }
+
   /** Send this node's state and the list of members to all clients, if they have changed. */
   tellAbout(): void {
     const about = this.#about();

@@ -58,7 +58,9 @@ async function place(
   if (keys.length > 0 && Object.hasOwn(SEVERAL_KEYS, name)) {
     return SEVERAL_KEYS[name]!(client, words.slice(1));
   }
-  if (keys.length === 0 || !command.isWrite) return runHere(client, await readAll(client, keys), [words])[0]!;
+  if (keys.length === 0 || !command.isWrite) {
+    return (await runHere(client, await readAll(client, keys), [words]))[0]!;
+  }
   const inputs = await readAll(client, keys.slice(1));
   return (await change(client, keys[0]!, [words], { inputs })).replies![0]!;
 }

@@ -3,29 +3,12 @@
 import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
 import { bulk, ReplyError } from "../../actors/datatypes/reply.ts";
 import { SCRIPT_COMMANDS } from "../../actors/datatypes/script_commands.ts";
-import { sleep } from "../../storage/env/sleep.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { served } from "./data_commands.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 
-/** A connection lets others go first after this many scripts without keys. */
-const SCRIPTS_PER_TURN = 32;
-
-const SERVED = served(SCRIPT_COMMANDS);
-const EVALUATING: Commands = { eval: takingTurns(SERVED.eval!), eval_ro: takingTurns(SERVED.eval_ro!) };
-
-/** A script without keys waits for no other node, so a long transaction of such scripts would never pause. */
-function takingTurns(command: RedisCommand): RedisCommand {
-  const run: RedisCommand["run"] = async (client, parameters) => {
-    const isKeyless = word(parameters[1]) === "0";
-    if (isKeyless && ++client.keylessScripts % SCRIPTS_PER_TURN === 0) {
-      await sleep(client.server.environment.clock, 0);
-    }
-    return command.run(client, parameters);
-  };
-  return { ...command, run };
-}
+const EVALUATING = served(SCRIPT_COMMANDS);
 
 /** Returns a digest in lower case; "" if the argument is none. */
 function digestOf(argument: Uint8Array): string {

@@ -2,8 +2,6 @@ import { sha1Hex } from "../../actors/lua/redis_library.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
-import { LuaMachine } from "../../actors/lua/machine.ts";
 import { ScriptCache } from "./script_cache.ts";
 import type { RedisClient } from "./testing/redis_client.ts";
 import { simulated } from "./testing/simulated.ts";
@@ -110,22 +108,3 @@ Deno.test("the cache of scripts forgets those that were not used for the longest
   shas.push(keep(4));
   assertEquals(shas.map((sha) => cache.get(sha)?.[0]), [1, undefined, 3, 4]);
 });
-
-Deno.test("a node goes on with other work during a long transaction of scripts without keys", () =>
-  simulated(6, async (connect, cluster) => {
-    const client = await connect(0);
-    const events = new Set<number>();
-    substituteMethod(LuaMachine.prototype, "run", (honest) =>
-      function (this: LuaMachine, fuel, task) {
-        events.add(cluster.simulation!.eventCount);
-        return honest.call(this, fuel, task) as never;
-      });
-    try {
-      await client.pipeline(["MULTI", ...Array(200).fill(["EVAL", "return 1", "0"])]);
-      events.clear();
-      assertEquals(await client.ask("EXEC"), Array(200).fill(1));
-    } finally {
-      removeSubstitutes();
-    }
-    assertEquals(events.size, 7);
-  }));

@@ -34,6 +34,7 @@ import { type CommandCall, findCommand } from "./command_table.ts";
 import { runTogether, sharedKeyOf } from "./data_commands.ts";
 import type { Transaction, WatchedKey } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
+import { beginInTurn } from "./turns.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
 interface ReplySlot {
@@ -74,8 +75,6 @@ export class Session {
   isQuitting = false;
   /** How often commands of this connection may have changed a key. */
   writes = 0;
-  /** How many scripts without keys this connection has run. */
-  keylessScripts = 0;
   readonly #reader = new CommandReader();
   #writer = new ReplyWriter();
   #spare = new ReplyWriter();
@@ -193,10 +192,12 @@ export class Session {
         const room = publishes && !this.#hasPublished ? MAX_KEYS : keyCount;
         this.#hasPublished = publishes;
         if (!this.#hasRoom(room)) await this.#until(() => this.#hasRoom(room));
-        if (this.#isClosed || this.#closeIfStale()) break;
-        if (this.#phase !== "serving") continue;
-        const onSent = call instanceof ReplyError ? undefined : this.#time(call, ended);
-        this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount, onSent);
+        const waiting = beginInTurn(this, words, () => {
+          if (this.#isClosed || this.#closeIfStale() || this.#phase !== "serving") return;
+          const onSent = call instanceof ReplyError ? undefined : this.#time(call, ended);
+          this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount, onSent);
+        });
+        if (waiting) await waiting;
       }
       await this.#until(() => !this.isBusy);
     } catch (error) {

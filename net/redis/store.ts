@@ -21,6 +21,8 @@ import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { bulk, EncodedReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
+import { clientNumberOf, inLongTurn, inSlice } from "./turns.ts";
+import { SHORT_STEP_WORK } from "../../actors/runtime/long_turns.ts";
 
 /** Maps a failure code to the first word of its error reply, which clients check. Codes not listed here get `ERR`. */
 const CODES: Partial<Record<Failure["code"], string>> = {
@@ -144,11 +146,33 @@ export async function remove(client: Session, key: Uint8Array, database = client
 }
 
 /** Runs commands that only read, on values that were read before. Returns their replies. */
-export function runHere(client: Session, keys: FoundKeys, calls: readonly Arguments[]): EncodedReply[] {
+export async function runHere(
+  client: Session,
+  keys: FoundKeys,
+  calls: readonly Arguments[],
+): Promise<EncodedReply[]> {
+  try {
+    return await inSlice(client, () => runWithin(SHORT_STEP_WORK, client, keys, calls));
+  } catch (error) {
+    if (!(error instanceof RequestFailed) || error.failure.code !== "too-large") throw error;
+  }
+  return await inLongTurn(client, () => {
+    client.refuseIfStale();
+    return runWithin(LIMITS.stepWork, client, keys, calls);
+  });
+}
+
+function runWithin(
+  maxWork: number,
+  client: Session,
+  keys: FoundKeys,
+  calls: readonly Arguments[],
+): EncodedReply[] {
   const { options, environment: { random } } = client.server;
   // Without keys, a command that writes can only find a mistake in its arguments.
   const setting = {
     keys,
+    maxWork,
     nowMs: options.wallMs(),
     seed: random.integer(2 ** 32),
     mayWrite: keys.length === 0,
@@ -197,6 +221,7 @@ export function change(
       protocol,
       seed: random.integer(2 ** 32),
       mayWrite,
+      client: clientNumberOf(client),
     };
     if (inputs) {
       step = { ...step, inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) };

@@ -17,6 +17,7 @@ import { checkCall, runOnKey } from "./data_commands.ts";
 import { gather, replyBytesOf } from "./gather.ts";
 import { tagOf } from "./hash_tag.ts";
 import type { Session } from "./session.ts";
+import { beginInTurn } from "./turns.ts";
 import { distinct, RequestFailed, type WatchedVersion } from "./store.ts";
 import {
   type DatabaseKey,
@@ -186,7 +187,9 @@ class Execution {
   }
 
   async #runSingly(call: CommandCall): Promise<void> {
-    const reply = await replyOf(() => call.command.run(this.client, call.parameters));
+    const reply = await replyOf(() =>
+      beginInTurn(this.client, call.words, () => call.command.run(this.client, call.parameters))
+    );
     this.#replyBytes += replyBytesOf(reply);
     this.#replies.set(call, reply);
   }

@@ -146,6 +146,7 @@ const commands = fc.record({
   ...{ kind: fc.constant("commands"), calls: blob(), protocol: fc.constantFrom(2, 3), seed: u32 },
   mayWrite: fc.boolean(),
   user: fc.string(),
+  client: u32,
   watched: fc.record({ exists: fc.boolean(), context: blob() }),
   inputs: fc.array(fc.record({ name: blob(), held: fc.option(fc.record({ value: blob() })) })),
 }, { requiredKeys: ["kind", "calls", "protocol", "seed", "mayWrite"] });

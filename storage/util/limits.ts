@@ -81,7 +81,9 @@ export const LIMITS = {
   mailbox: 65536,
   /** Messages that an actor handles before the next actor has its turn. */
   messagesPerSlice: 64,
-  /** Messages that a node handles before the event loop can serve sockets and timers again. */
+  /** How long actors and ports work before the event loop can serve sockets and timers again. */
+  sliceMs: 10,
+  /** The same in messages, for a simulated clock. */
   messagesPerTurn: 10_000,
   /** Maximum number of requests between actors (`ask`) that wait for a reply on one node. */
   asks: 65536,

@@ -84,6 +84,8 @@ const commands = struct({
   inputs: optional(4, array(u32, input)),
   /** The name of the user, only for the slow requests of the leader. */
   user: optional(8, text(u16)),
+  /** Names the client's connection, so that the long steps of different clients take turns. */
+  client: optional(16, u32),
   /** The result of `encodeCalls`. */
   calls: rest,
 });

@@ -1,0 +1,84 @@
+/**
+ * Lets the long steps of a node run one at a time, with rests between them.
+ *
+ * The problem: a script or a SORT runs without a pause, for up to a quarter of a second. If sixteen clients send one
+ * each, the node is silent for four seconds, and its peers count it as lost.
+ *
+ * The naive attempt is to serve the sockets once between two steps. But a small request needs several messages and a
+ * sync, and would wait for another step at each of them.
+ *
+ * The idea: long steps wait in one queue, and after each of them the queue rests for as long as the step has taken. So
+ * they get at most half of the time, and small requests finish in the other half. After its turn a client moves back in
+ * the queue, and further after a longer turn (Zhang, "VirtualClock", SIGCOMM 1990).
+ *
+ * Nobody knows in advance whether a step is long. But a step that is stopped changes nothing. So each step first runs
+ * with {@link SHORT_STEP_WORK}. If that is too little, it asks for a turn here, and then runs again.
+ */
+
+import type { Clock, Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { Recent } from "../../storage/util/recent.ts";
+import type { LongTurn } from "./actor.ts";
+
+/** The work that a step may do without a long turn. It fits into a slice. */
+export const SHORT_STEP_WORK = LIMITS.stepWork / 64;
+/** Limits the rest. A longer turn has waited for other nodes, which has left the event loop free. */
+const MAX_REST_MS = 500;
+/** After its turn, a client lets newcomers go first for this many times the length of the turn. */
+const SETBACK_FACTOR = 64;
+
+interface TurnRequest {
+  readonly client: number;
+  readonly askedAt: number;
+  onTurn(): void;
+}
+
+export class LongTurns {
+  readonly #waiting = new Set<TurnRequest>();
+  /** The requests of a client count as if they had not arrived before this time. */
+  readonly #notBefore = new Recent<number, number>(LIMITS.connections);
+  #holder: TurnRequest | null = null;
+  #takenAt = 0;
+  #rest: Timer | null = null;
+
+  constructor(readonly clock: Pick<Clock, "now" | "after">) {}
+
+  get isTaken(): boolean {
+    return this.#holder !== null;
+  }
+
+  /** Implements `Turns.askForLongTurn`. */
+  ask(client: number, onTurn: () => void): LongTurn {
+    const request = { client, askedAt: this.clock.now(), onTurn };
+    this.#waiting.add(request);
+    if (this.#holder === null && this.#rest === null) this.#grant();
+    return { end: () => this.#end(request) };
+  }
+
+  close(): void {
+    this.#rest?.cancel();
+    this.#holder = null;
+  }
+
+  #end(request: TurnRequest): void {
+    this.#waiting.delete(request);
+    if (request !== this.#holder) return;
+    const now = this.clock.now();
+    const tookMs = Math.min(MAX_REST_MS, now - this.#takenAt);
+    this.#notBefore.set(request.client, now + SETBACK_FACTOR * tookMs);
+    this.#holder = null;
+    this.#rest = this.clock.after(tookMs, () => this.#grant());
+  }
+
+  #grant(): void {
+    this.#rest = null;
+    if (this.#waiting.size === 0) return;
+    const rank = ({ client, askedAt }: TurnRequest) =>
+      Math.max(askedAt, this.#notBefore.get(client) ?? askedAt);
+    const next = this.#waiting.values().reduce((first, one) => rank(one) < rank(first) ? one : first);
+    this.#waiting.delete(next);
+    this.#holder = next;
+    this.#takenAt = this.clock.now();
+    next.onTurn();
+  }
+}

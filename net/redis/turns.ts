@@ -1,0 +1,36 @@
+/** Shares the event loop among the connections of the Redis port (`actors/runtime/scheduler.ts`). */
+
+import type { Arguments } from "../../actors/datatypes/arguments.ts";
+import type { Session } from "./session.ts";
+
+/** A command with more words may need more than a slice to check its keys and to put them in order. */
+const MAX_SHORT_WORDS = 4_096;
+
+/** Names a connection at all nodes. Ports start at different times, so their numbers rarely meet, which is harmless. */
+export function clientNumberOf({ id, server }: Session): number {
+  return (server.startedAt * 2 ** 20 + id) >>> 0;
+}
+
+/** Runs a short task of a connection, at once if the slice has time left. */
+export function inSlice<T>(client: Session, task: () => T): T | Promise<Awaited<T>> {
+  return client.server.context.turns.inSlice(clientNumberOf(client), task);
+}
+
+/** Runs a long task of a connection, when it has the node's long turn. The turn ends when `task` returns. */
+export async function inLongTurn<T>(client: Session, task: () => T): Promise<Awaited<T>> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const turn = client.server.context.turns.askForLongTurn(clientNumberOf(client), resolve);
+  await promise;
+  return await inSlice(client, () => {
+    try {
+      return task();
+    } finally {
+      turn.end();
+    }
+  });
+}
+
+/** Calls `begin`, which begins the command with these words, in the kind of turn that the command needs. */
+export function beginInTurn<T>(client: Session, words: Arguments, begin: () => T): T | Promise<Awaited<T>> {
+  return words.length > MAX_SHORT_WORDS ? inLongTurn(client, begin) : inSlice(client, begin);
+}
