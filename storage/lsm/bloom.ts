@@ -28,9 +28,13 @@ function stepOf(hash: number): number {
 
 // Below, `>>> 0` lets V8 compute `%` with 32-bit integers. With floating-point numbers, `%` takes twice as long.
 
-/** Builds a Bloom filter. `hashes` has the {@link filterHash} of each key. */
-export function buildFilter(hashes: readonly number[]): Uint8Array {
-  const filter = new Uint8Array(Math.max(8, Math.ceil(hashes.length * BITS_PER_KEY / 8)));
+/** Returns an empty Bloom filter with room for this many keys. */
+export function emptyFilter(keyCount: number): Uint8Array {
+  return new Uint8Array(Math.max(8, Math.ceil(keyCount * BITS_PER_KEY / 8)));
+}
+
+/** Adds keys to a Bloom filter, by default to a new one. `hashes` has the {@link filterHash} of each key. */
+export function buildFilter(hashes: readonly number[], filter = emptyFilter(hashes.length)): Uint8Array {
   const bits = filter.length * 8 >>> 0;
   for (const hash of hashes) {
     const step = stepOf(hash);

@@ -115,6 +115,7 @@ export async function writeTables(tree: LsmTree, run: Run, turn: Yield): Promise
   let writer: TableWriter | null = null;
   let syncedBytes = 0;
   const end = async (full: TableWriter) => {
+    for (const _ of full.filtering()) await turn();
     const table = full.finish(age);
     await syncing(full.file.sync());
     full.file.close();

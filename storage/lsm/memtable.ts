@@ -20,6 +20,8 @@ const IS_REMOVED = 1;
 const NOTHING = new Uint8Array(0);
 /** Memory that an entry takes in addition to its key and record. */
 const ENTRY_BYTES = 48;
+/** Small partitions share one step of sorting, until they have this many keys together. */
+const SORT_STEP_KEYS = 2_048;
 
 /** Maps the keys of all partitions to their records. Removed keys stay in the memtable, and are marked as removed. */
 export class Memtable {
@@ -100,7 +102,14 @@ export class Memtable {
 
   /** Sort all keys in steps, before the whole memtable is read. Do not write to the memtable meanwhile. */
   *sorting(): Generator<void, void, void> {
-    for (const partition of this.partitions()) yield* this.#index.ordering(partition);
+    let sortedKeys = 0;
+    for (const partition of this.partitions()) {
+      yield* this.#index.ordering(partition);
+      sortedKeys += this.#index.count(partition);
+      if (sortedKeys < SORT_STEP_KEYS) continue;
+      sortedKeys = 0;
+      yield;
+    }
   }
 
   /** Add an entry to the totals if `by` is 1. Subtract the entry if `by` is -1. */

@@ -12,7 +12,7 @@ import { HEAD_BYTES } from "../engine/engine.ts";
 import { writeAll } from "../engine/files.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { BlockBuilder } from "./block.ts";
-import { buildFilter, filterHash } from "./bloom.ts";
+import { buildFilter, emptyFilter, filterHash } from "./bloom.ts";
 import { type Cursor, REMOVED } from "./cursor.ts";
 import { COMPRESSION, encodeFooter, FRAME, FRAME_HEADER_BYTES, sealFrame } from "./format.ts";
 import { boundBetween, IndexBuilder } from "./index.ts";
@@ -25,6 +25,8 @@ const WRITE_BYTES = 256 * 1024;
 const WORTHWHILE = 1 / 8;
 /** A record gets a copy of its head if it is this many times as long as a block, and as a head. */
 const LARGE_TIMES = 4;
+/** One step adds this many keys to the filter. */
+const FILTER_STEP_KEYS = 16_384;
 
 export interface TableOptions {
   readonly number: number;
@@ -39,7 +41,9 @@ export class TableWriter {
   readonly #options: TableOptions;
   readonly #block = new BlockBuilder();
   readonly #index = new IndexBuilder();
+  /** The hashes of the keys that are not in the filter yet. */
   readonly #hashes: number[] = [];
+  #filter: Uint8Array | undefined;
   /** Encoded parts of the table that are not written to the file yet. */
   readonly #pending = new ByteWriter(8 * 1024);
   #writtenBytes = 0;
@@ -90,11 +94,20 @@ export class TableWriter {
     contents.sizeBytes += keyBytes - PARTITION_BYTES + length;
   }
 
+  /** Builds most of the filter in steps, so that `finish` is short. Add no entry afterwards. */
+  *filtering(): Generator<void, void, void> {
+    this.#filter = emptyFilter(this.#hashes.length);
+    while (this.#hashes.length > FILTER_STEP_KEYS) {
+      buildFilter(this.#hashes.splice(-FILTER_STEP_KEYS), this.#filter);
+      yield;
+    }
+  }
+
   /** Write the rest of the table, which must have at least one entry. The file is not synced. @throws {DiskError} */
   finish(age: number): TableMeta {
     this.#endBlock();
     const { number, seed } = this.#options;
-    const filterAt = this.#frame(FRAME.filter, COMPRESSION.none, buildFilter(this.#hashes));
+    const filterAt = this.#frame(FRAME.filter, COMPRESSION.none, buildFilter(this.#hashes, this.#filter));
     const indexAt = this.#frame(FRAME.index, COMPRESSION.none, this.#index.finish());
     this.#write();
     const footer = encodeFooter({ number, seed, filterAt, indexAt });
