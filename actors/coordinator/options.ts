@@ -29,6 +29,6 @@ export interface CoordinatorOptions {
    * round with the number `sealed`, because they could bring back a value whose tombstone is gone.
    */
   readonly gcRounds: Pick<GcRounds, "sealed">;
-  /** The budget for background work, such as read repair. It gets smaller when client requests take too long. */
+  /** The budget for background work, such as read repair. It gets smaller while the node has clients. */
   readonly budget: Pick<Budget, "observe" | "trySpend">;
 }

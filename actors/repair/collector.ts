@@ -73,6 +73,8 @@ const ASK = { timeoutMs: 5_000 };
 /** The timeout for those steps of tombstone collection in which a member must ask other members before it answers. */
 const LONG = { timeoutMs: 20_000 };
 const MAX_LISTED = 16_384;
+/** A store serves no client while it looks up the keys of one message. */
+const SLICE_KEYS = 250;
 
 export function collector(options: CollectorOptions): NodeActor<CollectorProtocol> {
   return {
@@ -100,8 +102,8 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
 class RoundAborted extends Error {}
 
 export class Collector {
-  /** For each partition: the keys that the latest tombstone collection has selected for cleanup. */
-  #listed = new Map<number, readonly RemovableKey[]>();
+  /** The keys that the latest tombstone collection has selected for cleanup, in slices. */
+  #listed: (readonly [partition: number, keys: readonly RemovableKey[]])[] = [];
   #says = "";
   #waitedFor: readonly NodeId[] = [];
 
@@ -196,13 +198,16 @@ export class Collector {
     const store = storeOf(this.context, null);
     const { runId, isWell } = await store.ask("describeRun", {}, ASK);
     const canTakePart = isWell && ring.change === null && ring.epoch === asked;
-    this.#listed = new Map();
+    this.#listed = [];
     let listed = 0;
     const removable = canTakePart ? await store.ask("listRemovable", { most: MAX_LISTED }, ASK) : [];
     for (const { partition, keys } of removable) {
-      const agreed = selectAgreedKeys(keys, await this.askOwners(ring, partition, keys));
-      if (agreed.length > 0) this.#listed.set(partition, agreed);
-      listed += agreed.length;
+      for (let from = 0; from < keys.length; from += SLICE_KEYS) {
+        const slice = keys.slice(from, from + SLICE_KEYS);
+        const agreed = selectAgreedKeys(slice, await this.askOwners(ring, partition, slice));
+        if (agreed.length > 0) this.#listed.push([partition, agreed]);
+        listed += agreed.length;
+      }
     }
     const { announced, isSure } = gcRounds.report();
     return { epoch: ring.epoch, isWell: canTakePart && isSure, announced, runId, listed };
@@ -235,7 +240,7 @@ export class Collector {
   async collect(step: GcStep): Promise<{ removed: number }> {
     const { gcRounds, ring } = this.options;
     const listed = this.#listed;
-    this.#listed = new Map();
+    this.#listed = [];
     let removed = 0;
     if (gcRounds.sealed !== step.round || !await this.#isSame(step)) return { removed };
     for (const [partition, keys] of listed) {

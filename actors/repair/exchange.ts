@@ -173,7 +173,7 @@ export interface ExchangeOutcome {
 }
 
 const ASK = { timeoutMs: 5_000 };
-const BUSY_MS = 10;
+const BUSY_MS = 2;
 const BATCH_KEYS = 250;
 /** A partition with at most this many keys can travel together with others. */
 const SMALL_KEYS = 128;

@@ -19,6 +19,8 @@ export interface ExpirerOptions {
 }
 
 const LOOK_MS = 1_000;
+/** The requests of clients wait behind the deletes of at most this many keys. */
+const KEYS_IN_FLIGHT = 64;
 const ASK = { timeoutMs: 5_000 };
 
 export function expirer(options: ExpirerOptions): NodeActor<ExpirerProtocol> {
@@ -38,7 +40,9 @@ async function lookAll(
     const step = nowMs === null ? null : await store.ask("expired", { nowMs }, ASK).catch(() => null);
     if (step === null) return;
     await options.budget.spend(step.readBytes);
-    await Promise.all(step.due.map((key) => expire(context, key)));
+    for (let from = 0; from < step.due.length; from += KEYS_IN_FLIGHT) {
+      await Promise.all(step.due.slice(from, from + KEYS_IN_FLIGHT).map((key) => expire(context, key)));
+    }
   }
 }
 

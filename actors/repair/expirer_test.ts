@@ -110,3 +110,14 @@ Deno.test("expirer: if the leader gives no answer, it goes on with the other key
   silence.resolve(false);
   await system.stop();
 });
+
+Deno.test("expirer: it has at most 64 keys in flight, so that clients do not wait behind all of them", async () => {
+  const silence = Promise.withResolvers<boolean>();
+  const keys = Array.from({ length: 200 }, (_, at) => `${at}`);
+  const { look, system } = await begin([stepOf(...keys)], { read: () => silence.promise });
+  const countReads = async () => (await look()).filter((one) => one.startsWith("read")).length;
+  assertEquals(await countReads(), 64);
+  silence.resolve(false);
+  assertEquals(await countReads(), 136);
+  await system.stop();
+});

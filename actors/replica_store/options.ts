@@ -6,7 +6,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { GcRoundsView } from "../dynamo/recovery/gc_rounds.ts";
 import type { Space } from "./commit_groups.ts";
-import type { SenderBudget } from "./sender.ts";
+import type { Budget } from "../runtime/budget.ts";
 import type { TrustRef } from "../dynamo/recovery/trust.ts";
 import type { NodeContext } from "../messages/directory.ts";
 
@@ -35,7 +35,7 @@ export interface ReplicaStoreOptions {
   /** Decides which writes the disk has space for. Default: all. */
   readonly space?: Space;
   /** Limits how fast the store sends objects to nodes that copy or repair a partition. Default: no limit. */
-  readonly budget?: SenderBudget;
+  readonly budget?: Pick<Budget, "charge" | "pieceBytes" | "beginSlice" | "restMs" | "onRequest">;
   /** Called when a membership change is over, and the store has dropped the partitions that it has handed over. */
   readonly onHandedOver?: () => void;
   /** Returns why this node refuses all client writes now; null if it accepts them. */

@@ -166,17 +166,31 @@ class ReplicaStore {
         copied.catch(() => {}); // avoids an unhandled rejection if the caller has stopped
         return { copied };
       },
-      expired: ({ nowMs }) => this.#expired(nowMs),
       describe: () => this.#describe(),
       watch: ({ key, port }, from) => from && this.#notifier.watch(key, port, from.node),
       sweepWatches: () => this.#notifier.sweep(),
-      ...this.#treeHandlers(),
-      ...this.#collectionHandlers(),
+      listKeys: (body) => partitions.mayCompare(body) ? this.#index.listings.list(body) : NO_LISTING,
+      ...this.#inSlices({
+        expired: ({ nowMs }: { nowMs: number }) => this.#expired(nowMs),
+        ...this.#treeHandlers(),
+        ...this.#collectionHandlers(),
+      }),
     };
   }
 
-  #treeHandlers(): Handlers<TreeProtocol & Pick<ReplicaStoreProtocol, "readSmall" | "mergeSmall">> {
-    const { trees, listings } = this.#index;
+  /** Makes the time of these handlers count against the budget for background work. */
+  #inSlices<H extends Record<string, (...message: never[]) => unknown>>(handlers: H): H {
+    const counted = Object.entries(handlers).map(([kind, handler]) => [kind, (...message: never[]) => {
+      this.options.budget?.beginSlice();
+      return handler(...message);
+    }]);
+    return Object.fromEntries(counted);
+  }
+
+  #treeHandlers(): Handlers<
+    Omit<TreeProtocol, "listKeys"> & Pick<ReplicaStoreProtocol, "readSmall" | "mergeSmall">
+  > {
+    const { trees } = this.#index;
     const sender = new Sender(trees, this.options.budget);
     const { groups } = this.#objects;
     const { gcRounds } = this.options;
@@ -195,7 +209,6 @@ class ReplicaStore {
       treeDigests: (body) =>
         partitions.mayCompare(body) ? trees.digests(body.partition, body.cuts) : NO_DIGESTS,
       treeKeys: (body) => partitions.mayCompare(body) ? sender.keys(body, gcRounds.announced) : NO_KEYS,
-      listKeys: (body) => partitions.mayCompare(body) ? listings.list(body) : NO_LISTING,
       treeObjects: (body) =>
         partitions.mayCompare(body) ? sender.objects(body, gcRounds.announced) : NO_OBJECTS,
       treeMerge: (body) => {
@@ -288,6 +301,7 @@ class ReplicaStore {
    */
   #onRead(read: ReplicaRead): void {
     if (this.context.environment.clock.now() >= read.deadline) return;
+    this.options.budget?.onRequest();
     const { partition, key } = read;
     const misplaced = this.#misplaced(read);
     if (misplaced !== null) return this.#objects.answerRead(read, { ok: false, ...misplaced });
@@ -365,6 +379,7 @@ class ReplicaStore {
     const incoming = isFastPath ? null : objects.accept(body, refusal);
     if (incoming === null && !isFastPath) return;
     const isRepair = body.correlationId === NO_REPLY;
+    if (!isRepair) this.options.budget?.onRequest();
     const local = isRepair
       ? objects.read(body.partition, body.key)
       : objects.recall(body.partition, body.key);

@@ -17,7 +17,7 @@ import type { Budget } from "../runtime/budget.ts";
 import type { Trees } from "./trees.ts";
 
 /** The part of the budget for background work that a sender uses. */
-export type SenderBudget = Pick<Budget, "charge" | "pieceBytes">;
+type SenderBudget = Pick<Budget, "charge" | "pieceBytes">;
 
 /** Each key counts as this many more bytes, because a small object takes almost as long to handle as a larger one. */
 const KEY_COST_BYTES = 256;

@@ -25,7 +25,7 @@ const MAX = 65_536;
 /** It remembers fewer long keys: their hex strings have about this size together. */
 const MAX_BYTES = 8 * 1024 * 1024;
 
-/** The pause between two steps of building the hash trees. A failed step is retried after `SURVEY_RETRY_MS`. */
+/** The least pause between two steps of building the hash trees. A failed step is retried after `SURVEY_RETRY_MS`. */
 const SURVEY_PAUSE_MS = 1;
 const SURVEY_RETRY_MS = 1_000;
 
@@ -39,13 +39,15 @@ export class UpkeepKeys {
   readonly expiry: ExpiryIndex;
   readonly trees: Trees;
   readonly listings: Listings;
+  readonly #budget: ReplicaStoreOptions["budget"];
   #isSurveying = false;
 
   constructor(
-    { leafKeys, longHistory, memory }: ReplicaStoreOptions,
+    { leafKeys, longHistory, memory, budget }: ReplicaStoreOptions,
     readonly objects: ObjectStore,
     readonly context: Pick<NodeContext<ReplicaStoreProtocol>, "after">,
   ) {
+    this.#budget = budget;
     this.histories = new KnownKeys((object) => hasLongHistory(object, longHistory));
     this.expiry = new ExpiryIndex(objects, memory?.expiry);
     this.trees = new Trees({
@@ -91,7 +93,8 @@ export class UpkeepKeys {
       if (result === "done") result = await known.search(this.objects);
     }
     this.#isSurveying = false;
-    if (result !== "done") this.#surveyAfter(result === "more" ? SURVEY_PAUSE_MS : SURVEY_RETRY_MS);
+    const pauseMs = Math.max(SURVEY_PAUSE_MS, this.#budget?.restMs ?? 0);
+    if (result !== "done") this.#surveyAfter(result === "more" ? pauseMs : SURVEY_RETRY_MS);
   }
 
   #surveyAfter(delayMs: number): void {

@@ -7,12 +7,17 @@
  * A node that sends objects to another node calls {@link Budget.charge}, and tells the receiver how long to rest. So a
  * transfer runs at the rate of the busier node, even if the receiver has no clients yet.
  *
- * The budget is a rate of bytes per second, which `rate_control.ts` adjusts to the latency of client requests.
+ * Bytes say little about the cost: a MiB of tiny values keeps the event loop busy a hundred times as long as one large
+ * value. So while the node has clients, the budget also counts time. Work comes in slices of a few milliseconds, and
+ * rests after each, so that it gets `LIMITS.backgroundShare` of the time. Without clients it never rests for its time.
+ *
+ * A slice counts until the end of its turn of the event loop. That includes the messages and disk writes that it
+ * causes. It also includes the requests of that turn, so the work gives way further on a busy node or machine.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { LatencyWindow, RateControl, type RateLimits } from "./rate_control.ts";
+import { LatencyWindow } from "./latency_window.ts";
 
 /** The settings for background work that an operator can change. */
 export type BudgetSettings = {
@@ -33,14 +38,14 @@ export type BudgetStatus = BudgetSettings & {
   readonly p99Ms: number | null;
 };
 
-const TICK_MS = 1_000;
-/**
- * One piece of a transfer has the bytes that the rate allows in this time, within the bounds below. If requests take
- * longer, their latency counts instead: a request for a piece waits as long, and could not reach the rate otherwise.
- */
-const PIECE_MS = 8;
-const PIECE_MIN_BYTES = 32 * 1024;
-const PIECE_MAX_BYTES = 512 * 1024;
+/** A node has clients if it has got this many requests within this time. The probes of a monitor are fewer. */
+const CLIENTS = { requests: 8, withinMs: 1_000 };
+/** A slice counts as at most this long. A longer turn has had a long step, or the process was suspended. */
+const MAX_SLICE_MS = 50;
+/** One piece of a transfer has this part of the bytes of a second, within the bounds below. */
+const PIECES_PER_S = 128;
+const MAX_PIECE_BYTES = 512 * 1024;
+const MIN_PIECE_BYTES = 32 * 1024;
 
 interface Waiting {
   readonly sizeBytes: number;
@@ -59,38 +64,70 @@ export class Budget implements Throttle {
   readonly #latencies = new LatencyWindow();
   readonly #waiting: Waiting[] = [];
   #settings: BudgetSettings = { maxBytesPerS: null, isPaused: false };
-  readonly #control = new RateControl(LIMITS.backgroundBytesPerS);
   #spentBytes = 0;
-  /** The value of `#spentBytes` when the current second began. */
-  #spentBeforeBytes = 0;
-  /** Whether the rate has held up any work in the current second. */
-  #wasShort = false;
-  /** The clients' latency in the last second; null if there were too few requests. */
-  #p99Ms: number | null = null;
+  /** The requests that have come since `#countedFrom`. */
+  #requests = 0;
+  #countedFrom = -Infinity;
+  #hasClientsUntil = -Infinity;
+  /** When the work has rested enough for all slices that have ended. */
+  #restsUntil = -Infinity;
+  /** Ends the slice that runs now. */
+  #sliceEnd: Timer | null = null;
   /** Bytes that can be transferred now. Negative for some time after a large transfer. */
   #availableBytes = 0;
   #filledAt: number;
-  /** The current second on the clock. The rate was adjusted for all earlier ones. */
-  #second: number;
   #timer: Timer | null = null;
 
   constructor(readonly clock: Clock) {
     this.#filledAt = clock.now();
-    this.#second = Math.floor(this.#filledAt / TICK_MS);
+  }
+
+  get #hasClients(): boolean {
+    return this.clock.now() < this.#hasClientsUntil;
   }
 
   get #bytesPerS(): number {
-    return this.#control.rateWithin(this.#limits());
+    const maxBytesPerS = this.#settings.maxBytesPerS ?? LIMITS.backgroundBytesPerS;
+    return Math.min(maxBytesPerS, this.#hasClients ? LIMITS.backgroundBesideClientsBytesPerS : Infinity);
   }
 
   get pieceBytes(): number {
-    this.#tick();
-    const sizeBytes = Math.floor(this.#bytesPerS * Math.max(PIECE_MS, this.#p99Ms ?? 0) / 1000);
-    return Math.min(PIECE_MAX_BYTES, Math.max(PIECE_MIN_BYTES, sizeBytes));
+    return Math.min(MAX_PIECE_BYTES, Math.max(MIN_PIECE_BYTES, Math.floor(this.#bytesPerS / PIECES_PER_S)));
   }
 
+  /** How long the next slice should wait because of the time that earlier ones have taken. */
+  get restMs(): number {
+    return Math.max(0, this.#restsUntil - this.clock.now());
+  }
+
+  /** Notes a call of a client that this node has answered. */
   observe(elapsedMs: number): void {
     this.#latencies.observe(elapsedMs, this.clock.now());
+    this.onRequest();
+  }
+
+  /** Notes a request. A replica calls this too, because it serves the clients of other nodes. */
+  onRequest(): void {
+    if (++this.#requests < CLIENTS.requests) return;
+    const now = this.clock.now();
+    if (now - this.#countedFrom <= CLIENTS.withinMs) this.#hasClientsUntil = now + CLIENTS.withinMs;
+    this.#requests = 0;
+    this.#countedFrom = now;
+  }
+
+  /** Counts the rest of this turn of the event loop as background work. `spend` and `asker` do so by themselves. */
+  beginSlice(): void {
+    if (this.#sliceEnd !== null || !this.#hasClients) return;
+    const begunAt = this.clock.now();
+    this.#sliceEnd = this.clock.after(0, () => {
+      const now = this.clock.now();
+      const tookMs = Math.min(MAX_SLICE_MS, now - begunAt);
+      const restsUntil = Math.max(this.#restsUntil, now - tookMs) + tookMs / LIMITS.backgroundShare;
+      // Not all work of other nodes rests, and its debt must not stop the work of this node for ever.
+      this.#restsUntil = Math.min(restsUntil, now + MAX_SLICE_MS / LIMITS.backgroundShare);
+      this.#sliceEnd = null;
+      if (this.#timer === null) this.#serve();
+    });
   }
 
   spend(sizeBytes: number): Promise<void> {
@@ -100,11 +137,7 @@ export class Budget implements Throttle {
   /** Takes bytes from the budget, or returns false if that would mean waiting. For work that can be done later. */
   trySpend(sizeBytes: number): boolean {
     this.#tick();
-    if (this.#settings.isPaused) return false;
-    if (this.#availableBytes < 0 || this.#waiting.length > 0) {
-      this.#wasShort = true;
-      return false;
-    }
+    if (this.#settings.isPaused || this.#availableBytes < 0 || this.#waiting.length > 0) return false;
     this.#take(sizeBytes);
     return true;
   }
@@ -118,11 +151,7 @@ export class Budget implements Throttle {
     // Give the node's own work a turn. Otherwise two receivers could keep the budget in debt for ever.
     if (!this.#settings.isPaused && this.#waiting.length > 0) this.#grant();
     this.#take(sizeBytes);
-    // Beside clients, saved bytes do not shorten the rest, because the clients would feel a burst of pieces.
-    const owedBytes = Math.max(this.#p99Ms === null ? 0 : sizeBytes, -this.#availableBytes);
-    const restMs = Math.floor(1000 * owedBytes / this.#bytesPerS);
-    this.#wasShort ||= restMs > 0;
-    return restMs;
+    return Math.floor(Math.max(this.restMs, this.#debtMs));
   }
 
   /**
@@ -138,6 +167,7 @@ export class Budget implements Throttle {
         if (!isWaiting) this.#enqueue({ sizeBytes, go: () => void (isServed = true) });
         isWaiting = !isServed;
         isServed = false;
+        if (!isWaiting) this.beginSlice();
         return !isWaiting;
       },
     };
@@ -161,6 +191,7 @@ export class Budget implements Throttle {
 
   /** Called when the node stops. Lets all waiting tasks continue. */
   close(): void {
+    this.#sliceEnd?.cancel();
     this.#timer?.cancel();
     this.#timer = null;
     for (const { go } of this.#waiting.splice(0)) go();
@@ -168,32 +199,41 @@ export class Budget implements Throttle {
 
   #enqueue(request: Waiting): void {
     this.#waiting.push(request);
-    this.#serve();
+    if (this.#timer === null) this.#serve();
   }
 
-  #limits(): RateLimits {
-    const maxBytesPerS = this.#settings.maxBytesPerS ?? LIMITS.backgroundBytesPerS;
-    const minBytesPerS = Math.min(maxBytesPerS, LIMITS.backgroundMinBytesPerS);
-    return { minBytesPerS, maxBytesPerS };
+  /** How long it takes until the budget has bytes again. */
+  get #debtMs(): number {
+    return Math.max(0, -1000 * this.#availableBytes / this.#bytesPerS);
   }
 
-  /** Serves waiting requests while the budget has bytes left, and sets a timer for the others. */
-  #serve(): void {
+  /**
+   * Serves waiting requests while the budget has bytes and time left, and sets a timer for the others. A request rests
+   * only once, however many slices other nodes ask for meanwhile.
+   */
+  #serve(hasRested = false): void {
     this.#timer?.cancel();
     this.#timer = null;
     this.#tick();
-    if (this.#settings.isPaused) return;
-    while (this.#waiting.length > 0 && this.#availableBytes >= 0) this.#grant();
-    if (this.#waiting.length === 0) return;
-    this.#wasShort = true;
-    const waitMs = Math.min(TICK_MS, 1 + (-this.#availableBytes / this.#bytesPerS) * 1000);
-    this.#timer = this.clock.after(waitMs, () => this.#serve());
+    while (!this.#settings.isPaused && this.#waiting.length > 0 && (hasRested || this.#sliceEnd === null)) {
+      const waitMs = Math.max(this.#debtMs, hasRested ? 0 : this.restMs);
+      if (waitMs > 0) {
+        this.#timer = this.clock.after(
+          Math.min(CLIENTS.withinMs, Math.ceil(waitMs)),
+          () => this.#serve(true),
+        );
+        return;
+      }
+      this.#grant();
+      hasRested = false;
+    }
   }
 
   /** Lets the first waiting task continue. */
   #grant(): void {
     const { sizeBytes, go } = this.#waiting.shift()!;
     this.#take(sizeBytes);
+    this.beginSlice();
     go();
   }
 
@@ -203,19 +243,9 @@ export class Budget implements Throttle {
     this.#spentBytes += sizeBytes;
   }
 
-  /** Updates the rate, and the number of bytes that can be transferred now. */
+  /** Updates the number of bytes that can be transferred now. */
   #tick(): void {
     const now = this.clock.now();
-    // After a long idle time, make at most 60 of the missed rate updates. That is enough to reach the highest rate.
-    const second = Math.floor(now / TICK_MS);
-    for (this.#second = Math.max(this.#second, second - 60); this.#second < second; this.#second++) {
-      const p99Ms = this.#latencies.p99OfSecond(this.#second);
-      const spentBytes = this.#spentBytes - this.#spentBeforeBytes;
-      this.#control.onSecond({ p99Ms, spentBytes, wasShort: this.#wasShort }, this.#limits());
-      this.#spentBeforeBytes = this.#spentBytes;
-      this.#wasShort = false;
-      this.#p99Ms = p99Ms;
-    }
     this.#availableBytes += this.#bytesPerS * (now - this.#filledAt) / 1000;
     this.#availableBytes = Math.min(this.#availableBytes, this.#bytesPerS / 10);
     this.#filledAt = now;

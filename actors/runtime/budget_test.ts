@@ -3,55 +3,80 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { FakeClock } from "./testing/fake.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { Budget } from "./budget.ts";
-import * as controlModule from "./rate_control.ts";
-import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { sleep } from "../../storage/env/sleep.ts";
 
 const CHUNK = 256 * 1024;
-/** Bytes that background work may spend in a second while no client request is slow. */
+/** Bytes that background work may spend in a second while there are no clients. */
 const SECOND = LIMITS.backgroundBytesPerS;
 
-/** Spends for `forMs`, and returns bytes per second. `requestMs` gives the clients' latency at each rate. */
-async function spending(forMs: number, requestMs: ((bytesPerS: number) => number) | null) {
+/**
+ * Runs two tasks in slices of `sizeBytes` and `sliceMs`. `requestsPerS` has the clients' rate in each second. Returns
+ * the number of slices in each second.
+ */
+async function slices(
+  sizeBytes: number,
+  sliceMs: number,
+  requestsPerS: readonly number[],
+): Promise<number[]> {
   const world = new Simulation({ seed: 1 });
   const { clock } = world.environment("n1");
   const budget = new Budget(clock);
-  let isOver = false;
-  const spender = (async () => {
-    while (!isOver) await budget.spend(CHUNK);
-  })();
-  for (let ms = 0; ms < forMs; ms += 40) {
-    if (requestMs !== null) budget.observe(requestMs(budget.status().bytesPerS));
-    await world.runFor(40);
+  const counts: number[] = [];
+  let count = 0;
+  const work = async () => {
+    while (counts.length < requestsPerS.length) {
+      await sleep(clock, 0);
+      await budget.spend(sizeBytes);
+      world.work(sliceMs);
+      count++;
+    }
+  };
+  const tasks = Promise.all([work(), work()]);
+  for (const rate of requestsPerS) {
+    for (let request = 0; request < rate; request++) {
+      budget.onRequest();
+      await world.runFor(1_000 / rate);
+    }
+    counts.push(count);
+    count = 0;
   }
-  const { spentBytes } = budget.status();
-  isOver = true;
-  budget.close();
-  await spender;
-  return spentBytes / forMs * 1000;
+  await world.complete(tasks);
+  return counts;
 }
 
 function assertAbout(actual: number, expected: number): void {
   assert(actual > 0.8 * expected && actual < 1.2 * expected, `${actual}, not about ${expected}`);
 }
 
-/** The latency of clients that feel any background work above twice its lowest rate. */
-const disturbed = (bytesPerS: number) => bytesPerS > 2 * LIMITS.backgroundMinBytesPerS ? 15 : 5;
-
-Deno.test("budget: background work may use the full rate, but only a small part of it while it slows clients down", async () => {
-  assertAbout(await spending(10_000, null), LIMITS.backgroundBytesPerS);
-  assert(await spending(60_000, () => 200) > LIMITS.backgroundBytesPerS / 2);
-  const slow = await spending(60_000, disturbed);
-  assert(slow < LIMITS.backgroundBytesPerS / 8, `${slow}`);
-  assert(slow > LIMITS.backgroundMinBytesPerS / 2, `${slow}`);
+Deno.test("budget: work on tiny values uses an idle node fully, and gives way within a second when clients come", async () => {
+  const [idle, , busy, , , idleAgain] = await slices(100, 4, [2, 50, 50, 2, 2, 2]);
+  assertAbout(idle!, 250);
+  assertAbout(busy!, 250 * LIMITS.backgroundShare);
+  assertAbout(idleAgain!, 250);
 });
 
-testWithSubstitutes(
-  "planted bug: background work does not slow down when client latency rises; the test detects it",
-  async () => {
-    substitute(controlModule, () => ({ isHeldUp: () => false }));
-    assert(await spending(60_000, disturbed) > LIMITS.backgroundBytesPerS / 8);
-  },
-);
+Deno.test("budget: work on large values takes little time, so its bytes limit it", async () => {
+  const [idle, , busy] = await slices(CHUNK, 0.1, [2, 50, 50]);
+  assertAbout(idle! * CHUNK, SECOND);
+  assertAbout(busy! * CHUNK, LIMITS.backgroundBesideClientsBytesPerS);
+});
+
+Deno.test("budget: slices for other nodes make their receivers rest, and never stop the node's own work", async () => {
+  const clock = new FakeClock();
+  const budget = new Budget(clock);
+  const slice = async () => {
+    for (let request = 0; request < 16; request++) budget.onRequest();
+    budget.beginSlice();
+    clock.jump(5);
+    await clock.advance(0);
+  };
+  await slice();
+  assertEquals(budget.charge(0), 10);
+  let isServed = false;
+  void budget.spend(1).then(() => isServed = true);
+  for (let round = 0; round < 3; round++) await slice();
+  assert(isServed);
+});
 
 Deno.test("budget: an operator can limit, pause and resume background work", async () => {
   const world = new Simulation({ seed: 1 });
@@ -125,7 +150,7 @@ Deno.test("budget: requests within the rate limit are granted at once, and close
 });
 
 Deno.test("budget: beside clients the pieces of a transfer are small, and they grow when the clients have gone", () => {
-  for (const quietMs of [60_000, 600_000]) {
+  for (const quietMs of [500, 600_000]) {
     const clock = new FakeClock();
     const budget = new Budget(clock);
     for (let request = 0; request < 100; request++) budget.observe(2);
@@ -133,16 +158,8 @@ Deno.test("budget: beside clients the pieces of a transfer are small, and they g
       clock.jump(ms);
       return [budget.status().bytesPerS, budget.pieceBytes >> 10];
     };
-    assertEquals([after(1_000), after(quietMs)], [[SECOND / 16, 32], [SECOND, 512]]);
+    assertEquals([after(500), after(quietMs)], [[SECOND / 4, 128], [SECOND, 512]]);
   }
-});
-
-Deno.test("budget: on a saturated node the pieces are large, so that a transfer reaches its rate", () => {
-  const clock = new FakeClock();
-  const budget = new Budget(clock);
-  for (let request = 0; request < 100; request++) budget.observe(64);
-  clock.jump(1_000);
-  assertEquals(budget.pieceBytes, Math.floor(budget.status().bytesPerS * 0.064));
 });
 
 Deno.test("budget: the receivers of a node rest for all bytes that it has sent, and its own work gets turns between them", async () => {
@@ -157,8 +174,5 @@ Deno.test("budget: the receivers of a node rest for all bytes that it has sent, 
   assert(isServed);
   await clock.advance(60_000);
   assertEquals(budget.charge(50), 0, "an idle node uses its saved bytes");
-  for (let request = 0; request < 100; request++) budget.observe(1);
-  await clock.advance(1_000);
-  assertEquals(budget.charge(50), 50, "beside clients, saved bytes allow no burst");
   budget.close();
 });

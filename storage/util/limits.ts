@@ -154,8 +154,10 @@ export const LIMITS = {
   cleaningPauseMs: 10_000,
   /** Default for the maximum rate of background work, in bytes per second. */
   backgroundBytesPerS: 64 * MIB,
-  /** Background work is slowed down when client requests are slow, but never below this many bytes per second. */
-  backgroundMinBytesPerS: MIB,
+  /** The maximum while a node has clients, which also need the disk and the network. */
+  backgroundBesideClientsBytesPerS: 16 * MIB,
+  /** The share of the event loop's time that background work gets while a node has clients. */
+  backgroundShare: 1 / 3,
   /** The longest time to live of a value: a hundred years. */
   ttlMs: 100 * 365 * 86_400_000,
   /** The longest deadline that a request may set. */

@@ -12,9 +12,15 @@ import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { Merger } from "../../../actors/replica_store/merger.ts";
 import { joined } from "./under_load.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
-import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import {
+  substitute,
+  substituteMethod,
+  testWithSubstitutes,
+} from "../../../storage/util/testing/substitute.ts";
 
 const PAUSED: BudgetSettings = { maxBytesPerS: null, isPaused: true };
 const FREE: BudgetSettings = { maxBytesPerS: null, isPaused: false };
@@ -194,4 +200,43 @@ Deno.test("the log of a store is not cleaned while background work is paused, un
   ]));
   const said = `${free}, ${paused} and ${pressed}`;
   assert(free! < 90_000 && paused! > 100_000 && pressed! < 200_000, said);
+});
+
+/** Returns the share of its time that a joining node spends on tiny values, from the first one to the last. */
+async function shareOfJoiner(hasClients: boolean): Promise<number> {
+  let [firstAt, lastAt, workedMs] = [Infinity, 0, 0];
+  await onStage({ nodes: 3 }, async (stage) => {
+    const { clock } = stage.world.environment("harness");
+    const client = await stage.cluster.connect({ to: [0] });
+    await Promise.all(Array.from({ length: 3_000 }, (_, key) => client.put(`k${key}`, "v", { w: 3 })));
+    await stage.sleep(2_000);
+    substituteMethod(
+      Merger.prototype,
+      "merge",
+      (honest) =>
+        function (this: Merger, partition, entries, isWanted) {
+          if (entries.length > 100) {
+            stage.world.work(40);
+            [firstAt, lastAt, workedMs] = [Math.min(firstAt, clock.now()), clock.now() + 40, workedMs + 40];
+          }
+          return honest.call(this, partition, entries, isWanted);
+        },
+    );
+    let isOver = false;
+    const write = async (writer: number) => {
+      for (let round = 0; hasClients && !isOver; round++) await client.put(`w${writer} ${round}`, "v");
+    };
+    await Promise.all([write(0), write(1), joined(stage, client).then(() => isOver = true)]);
+  });
+  return workedMs / (lastAt - firstAt);
+}
+
+testWithSubstitutes("a node that joins an idle cluster copies without rests", async () => {
+  const share = await shareOfJoiner(false);
+  assert(share > 1.5 * LIMITS.backgroundShare, `${share}`);
+});
+
+testWithSubstitutes("a joining node gives way to the writes of the other nodes' clients", async () => {
+  const share = await shareOfJoiner(true);
+  assert(share > 0.5 * LIMITS.backgroundShare && share < 1.3 * LIMITS.backgroundShare, `${share}`);
 });
