@@ -52,12 +52,14 @@ async function place(
   command: DataCommand,
   words: Arguments,
 ): Promise<RedisReply> {
-  const keys = distinct(keysOf(command, words));
-  if (keys.length === 1 && name !== "copy") return (await runOnKey(client, keys[0]!, [words]))![0]!;
+  const named = keysOf(command, words);
+  const hasOneKey = named.length > 0 && named.every((key) => equalBytes(key, named[0]!));
+  if (hasOneKey && name !== "copy") return (await runOnKey(client, named[0]!, [words]))![0]!;
   checkCall(client, command, words);
-  if (keys.length > 0 && Object.hasOwn(SEVERAL_KEYS, name)) {
+  if (named.length > 0 && Object.hasOwn(SEVERAL_KEYS, name)) {
     return SEVERAL_KEYS[name]!(client, words.slice(1));
   }
+  const keys = distinct(named);
   if (keys.length === 0 || !command.isWrite) {
     return (await runHere(client, await readAll(client, keys), [words]))[0]!;
   }

@@ -192,7 +192,7 @@ export class Session {
         const room = publishes && !this.#hasPublished ? MAX_KEYS : keyCount;
         this.#hasPublished = publishes;
         if (!this.#hasRoom(room)) await this.#until(() => this.#hasRoom(room));
-        const waiting = beginInTurn(this, words, () => {
+        const waiting = beginInTurn(this, words.length + (ended?.wordCount ?? 0), () => {
           if (this.#isClosed || this.#closeIfStale() || this.#phase !== "serving") return;
           const onSent = call instanceof ReplyError ? undefined : this.#time(call, ended);
           this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount, onSent);
@@ -263,7 +263,8 @@ export class Session {
     keys: readonly Uint8Array[],
     work: () => RedisReply | Promise<RedisReply>,
   ): RedisReply | Promise<RedisReply> {
-    return this.#order.run(keys, () => this.#whenRead(work));
+    // A command with so many keys runs alone, and needs no place in the order of each.
+    return this.#order.run(keys.length < MAX_KEYS ? keys : [], () => this.#whenRead(work));
   }
 
   // --- commands ---------------------------------------------------------------------------------------------

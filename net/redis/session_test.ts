@@ -5,6 +5,7 @@ import { macrotask } from "../../storage/env/real/clock.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { encodeEntries } from "../../actors/datatypes/entries.ts";
 import type { KvChange, KvGet, Requester } from "../../actors/kv/kv_request.ts";
+import { Scheduler } from "../../actors/runtime/scheduler.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { Session } from "./session.ts";
@@ -51,6 +52,7 @@ function served(
     ask(user, request).then(reply.answer);
   const server = {
     environment: fake().environment,
+    context: { turns: new Scheduler(fake().environment.clock) },
     options: { hasUsers: false, wallMs: () => 0 },
     scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },

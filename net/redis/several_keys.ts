@@ -38,6 +38,7 @@ import {
   type StepOptions,
   watch,
 } from "./store.ts";
+import { inSlice, MAX_SHORT_WORDS } from "./turns.ts";
 
 const SOURCE_CHANGED =
   "ERR another client changed the key meanwhile; its earlier value was copied, and this command did not delete it";
@@ -50,8 +51,20 @@ const PAUSE = { minMs: 2, maxMs: 100 };
 
 const countTrue = (flags: readonly boolean[]) => flags.filter(Boolean).length;
 
+/** Returns the last place of each key. Every `stride`-th word is a key. Many keys take several slices. */
+async function lastPlaces(client: Session, words: Arguments, stride: number): Promise<number[]> {
+  const last = new Map<string, number>();
+  for (let at = 0; at < words.length;) {
+    const end = Math.min(words.length, at + MAX_SHORT_WORDS);
+    await inSlice(client, () => {
+      for (; at < end; at += stride) last.set(decodeLatin1(words[at]!), at);
+    });
+  }
+  return [...last.values()];
+}
+
 const removeAll = inSteps(async (client, keys) =>
-  countTrue(await gather(distinct(keys), (key) => remove(client, key)))
+  countTrue(await gather(await lastPlaces(client, keys, 1), (at) => remove(client, keys[at]!)))
 );
 
 async function countAll(client: Session, keys: Arguments): Promise<number> {
@@ -67,11 +80,9 @@ function getAll(client: Session, keys: Arguments): Promise<(Uint8Array | null)[]
 
 const setAll = inSteps(async (client, words) => {
   checkPairs("mset", words);
-  const places = Array.from({ length: words.length / 2 }, (_, index) => 2 * index);
   // If a key is given twice, the last value counts.
-  const last = new Map(places.map((at) => [decodeLatin1(words[at]!), at]));
   await gather(
-    [...last.values()],
+    await lastPlaces(client, words, 2),
     (at) => change(client, words[at]!, [[bulk("set"), words[at]!, words[at + 1]!]]),
   );
   return "OK";

@@ -58,6 +58,7 @@ export class Transaction {
   readonly #written = new Map<string, Uint8Array>();
   /** The size of the queued commands. */
   sizeBytes = 0;
+  wordCount = 0;
   /** Whether a command of the transaction was refused. EXEC then runs none of its commands. */
   isBroken = false;
 
@@ -70,6 +71,7 @@ export class Transaction {
   add(call: CommandCall, sizeBytes: number): RedisReply {
     try {
       this.sizeBytes += sizeBytes;
+      this.wordCount += call.words.length;
       if (this.sizeBytes > LIMITS.requestBytesPerConnection) {
         throw new ReplyError(`ERR a transaction may have at most ${LIMITS.requestBytesPerConnection} bytes`);
       }
@@ -188,7 +190,7 @@ class Execution {
 
   async #runSingly(call: CommandCall): Promise<void> {
     const reply = await replyOf(() =>
-      beginInTurn(this.client, call.words, () => call.command.run(this.client, call.parameters))
+      beginInTurn(this.client, call.words.length, () => call.command.run(this.client, call.parameters))
     );
     this.#replyBytes += replyBytesOf(reply);
     this.#replies.set(call, reply);

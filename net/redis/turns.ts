@@ -1,10 +1,9 @@
 /** Shares the event loop among the connections of the Redis port (`actors/runtime/scheduler.ts`). */
 
-import type { Arguments } from "../../actors/datatypes/arguments.ts";
 import type { Session } from "./session.ts";
 
-/** A command with more words may need more than a slice to check its keys and to put them in order. */
-const MAX_SHORT_WORDS = 4_096;
+/** A command with more words may need more than a slice to check its keys. */
+export const MAX_SHORT_WORDS = 4_096;
 
 /** Names a connection at all nodes. Ports start at different times, so their numbers rarely meet, which is harmless. */
 export function clientNumberOf({ id, server }: Session): number {
@@ -30,7 +29,7 @@ export async function inLongTurn<T>(client: Session, task: () => T): Promise<Awa
   });
 }
 
-/** Calls `begin`, which begins the command with these words, in the kind of turn that the command needs. */
-export function beginInTurn<T>(client: Session, words: Arguments, begin: () => T): T | Promise<Awaited<T>> {
-  return words.length > MAX_SHORT_WORDS ? inLongTurn(client, begin) : inSlice(client, begin);
+/** Calls `begin`, which begins the command with so many words, in the kind of turn that the command needs. */
+export function beginInTurn<T>(client: Session, wordCount: number, begin: () => T): T | Promise<Awaited<T>> {
+  return wordCount > MAX_SHORT_WORDS ? inLongTurn(client, begin) : inSlice(client, begin);
 }

@@ -1,4 +1,5 @@
 import * as stepModule from "../../actors/datatypes/step.ts";
+import * as bytesModule from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -130,5 +131,26 @@ testWithSubstitutes(
       cluster.node(0).crash("coordinator");
       await flood;
       assertEquals(await (await connect(0)).ask("HEXISTS k0 30ms"), 0);
+    }),
+);
+
+testWithSubstitutes(
+  "an MSET of very many words finds its repeated keys in slices, and writes their last values",
+  () =>
+    simulated(4, async (connect, { simulation }) => {
+      const events: number[] = [];
+      substitute(bytesModule, ({ decodeLatin1 }) => ({
+        decodeLatin1(bytes) {
+          const text = decodeLatin1(bytes);
+          if (!text.startsWith("many")) return text;
+          events.push(simulation!.eventCount);
+          simulation!.work(0.005);
+          return text;
+        },
+      }));
+      const client = await connect(0);
+      const mset = `MSET ${times(10_000, (at) => `many${at % 2} ${at}`).join(" ")}`;
+      assertEquals(await client.pipeline([mset, "GET many1"]), ["OK", "9999"]);
+      assert(Map.groupBy(events, (event) => event).values().every(({ length }) => length < 5_000));
     }),
 );
