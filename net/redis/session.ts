@@ -322,7 +322,9 @@ export class Session {
 
   /** Begins to time a command. The result ends this, and takes the size of the command with its reply. */
   #time({ words, keys }: CommandCall, ended: Transaction | null): (sizeBytes: number) => void {
-    const { environment: { clock }, options: { metrics } } = this.server;
+    const { environment, options: { metrics } } = this.server;
+    // The clock of the actors stands still while a command begins.
+    const { clock } = metrics.slow?.environment ?? environment;
     const startedAt = clock.now();
     return (sizeBytes) => {
       const elapsedMs = clock.now() - startedAt;

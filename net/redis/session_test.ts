@@ -53,7 +53,7 @@ function served(
   const server = {
     environment: fake().environment,
     context: { turns: new Scheduler(fake().environment.clock) },
-    options: { hasUsers: false, wallMs: () => 0 },
+    options: { hasUsers: false, metrics: {}, wallMs: () => 0 },
     scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },
     stalls: { isStale: () => false },
