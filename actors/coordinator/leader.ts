@@ -35,7 +35,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { isItemKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
 import { commandNames, type SlowLog } from "../kv/slow_log.ts";
-import { ScriptEngine } from "../lua/engine.ts";
+import { runScript } from "../lua/engine.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../messages/coordinator_protocol.ts";
 import { firstReadBytes, isLarge, needsBytes, withHeadroom } from "../messages/large_calls.ts";
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../messages/timeouts.ts";
@@ -96,7 +96,7 @@ export class Leader {
     this.messenger = operations.messenger;
     const { clock } = this.messenger.context.environment;
     this.stalls = new Stalls(clock);
-    const types = redisTypes(new ScriptEngine(clock).run, (change, input) => this.#maxWorkOf(change, input));
+    const types = redisTypes(runScript, (change, input) => this.#maxWorkOf(change, input));
     this.types = timed(types, options.slow);
     this.messenger.context.onStop(() => this.#longSteps.forEach((turn) => turn.end()));
   }

@@ -10,7 +10,7 @@ import { clampStringRange } from "./string_commands.ts";
 
 const NO_BYTES = new Uint8Array(0);
 /** Looking at so many bytes in a loop is one unit of work. */
-const BYTES_PER_UNIT = 24;
+const BYTES_PER_UNIT = 12;
 const HASH_SIGN = 35;
 /** The number of set bits in each byte. */
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).replaceAll("0", "").length);
@@ -182,7 +182,7 @@ function accessField(bytes: Uint8Array, access: FieldAccess): bigint | null {
 }
 
 function accessFields(key: KeyState, words: Arguments, isReadOnly: boolean): RedisReply {
-  key.space.spend(16 * words.length);
+  key.space.spend(36 * words.length);
   const accesses = parseAccesses(words);
   const end = accesses.reduce(
     (most, one) => one.verb === "get" ? most : Math.max(most, one.offset + one.width),

@@ -20,6 +20,14 @@ Deno.test("entries behave like an array, also across the borders of chunks", () 
       for (const [place, most, count] of splices) {
         const [index, added] = [Math.min(place, twin.length), fresh(count)];
         entries.splice(index, twin.splice(index, most, ...added).length, added.map(encodeUtf8));
+        const isFromEnd = place % 2 === 0;
+        const found = [...twin.keys()].filter((at) => twin[at]!.length === count % 5);
+        const removed = (isFromEnd ? found.reverse() : found).slice(0, most).sort((a, b) => b - a);
+        for (const at of removed) twin.splice(at, 1);
+        assertEquals(
+          entries.removeIf((_, from, to) => to - from === count % 5, most, isFromEnd),
+          removed.length,
+        );
         const wanted = twin[most] ?? "missing";
         assertEquals(entries.indexOf(encodeUtf8(wanted)), twin.indexOf(wanted));
       }
@@ -71,7 +79,10 @@ Deno.test("a hash, a set and a sorted set behave like a map, also when they are 
           twin.set(name, score);
         }
         const byName = [...twin].sort(([a], [b]) => a < b ? -1 : 1);
-        assertEquals(hash.all().map((pair) => pair.map(decodeLatin1)).join(), byName.join());
+        assertEquals(
+          hash.entries.slice().map((_, index) => hash.at(index).map(decodeLatin1)).join(),
+          byName.join(),
+        );
         assertEquals(set.entries.slice().map(decodeLatin1).join(), byName.map(([name]) => name).join());
         assertEquals(
           sorted.slice().map(({ member, score }) => [decodeLatin1(member), score]).join(),

@@ -9,12 +9,19 @@
  * The second problem: one `MULTI` may add 100,000 members, and must not copy the value each time. So the first change
  * cuts the sequence into chunks, and a change decodes only the chunks that it touches. {@link Entries.encode} copies
  * each of the other chunks in one piece.
+ *
+ * The third problem: a view of an entry takes 100 bytes of memory, and a value may have two million entries. So
+ * searches, changes and replies read the entries where they are. Only {@link Entries.slice} makes many views, and it
+ * pays for them first.
  */
 
 import { equalBytes, putBytes, putU32, u32At } from "../../storage/util/bytes.ts";
 import { Slab } from "../../storage/util/slab.ts";
 
-/** Counts the work of one step, so that the step can be stopped. A unit is about the time to look at one entry. */
+/**
+ * Counts the work of one step, so that the step can be stopped. A unit pays for about 25 ns, which is a look at one
+ * entry, or for 4 bytes of memory that the step keeps. Code pays before it works.
+ */
 export interface WorkMeter {
   spend(units: number): void;
 }
@@ -25,7 +32,17 @@ interface Run {
   readonly length: number;
 }
 
-type Chunk = Run | Uint8Array[];
+/** An added entry, or the index of an entry in the encoded value. */
+type Slot = Uint8Array | number;
+type Chunk = Run | Slot[];
+
+/** Gets an entry as the part of `bytes` from `from` on, and before `to`. It must not change the bytes. */
+export type EntryReader<T> = (bytes: Uint8Array, from: number, to: number) => T;
+
+/** The work of a view that the step keeps. */
+export const VIEW_UNITS = 24;
+const viewOf: EntryReader<Uint8Array> = (bytes, from, to) => bytes.subarray(from, to);
+const sizeOf: EntryReader<number> = (_, from, to) => to - from;
 
 const FORMAT = 1;
 /** The format and the number of entries. */
@@ -33,7 +50,7 @@ const HEADER_BYTES = 5;
 const OFFSET_BYTES = 4;
 /** The number of entries in a new chunk. A chunk is cut when it has twice as many. */
 const CHUNK = 512;
-const SPLICE_UNITS = 16;
+const SPLICE_UNITS = 64;
 const NO_ENTRIES = Uint8Array.of(FORMAT, 0, 0, 0, 0);
 const slab = new Slab(64 * 1024, 4 * 1024);
 const UNMETERED: WorkMeter = { spend() {} };
@@ -76,6 +93,7 @@ export class Entries {
     if (bytes.length < HEADER_BYTES || bytes[0] !== FORMAT) return null;
     const dataAt = HEADER_BYTES + OFFSET_BYTES * u32At(bytes, 1);
     if (dataAt > bytes.length) return null;
+    meter.spend(u32At(bytes, 1) >> 3);
     let end = 0;
     for (let at = HEADER_BYTES; at < dataAt; at += OFFSET_BYTES) {
       const next = u32At(bytes, at);
@@ -100,40 +118,50 @@ export class Entries {
 
   /** Returns the entry at an index from 0 to `length - 1`. The caller must not change its bytes. */
   at(index: number): Uint8Array {
-    this.meter.spend(1);
-    if (this.#chunks === null) return this.#encodedAt(index);
+    this.meter.spend(2);
+    return this.read(index, viewOf);
+  }
+
+  /** Like {@link at}, without a view. */
+  read<T>(index: number, reader: EntryReader<T>): T {
+    this.meter.spend(this.#chunks === null ? 1 : 2);
+    if (this.#chunks === null) return this.#readSlot(index, reader);
     const place = this.#chunkOf(index);
-    const chunk = this.#chunks[place]!;
-    const inner = index - this.#starts[place]!;
-    return Array.isArray(chunk) ? chunk[inner]! : this.#encodedAt(chunk.first + inner);
+    return this.#readSlot(slotOf(this.#chunks[place]!, index - this.#starts[place]!), reader);
   }
 
   /** Returns the entries from the index `from` on, and before `to`. */
   slice(from = 0, to: number = this.#length): Uint8Array[] {
+    this.meter.spend(VIEW_UNITS * Math.max(0, to - from));
     const found: Uint8Array[] = [];
-    for (let index = from; index < to; index++) found.push(this.at(index));
+    for (let index = from; index < to; index++) found.push(this.read(index, viewOf));
     return found;
   }
 
   /** Binary search: returns the number of entries for which `isBefore` holds. They must come before all others. */
-  search(isBefore: (entry: Uint8Array) => boolean): number {
+  search(isBefore: EntryReader<boolean>): number {
     let [low, high] = [0, this.#length];
     while (low < high) {
       const middle = low + high >>> 1;
-      if (isBefore(this.at(middle))) low = middle + 1;
+      if (this.read(middle, isBefore)) low = middle + 1;
       else high = middle;
     }
     return low;
   }
 
+  /** Returns a reader that tells whether the bytes of an entry from `skip` on are `wanted`. */
+  equalTo(wanted: Uint8Array, skip = 0): EntryReader<boolean> {
+    return (bytes, from, to) => to - from === skip + wanted.length && this.#endsWith(bytes, to, wanted);
+  }
+
   /** Linear search: returns the index of the first entry whose bytes from `skip` on are `wanted`; -1 if none is. */
   indexOf(wanted: Uint8Array, skip = 0): number {
-    this.meter.spend(this.#length >> 2);
-    const sizeBytes = skip + wanted.length;
+    this.meter.spend(this.#length >> 1);
+    const [sizeBytes, isWanted] = [skip + wanted.length, this.equalTo(wanted, skip)];
     let start = 0;
     for (const chunk of this.#chunks ?? [{ first: 0, length: this.#length }]) {
       const inner = Array.isArray(chunk)
-        ? chunk.findIndex((one) => one.length === sizeBytes && this.#endsWith(one, sizeBytes, wanted))
+        ? chunk.findIndex((slot) => this.#readSlot(slot, isWanted))
         : this.#indexInRun(chunk, wanted, sizeBytes);
       if (inner >= 0) return start + inner;
       start += chunk.length;
@@ -144,8 +172,8 @@ export class Entries {
   /** Replaces `count` entries from `index` on by `added`. */
   splice(index: number, count: number, added: readonly Uint8Array[] = []): void {
     if (count === 0 && added.length === 0) return;
-    this.meter.spend(SPLICE_UNITS + added.length);
-    for (let at = index; at < index + count; at++) this.#sizeBytes -= OFFSET_BYTES + this.at(at).length;
+    this.meter.spend(SPLICE_UNITS + 4 * added.length);
+    for (let at = index; at < index + count; at++) this.#sizeBytes -= OFFSET_BYTES + this.read(at, sizeOf);
     for (const entry of added) this.#sizeBytes += OFFSET_BYTES + entry.length;
     const chunks = this.#chunks ?? this.#cutIntoChunks();
     const first = this.#chunkOf(index);
@@ -163,6 +191,29 @@ export class Entries {
     this.#countStarts(chunks, first);
   }
 
+  /** Removes up to `max` entries for which `isRemoved` holds, from the first or the last one on. Returns how many. */
+  removeIf(isRemoved: EntryReader<boolean>, max: number, isFromEnd: boolean): number {
+    const { isChanged } = this;
+    const chunks = this.#chunks ?? this.#cutIntoChunks();
+    let count = 0;
+    const isKept = (slot: Slot) => {
+      if (count === max || !this.#readSlot(slot, isRemoved)) return true;
+      count++;
+      this.#sizeBytes -= OFFSET_BYTES + this.#readSlot(slot, sizeOf);
+      return false;
+    };
+    for (let step = 0; step < chunks.length && count < max; step++) {
+      const place = isFromEnd ? chunks.length - 1 - step : step;
+      const slots = this.#decodeChunk(place);
+      this.meter.spend(2 * slots.length);
+      chunks[place] = isFromEnd ? slots.reverse().filter(isKept).reverse() : slots.filter(isKept);
+    }
+    this.#length -= count;
+    this.#countStarts(chunks, 0);
+    if (count === 0 && !isChanged) this.#chunks = null;
+    return count;
+  }
+
   encode(): Uint8Array {
     if (this.#chunks === null) return this.#bytes;
     const bytes = new Uint8Array(this.#sizeBytes);
@@ -170,11 +221,10 @@ export class Entries {
     let offsetAt = putU32(bytes, 1, this.#length);
     const dataAt = offsetAt + OFFSET_BYTES * this.#length;
     let at = dataAt;
+    const append: EntryReader<number> = (source, from, to) => at = putPart(bytes, at, source, from, to);
     for (const chunk of this.#chunks) {
       if (Array.isArray(chunk)) {
-        for (const entry of chunk) {
-          offsetAt = putU32(bytes, offsetAt, (at = putBytes(bytes, at, entry)) - dataAt);
-        }
+        for (const slot of chunk) offsetAt = putU32(bytes, offsetAt, this.#readSlot(slot, append) - dataAt);
         continue;
       }
       const [from, end] = [this.#startOf(chunk.first), chunk.first + chunk.length];
@@ -192,8 +242,10 @@ export class Entries {
     return this.#dataAt + (index === 0 ? 0 : u32At(this.#bytes, HEADER_BYTES + OFFSET_BYTES * (index - 1)));
   }
 
-  #encodedAt(index: number): Uint8Array {
-    return this.#bytes.subarray(this.#startOf(index), this.#startOf(index + 1));
+  #readSlot<T>(slot: Slot, reader: EntryReader<T>): T {
+    return typeof slot === "number"
+      ? reader(this.#bytes, this.#startOf(slot), this.#startOf(slot + 1))
+      : reader(slot, 0, slot.length);
   }
 
   #indexInRun({ first, length }: Run, wanted: Uint8Array, sizeBytes: number): number {
@@ -210,7 +262,8 @@ export class Entries {
     const { length } = wanted;
     const quick = Math.min(length, 8);
     for (let back = 1; back <= quick; back++) if (bytes[end - back] !== wanted[length - back]) return false;
-    this.meter.spend(2 + (length >> 9));
+    if (quick === length) return true;
+    this.meter.spend(6 + (length >> 7));
     return equalBytes(bytes.subarray(end - length, end), wanted);
   }
 
@@ -225,7 +278,7 @@ export class Entries {
 
   #countStarts(chunks: readonly Chunk[], from: number): void {
     const starts = this.#starts;
-    this.meter.spend(chunks.length - from >> 4);
+    this.meter.spend(chunks.length - from >> 3);
     for (let place = from; place < chunks.length; place++) {
       starts[place] = place === 0 ? 0 : starts[place - 1]! + chunks[place - 1]!.length;
     }
@@ -243,13 +296,25 @@ export class Entries {
     return low;
   }
 
-  #decodeChunk(place: number): Uint8Array[] {
+  #decodeChunk(place: number): Slot[] {
     const chunk = this.#chunks![place]!;
     if (Array.isArray(chunk)) return chunk;
-    const entries: Uint8Array[] = [];
-    for (let inner = 0; inner < chunk.length; inner++) entries.push(this.#encodedAt(chunk.first + inner));
-    return this.#chunks![place] = entries;
+    this.meter.spend(2 * chunk.length);
+    const slots: Slot[] = [];
+    for (let inner = 0; inner < chunk.length; inner++) slots.push(chunk.first + inner);
+    return this.#chunks![place] = slots;
   }
+}
+
+function slotOf(chunk: Chunk, inner: number): Slot {
+  return Array.isArray(chunk) ? chunk[inner]! : chunk.first + inner;
+}
+
+/** Like `putBytes`, for a part of `source`. For a short part, a loop is faster than a view. */
+export function putPart(bytes: Uint8Array, at: number, source: Uint8Array, from: number, to: number): number {
+  if (to - from > 64) return putBytes(bytes, at, source.subarray(from, to));
+  while (from < to) bytes[at++] = source[from++]!;
+  return at;
 }
 
 /** Encodes byte strings as one. {@link Entries.decode} reads them. Small encodings share a buffer (`slab.ts`). */
@@ -262,8 +327,8 @@ export function encodeEntries(entries: readonly Uint8Array[]): Uint8Array {
   return bytes;
 }
 
-function cut(entries: readonly Uint8Array[]): Uint8Array[][] {
-  const pieces: Uint8Array[][] = [];
+function cut(entries: readonly Slot[]): Slot[][] {
+  const pieces: Slot[][] = [];
   for (let at = 0; at < entries.length; at += CHUNK) pieces.push(entries.slice(at, at + CHUNK));
   return pieces;
 }

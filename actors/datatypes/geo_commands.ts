@@ -82,6 +82,7 @@ function placeOf(key: KeyState, member: Uint8Array): Place | null {
 }
 
 function add(key: KeyState, words: Arguments): RedisReply {
+  key.space.spend(2 * PLACE_UNITS * words.length);
   const flags = new Set<string>();
   let first = 0;
   while (["nx", "xx", "ch"].includes(word(words[first]))) flags.add(word(words[first++]));

@@ -7,14 +7,17 @@
  * match takes at most as many steps as the length of the key times the length of the pattern.
  */
 
+import type { WorkMeter } from "./entries.ts";
+
 const STAR = 42, QUESTION = 63, OPEN = 91, CLOSE = 93, BACKSLASH = 92, CARET = 94, MINUS = 45;
 
 /** Whether a key matches a pattern. Both are compared byte by byte. */
-export function matches(pattern: Uint8Array, key: Uint8Array): boolean {
+export function matches(pattern: Uint8Array, key: Uint8Array, meter?: WorkMeter): boolean {
   let at = 0, place = 0;
   let star = -1, starPlace = 0;
   while (place < key.length) {
     const next = pattern[at] === STAR ? -1 : after(pattern, at, key[place]!);
+    meter?.spend(pattern[at] === OPEN ? ((next || pattern.length) - at) / 3 : 0.75);
     if (next > 0) {
       at = next;
       place++;
@@ -27,6 +30,7 @@ export function matches(pattern: Uint8Array, key: Uint8Array): boolean {
     } else return false;
   }
   while (pattern[at] === STAR) at++;
+  meter?.spend(at / 8);
   return at >= pattern.length;
 }
 

@@ -1,13 +1,30 @@
 /** The Redis commands for hashes. */
 
 import { type Arguments, int64Argument, wrongArity } from "./arguments.ts";
+import { fieldAt, valueAt } from "./collections.ts";
 import { countIf, type DataCommands, deletes, reads, writes } from "./command.ts";
 import type { KeyState } from "./key_space.ts";
-import { drawingPairs, scanning } from "./members.ts";
-import { bulk, type RedisReply, ReplyError } from "./reply.ts";
-import { addDecimals, addInteger, parseDecimal } from "./string_commands.ts";
+import { drawingPairs, type RowFormat, rowsReply, scanning } from "./members.ts";
+import { bulk, ReplyError } from "./reply.ts";
+import { addDecimals, addInteger, DECIMAL_UNITS, parseDecimal } from "./string_commands.ts";
 
 const hashOf = (key: KeyState) => key.collection("hash");
+
+const FIELD: RowFormat = {
+  width: 1,
+  write: (writer, bytes, from) => writer.part(bytes, fieldAt(bytes, from), valueAt(bytes, from)),
+};
+const VALUE: RowFormat = {
+  width: 1,
+  write: (writer, bytes, from, to) => writer.part(bytes, valueAt(bytes, from), to),
+};
+const FIELD_AND_VALUE: RowFormat = {
+  width: 2,
+  write(writer, bytes, from, to) {
+    FIELD.write(writer, bytes, from, to);
+    VALUE.write(writer, bytes, from, to);
+  },
+};
 
 /** Returns how many of the fields are new. */
 function setFields(command: string, key: KeyState, words: Arguments): number {
@@ -42,10 +59,10 @@ export const HASH_COMMANDS: DataCommands = {
     (key, [field]) => Number(hashOf(key).get(field!) !== null),
   ),
   hgetall: reads(2, "Returns all fields with their values.", (key) => {
-    return new Map<RedisReply, RedisReply>(hashOf(key).all());
+    return rowsReply("%", hashOf(key).entries, FIELD_AND_VALUE);
   }),
-  hkeys: reads(2, "Returns the names of all fields.", (key) => hashOf(key).all().map(([field]) => field)),
-  hvals: reads(2, "Returns the values of all fields.", (key) => hashOf(key).all().map(([, value]) => value)),
+  hkeys: reads(2, "Returns the names of all fields.", (key) => rowsReply("*", hashOf(key).entries, FIELD)),
+  hvals: reads(2, "Returns the values of all fields.", (key) => rowsReply("*", hashOf(key).entries, VALUE)),
   hlen: reads(2, "Counts the fields.", (key) => hashOf(key).entries.length),
   hdel: deletes(-3, "Deletes fields. Returns how many of them existed.", (key, fields) => {
     const hash = hashOf(key);
@@ -58,13 +75,16 @@ export const HASH_COMMANDS: DataCommands = {
     return sum;
   }),
   hincrbyfloat: writes(4, "Adds a number with a fraction to a field.", (key, [field, given]) => {
+    key.space.spend(DECIMAL_UNITS);
     const amount = parseDecimal(given!);
     if (amount === null) throw new ReplyError("ERR value is NaN or Infinity");
     const sum = addDecimals(parseDecimal(hashOf(key).get(field!), "ERR hash value is not a float"), amount);
     hashOf(key).set(field!, sum);
     return sum;
   }),
-  hscan: scanning("Returns all fields with their values.", (key) => hashOf(key).all()),
+  hscan: scanning("Returns all fields with their values.", "hash", FIELD_AND_VALUE, (bytes, from) => {
+    return bytes.subarray(fieldAt(bytes, from), valueAt(bytes, from));
+  }),
   hrandfield: drawingPairs(
     "Returns random fields. Options: a number of fields, WITHVALUES.",
     "hash",

@@ -19,7 +19,7 @@ const MAGIC = "HYLL", HEADER_BYTES = 16, DENSE = 0, SPARSE = 1;
 const DENSE_BYTES = HEADER_BYTES + REGISTERS * 6 / 8;
 const LARGEST_SPARSE_BYTES = 3_000;
 /** The work of one pass over all registers. */
-const PASS_UNITS = 600;
+const PASS_UNITS = 4_000;
 
 /** MurmurHash64A (Appleby), with the seed of Redis. */
 function hash(bytes: Uint8Array): bigint {

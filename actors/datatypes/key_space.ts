@@ -65,6 +65,7 @@ export class KeySpace implements WorkMeter {
   key(name: Uint8Array): KeyState {
     const [first] = this.#keys;
     if (first !== undefined && equalBytes(first.name, name)) return first;
+    this.spend(16 + name.length + (this.#byName === undefined ? 100 * this.#keys.length : 0));
     this.#byName ??= new Map(this.#keys.map((key) => [decodeLatin1(key.name), key]));
     const key = this.#byName.get(decodeLatin1(name));
     if (key !== undefined) return key;
@@ -94,8 +95,7 @@ export class KeySpace implements WorkMeter {
   spend(units: number): void {
     this.#work += units;
     if (this.#work <= LIMITS.stepWork) return;
-    const message =
-      `the commands look at more than ${LIMITS.stepWork} members in one step; nothing was changed`;
+    const message = "the commands need too much work in one step; nothing was changed. Ask for less at once";
     throw new StepAborted("too-large", message);
   }
 
@@ -109,7 +109,7 @@ const DRAW_BYTES = new Uint8Array(8);
 const DRAW = new DataView(DRAW_BYTES.buffer);
 const NO_BYTES = new Uint8Array(0);
 /** Copying so many bytes is one unit of work. */
-const BYTES_PER_UNIT = 128;
+const BYTES_PER_UNIT = 32;
 
 export class KeyState {
   /** Whether a command has written the key, even with the value that it had. */

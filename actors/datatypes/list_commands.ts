@@ -1,6 +1,5 @@
 /** The Redis commands for lists. */
 
-import { equalBytes } from "../../storage/util/bytes.ts";
 import {
   type Arguments,
   clampRange,
@@ -15,7 +14,7 @@ import {
 } from "./arguments.ts";
 import { type DataCommand, type DataCommands, deletes, reads, TWO_KEYS, writes } from "./command.ts";
 import type { KeySpace, KeyState } from "./key_space.ts";
-import { parseDrawCount, poppingFirstKey } from "./members.ts";
+import { parseDrawCount, poppingFirstKey, rowsReply, WHOLE_ENTRY } from "./members.ts";
 import { NULL_ARRAY, type RedisReply, ReplyError } from "./reply.ts";
 
 const listOf = (key: KeyState) => key.collection("list").entries;
@@ -68,22 +67,18 @@ function* findAll(
   most = Infinity,
 ): Generator<number> {
   const list = listOf(key);
+  const isElement = list.equalTo(element);
   for (let step = 0; step < Math.min(most, list.length); step++) {
     const index = isFromTail ? list.length - 1 - step : step;
-    key.space.spend(1 + (element.length >> 9));
-    if (equalBytes(list.at(index), element)) yield index;
+    key.space.spend(2);
+    if (list.read(index, isElement)) yield index;
   }
 }
 
 function remove(key: KeyState, [given, element]: Arguments): RedisReply {
   const count = parseInteger(given);
-  const most = Math.min(Math.abs(count) || Infinity, listOf(key).length);
-  const indexes = findAll(key, element!, count < 0).take(most).toArray();
-  if (indexes.length === 0) return 0;
-  if (count < 0) indexes.reverse();
-  const [list, from, to] = [listOf(key), indexes[0]!, indexes.at(-1)! + 1];
-  list.splice(from, to - from, list.slice(from, to).filter((other) => !equalBytes(other, element!)));
-  return indexes.length;
+  const list = listOf(key);
+  return list.removeIf(list.equalTo(element!), Math.abs(count) || Infinity, count < 0);
 }
 
 function position(key: KeyState, [element, ...words]: Arguments): RedisReply {
@@ -157,8 +152,8 @@ export const LIST_COMMANDS: DataCommands = {
   ),
   llen: reads(2, "Counts the elements.", (key) => listOf(key).length),
   lrange: reads(4, "Returns the elements in a range of indexes.", (key, words) => {
-    const range = parseRange(key, words);
-    return listOf(key).slice(...range);
+    const [from, to] = parseRange(key, words);
+    return rowsReply("*", listOf(key), WHOLE_ENTRY, to - from, (row) => from + row);
   }),
   lindex: reads(3, "Returns the element at an index.", (key, [given]) => {
     const index = key.exists ? parseIndex(key, given!) : null;

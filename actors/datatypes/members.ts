@@ -1,4 +1,4 @@
-/** What the commands of several collections share: random choices, scans, and pops from one of several keys. */
+/** What the commands of collections share: replies, random choices, scans, and pops from one of several keys. */
 
 import {
   type Arguments,
@@ -10,16 +10,51 @@ import {
   word,
 } from "./arguments.ts";
 import { type DataCommand, reads } from "./command.ts";
+import { type Entries, type EntryReader, VIEW_UNITS } from "./entries.ts";
 import { matches } from "./glob.ts";
 import type { KeySpace, KeyState } from "./key_space.ts";
 import type { CollectionType } from "./key_value.ts";
-import { bulk, NULL_ARRAY, Pairs, type RedisReply, ReplyError } from "./reply.ts";
+import { bulk, NULL_ARRAY, Pairs, type RedisReply, ReplyError, type ReplyWriter, Streamed } from "./reply.ts";
+
+/** How a reply shows an entry. */
+export interface RowFormat {
+  /** The number of elements that `write` writes. */
+  readonly width: number;
+  write(writer: ReplyWriter, bytes: Uint8Array, from: number, to: number): void;
+}
+
+export const WHOLE_ENTRY: RowFormat = {
+  width: 1,
+  write: (writer, bytes, from, to) => writer.part(bytes, from, to),
+};
+
+/**
+ * Returns a reply with `count` entries. It copies them straight from the value, so one step can read the largest
+ * collection. `type` is the character of RESP3, or `pairs` for the form of {@link Pairs}.
+ */
+export function rowsReply(
+  type: "*" | "~" | "%" | "pairs",
+  entries: Entries,
+  { width, write }: RowFormat,
+  count: number = entries.length,
+  indexOf: (row: number) => number = (row) => row,
+): Streamed {
+  return new Streamed((writer) => {
+    const isNested = type === "pairs" && writer.protocol === 3;
+    const writeRow: EntryReader<void> = (bytes, from, to) => write(writer, bytes, from, to);
+    writer.begin(type === "pairs" ? "*" : type, isNested ? count : count * width);
+    for (let row = 0; row < count; row++) {
+      if (isNested) writer.begin("*", width);
+      entries.read(indexOf(row), writeRow);
+    }
+  });
+}
 
 /** Returns `count` different indexes below `length`, or all if there are fewer. A negative count allows repeats. */
 export function drawIndexes(space: KeySpace, length: number, count: number): number[] {
   if (length === 0) return [];
   const drawn = count < 0 ? -count : Math.min(count, length);
-  space.spend(12 * drawn);
+  space.spend(2 * VIEW_UNITS * drawn);
   if (count < 0) return Array.from({ length: drawn }, () => space.random(length));
   // The first steps of a Fisher-Yates shuffle. The map holds the places whose index was swapped away.
   const swapped = new Map<number, number>();
@@ -52,34 +87,37 @@ export function drawingPairs(
       throw new ReplyError(SYNTAX_ERROR);
     }
     if (options.length > 0 && Math.abs(count) >= 2 ** 62) throw new ReplyError("ERR value is out of range");
-    const pairs = drawIndexes(key.space, key.collection(type).entries.length, count).map((at) =>
-      pairAt(key, at)
-    );
+    const indexes = drawIndexes(key.space, key.collection(type).entries.length, count);
+    key.space.spend(VIEW_UNITS * indexes.length);
+    const pairs = indexes.map((at) => pairAt(key, at));
     if (given === undefined) return pairs[0]?.[0] ?? null;
     return options.length > 0 ? new Pairs(pairs) : pairs.map(([name]) => name);
   });
 }
 
 /**
- * Makes HSCAN, SSCAN or ZSCAN. `rows` returns each name with what follows it in the reply.
+ * Makes HSCAN, SSCAN or ZSCAN. `nameOf` returns the part of an entry that the pattern must match.
  *
  * The first call returns all members, as Redis does for small collections. Each call reads the whole value, so pages
  * would make the cost of a scan quadratic.
  */
 export function scanning(
   summary: string,
-  rows: (key: KeyState) => readonly (readonly [name: Uint8Array, ...more: Uint8Array[]])[],
+  type: CollectionType,
+  format: RowFormat,
+  nameOf: EntryReader<Uint8Array>,
 ): DataCommand {
   return reads(-3, `${summary} The cursor is always 0. Options: MATCH, COUNT.`, (key, [cursor, ...words]) => {
     parseCursor(cursor!);
-    const all = rows(key);
-    key.space.spend(12 * all.length);
+    const { entries } = key.collection(type);
     const { pattern } = key.exists ? parseScanOptions(words, ["match", "count"]) : {};
-    const isWanted = ([name]: readonly Uint8Array[]) => {
-      key.space.spend(name!.length * pattern!.length / 16);
-      return matches(pattern!, name!);
-    };
-    return [bulk("0"), (pattern === undefined ? all : all.filter(isWanted)).flat()];
+    if (pattern === undefined || word(pattern) === "*") return [bulk("0"), rowsReply("*", entries, format)];
+    const found: number[] = [];
+    for (let index = 0; index < entries.length; index++) {
+      key.space.spend(3);
+      if (matches(pattern, entries.read(index, nameOf), key.space)) found.push(index);
+    }
+    return [bulk("0"), rowsReply("*", entries, format, found.length, (row) => found[row]!)];
   });
 }
 

@@ -13,26 +13,23 @@
  * The client imports this module, so it must not import the commands.
  */
 
-import { Buffer, isUtf8 } from "node:buffer";
-import {
-  compareBytes,
-  decodeLatin1,
-  decodeUtf8,
-  encodeUtf8,
-  varintAt,
-  varintBytes,
-} from "../../storage/util/bytes.ts";
+import { Buffer } from "node:buffer";
+import { compareBytes, decodeLatin1, decodeUtf8 } from "../../storage/util/bytes.ts";
 import { readShownBytes, shownBytes } from "../../storage/util/shown_bytes.ts";
 import {
   COLLECTIONS,
   compareScored,
   encodeField,
   encodeScored,
-  RedisHash,
-  RedisSortedSet,
+  fieldAt,
+  hashOf,
+  SCORE_BYTES,
   type ScoredMember,
+  scoreIn,
+  valueAt,
 } from "./collections.ts";
-import { encodeEntries, Entries } from "./entries.ts";
+import { encodeEntries, Entries, type EntryReader } from "./entries.ts";
+import { JsonWriter } from "./json_writer.ts";
 import { COLLECTION_CONTENT_TYPES, type CollectionType, redisTypeOf } from "./key_value.ts";
 import type { KeyValue } from "../dynamo/object/key_value.ts";
 
@@ -65,21 +62,32 @@ const SPECIAL_SCORES = new Map<unknown, number>([["inf", Infinity], ["-inf", -In
 
 /** Returns the readable form of a collection; null for every other value, and for a damaged collection. */
 export function showCollection(value: Uint8Array, contentType?: string | null): ReadableCollection | null {
+  const json = collectionJson(value, contentType);
+  return json && JSON.parse(decodeUtf8(json));
+}
+
+/** Like {@link showCollection}, as one line of JSON with its line end. */
+export function collectionJson(value: Uint8Array, contentType?: string | null): Uint8Array | null {
   const type = contentType ? redisTypeOf({ contentType }) : "string";
   if (type === "string" || findFlaw(type, value) !== null) return null;
   const entries = Entries.decode(value)!;
-  switch (type) {
-    case "hash":
-      return { hash: new RedisHash(entries).all().map(([field, value]) => [show(field), show(value)]) };
-    case "zset":
-      return {
-        zset: new RedisSortedSet(entries).slice().map((one) => [show(one.member), showScore(one.score)]),
-      };
-    case "set":
-      return { set: entries.slice().map(show) };
-    case "list":
-      return { list: entries.slice().map(show) };
+  const writer = new JsonWriter(2 * value.length);
+  const write: EntryReader<void> = (bytes, from, to) => {
+    if (type === "set" || type === "list") return writer.member(bytes, from, to);
+    writer.ascii("[");
+    if (type === "hash") writer.member(bytes, fieldAt(bytes, from), valueAt(bytes, from));
+    else writer.member(bytes, from + SCORE_BYTES, to);
+    writer.ascii(",");
+    if (type === "hash") writer.member(bytes, valueAt(bytes, from), to);
+    else writer.ascii(JSON.stringify(showScore(scoreIn(bytes, from))));
+    writer.ascii("]");
+  };
+  for (let index = 0; index < entries.length; index++) {
+    writer.ascii(index === 0 ? `{"${type}":[` : ",");
+    entries.read(index, write);
   }
+  writer.ascii("]}\n");
+  return writer.result;
 }
 
 /** Returns any value as one field of JSON: a collection in its readable form, and else `value` or `value_base64`. */
@@ -88,11 +96,6 @@ export function showValue(
   contentType?: string | null,
 ): ReadableCollection | Record<string, string> {
   return showCollection(value, contentType) ?? shownBytes("value", value);
-}
-
-function show(bytes: Uint8Array): ReadableBytes {
-  // `decodeUtf8Strict` would throw an error inside for each binary member, which takes seconds for a large collection.
-  return isUtf8(bytes) ? decodeUtf8(bytes) : { base64: Buffer.from(bytes).toString("base64") };
 }
 
 function showScore(score: number): ReadableScore {
@@ -130,7 +133,7 @@ export function readCollection(
 }
 
 function readBytes(shown: unknown): Uint8Array {
-  if (typeof shown === "string" && shown.isWellFormed()) return encodeUtf8(shown);
+  if (typeof shown === "string" && shown.isWellFormed()) return Buffer.from(shown); // short texts share a buffer
   const isEncoded = typeof shown === "object" && shown !== null && "base64" in shown &&
     Object.keys(shown).length === 1;
   const bytes = isEncoded ? readShownBytes("member", { member_base64: shown.base64 }) : null;
@@ -174,37 +177,40 @@ export function findFlaw(type: CollectionType, value: Uint8Array): string | null
   if (entries === null) return "its bytes do not have the layout of a collection";
   if (entries.length === 0) return "it is empty";
   if (type === "list") return null;
-  if (type === "set") return findDisorder(entries.length, (index) => entries.at(index), compareBytes);
-  if (type === "hash") {
-    for (let index = 0; index < entries.length; index++) {
-      if (!hasField(entries.at(index))) return "the size of a field is wrong";
-    }
-    const hash = new RedisHash(entries);
-    return findDisorder(entries.length, (index) => hash.at(index)[0], compareBytes);
-  }
-  const sorted = new RedisSortedSet(entries);
-  const seen = new Set<string>();
-  for (let rank = 0; rank < entries.length; rank++) {
-    const { member, score } = sorted.at(rank);
+  if (type === "zset" && hasRepeatedMember(entries)) return REPEATED;
+  // The score and the name of the entry before. Only the members of a sorted set have scores.
+  let [lastScore, lastFrom, lastTo] = [0, 0, 0];
+  const check: EntryReader<string | null> = (_, start, end) => {
+    const from = type === "hash" ? fieldAt(value, start) : type === "zset" ? start + SCORE_BYTES : start;
+    const to = type === "hash" ? valueAt(value, start) : end;
+    // The size of a field must have its shortest encoding.
+    if (type === "hash" && (to > end || value[from - 1]! >= 128)) return "the size of a field is wrong";
+    const score = type === "zset" ? scoreIn(value, start) : 0;
     if (Number.isNaN(score)) return "a score is not a number";
-    if (seen.add(decodeLatin1(member)).size <= rank) return REPEATED;
-  }
-  return findDisorder(entries.length, (rank) => sorted.at(rank), compareScored);
+    let order = lastTo === 0 || lastScore < score ? -1 : Number(lastScore > score);
+    for (let at = 0; order === 0 && from + at < to && lastFrom + at < lastTo; at++) {
+      order = value[lastFrom + at]! - value[from + at]!;
+    }
+    order ||= lastTo - lastFrom - (to - from);
+    [lastScore, lastFrom, lastTo] = [score, from, to];
+    return order < 0 ? null : order === 0 ? REPEATED : "its members are not sorted";
+  };
+  let flaw: string | null = null;
+  for (let index = 0; flaw === null && index < entries.length; index++) flaw = entries.read(index, check);
+  return flaw;
 }
 
 const REPEATED = "a member occurs twice";
 
-function findDisorder<T>(length: number, at: (index: number) => T, compare: (a: T, b: T) => number) {
-  for (let index = 1, last = at(0); index < length; index++) {
-    const order = compare(last, last = at(index));
-    if (order >= 0) return order === 0 ? REPEATED : "its members are not sorted";
-  }
-  return null;
-}
-
-/** Whether an entry of a hash begins with the shortest encoding of a size, and has a field of this size. */
-function hasField(entry: Uint8Array): boolean {
-  const sizeBytes = varintAt(entry, 0);
-  const fieldAt = varintBytes(sizeBytes);
-  return fieldAt + sizeBytes <= entry.length && entry[fieldAt - 1]! < 128;
+/** Whether a sorted set has a member twice. It compares only the few members that share their bucket with another. */
+function hasRepeatedMember(entries: Entries): boolean {
+  const counts = new Uint8ClampedArray(16 * entries.length + 1);
+  const bucketOf: EntryReader<number> = (bytes, from, to) =>
+    hashOf(bytes, from + SCORE_BYTES, to) % counts.length;
+  const buckets = new Int32Array(entries.length).map((_, rank) => entries.read(rank, bucketOf));
+  for (const bucket of buckets) counts[bucket]!++;
+  const seen = new Set<string>();
+  return buckets.some((bucket, rank) =>
+    counts[bucket]! > 1 && seen.size === seen.add(decodeLatin1(entries.at(rank).subarray(SCORE_BYTES))).size
+  );
 }

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { COLLECTIONS, encodeField, encodeScored } from "./collections.ts";
 import { encodeEntries, Entries } from "./entries.ts";
@@ -73,4 +73,15 @@ Deno.test("JSON that is almost a collection is refused", () => {
       assertThrows(() => readCollection(type as CollectionType, JSON.parse(text)), InvalidCollection);
     }
   }
+});
+
+Deno.test("a member is shown as text exactly if it is UTF-8, and otherwise in base64", () => {
+  const firsts = [0, 34, 92, 0x7f, 0x80, 0xc1, 0xc2, 0xdf, 0xe0, 0xed, 0xef, 0xf0, 0xf4, 0xf5];
+  const seconds = [10, 0x7f, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc0];
+  const ends = [[], [0x80], [0xc0], [0xbf, 0x80], [0x80, 0x7f]];
+  const members = firsts.flatMap((a) =>
+    seconds.flatMap((b) => ends.map((end) => Uint8Array.of(a, b, ...end)))
+  );
+  const list = members.map((member) => decodeUtf8Strict(member) ?? { base64: member.toBase64() });
+  assertEquals(showCollection(encodeEntries(members), COLLECTION_CONTENT_TYPES.list), { list });
 });

@@ -7,6 +7,7 @@
 
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { ByteWriter } from "../../storage/util/byte_writer.ts";
+import { putPart } from "./entries.ts";
 
 /** A reply to a Redis client. Its JavaScript type decides its RESP type: for example, bytes become a bulk string. */
 export type RedisReply =
@@ -19,6 +20,7 @@ export type RedisReply =
   | Push
   | Double
   | Pairs
+  | Streamed
   | EncodedReply
   | ByProtocol
   | typeof NULL_ARRAY
@@ -40,6 +42,11 @@ export const NULL_ARRAY: unique symbol = Symbol("null array");
 /** Pairs such as members with their scores. RESP3 has an array for each pair, and RESP2 one array for all. */
 export class Pairs {
   constructor(readonly pairs: readonly (readonly [RedisReply, RedisReply])[]) {}
+}
+
+/** A reply that writes itself, so that its elements take no memory. It is valid only until the next command. */
+export class Streamed {
+  constructor(readonly writeTo: (writer: ReplyWriter) => void) {}
 }
 
 /** A reply that is already written in the client's version of the protocol. */
@@ -73,13 +80,14 @@ export class Double {
       return String(value).replace("Infinity", "inf");
     }
     if (Number.isInteger(value) && Math.abs(value) <= 2 ** 62) return String(BigInt(value));
+    if (Math.abs(value) >= 1e-3 && Math.abs(value) < 1e4) return String(value);
     const scientific = value.toExponential();
-    const [mantissa, power] = scientific.split("e");
-    const [digits, exponent] = [mantissa!.replace(".", ""), Number(power)];
+    const end = scientific.lastIndexOf("e");
+    const exponent = Number(scientific.slice(end + 1));
     // The zeros that follow the digits. A negative number counts the digits after the point.
-    const zeros = exponent + 1 - (digits.length - Number(value < 0));
-    if (zeros >= 0) return zeros < 8 ? digits + "0".repeat(zeros) : scientific;
-    return zeros > -7 || Math.abs(exponent) < 4 ? String(value) : scientific;
+    const zeros = exponent + 1 - Math.max(1, end - 1 - Number(value < 0));
+    if (zeros < 0) return zeros > -7 ? String(value) : scientific;
+    return zeros < 8 ? scientific.slice(0, end).replace(".", "") + "0".repeat(zeros) : scientific;
   }
 }
 
@@ -91,7 +99,7 @@ export function fields(entries: Readonly<Record<string, RedisReply>>): ReadonlyM
   return new Map(Object.entries(entries).map(([name, value]) => [bulk(name), value]));
 }
 
-const CR = 13, LF = 10;
+const CR = 13, LF = 10, COMMA = 44, ZERO = 48;
 /** If the buffer has grown larger than this, {@link ReplyWriter.clear} replaces it by a smaller one. */
 const LARGEST_KEPT_BYTES = 256 * 1024;
 
@@ -106,7 +114,7 @@ export class ReplyWriter extends ByteWriter {
 
   write(reply: RedisReply): void {
     if (reply instanceof Uint8Array) {
-      this.#line("$", reply.length);
+      this.#count("$", reply.length);
       this.bytes(reply);
       this.#end();
     } else if (typeof reply === "string") this.#line("+", reply);
@@ -114,10 +122,9 @@ export class ReplyWriter extends ByteWriter {
     else if (reply === null) this.#line(this.protocol === 2 ? "$" : "_", this.protocol === 2 ? -1 : "");
     // A line end within the message would end the reply too early.
     else if (reply instanceof ReplyError) this.#line("-", reply.message.replaceAll(/[\r\n]+/g, " "));
-    else if (reply instanceof Double) {
-      if (this.protocol === 2) this.write(bulk(String(reply)));
-      else this.#line(",", String(reply));
-    } else if (reply instanceof EncodedReply) this.bytes(reply.bytes);
+    else if (reply instanceof Double) this.double(reply);
+    else if (reply instanceof Streamed) reply.writeTo(this);
+    else if (reply instanceof EncodedReply) this.bytes(reply.bytes);
     else if (reply instanceof ByProtocol) {
       if (this.protocol === 2) return this.write(reply.inResp2);
       this.write(reply.head);
@@ -132,10 +139,42 @@ export class ReplyWriter extends ByteWriter {
     else this.#many("*", reply as readonly RedisReply[]);
   }
 
+  /** Writes a part of `bytes` as a bulk string. */
+  part(bytes: Uint8Array, from: number, to: number): void {
+    this.#count("$", to - from);
+    const at = this.advance(to - from);
+    putPart(this.target, at, bytes, from, to);
+    this.#end();
+  }
+
+  double(reply: Double, isBulk: boolean = this.protocol === 2): void {
+    const text = reply.toString();
+    if (isBulk) this.#count("$", text.length);
+    else this.u8(COMMA);
+    this.#line("", text);
+  }
+
+  /** Begins an array, or what the character `type` means in RESP3. In a map, keys and values both count. */
+  begin(type: string, count: number): void {
+    if (this.protocol === 2) this.#count("*", count);
+    else this.#count(type, type === "%" ? count / 2 : count);
+  }
+
   #many(type: string, items: readonly RedisReply[]): void {
-    if (this.protocol === 2) this.#line("*", items.length);
-    else this.#line(type, type === "%" ? items.length / 2 : items.length);
+    this.begin(type, items.length);
     for (const item of items) this.write(item);
+  }
+
+  /** Like `#line`, but makes no text for the short lengths of which a reply may have millions. */
+  #count(type: string, count: number): void {
+    if (count > 99) return this.#line(type, count);
+    let at = this.advance(count > 9 ? 5 : 4);
+    const { target } = this;
+    target[at++] = type.charCodeAt(0);
+    if (count > 9) target[at++] = ZERO + Math.floor(count / 10);
+    target[at++] = ZERO + count % 10;
+    target[at++] = CR;
+    target[at] = LF;
   }
 
   #line(type: string, content: string | number | bigint): void {

@@ -14,7 +14,7 @@ import {
 } from "./command.ts";
 import { Entries } from "./entries.ts";
 import type { KeySpace, KeyState } from "./key_space.ts";
-import { drawIndexes, parseDrawCount, scanning } from "./members.ts";
+import { drawIndexes, parseDrawCount, rowsReply, scanning, WHOLE_ENTRY } from "./members.ts";
 import { type RedisReply, ReplyError } from "./reply.ts";
 
 const setOf = (key: KeyState) => key.collection("set");
@@ -118,7 +118,7 @@ export const SET_COMMANDS: DataCommands = {
     const set = setOf(key);
     return countIf(members, (member) => set.delete(member));
   }),
-  smembers: reads(2, "Returns all members.", (key) => new Set(setOf(key).entries.slice())),
+  smembers: reads(2, "Returns all members.", (key) => rowsReply("~", setOf(key).entries, WHOLE_ENTRY)),
   sismember: reads(
     3,
     "Returns whether a set has a member.",
@@ -128,7 +128,7 @@ export const SET_COMMANDS: DataCommands = {
     return members.map((member) => Number(setOf(key).has(member)));
   }),
   scard: reads(2, "Counts the members.", (key) => setOf(key).entries.length),
-  sscan: scanning("Returns all members.", (key) => setOf(key).entries.slice().map((member) => [member])),
+  sscan: scanning("Returns all members.", "set", WHOLE_ENTRY, (bytes, from, to) => bytes.subarray(from, to)),
   spop: deletes(-2, "Removes random members, and returns them.", pop),
   srandmember: reads(-2, "Returns random members. Option: a number of members.", draw),
   smove: {

@@ -2,8 +2,9 @@
 
 import { compareBytes } from "../../storage/util/bytes.ts";
 import { type Arguments, parseDouble, parseInteger, SYNTAX_ERROR, word } from "./arguments.ts";
-import { compareScored } from "./collections.ts";
+import { compareScored, sortingUnits } from "./collections.ts";
 import { type DataCommands, KEY } from "./command.ts";
+import { VIEW_UNITS } from "./entries.ts";
 import type { KeySpace, KeyState } from "./key_space.ts";
 import { type RedisReply, ReplyError } from "./reply.ts";
 
@@ -20,13 +21,13 @@ function* optionsOf(words: Arguments): Generator<readonly [name: string, given: 
   }
 }
 
-function elementsOf(key: KeyState): Uint8Array[] {
-  if (key.type === "zset") return key.collection("zset").slice().map(({ member }) => member);
-  return key.collection(key.type === "set" ? "set" : "list").entries.slice();
+function elementsOf(key: KeyState, willSort: boolean): Uint8Array[] {
+  const { entries } = key.collection(key.type === "set" || key.type === "zset" ? key.type : "list");
+  if (willSort) key.space.spend(VIEW_UNITS * entries.length + sortingUnits(entries));
+  return key.type === "zset" ? key.collection("zset").slice().map(({ member }) => member) : entries.slice();
 }
 
-function sorted(space: KeySpace, elements: Uint8Array[], isAlpha: boolean): Uint8Array[] {
-  for (const { length } of elements) space.spend((1 + length / 32) * Math.log2(2 * elements.length));
+function sorted(elements: Uint8Array[], isAlpha: boolean): Uint8Array[] {
   if (isAlpha) return elements.sort(compareBytes);
   const invalid = "ERR One or more scores can't be converted into double";
   return elements.map((member) => ({ member, score: member.length === 0 ? 0 : parseDouble(member, invalid) }))
@@ -54,10 +55,10 @@ function sort(space: KeySpace, [source, ...words]: Arguments, mayStore: boolean)
     else columns.push(word(given[0]) === "#");
   }
   const key = space.key(source!);
-  const all = keepsOrder ? elementsOf(key) : sorted(space, elementsOf(key), isAlpha);
+  const all = keepsOrder ? elementsOf(key, false) : sorted(elementsOf(key, true), isAlpha);
   if (isDescending) all.reverse();
   const page = all.slice(offset, count < 0 ? undefined : offset + count);
-  space.spend(2 * page.length * columns.length);
+  space.spend(6 * page.length * columns.length);
   const rows = columns.length === 0
     ? page
     : page.flatMap((one) => columns.map((isShown) => isShown ? one : null));

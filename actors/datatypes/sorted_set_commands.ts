@@ -9,15 +9,31 @@ import {
   word,
   wrongArity,
 } from "./arguments.ts";
-import type { ScoredMember } from "./collections.ts";
+import { SCORE_BYTES, type ScoredMember, scoreIn } from "./collections.ts";
 import { countIf, type DataCommand, type DataCommands, deletes, reads, TWO_KEYS, writes } from "./command.ts";
 import type { KeySpace, KeyState } from "./key_space.ts";
-import { drawingPairs, poppingFirstKey, scanning } from "./members.ts";
-import { bulk, Double, NULL_ARRAY, Pairs, type RedisReply, ReplyError } from "./reply.ts";
+import { drawingPairs, poppingFirstKey, type RowFormat, rowsReply, scanning } from "./members.ts";
+import { Double, NULL_ARRAY, Pairs, type RedisReply, ReplyError } from "./reply.ts";
 import { parseRange, type RangeKind, type RangeUnit } from "./sorted_set_ranges.ts";
 
 const sortedOf = (key: KeyState) => key.collection("zset");
 const asPair = ({ member, score }: ScoredMember) => [member, new Double(score)] as const;
+
+const MEMBER: RowFormat = {
+  width: 1,
+  write: (writer, bytes, from, to) => writer.part(bytes, from + SCORE_BYTES, to),
+};
+
+/** With `isBulk`, the score is a bulk string also in RESP3. */
+function memberAndScore(isBulk?: true): RowFormat {
+  return {
+    width: 2,
+    write(writer, bytes, from, to) {
+      MEMBER.write(writer, bytes, from, to);
+      writer.double(new Double(scoreIn(bytes, from)), isBulk);
+    },
+  };
+}
 
 export function membersReply(members: readonly ScoredMember[], withScores: boolean): RedisReply {
   return withScores ? new Pairs(members.map(asPair)) : members.map(({ member }) => member);
@@ -52,6 +68,7 @@ function parseAdd(words: Arguments, flags: Set<string>): readonly ScoredMember[]
 }
 
 function add(key: KeyState, words: Arguments, flags = new Set<string>()): RedisReply {
+  key.space.spend(16 * words.length);
   return addMembers(key, parseAdd(words, flags), flags);
 }
 
@@ -101,8 +118,10 @@ function ranging(summary: string, kind: RangeKind): DataCommand {
   return reads(-4, summary, (key, words) => {
     const { locate, isReverse, withScores } = parseRange(words, kind);
     const set = sortedOf(key);
-    const members = set.slice(...locate(set));
-    return membersReply(isReverse ? members.reverse() : members, withScores);
+    const [from, to] = locate(set);
+    const rankOf = (row: number) => isReverse ? to - 1 - row : from + row;
+    const format = withScores ? memberAndScore() : MEMBER;
+    return rowsReply(withScores ? "pairs" : "*", set.entries, format, Math.max(0, to - from), rankOf);
   });
 }
 
@@ -197,9 +216,14 @@ export const SORTED_SET_COMMANDS: DataCommands = {
     ["min", "max"],
     (key, isLowest, count) => pop(key, isLowest, count).map(asPair),
   ),
-  zscan: scanning("Returns all members with their scores.", (key) => {
-    return sortedOf(key).slice().map(({ member, score }) => [member, bulk(String(new Double(score)))]);
-  }),
+  zscan: scanning(
+    "Returns all members with their scores.",
+    "zset",
+    memberAndScore(true),
+    (bytes, from, to) => {
+      return bytes.subarray(from + SCORE_BYTES, to);
+    },
+  ),
   zrandmember: drawingPairs(
     "Returns random members. Options: a number of members, WITHSCORES.",
     "zset",

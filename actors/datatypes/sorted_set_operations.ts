@@ -2,7 +2,7 @@
 
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { type Arguments, parseDouble, parseInteger, SYNTAX_ERROR, word } from "./arguments.ts";
-import { compareScored, type ScoredMember } from "./collections.ts";
+import { compareScored, type ScoredMember, sortingUnits } from "./collections.ts";
 import { type DataCommand, type DataCommands, KEY } from "./command.ts";
 import type { KeySpace, KeyState } from "./key_space.ts";
 import { ReplyError } from "./reply.ts";
@@ -28,7 +28,8 @@ interface CombineOptions {
 
 function membersOf(key: KeyState): readonly ScoredMember[] {
   // The work is counted before the members are decoded, because a command may name one key many times.
-  key.space.spend(24 * key.collection(key.type === "set" ? "set" : "zset").entries.length);
+  const { entries } = key.collection(key.type === "set" ? "set" : "zset");
+  key.space.spend(24 * entries.length + sortingUnits(entries));
   if (key.type !== "set") return key.collection("zset").slice();
   return key.collection("set").entries.slice().map((member) => ({ member, score: 1 }));
 }
@@ -81,7 +82,8 @@ function combine(
   const found = new Map<string, { member: Uint8Array; score: number; sets: number }>();
   for (const index of order) {
     for (const { member, score: given } of inputs[index]!) {
-      space.spend(member.length >> 2);
+      // V8 gives all strings of one length above 16 KiB the same hash.
+      space.spend((member.length >> 2) + (member.length >> 14) * 200 * found.size);
       const [name, product] = [decodeLatin1(member), given * (weights[index] ?? 1)];
       // Infinity times 0 counts as 0. But in an intersection, Redis passes the NaN of a later set to the aggregate.
       const score = operation === "inter" && index !== order[0] ? product : zeroIfNaN(product);

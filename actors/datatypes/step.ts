@@ -12,14 +12,16 @@
  * at the key's leader, as one atomic change (`actors/dynamo/atomic/leader.ts`). A step that only reads runs at the
  * Redis port, on the result of a linearizable read. Both use the same functions, and no function knows of replicas.
  *
- * The price: a write stores the whole value, so a collection has at most 8 MiB.
+ * The price: a write stores the whole value, so a collection has at most 8 MiB. And a node serves nobody else during
+ * a step. So its commands, scripts and replies all pay at one meter, the key space, which stops the step at
+ * `LIMITS.stepWork`. `tests/budgets/counted_work_test.ts` finds a command that forgets to pay.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type Arguments, word, wrongArity } from "./arguments.ts";
 import { BIT_COMMANDS } from "./bit_commands.ts";
 import { type DataCommand, type DataCommands, fitsArity } from "./command.ts";
-import { encodeEntries, Entries } from "./entries.ts";
+import { encodeEntries, Entries, type WorkMeter } from "./entries.ts";
 import { EXPIRY_COMMANDS } from "./expiry_commands.ts";
 import { GENERIC_COMMANDS } from "./generic_commands.ts";
 import { GEO_COMMANDS } from "./geo_commands.ts";
@@ -27,7 +29,7 @@ import { HASH_COMMANDS } from "./hash_commands.ts";
 import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
 import { type KeySpace, StepAborted } from "./key_space.ts";
 import { LIST_COMMANDS } from "./list_commands.ts";
-import { type RedisReply, ReplyError, ReplyWriter } from "./reply.ts";
+import { type Double, type RedisReply, ReplyError, ReplyWriter } from "./reply.ts";
 import { SCRIPT_COMMANDS } from "./script_commands.ts";
 import { SET_COMMANDS } from "./set_commands.ts";
 import { SORT_COMMANDS } from "./sort_commands.ts";
@@ -51,7 +53,11 @@ export const DATA_GROUPS = {
 } as const satisfies Record<string, DataCommands>;
 
 /** The work of a command besides its arguments and the members that it looks at. */
-const COMMAND_UNITS = 16;
+const COMMAND_UNITS = 64;
+/** The work of decoding an argument, and of reading it as a keyword or a number. */
+const ARGUMENT_UNITS = 16;
+/** An error records the stack. */
+const ERROR_UNITS = 600;
 
 const COMMANDS = new Map(Object.values(DATA_GROUPS).flatMap((group) => Object.entries(group)));
 
@@ -72,7 +78,7 @@ export function runCommand(space: KeySpace, words: Arguments): RedisReply {
   if (command.isWrite && !space.setting.mayWrite) {
     return new ReplyError("NOPERM this user may not write this key");
   }
-  space.spend(words.reduce((units, { length }) => units + 1 + length / 64, COMMAND_UNITS));
+  space.spend(words.reduce((units, { length }) => units + ARGUMENT_UNITS + length / 32, COMMAND_UNITS));
   let reply: RedisReply;
   try {
     reply = command.run(space, words.slice(1));
@@ -90,7 +96,7 @@ export function runCommand(space: KeySpace, words: Arguments): RedisReply {
  * @throws {StepAborted} if none of the commands may take effect
  */
 export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 2 | 3): Uint8Array[] {
-  const writer = new StepWriter();
+  const writer = new StepWriter(space);
   writer.protocol = protocol;
   // Each reply is written at once, because the next command may change the bytes that it shows.
   const ends = calls.map((words) => {
@@ -101,14 +107,40 @@ export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 
   return ends.map((end, index) => result.subarray(ends[index - 1] ?? 0, end));
 }
 
-/** Stops the step when its replies become too large. */
+/** Pays for the replies of a step, and stops the step before they become too large. */
 export class StepWriter extends ReplyWriter {
+  constructor(readonly meter: WorkMeter) {
+    super();
+  }
+
   override write(reply: RedisReply): void {
+    this.meter.spend(reply instanceof ReplyError ? ERROR_UNITS + reply.message.length : 6);
     super.write(reply);
-    if (this.length <= LIMITS.stepBytes) return;
-    const message =
-      `the reply has more than ${LIMITS.stepBytes} bytes; nothing was changed. Ask for less at once`;
-    throw new StepAborted("too-large", message);
+  }
+
+  override part(bytes: Uint8Array, from: number, to: number): void {
+    this.meter.spend(2);
+    super.part(bytes, from, to);
+  }
+
+  override double(reply: Double, isBulk?: boolean): void {
+    this.meter.spend(Number.isSafeInteger(reply.value) ? 6 : 11);
+    super.double(reply, isBulk);
+  }
+
+  protected override grow(sizeBytes: number): void {
+    const neededBytes = this.length + sizeBytes;
+    if (neededBytes > LIMITS.stepBytes) {
+      const message =
+        `the reply has more than ${LIMITS.stepBytes} bytes; nothing was changed. Ask for less at once`;
+      throw new StepAborted("too-large", message);
+    }
+    // The end of a line follows a large value, and must not double the buffer.
+    const targetBytes = Math.min(Math.max(neededBytes + 2, 2 * this.target.length), LIMITS.stepBytes);
+    this.meter.spend(targetBytes / 48);
+    const { result } = this;
+    this.target = new Uint8Array(targetBytes);
+    this.target.set(result);
   }
 }
 

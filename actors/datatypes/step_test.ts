@@ -5,7 +5,7 @@ import { encodeEntries } from "./entries.ts";
 import { StepAborted } from "./key_space.ts";
 import { COLLECTION_CONTENT_TYPES } from "./key_value.ts";
 import { Double } from "./reply.ts";
-import { decodeCalls, encodeCalls, runCommand, runStep } from "./step.ts";
+import { decodeCalls, encodeCalls, runStep } from "./step.ts";
 import { adding, call, lastReply, repeatedCommands, spaceOf, valueAfter } from "./testing/heavy_steps.ts";
 
 Deno.test("a step that repeats a command on a large value is stopped", () => {
@@ -14,7 +14,7 @@ Deno.test("a step that repeats a command on a large value is stopped", () => {
     // Only so much work is left that the test is quick. The commands alone would not use it up.
     space.spend(LIMITS.stepWork - 100_000);
     const repeat = () => {
-      for (let round = 0; round < 2_000; round++) for (const words of calls) runCommand(space, words);
+      for (let round = 0; round < 500; round++) runStep(space, calls, 2);
     };
     assertThrows(repeat, StepAborted, "in one step", title);
   }
@@ -55,7 +55,7 @@ Deno.test("SPOP removes the members that it returns, and each member has its cha
   for (let seed = 0; seed < 100; seed++) {
     const space = spaceOf(value, seed);
     const [popped, left] = ["SPOP k 2", "SMEMBERS k"].map((text) => {
-      return [...runCommand(space, call(text)) as Set<Uint8Array>].map(decodeLatin1);
+      return [...decodeLatin1(runStep(space, [call(text)], 2)[0]!).match(/[a-e]/g)!];
     });
     assertEquals([...popped!, ...left!].sort().join(""), "abcde");
     seen.add(popped!.sort().join(""));

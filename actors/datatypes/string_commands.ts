@@ -165,6 +165,9 @@ export function parseDecimal(text: Uint8Array | null, invalid: string = NOT_A_FL
   return units;
 }
 
+/** The work of adding two decimals, which may have a thousand digits. */
+export const DECIMAL_UNITS = 400;
+
 /** Adds two results of {@link parseDecimal}, and returns the sum as text. */
 export function addDecimals(present: bigint | null, amount: bigint | null): Uint8Array {
   if (present !== null && amount !== null && !isTooLarge(present + amount)) {
@@ -243,6 +246,7 @@ export const STRING_COMMANDS: DataCommands = {
     3,
     "Adds a number with a fraction to the number that the value contains.",
     (key, [given]) => {
+      key.space.spend(DECIMAL_UNITS);
       const sum = addDecimals(parseDecimal(key.string()), parseDecimal(given!));
       key.setString(sum);
       return sum;

@@ -1,8 +1,7 @@
 /** The library `cjson`, with the default settings and the error messages that it has in Redis. */
 
-import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
-import type { HostLibrary, LuaStack } from "./stack.ts";
+import { type HostLibrary, type LuaStack, ScriptWriter } from "./stack.ts";
 
 const MAX_LEVELS = 1_000;
 /** An array with holes is refused if it is longer than this, and more than half of it is holes. */
@@ -40,9 +39,11 @@ export const CJSON: HostLibrary = {
 };
 
 class JsonEncoder {
-  readonly output = new ByteWriter();
+  readonly output: ScriptWriter;
 
-  constructor(readonly lua: LuaStack) {}
+  constructor(readonly lua: LuaStack) {
+    this.output = new ScriptWriter(lua.machine);
+  }
 
   value(index: number, level: number): void {
     const { lua } = this;
@@ -118,7 +119,6 @@ class JsonEncoder {
     this.#write('"');
     for (let at = 0; at < text.length; at++) this.#write(BYTE_TEXTS[text.charCodeAt(at)]!);
     this.#write('"');
-    this.lua.machine.burn(4 * text.length);
   }
 
   #write(text: string): void {
@@ -228,6 +228,7 @@ class JsonDecoder {
       const letter = this.text[this.#at + 1] ?? "";
       if (this.text[this.#at] !== "\\") return this.#wrong("unexpected end of string");
       if (letter === "u") {
+        this.lua.machine.burn(200);
         const escape = this.#match(UNICODE_ESCAPE);
         if (escape === "") return this.#wrong("invalid unicode escape code");
         value += decodeLatin1(encodeUtf8(JSON.parse(`"${escape.toLowerCase()}"`)));

@@ -3,9 +3,8 @@
  * need not be UTF-8. The format: https://github.com/msgpack/msgpack/blob/master/spec.md
  */
 
-import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { intArgument } from "./numbers.ts";
-import type { HostLibrary, LuaStack } from "./stack.ts";
+import { type HostLibrary, type LuaStack, ScriptWriter } from "./stack.ts";
 
 /** Redis packs a table at this depth as nil. */
 const MAX_LEVELS = 16;
@@ -27,9 +26,11 @@ export const CMSGPACK: HostLibrary = {
 };
 
 class Packer {
-  readonly output = new ByteWriter();
+  readonly output: ScriptWriter;
 
-  constructor(readonly lua: LuaStack) {}
+  constructor(readonly lua: LuaStack) {
+    this.output = new ScriptWriter(lua.machine);
+  }
 
   value(index: number, level: number): void {
     const { lua, output } = this;

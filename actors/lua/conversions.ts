@@ -14,7 +14,7 @@ import { type LuaStack, REGISTRY } from "./stack.ts";
 const MAX_LEVELS = 200;
 /** The fuel for writing and reading one element of a reply. */
 const ELEMENT_FUEL = 100;
-const CR = 13;
+const CR = 13, LF = 10, SPACE = 32;
 
 /** Pushes a reply, which is written in the version of the protocol that the script has chosen. */
 export function pushReply(lua: LuaStack, encoded: Uint8Array): void {
@@ -50,6 +50,7 @@ export function pushReply(lua: LuaStack, encoded: Uint8Array): void {
 export function toArgument(lua: LuaStack, index: number): Uint8Array | null {
   const type = lua.type(index);
   if (type !== "number") return type === "string" ? lua.bytes(index) : null;
+  lua.machine.burn(2 * ELEMENT_FUEL);
   const number = lua.number(index);
   if (Number.isSafeInteger(number) && number !== 0) return encodeUtf8(String(number));
   // Lua itself would print only 14 digits.
@@ -65,7 +66,9 @@ export function toArgument(lua: LuaStack, index: number): Uint8Array | null {
 
 /** Returns a reply of one line, such as an error. `line` begins with the character for its type. */
 export function lineReply(line: string): EncodedReply {
-  return new EncodedReply(Buffer.from(`${line.split("\0", 1)[0]!.replaceAll(/[\r\n]/g, " ")}\r\n`, "latin1"));
+  const bytes = Buffer.from(`${line.split("\0", 1)[0]}\r\n`, "latin1");
+  for (let at = 0; at < bytes.length - 2; at++) if (bytes[at] === CR || bytes[at] === LF) bytes[at] = SPACE;
+  return new EncodedReply(bytes);
 }
 
 /**
@@ -95,6 +98,7 @@ function tableReply(lua: LuaStack, protocol: 2 | 3, level: number): RedisReply {
     const message = `the result of the script has more than ${MAX_LEVELS} levels; nothing was changed`;
     throw new StepAborted("too-large", message);
   }
+  lua.machine.burn(2 * ELEMENT_FUEL);
   const table = lua.top;
   lua.reserve();
   const has = (name: string, type: string) => lua.pushEntry(table, name) === type || (lua.pop(), false);

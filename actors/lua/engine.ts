@@ -6,21 +6,17 @@
  * a pause and leaves nothing behind. For that reason a script is also compiled anew each time.
  */
 
-import type { Clock } from "../../storage/env/environment.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { type ScriptRunner, StepAborted } from "../datatypes/key_space.ts";
+import { KeySpace, type ScriptRunner, StepAborted } from "../datatypes/key_space.ts";
 import { type RedisReply, ReplyError } from "../datatypes/reply.ts";
+import { StepWriter } from "../datatypes/step.ts";
 import { lineReply, popReply } from "./conversions.ts";
 import { ScriptRandom } from "./numbers.ts";
-import { FUEL_PER_WORK, type RunningScript, sha1Hex } from "./redis_library.ts";
+import { type RunningScript, sha1Hex } from "./redis_library.ts";
 import { buildSandbox } from "./sandbox.ts";
 import { LuaStack, REGISTRY } from "./stack.ts";
 
-/** Every script may use this much fuel, even if the reserve is empty. That takes about a millisecond. */
-const SHORT_FUEL = 300_000;
-const RESERVE_FUEL = 2 * LIMITS.scriptSteps;
-const REFILL_FUEL_PER_MS = LIMITS.scriptSteps / 1_000;
 /** The work of restoring the interpreter's memory. */
 const START_WORK = 1_000;
 /** The index of the error handler on the stack of the image. */
@@ -31,84 +27,59 @@ const FLAGS = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cro
 let sandbox: ReturnType<typeof buildSandbox> | undefined;
 let running: RunningScript | undefined;
 
-/**
- * Runs the scripts of one actor. Each script has a limit, but a pipeline or many clients could still keep the node busy
- * with one long script after the other. So long scripts also share a reserve of steps, which refills while none runs.
- */
-export class ScriptEngine {
-  #reserve = RESERVE_FUEL;
-  #lastEndAt = 0;
-
-  constructor(readonly clock: Pick<Clock, "now">) {}
-
-  /** Runs a script. If it ends with an error of Lua or of a command, its earlier writes stay, as in Redis. */
-  readonly run: ScriptRunner = ({ source, keys, parameters, isReadOnly }, space) => {
-    space.spend(START_WORK);
-    const { workLeft } = space;
-    const use = (lua: LuaStack, flags: readonly string[] | null) => {
-      const hasNoWrites = flags?.includes("no-writes") ?? false;
-      if (isReadOnly && flags !== null && !hasNoWrites) {
-        return new ReplyError("ERR Can not execute a script with write flag using *_ro command.");
-      }
-      lua.pushEntry(REGISTRY, "globals");
-      for (const [name, words] of [["KEYS", keys], ["ARGV", parameters]] as const) {
-        lua.push(name);
-        lua.pushList(words, (word) => lua.push(word));
-        lua.setField();
-      }
-      lua.pop();
-      const random = new ScriptRandom(() => space.random(2 ** 32));
-      running = { space, isReadOnly: isReadOnly || hasNoWrites, random, protocol: 2 };
-      const isDone = lua.c.lua_pcall(lua.state, 0, 1, HANDLER) === 0;
-      return isDone ? popReply(lua, running.protocol) : describeError(lua, sha1Hex(source));
-    };
-    const { result, usedFuel } = this.#withCompiled(source, workLeft * FUEL_PER_WORK, use);
-    // The fuel includes the work of the script's commands, which the key space has counted already.
-    space.spend(Math.max(0, usedFuel / FUEL_PER_WORK - (workLeft - space.workLeft)));
-    return result;
-  };
-
-  /** Compiles a script without running it. Returns its error; null if it has none. */
-  check(source: Uint8Array): ReplyError | null {
-    try {
-      return this.#withCompiled(source, LIMITS.scriptSteps, () => null).result;
-    } catch (error) {
-      if (!(error instanceof StepAborted)) throw error;
-      return new ReplyError(`ERR ${error.message}`);
+/** Runs a script. If it ends with an error of Lua or of a command, its earlier writes stay, as in Redis. */
+export const runScript: ScriptRunner = ({ source, keys, parameters, isReadOnly }, space) => {
+  return withCompiled(source, space, (lua, flags) => {
+    const hasNoWrites = flags?.includes("no-writes") ?? false;
+    if (isReadOnly && flags !== null && !hasNoWrites) {
+      return new ReplyError("ERR Can not execute a script with write flag using *_ro command.");
     }
+    lua.pushEntry(REGISTRY, "globals");
+    for (const [name, words] of [["KEYS", keys], ["ARGV", parameters]] as const) {
+      lua.push(name);
+      lua.pushList(words, (word) => lua.push(word));
+      lua.setField();
+    }
+    lua.pop();
+    const random = new ScriptRandom(() => space.random(2 ** 32));
+    running = { space, isReadOnly: isReadOnly || hasNoWrites, random, writer: new StepWriter(space) };
+    const isDone = lua.c.lua_pcall(lua.state, 0, 1, HANDLER) === 0;
+    return isDone ? popReply(lua, running.writer.protocol) : describeError(lua, sha1Hex(source));
+  });
+};
+
+/** Compiles a script without running it. Returns its error, or why compiling was stopped; otherwise null. */
+export function checkScript(source: Uint8Array, maxWork: number): ReplyError | StepAborted | null {
+  const space = new KeySpace({ keys: [], nowMs: null, seed: 0, mayWrite: false, maxWork });
+  try {
+    return withCompiled(source, space, () => null);
+  } catch (error) {
+    if (error instanceof StepAborted) return error;
+    throw error;
   }
+}
 
-  /** Calls `use` with the script on top of the stack, and with the flags of its first line, if it has such a line. */
-  #withCompiled<T>(
-    source: Uint8Array,
-    maxFuel: number,
-    use: (lua: LuaStack, flags: readonly string[] | null) => T,
-  ): { readonly result: T | ReplyError; readonly usedFuel: number } {
-    const { machine, state } = sandbox ??= load();
-    const task = () => {
-      const lua = new LuaStack(machine, state);
-      const text = decodeLatin1(source);
-      const flags = parseShebang(text);
-      if (flags instanceof ReplyError) return flags;
-      const code = flags === null ? text : text.slice(text.indexOf("\n"));
-      if (lua.compile(code, "@user_script")) return use(lua, flags);
-      return new ReplyError(`ERR Error compiling script (new function): ${lua.text(-1)}`);
-    };
-    const refill = (this.clock.now() - this.#lastEndAt) * REFILL_FUEL_PER_MS;
-    this.#reserve = Math.min(RESERVE_FUEL, this.#reserve + refill);
-    const fuel = Math.floor(Math.min(maxFuel, SHORT_FUEL + this.#reserve));
-    try {
-      return { result: machine.run(fuel, task), usedFuel: fuel - machine.fuelLeft };
-    } catch (error) {
-      if (machine.fuelLeft > 0 || fuel + 1 > maxFuel) throw error;
-      const message =
-        "long scripts have kept this node busy, so it has stopped this one; nothing was changed";
-      throw new StepAborted("too-large", message);
-    } finally {
-      running = undefined;
-      this.#reserve -= Math.max(0, fuel - machine.fuelLeft - SHORT_FUEL);
-      this.#lastEndAt = this.clock.now();
-    }
+/** Calls `use` with the script on top of the stack, and with the flags of its first line, if it has such a line. */
+function withCompiled<T>(
+  source: Uint8Array,
+  space: KeySpace,
+  use: (lua: LuaStack, flags: readonly string[] | null) => T,
+): T | ReplyError {
+  space.spend(START_WORK + source.length);
+  const { machine, state } = sandbox ??= load();
+  const task = () => {
+    const lua = new LuaStack(machine, state);
+    const text = decodeLatin1(source);
+    const flags = parseShebang(text);
+    if (flags instanceof ReplyError) return flags;
+    const code = flags === null ? text : text.slice(text.indexOf("\n"));
+    if (lua.compile(code, "@user_script")) return use(lua, flags);
+    return new ReplyError(`ERR Error compiling script (new function): ${lua.text(-1)}`);
+  };
+  try {
+    return machine.run(space, task);
+  } finally {
+    running = undefined;
   }
 }
 

@@ -8,13 +8,13 @@ import {
 } from "../../storage/util/testing/substitute.ts";
 import { KeySpace } from "../datatypes/key_space.ts";
 import { ReplyError } from "../datatypes/reply.ts";
-import { ScriptEngine } from "./engine.ts";
 import { LuaMachine } from "./machine.ts";
 import { LuaStack } from "./stack.ts";
+import { HEAVY_SCRIPTS } from "./testing/heavy_scripts.ts";
 import { evaluate } from "./testing/run.ts";
 
 const TOO_LONG = "aborted: the script has run for too many steps; nothing was changed";
-/** A hundredth of the work that a step may do. */
+/** A fiftieth of the work that a step may do. */
 const LITTLE = { workLeft: 200_000 };
 const bulkOf = (text: string) => `$${text.length}\r\n${text}\r\n`;
 
@@ -117,7 +117,10 @@ Deno.test("too much memory or too deep a recursion ends the script, and the next
     ["pcall(string.find, ('a'):rep(3e5), ('a?'):rep(3e5))", /^aborted: .*call stack/],
     ["local function f() return ('x'):gsub('x', f) end f()", /^-ERR C stack overflow/],
     ["local function f() return 1 + f() end f()", /^-ERR .*stack overflow/],
-    ["local s = 'x' for i = 1, 24 do s = s .. s end redis.pcall('set', 'k', s)", /^aborted: an argument/],
+    [
+      "local s = ('x'):rep(1e6) redis.pcall('set', 'k', s..s..s..s..s..s..s..s..s)",
+      /^aborted: an argument/,
+    ],
   ] as const;
   for (const [script, expected] of cases) {
     assertMatch(evaluate(script), expected);
@@ -132,15 +135,29 @@ Deno.test("the scripts of one step share its limit", () => {
   assertMatch(evaluate(Array(1_000).fill(""), LITTLE), /^aborted/);
 });
 
-Deno.test("after two endless scripts only short scripts run, until the node has had time for others", () => {
-  let now = 0;
-  const engine = new ScriptEngine({ now: () => now });
-  const [endless, long] = ["string.rep('', 2^31 - 1)", "for i = 1, 1e6 do end return 2"];
-  assertEquals([evaluate(endless, { engine }), evaluate(endless, { engine })], [TOO_LONG, TOO_LONG]);
-  assertMatch(evaluate(long, { engine }), /^aborted: long scripts have kept this node busy/);
-  assertEquals(evaluate("return redis.call('incr', 'k')", { engine }), ":1\r\n");
-  now += 100;
-  assertEquals(evaluate(long, { engine }), ":2\r\n");
+Deno.test("a command of a script gets only the work that the script has left", () => {
+  const [loop, command] = ["for i = 1, 2e5 do end", "redis.call('setrange', 'k', 5e6, 'a')"];
+  for (const part of [loop, command]) assertEquals(evaluate(part, LITTLE), "$-1\r\n");
+  assertMatch(evaluate(`${loop} ${command}`, LITTLE), /^aborted: the commands need too much work/);
+});
+
+Deno.test("a script can write the largest value, and can read it", () => {
+  const write = "local s = ('x'):rep(2^20) return redis.call('set', 'k', s..s..s..s..s..s..s..s)";
+  assertEquals(evaluate(write), "+OK\r\n");
+  assertMatch(
+    evaluate("redis.call('setrange', 'k', 2^23 - 1, 'a') return redis.call('get', 'k')"),
+    /^\$8388608/,
+  );
+});
+
+Deno.test("a script that asks the host for much is stopped before the host has taken much memory", () => {
+  const usedBytes = () => Deno.memoryUsage().heapUsed + Deno.memoryUsage().external;
+  evaluate("");
+  for (const [title, script] of HEAVY_SCRIPTS) {
+    const before = usedBytes();
+    assertMatch(evaluate(script), /^aborted/, title);
+    assert(usedBytes() - before < 128 * 2 ** 20, title); // this includes garbage
+  }
 });
 
 /** Expects `check` to fail while `plant` has replaced a method. */
@@ -162,8 +179,8 @@ testPlanted("the host's work is free", checkHostWorkIsCounted, () => {
 
 testPlanted("a script begins with the memory of the one before", checkNothingLeaks, () => {
   substituteMethod(LuaMachine.prototype, "run", () =>
-    function (this: LuaMachine, fuel, task) {
-      this.c.fuel.value = fuel;
+    function (this: LuaMachine, space, task) {
+      this.c.fuel.value = space.workLeft;
       return task();
     });
 });

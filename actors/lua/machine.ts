@@ -6,13 +6,14 @@
  * JavaScript would give Lua files and processes, and it loads asynchronously, which the simulator cannot repeat.
  *
  * Every script begins with the same image of the memory. So a script leaves nothing behind for the next one, whatever
- * it changes, and it can be stopped at any instruction.
+ * it changes, and it can be stopped at any instruction. The memory has a fixed size: the interpreter's constants, its
+ * stack of 4 MiB, and then the heap. Only the pages that a script has touched are resident.
  */
 
 import { Buffer } from "node:buffer";
 import { readLuaBinary } from "../../storage/env/real/lua_binary.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { StepAborted } from "../datatypes/key_space.ts";
+import { type KeySpace, StepAborted } from "../datatypes/key_space.ts";
 import { addMetering } from "./metering.ts";
 
 /** The functions that we call: Lua's C API (https://www.lua.org/manual/5.1/manual.html#3), and its runtime. */
@@ -47,29 +48,26 @@ export type LuaExports = Readonly<Record<CFunction, (...values: number[]) => num
 };
 
 const PAGE_BYTES = 65_536;
-/** The memory has the interpreter's constants, its stack of 4 MiB, and then the heap. This leaves a heap of 350 KiB. */
-const FIRST_PAGES = 70;
+/** So much fuel counts as one unit of `LIMITS.stepWork`. */
+const FUEL_PER_WORK = 3;
 /** Lua raises an error by `longjmp`, which this build turns into an exception of the host. */
 const LONG_JUMP = Symbol("long jump");
 /** The fuel for leaving WebAssembly, and for an exception. One unit stands for a few nanoseconds. */
-const HOST_CALL_FUEL = 20, LONG_JUMP_FUEL = 3_000;
+const HOST_CALL_FUEL = 20, LONG_JUMP_FUEL = 1_500;
 /** A module that exports the function that it imports. Only such a function can enter the table of an instance. */
 const ADAPTER = "0061736d0100000001060160017f017f02070101650166000007050101660000";
 
 export class LuaMachine {
-  readonly #module = new WebAssembly.Module(addMetering(readLuaBinary(), FIRST_PAGES));
   readonly #adapter = new WebAssembly.Module(Uint8Array.fromHex(ADAPTER));
-  readonly #hostFunctions: CallableFunction[] = [];
   /** The parts of the memory with which every script begins, by their addresses. */
   #image: (readonly [number, Uint8Array])[] = [];
-  c!: LuaExports;
-  /** The memory of the instance. The view is replaced when the memory grows. */
-  memory!: Buffer;
-  /** The fuel that the last {@link run} has left. */
-  fuelLeft = 0;
+  /** The address behind the heap. */
+  #heapEnd = 0;
+  readonly c: LuaExports = this.#instantiate();
+  readonly memory: Buffer = Buffer.from(this.c.memory.buffer);
 
   constructor() {
-    this.#instantiate();
+    this.#rewind();
     this.c.__wasm_call_ctors();
   }
 
@@ -77,8 +75,10 @@ export class LuaMachine {
   addFunction(run: (state: number) => number): number {
     const f = (state: number) => (this.burn(HOST_CALL_FUEL), run(state));
     const adapted = new WebAssembly.Instance(this.#adapter, { e: { f } }).exports.f as CallableFunction;
-    this.#hostFunctions.push(adapted);
-    return this.#enter(adapted);
+    const table = this.c.__indirect_function_table;
+    const pointer = table.grow(1);
+    table.set(pointer, adapted);
+    return pointer;
   }
 
   /** Calls a C function of the interpreter by its pointer. */
@@ -92,18 +92,19 @@ export class LuaMachine {
     // The stack grows down from the heap. Its top holds pieces of strings, which the next script must not find.
     const used = this.c.emscripten_stack_get_base() - PAGE_BYTES;
     const all = new Uint8Array(this.c.memory.buffer);
-    this.#image = [[0, all.slice(0, constantsEnd)], [used, all.slice(used)]];
+    this.#image = [[0, all.slice(0, constantsEnd)], [used, all.slice(used, this.#heapEnd)]];
   }
 
   /**
-   * Runs `task` on the saved image.
+   * Runs `task` on the saved image. Its fuel is the work that the step has left.
    *
-   * @throws {StepAborted} if the task needs more than `fuel`, or too much memory
+   * @throws {StepAborted} if the task needs too much work, or too much memory
    */
-  run<T>(fuel: number, task: () => T): T {
+  run<T>(space: KeySpace, task: () => T): T {
     for (const [address, bytes] of this.#image) this.memory.set(bytes, address);
     this.#rewind();
-    this.c.fuel.value = fuel;
+    const imageEnd = this.#heapEnd;
+    this.#refuel(space);
     try {
       return task();
     } catch (error) {
@@ -115,20 +116,41 @@ export class LuaMachine {
         `the script has stopped Lua (${error.message}); nothing was changed`,
       );
     } finally {
-      this.fuelLeft = Math.max(0, this.c.fuel.value);
-      // The memory of an instance cannot shrink.
-      if (this.memory.length > FIRST_PAGES * PAGE_BYTES) this.#instantiate();
+      this.memory.fill(0, imageEnd, this.#heapEnd);
+      this.#heapEnd = imageEnd;
+      this.#settle(space);
     }
   }
 
-  /** Counts work that the host does for a script. @throws {StepAborted} if the fuel is used up */
+  /** Runs a part of a script that pays at the key space, and not with fuel. */
+  runOutside<T>(space: KeySpace, task: () => T): T {
+    this.#settle(space);
+    const result = task();
+    this.#refuel(space);
+    return result;
+  }
+
+  #refuel(space: KeySpace): void {
+    this.c.fuel.value = Math.floor(space.workLeft * FUEL_PER_WORK);
+  }
+
+  /** Charges the step for the fuel that the script has used. */
+  #settle(space: KeySpace): void {
+    const units = Math.floor(space.workLeft - Math.max(0, this.c.fuel.value) / FUEL_PER_WORK);
+    if (units > 0) space.spend(units);
+  }
+
+  /** Pays for time and memory that the host is about to use. @throws {StepAborted} if the fuel is used up */
   burn(fuel: number): void {
     const left = this.c.fuel.value - Math.ceil(fuel);
     this.c.fuel.value = Math.max(left, -1);
     if (left < 0) throw tooLong();
   }
 
-  #instantiate(): void {
+  #instantiate(): LuaExports {
+    const compiled = new WebAssembly.Module(
+      addMetering(readLuaBinary(), LIMITS.scriptMemoryBytes / PAGE_BYTES),
+    );
     const allowed: Record<string, (...values: number[]) => number | void> = {
       invoke_vii: (pointer, first, second) => this.#callProtected(pointer, first, second),
       _emscripten_throw_longjmp: () => {
@@ -144,15 +166,12 @@ export class LuaMachine {
       environ_get: () => 0,
     };
     const imports: Record<string, Record<string, CallableFunction>> = {};
-    for (const { module, name } of WebAssembly.Module.imports(this.#module)) {
+    for (const { module, name } of WebAssembly.Module.imports(compiled)) {
       (imports[module] ??= {})[name] = allowed[name] ?? (() => {
         throw new StepAborted("bad-request", `a script may not use the host (${name}); nothing was changed`);
       });
     }
-    this.c = new WebAssembly.Instance(this.#module, imports).exports as LuaExports;
-    this.memory = Buffer.from(this.c.memory.buffer);
-    for (const adapted of this.#hostFunctions) this.#enter(adapted);
-    this.#rewind();
+    return new WebAssembly.Instance(compiled, imports).exports as LuaExports;
   }
 
   /** Empties the C stack, on which a stopped script has left its frames. */
@@ -160,13 +179,6 @@ export class LuaMachine {
     this.c.fuel.value = 2 ** 31 - 1;
     this.c.emscripten_stack_init();
     this.c.stackRestore(this.c.emscripten_stack_get_base());
-  }
-
-  #enter(adapted: CallableFunction): number {
-    const table = this.c.__indirect_function_table;
-    const pointer = table.grow(1);
-    table.set(pointer, adapted);
-    return pointer;
   }
 
   /** Every protected call of Lua comes here. Only Lua's own errors are caught, so no script can catch `StepAborted`. */
@@ -182,12 +194,11 @@ export class LuaMachine {
     }
   }
 
-  #grow(minBytes: number): number {
-    if (minBytes > LIMITS.scriptMemoryBytes) throw tooMuchMemory();
-    const sizeBytes = Math.min(Math.max(minBytes, 1.5 * this.memory.length), LIMITS.scriptMemoryBytes);
-    this.burn((sizeBytes - this.memory.length) / 32);
-    this.c.memory.grow(Math.ceil((sizeBytes - this.memory.length) / PAGE_BYTES));
-    this.memory = Buffer.from(this.c.memory.buffer);
+  /** The fuel also pays for clearing the heap after the script. */
+  #grow(heapEnd: number): number {
+    if (heapEnd > LIMITS.scriptMemoryBytes) throw tooMuchMemory();
+    this.burn(HOST_CALL_FUEL + Math.max(0, heapEnd - this.#heapEnd) / 16);
+    this.#heapEnd = Math.max(heapEnd, this.#heapEnd);
     return 1;
   }
 }

@@ -18,13 +18,15 @@ import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 
 const HEADER_BYTES = 8;
 const SECTION = { memory: 5, global: 6, export: 7, code: 10 };
-const LOOP = 0x03, BRANCH_TABLE = 0x0e, FLOAT32 = 0x43, FLOAT64 = 0x44;
+const LOOP = 0x03, BRANCH_TABLE = 0x0e, MEMORY_SIZE = 0x3f, INT32 = 0x41, FLOAT32 = 0x43, FLOAT64 = 0x44;
 /** A mutable 32-bit integer that begins at 0. */
 const FUEL_GLOBAL = [0x7f, 1, 0x41, 0, 0x0b];
 
 /**
- * Returns a binary that exports the global `fuel`, and whose memory begins with `pages` pages of 64 KiB. The given
- * binary must import no globals, and use only the instructions of WebAssembly 1.0.
+ * Returns a binary that exports the global `fuel`, and whose memory has `pages` pages of 64 KiB. The given binary
+ * must import no globals, and use only the instructions of WebAssembly 1.0, of which none copies or fills memory.
+ *
+ * The new binary believes that its memory is empty. So its allocator asks the host whenever the heap grows.
  */
 export function addMetering(binary: Uint8Array, pages: number): Uint8Array<ArrayBuffer> {
   const input = new Cursor(binary, HEADER_BYTES);
@@ -57,8 +59,8 @@ function meterFunctions(section: Uint8Array, fuel: number): Uint8Array {
   const output = new ByteWriter();
   output.bytes(leb128(input.integer()));
   while (!input.isAtEnd) {
-    const body = input.take(input.integer());
-    const places = findTollPlaces(body);
+    const body = new Uint8Array(input.take(input.integer()));
+    const places = prepareBody(body);
     output.bytes(leb128(body.length + places.length * toll.length));
     places.forEach((place, index) => {
       output.bytes(body.subarray(places[index - 1] ?? 0, place));
@@ -69,13 +71,14 @@ function meterFunctions(section: Uint8Array, fuel: number): Uint8Array {
   return output.result;
 }
 
-/** Returns the offsets of the first instruction of a function, and of each of its loops. */
-function findTollPlaces(body: Uint8Array): number[] {
+/** Turns `memory.size` into 0. Returns the offsets of the first instruction of the function, and of each loop. */
+function prepareBody(body: Uint8Array): number[] {
   const input = new Cursor(body);
   input.skipIntegers(2 * input.integer()); // the local variables
   const places = [input.at];
   while (!input.isAtEnd) {
     const opcode = body[input.at++]!;
+    if (opcode === MEMORY_SIZE) body[input.at - 1] = INT32;
     if (opcode === BRANCH_TABLE) input.skipIntegers(input.integer() + 1);
     else if (opcode === FLOAT32 || opcode === FLOAT64) input.at += opcode === FLOAT32 ? 4 : 8;
     else input.skipIntegers(operandCountOf(opcode));

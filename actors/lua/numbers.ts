@@ -34,8 +34,10 @@ function positions(...indexes: number[]): Correction {
 const correctFormat: Correction = (lua) => {
   let index = 1;
   const pattern = /%%|%([-+ #0]{0,5})(\d{0,2})(?:\.(\d{0,2}))?([^])/g;
-  const format = lua.text(1).replace(pattern, (all, flags: string, width, precision, kind: string) => {
-    lua.machine.burn(100);
+  const given = lua.text(1);
+  // `replace` collects all matches before it passes on the first one.
+  for (let at = given.indexOf("%"); at >= 0; at = given.indexOf("%", at + 1)) lua.machine.burn(200);
+  const format = given.replace(pattern, (all, flags: string, width, precision, kind: string) => {
     if (all === "%%") return all;
     index++;
     if (!"diouxX".includes(kind) || index > lua.top || !lua.c.lua_isnumber(lua.state, index)) return all;
@@ -146,7 +148,7 @@ export class ScriptRandom {
   }
 
   draw(lua: LuaStack): number {
-    lua.machine.burn(60);
+    lua.machine.burn(200);
     if (this.#state === null) this.seed(this.drawSeed());
     this.#state = BigInt.asUintN(48, this.#state! * 0x5_deec_e66dn + 11n);
     const fraction = Number(this.#state >> 17n) % INT32_MAX / INT32_MAX;

@@ -7,7 +7,7 @@ import { fitsArity } from "../datatypes/command.ts";
 import { type KeySpace, StepAborted } from "../datatypes/key_space.ts";
 import { bulk, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import { SCRIPT_COMMANDS } from "../datatypes/script_commands.ts";
-import { findDataCommand, runCommand, StepWriter } from "../datatypes/step.ts";
+import { findDataCommand, runCommand, type StepWriter } from "../datatypes/step.ts";
 import { pushReply, toArgument } from "./conversions.ts";
 import type { ScriptRandom } from "./numbers.ts";
 import type { HostLibrary, LuaStack } from "./stack.ts";
@@ -17,18 +17,14 @@ export interface RunningScript {
   readonly space: KeySpace;
   readonly isReadOnly: boolean;
   readonly random: ScriptRandom;
-  /** The version of the protocol in which the script sees replies. */
-  protocol: 2 | 3;
+  /** Writes the replies of its commands, in the version of the protocol that the script has chosen. */
+  readonly writer: StepWriter;
 }
 
-/** So much fuel counts as one unit of `LIMITS.stepWork`. */
-export const FUEL_PER_WORK = LIMITS.scriptSteps / LIMITS.stepWork;
-/** The fuel for a command, and for an error that it throws, besides the work that the key space counts. */
-const COMMAND_FUEL = 1_000, ERROR_FUEL = 4_000;
+/** The fuel for a command, besides the work that the key space counts. */
+const COMMAND_FUEL = 500;
 const UNKNOWN_COMMAND = "Unknown Redis command called from script";
 const REPLICATE_ALL = 3;
-
-const writer = new StepWriter();
 
 /** Returns the SHA-1 digest in hexadecimal digits. It is the name of a script. */
 export function sha1Hex(bytes: Uint8Array): string {
@@ -65,7 +61,7 @@ export function redisLibrary(running: () => RunningScript): HostLibrary {
       if (lua.top !== 1) raiseError(lua, "redis.setresp() requires one argument.");
       const version = lua.c.lua_tonumber(lua.state, 1);
       if (version !== 2 && version !== 3) raiseError(lua, "RESP version must be 2 or 3.");
-      running().protocol = version;
+      running().writer.protocol = version;
       return 0;
     },
     replicate_commands: (lua) => lua.result(true),
@@ -89,25 +85,22 @@ function raiseError(lua: LuaStack, message: string): never {
 function callCommand(lua: LuaStack, script: RunningScript, raisesErrors: boolean): number {
   lua.machine.burn(COMMAND_FUEL);
   const words = Array.from({ length: lua.top }, (_, index) => toArgument(lua, index + 1));
-  const { workLeft } = script.space;
-  const reply = words.every((one) => one !== null)
-    ? answer(script, words)
-    : new ReplyError("ERR Lua redis lib command arguments must be strings or integers");
-  lua.machine.burn((workLeft - script.space.workLeft) * FUEL_PER_WORK);
-  if (reply instanceof ReplyError) lua.machine.burn(ERROR_FUEL);
+  const { space, writer } = script;
+  const reply = lua.machine.runOutside(space, () => {
+    const reply = words.every((one) => one !== null)
+      ? answer(script, words)
+      : new ReplyError("ERR Lua redis lib command arguments must be strings or integers");
+    writer.clear();
+    if (reply !== undefined) writer.write(reply);
+    return reply;
+  });
   if (reply === undefined) {
     if (!raisesErrors) return pushError(lua, `ERR ${UNKNOWN_COMMAND}`);
     // Redis may know the command, and the script's author then does not expect to stop halfway.
     const reason = `a script can use only commands on its key, and not '${word(words[0]!)}'`;
     throw new StepAborted("bad-request", `${UNKNOWN_COMMAND}: ${reason}; nothing was changed`);
   }
-  try {
-    writer.protocol = script.protocol;
-    writer.write(reply);
-    pushReply(lua, writer.result);
-  } finally {
-    writer.clear();
-  }
+  pushReply(lua, writer.result);
   return raisesErrors && reply instanceof ReplyError ? lua.raise() : 1;
 }
 

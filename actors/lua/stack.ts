@@ -3,6 +3,7 @@
  * top. A Lua string is a sequence of bytes. As a text, it has one character for each byte (Latin-1).
  */
 
+import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { type LuaExports, type LuaMachine, tooMuchMemory } from "./machine.ts";
 
 const TYPES = "none nil boolean userdata number string table function userdata thread".split(" ");
@@ -16,8 +17,13 @@ export type HostLibrary = Readonly<Record<string, HostFunction>>;
 
 /** The index of the table that only the host can see. */
 export const REGISTRY = -10_000;
-/** The fuel for copying a string to or from Lua. It also limits the host's memory for the strings of one script. */
-const STRING_FUEL = 40, FUEL_PER_BYTE = 0.5;
+/** The fuel for passing a value to or from Lua, and for a new array of bytes. */
+const STRING_FUEL = 40, ARRAY_FUEL = 200;
+/**
+ * The fuel for each byte of a string. A string that leaves Lua pays for the host's memory, because many tables may
+ * share it. A text also pays for one pass of a regular expression.
+ */
+const BYTE_FUEL = { pushed: 1 / 8, bytes: 1.5, text: 3 };
 /** The address at which Lua tells the length of a string. The interpreter leaves the first KiB of its memory unused. */
 const LENGTH_ADDRESS = 16;
 /** Short strings pass through the rest of that KiB. */
@@ -61,13 +67,14 @@ export class LuaStack {
 
   /** Returns a copy of a string. A number first turns into a string, also on the stack. Raises an error otherwise. */
   bytes(index: number): Uint8Array {
-    const [from, to] = this.#locate(index);
+    const [from, to] = this.#locate(index, BYTE_FUEL.bytes);
+    this.machine.burn(ARRAY_FUEL);
     return new Uint8Array(this.machine.memory.subarray(from, to));
   }
 
   /** Like {@link bytes}, as a text. */
   text(index: number): string {
-    const [from, to] = this.#locate(index);
+    const [from, to] = this.#locate(index, BYTE_FUEL.text);
     return this.machine.memory.toString("latin1", from, to);
   }
 
@@ -171,16 +178,16 @@ export class LuaStack {
     return this.#lend(`${reason}\0`, (at) => this.c.luaL_argerror(this.state, index, at), true) as never;
   }
 
-  #locate(index: number): readonly [from: number, to: number] {
+  #locate(index: number, fuelPerByte: number): readonly [from: number, to: number] {
     const from = this.c.luaL_checklstring(this.state, index, LENGTH_ADDRESS);
     const length = this.machine.memory.readUInt32LE(LENGTH_ADDRESS);
-    this.machine.burn(STRING_FUEL + length * FUEL_PER_BYTE);
+    this.machine.burn(STRING_FUEL + length * fuelPerByte);
     return [from, from + length];
   }
 
   /** Copies a string into Lua's memory for the time of one call. */
   #lend(value: string | Uint8Array, use: (address: number) => number, needsHeap = false): number {
-    this.machine.burn(STRING_FUEL + value.length * FUEL_PER_BYTE);
+    this.machine.burn(STRING_FUEL + value.length * BYTE_FUEL.pushed);
     const isShort = !needsHeap && value.length <= SCRATCH_BYTES;
     const address = isShort ? SCRATCH_ADDRESS : this.c.malloc(value.length);
     if (address === 0) throw tooMuchMemory();
@@ -189,5 +196,18 @@ export class LuaStack {
     const result = use(address);
     if (!isShort) this.c.free(address);
     return result;
+  }
+}
+
+/** Builds a string for a script, and pays for its memory. */
+export class ScriptWriter extends ByteWriter {
+  constructor(readonly machine: LuaMachine) {
+    machine.burn(ARRAY_FUEL);
+    super();
+  }
+
+  protected override grow(sizeBytes: number): void {
+    this.machine.burn(ARRAY_FUEL + this.length + sizeBytes);
+    super.grow(sizeBytes);
   }
 }

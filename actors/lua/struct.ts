@@ -1,8 +1,7 @@
 /** The library `struct` (https://www.inf.puc-rio.br/~roberto/struct/), with the sizes of C's types on x86-64. */
 
-import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { intArgument, toUint64 } from "./numbers.ts";
-import type { HostLibrary, LuaStack } from "./stack.ts";
+import { type HostLibrary, type LuaStack, ScriptWriter } from "./stack.ts";
 
 /** The size of each option in bytes. Digits behind `i`, `I` and `c` give another size. */
 const SIZES: Readonly<Record<string, number>> = {
@@ -23,7 +22,7 @@ interface Field {
 function* fieldsOf(lua: LuaStack, offset: () => number): Generator<Field> {
   let [isLittleEndian, alignment] = [true, 1];
   for (const [text] of lua.text(1).matchAll(/[iIc!]\d*|[^]/g)) {
-    lua.machine.burn(200);
+    lua.machine.burn(300);
     const [option, given] = [text[0]!, text.length > 1 ? Number(text.slice(1)) : undefined];
     if (given !== undefined && given >= 2 ** 31) lua.fail("integral size overflow");
     if (option === "<" || option === ">") isLittleEndian = option === "<";
@@ -61,7 +60,7 @@ function decodeNumber({ option, size, isLittleEndian }: Field, given: Uint8Array
 
 export const STRUCT: HostLibrary = {
   pack(lua) {
-    const output = new ByteWriter();
+    const output = new ScriptWriter(lua.machine);
     let index = 2;
     for (const field of fieldsOf(lua, () => output.length)) {
       const { option, size, padding } = field;

@@ -70,7 +70,10 @@ export const REDIS_PORT_MESSAGES = {
   /** Return subscriptions of this node's clients, for the command PUBSUB. */
   subscriptions: { body: query, reply: report },
   /** Return the Lua script with this SHA-1 digest, if this node has it (`net/redis/script_cache.ts`). */
-  findScript: { body: record({ sha: text(40) }), reply: record({ source: nullable(script) }) },
+  findScript: {
+    body: record({ sha: text(40) }),
+    reply: record({ source: nullable(script), isLoaded: flag }),
+  },
   /** Keep the script of a SCRIPT LOAD. */
   keepScript: { body: record({ source: script }), reply: record({}) },
   /** Forget all scripts, for SCRIPT FLUSH. */

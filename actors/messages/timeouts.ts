@@ -16,6 +16,8 @@ export const IDLE_PROBE_MS = 2_000;
 export const DISK_PROBE_MS = 2_000;
 /** If a timer fires this late, the process was suspended or busy. */
 export const HELD_UP_MS = 150;
+/** About the longest time that a Redis command, a `MULTI` or a script keeps a node busy: 25 ns for a unit of work. */
+export const MAX_STEP_MS = LIMITS.stepWork * 25 / 1e6;
 
 // --- peers -------------------------------------------------------------------------------------------------------
 
@@ -121,6 +123,7 @@ assert(
 );
 assert(LATE_WRITE_MS <= RESEND_MS, "a write is late before it is sent again");
 assert(4 * RESEND_MS <= PEER_TIMEOUT_MS, "a lost message is sent again long before its peer is lost");
+assert(4 * MAX_STEP_MS <= PEER_TIMEOUT_MS, "a node does not count as lost because of a long step");
 assert(4 * PROBE_MS <= PEER_TIMEOUT_MS, "a peer gets several probes before it is lost");
 assert(PROBE_MS < FRESH_MS && FRESH_MS < PEER_TIMEOUT_MS, "probes keep a peer fresh while it is in use");
 assert(PROBE_MS + HELD_UP_MS < PEER_TIMEOUT_MS, "a node notices its own pause before it blames a peer");

@@ -7,7 +7,7 @@
  * divides the rest. No part borrows from another, so clients cannot take the memory that replication needs. A part
  * takes its memory only when it needs it.
  *
- * Only the `lsm` engine has memtables and tables. The other engines keep their keys in addition to the setting.
+ * Only the `lsm` engine has memtables and tables. The other engines keep their keys on top of the setting.
  */
 
 import { encodeUtf8 } from "../../storage/util/bytes.ts";

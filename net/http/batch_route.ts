@@ -20,7 +20,7 @@ import {
   parseContext,
   parseRequestOptions,
   READ_OPTIONS,
-  shownValues,
+  valuesJson,
   WRITE_OPTIONS,
 } from "./key_routes.ts";
 import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./http_message.ts";
@@ -71,7 +71,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
       const operations = parseOperations(await readJson(request));
       const common = parseRequestOptions(both);
       let answerBytes = 0;
-      const make = async ({ op, key, value, options }: BatchOperation): Promise<object> => {
+      const make = async ({ op, key, value, options }: BatchOperation): Promise<object | string> => {
         request.refuseIfStale?.();
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...options };
@@ -84,7 +84,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
           const found = await kv.ask(user, { kind: "get", key: storedKeyOf(key), ...all });
           if (!found.ok) return shownFailure(found);
           for (const { value } of found.values) answerBytes += value.length;
-          if (answerBytes <= ANSWER_BYTES) return shownValues(found);
+          if (answerBytes <= ANSWER_BYTES) return valuesJson(found);
         }
         const message =
           `the values of this answer have more than ${ANSWER_BYTES} bytes: read this key with another request`;
@@ -127,7 +127,7 @@ function parseOperations(body: unknown) {
 /** Returns the results in the order of the operations, as JSON. */
 async function formatResults(
   operations: readonly BatchOperation[],
-  make: (operation: BatchOperation) => Promise<object>,
+  make: (operation: BatchOperation) => Promise<object | string>,
   hold: HttpRequest["hold"],
 ): Promise<readonly string[]> {
   const results: string[] = [];
@@ -136,7 +136,8 @@ async function formatResults(
     // All workers share the iterator `keys`, so each key goes to only one of them.
     for (const some of keys) {
       for (const operation of some) {
-        const result = JSON.stringify(await make(operation));
+        const made = await make(operation);
+        const result = typeof made === "string" ? made : JSON.stringify(made);
         const hasRoom = hold(result.length) || operation.op !== "get";
         results[operation.at] = hasRoom ? result : JSON.stringify(shownFailure(NO_MEMORY));
       }

@@ -9,16 +9,18 @@
 import { COLLECTION_CONTENT_TYPES } from "../../actors/datatypes/key_value.ts";
 import {
   COLLECTION_TYPES,
+  collectionJson,
   InvalidCollection,
   readCollection,
-  showCollection,
 } from "../../actors/datatypes/readable.ts";
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
+import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { accepts, refusal } from "./http_message.ts";
 import { parseJson } from "./node_routes.ts";
 
-/** The most commas and opening brackets in a body. That is enough for a hash with 100,000 fields. */
-const MAX_PARTS = 500_000;
+/** The most commas and opening brackets in a body. Sorting more members would take longer than a step. */
+export const MAX_PARTS = 100_000;
 
 interface TypedBytes {
   readonly value: Uint8Array;
@@ -32,9 +34,16 @@ export function toBody<T extends TypedBytes>(stored: T, accept: string | undefin
   const readableType = `${contentType}+json`;
   const wantsBytes = !accepts(accept, readableType) &&
     (accepts(accept, contentType) || accepts(accept, "application/octet-stream"));
-  const readable = wantsBytes ? null : showCollection(value, contentType);
+  const readable = wantsBytes ? null : collectionJson(value, contentType);
   if (readable === null) return stored;
-  return { ...stored, value: encodeUtf8(`${JSON.stringify(readable)}\n`), contentType: readableType };
+  return { ...stored, value: readable, contentType: readableType };
+}
+
+/** Returns a value with its attributes as JSON. The members of a collection never become objects. */
+export function valueJson({ value, ...more }: SiblingValue): string {
+  const collection = collectionJson(value, more.contentType);
+  if (collection === null) return JSON.stringify({ ...shownBytes("value", value), ...more });
+  return `${decodeUtf8(collection.subarray(0, -"}\n".length))},${JSON.stringify(more).slice(1)}`;
 }
 
 /** Returns a body as it is stored. @throws {HttpError} if it claims to be a collection in JSON, and is none */

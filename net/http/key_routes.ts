@@ -9,9 +9,8 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import { checkAccess, type Kv } from "../../actors/kv/kv.ts";
 import type { KvWriteOptions } from "../../actors/kv/kv_request.ts";
-import { showValue } from "../../actors/datatypes/readable.ts";
 import { selectRange } from "./byte_range.ts";
-import { fromBody, toBody } from "./collection_bodies.ts";
+import { fromBody, toBody, valueJson } from "./collection_bodies.ts";
 import { entityTagOf, meetsIfMatch, meetsIfNoneMatch, parsePreconditions, writeIfMet } from "./conditions.ts";
 import type { HttpAnswer, HttpRequest } from "./http_message.ts";
 import { accepts, failed, json, refusal } from "./http_message.ts";
@@ -297,11 +296,8 @@ function versionHeaders(context: Uint8Array): Record<string, string> {
   return { [CONTEXT]: contextText(context) };
 }
 
-export function shownValues({ context, values }: Pick<GetSuccess, "context" | "values">): object {
-  return {
-    context: contextText(context),
-    values: values.map(({ value, ...more }) => ({ ...showValue(value, more.contentType), ...more })),
-  };
+export function valuesJson({ context, values }: Pick<GetSuccess, "context" | "values">): string {
+  return `{"context":${JSON.stringify(contextText(context))},"values":[${values.map(valueJson).join()}]}`;
 }
 
 /** Answer with the values of a key, in the form that the client accepts. */
@@ -329,7 +325,7 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   if (isSingle && range !== undefined) {
     throw refusal("bad-request", "Range applies to the bytes of a value, and not to JSON: send Accept: */*");
   }
-  if (!wantsParts) return json(shownValues(found), isSingle ? 200 : 300, headers);
+  if (!wantsParts) return { ...json(null, isSingle ? 200 : 300, headers), body: `${valuesJson(found)}\n` };
   const boundary = newBoundary();
   return {
     status: 300,

@@ -8,7 +8,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { KeyWatch } from "../client/watch.ts";
 import { event, eventStream, STREAM } from "./event_routes.ts";
 import { failed, type SendText, shownFailure } from "./http_message.ts";
-import { parseKey, shownValues } from "./key_routes.ts";
+import { parseKey, valuesJson } from "./key_routes.ts";
 import { type Route, route } from "./route.ts";
 
 /** The stream ends after so many failed reads in a row, so that its client can turn to another node. */
@@ -57,7 +57,7 @@ export function watchRoute(
 async function follow(watch: KeyWatch, send: SendText): Promise<void> {
   while (!watch.isStopped) {
     const outcome = await watch.poll();
-    if (outcome?.ok) await send(event("state", shownValues(outcome)));
+    if (outcome?.ok) await send(`event: state\ndata: ${valuesJson(outcome)}\n\n`);
     else if (outcome === null || watch.failures < MAX_FAILURES) await send(UNCHANGED);
     else return await send(event("failure", shownFailure(outcome)));
   }

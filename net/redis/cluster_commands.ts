@@ -8,9 +8,10 @@
  * different masters for a moment.
  */
 
+import { LIMITS } from "../../storage/util/limits.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import type { RedisPort } from "./redis_port.ts";
-import { bulk, fields, type RedisReply } from "../../actors/datatypes/reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import { tagOf } from "./hash_tag.ts";
 import type { Session } from "./session.ts";
 
@@ -95,7 +96,10 @@ const COMMANDS: Commands = {
     return bulk(Object.entries(lines).map(([name, value]) => `${name}:${value}\r\n`).join(""));
   }),
   myid: keyless(2, "Returns the id of this node.", ({ server }) => bulk(idOf(server.own))),
-  keyslot: keyless(3, "Returns the slot of a key.", (_, [key]) => slotOf(key!)),
+  keyslot: keyless(3, "Returns the slot of a key.", (_, [key]) => {
+    if (key!.length <= LIMITS.keyBytes) return slotOf(key!);
+    return new ReplyError(`ERR the key has ${key!.length} bytes, the limit is ${LIMITS.keyBytes}`);
+  }),
 };
 
 function marking(isReadOnly: boolean, summary: string): RedisCommand {

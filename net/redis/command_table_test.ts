@@ -3,6 +3,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { REFUSALS } from "./refused_commands.ts";
 import { COMMANDS, findCommand } from "./command_table.ts";
+import { replyBytesOf } from "./gather.ts";
 
 const words = (command: string) => command.split(" ").map(encodeUtf8);
 
@@ -48,4 +49,12 @@ Deno.test("names that every JavaScript object has, such as `constructor`, are no
     assert(findCommand(words(name)) instanceof ReplyError);
     assert(findCommand(words(`CLIENT ${name}`)) instanceof ReplyError);
   }
+});
+
+Deno.test("the reply to COMMAND counts with its objects, because a transaction may keep thousands of them", () => {
+  assert(replyBytesOf(COMMANDS.command!.run(null!, [])) > 1_024 * Object.keys(COMMANDS).length);
+});
+
+Deno.test("CLUSTER KEYSLOT refuses a text that is too long for a key", () => {
+  assert(COMMANDS.cluster!.subcommands!.keyslot!.run(null!, [new Uint8Array(1_025)]) instanceof ReplyError);
 });

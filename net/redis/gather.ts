@@ -38,11 +38,14 @@ export async function gather<T, R>(items: readonly T[], ask: (item: T) => R | Pr
   return replies;
 }
 
+/** The memory of the objects of one entry in a map. The reply to COMMAND consists of little else. */
+const MAP_ENTRY_BYTES = 512;
+
 /** Returns about how much memory the values in a reply take. */
 export function replyBytesOf(reply: unknown): number {
   if (reply instanceof Uint8Array) return reply.length;
   if (reply instanceof EncodedReply) return reply.bytes.length;
-  if (reply instanceof Map) return replyBytesOf([...reply.values()]);
+  if (reply instanceof Map) return MAP_ENTRY_BYTES * reply.size + replyBytesOf([...reply.values()]);
   let sizeBytes = 0;
   for (const part of Array.isArray(reply) ? reply : []) sizeBytes += replyBytesOf(part);
   return sizeBytes;

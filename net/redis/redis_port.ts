@@ -21,7 +21,6 @@ import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./store.ts";
 import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { MessageRelay } from "./relay.ts";
-import { ScriptEngine } from "../../actors/lua/engine.ts";
 import { ScriptCache } from "./script_cache.ts";
 import { Session } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
@@ -101,8 +100,11 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
           ),
         }),
         subscriptions: (query) => server.subscriptions.report(query),
-        findScript: ({ sha }) => ({ source: server.scripts.get(sha) ?? null }),
-        keepScript: ({ source }) => (server.scripts.keep(source), {}),
+        findScript: ({ sha }) => ({
+          source: server.scripts.get(sha) ?? null,
+          isLoaded: server.scripts.isLoaded(sha),
+        }),
+        keepScript: ({ source }) => (server.scripts.keep(source, true), {}),
         flushScripts: () => (server.scripts.clear(), {}),
         drain() {
           socket.close();
@@ -178,7 +180,7 @@ export class RedisServer {
     );
     this.relay = new MessageRelay(context, options.peers, () => this.#others());
     const answering = () => this.#others().filter((node) => options.peers.answers(node));
-    this.scripts = new ScriptCache(context, answering, new ScriptEngine(environment.clock));
+    this.scripts = new ScriptCache(context, answering);
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
     const isEverywhere = host === "0.0.0.0" || host === "::";
     this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };

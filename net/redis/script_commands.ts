@@ -19,7 +19,7 @@ function digestOf(argument: Uint8Array): string {
 
 /** Clients send EVALSHA right behind the EVAL of the same script, and the two may run in either order. */
 function remembering(command: RedisCommand): RedisCommand {
-  return { ...command, onArrival: (client, words) => (client.server.scripts.add(words[1]!), words) };
+  return { ...command, onArrival: (client, words) => (client.server.scripts.remember(words[1]!), words) };
 }
 
 /** Makes the command that names the script of the command `name` by its digest. */
@@ -47,10 +47,7 @@ function byDigest(name: string, summary: string): RedisCommand {
 
 const SUBCOMMANDS: Commands = {
   load: keyless(3, "Keeps a script at all nodes, and returns its digest.", async (client, [source]) => {
-    const sha = client.server.scripts.add(source!);
-    if (sha instanceof ReplyError) return sha;
-    await client.server.scripts.spread(source!);
-    return bulk(sha);
+    return bulk(await client.server.scripts.load(source!));
   }),
   exists: keyless(
     -3,

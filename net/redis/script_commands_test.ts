@@ -100,9 +100,31 @@ Deno.test("a script of SCRIPT LOAD outlives the node that has loaded it, and ret
     assertEquals(await (await connect(0)).pipeline([`SCRIPT EXISTS ${sha}`, `EVALSHA ${sha} 0`]), [[0], 7]);
   }));
 
+Deno.test("other scripts never push out one of SCRIPT LOAD, and a load without room is refused", () =>
+  simulated(7, async (connect, cluster) => {
+    const large = (number: number) => `return ${number} --`.padEnd(LIMITS.scriptCacheBytes / 8);
+    const client = await connect(0);
+    const sha = await send(client, "SCRIPT", "LOAD", "return 7");
+    cluster.kill(2);
+    await cluster.start(2);
+    await cluster.sleep(3_000);
+    for (const one of [client, await connect(1), await connect(2)]) {
+      assertEquals(await one.ask(`EVALSHA ${sha} 0`), 7);
+      for (let number = 0; number < 9; number++) {
+        assertEquals(await send(one, "EVAL", large(number), "0"), number);
+      }
+      assertEquals(await one.ask(`SCRIPT EXISTS ${sha}`), [1]);
+    }
+    const load = async (number: number) => String(await send(client, "SCRIPT", "LOAD", large(number)));
+    for (const number of [0, 1, 2, 3, 4, 4]) assertMatch(await load(number), /^\w{40}$/);
+    assertMatch(await load(5), /^-ERR the loaded scripts may have/);
+    await client.ask("SCRIPT FLUSH");
+    assertMatch(await load(5), /^\w{40}$/);
+  }));
+
 Deno.test("the cache of scripts forgets those that were not used for the longest time", () => {
-  const cache = new ScriptCache(null!, () => [], null!);
-  const keep = (byte: number) => cache.keep(new Uint8Array(LIMITS.scriptCacheBytes / 4).fill(byte));
+  const cache = new ScriptCache(null!, () => []);
+  const keep = (byte: number) => cache.keep(new Uint8Array(LIMITS.scriptCacheBytes / 4).fill(byte), false);
   const shas = [1, 2, 3].map(keep);
   cache.get(shas[0]!);
   shas.push(keep(4));

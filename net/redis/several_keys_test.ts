@@ -24,11 +24,11 @@ Deno.test("a step near the limit of its size gets the same answer, whichever nod
     const clients = await Promise.all([0, 1, 2].map(connect));
     const keys = ["a", "b", "c", "d", "e"];
     // The keys fit the limit, but only without the command. A small key `e` makes room for it.
-    const value = new Uint8Array(LIMITS.stepBytes / keys.length - 1);
+    const value = new Uint8Array(Math.floor(LIMITS.stepBytes / keys.length) - 1);
     for (const key of keys) assertEquals(await clients[0]!.pipeline([["SET", key, value]]), ["OK"]);
     for (const client of clients.slice(0, 2)) {
       const reply = await client.ask(`SUNIONSTORE to ${keys.join(" ")}`);
-      assertMatch(String(reply), /^-ERR the step and its other keys have \d+ bytes, the limit is 41943040/);
+      assertMatch(String(reply), /^-ERR the step and its other keys have \d+ bytes, the limit is 25165824/);
     }
     await clients[0]!.pipeline([["SET", "e", value.subarray(4_096)]]);
     for (const client of clients.slice(0, 2)) {

@@ -12,6 +12,7 @@ import { KeySpace, StepAborted, type StepSetting } from "../../actors/datatypes/
 import { expiryOf, type KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { encodeCalls, findDataCommand, runStep } from "../../actors/datatypes/step.ts";
 import { commandNames } from "../../actors/kv/slow_log.ts";
+import { runScript } from "../../actors/lua/engine.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
@@ -176,7 +177,7 @@ function runWithin(
     nowMs: options.wallMs(),
     seed: random.integer(2 ** 32),
     mayWrite: keys.length === 0,
-    runScript: client.server.scripts.engine.run,
+    runScript,
   };
   const step = () => runStep(new KeySpace(setting), calls, client.protocol);
   const describe = () => ({ command: commandNames(calls), key: keys[0]?.[0], user: client.user?.name });

@@ -14,13 +14,14 @@ const LARGEST = 10n ** BigInt(WHOLE_DIGITS + FRACTION_DIGITS);
 
 /** Read a number such as `10`, `-1.5` or `3e2`, in units of 10^-17. Null if it is not a number, or too large. */
 export function parseUnits(text: string): bigint | null {
-  const found = text.length <= TEXT_CHARACTERS && /^([+-]?)(\d*)\.?(\d*)(?:e([+-]?\d{1,4}))?$/i.exec(text);
+  const found = text.length <= TEXT_CHARACTERS &&
+    /^([+-]?)(\d*)(?:\.(\d*))?(?:e([+-]?\d{1,4}))?$/i.exec(text);
   if (!found) return null;
-  const [, sign, whole, fraction, exponent = "0"] = found;
+  const [, sign, whole, fraction = "", exponent = "0"] = found;
   if (whole === "" && fraction === "") return null;
-  const digits = BigInt(whole! + fraction!);
+  const digits = BigInt(whole! + fraction);
   // A longer shift has the same result, but its power of ten takes long to compute.
-  const wanted = Number(exponent) + FRACTION_DIGITS - fraction!.length;
+  const wanted = Number(exponent) + FRACTION_DIGITS - fraction.length;
   const shift = Math.max(-text.length - 1, Math.min(wanted, WHOLE_DIGITS + FRACTION_DIGITS));
   const units = shift >= 0 ? digits * 10n ** BigInt(shift) : rounded(digits, 10n ** BigInt(-shift));
   if (isTooLarge(units)) return null;

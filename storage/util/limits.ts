@@ -15,12 +15,12 @@ export const LIMITS = {
   /** Maximum size of one value. */
   valueBytes: 8 * MIB,
   /** Maximum size of the Redis commands of one atomic step with the other keys that they read, and of their replies. */
-  stepBytes: 40 * MIB,
-  /** How often the Redis commands of one step may look at a member of a collection. That takes 1 to 8 seconds. */
-  stepWork: 20_000_000,
-  /** How many loops and calls the Lua interpreter may begin in one step. That takes up to a second. */
-  scriptSteps: 100_000_000,
-  /** Maximum memory of the Lua interpreter during one script. */
+  stepBytes: 24 * MIB,
+  /** The work of one step with its scripts and replies, in the units of `WorkMeter`. It takes up to `MAX_STEP_MS`. */
+  stepWork: 10_000_000,
+  /** A leader's batch takes no further change when its steps have done this much work together. */
+  sliceWork: 500_000,
+  /** The memory of the Lua interpreter. A process has one interpreter. */
   scriptMemoryBytes: 32 * MIB,
   /** Maximum size of the scripts that a node keeps for EVALSHA. */
   scriptCacheBytes: 8 * MIB,

@@ -78,9 +78,7 @@ interface BatchState {
  * A batch takes no further change when its new values and its answers have this size together. Each change copies the
  * whole value, and the batch keeps every copy until it has answered.
  */
-const BATCH_BYTES = 4 * LIMITS.valueBytes;
-/** A batch runs without a pause, so it takes no further change when its steps have done this much work together. */
-const BATCH_WORK = LIMITS.stepWork / 4;
+const BATCH_BYTES = 2 * LIMITS.valueBytes;
 
 export class ChangeBatch {
   readonly #read: StoredObject;
@@ -104,7 +102,7 @@ export class ChangeBatch {
     const current = winningValue(this.#shown);
     this.#state = { current, others: this.#shown.values.filter((one) => one !== current), writes: 0 };
     for (const change of changes) {
-      if (this.#writtenBytes >= BATCH_BYTES || this.#work >= BATCH_WORK) break;
+      if (this.#writtenBytes >= BATCH_BYTES || this.#work >= LIMITS.sliceWork) break;
       this.#steps.push([this.#apply(change), this.#state]);
     }
   }

@@ -158,7 +158,7 @@ Deno.test("batch: under last-write-wins a change sees only the winner", () => {
 Deno.test("batch: it leaves further changes to the next batch before the copies of a large value fill the memory", () => {
   const appends = new Array<AtomicChange>(256).fill(commands("APPEND k 1"));
   const large = put(null, "", { value: new Uint8Array(LIMITS.valueBytes - 256) });
-  assertEquals([large, null].map((read) => new ChangeBatch(OF, read, NOW_MS, appends).size), [5, 256]);
+  assertEquals([large, null].map((read) => new ChangeBatch(OF, read, NOW_MS, appends).size), [2, 256]);
 });
 
 Deno.test("batch: an assertion stops a leader that answers a change without having created its version", () => {
@@ -170,5 +170,5 @@ Deno.test("batch: after much work it takes no further change, also if the costly
     const of: BatchKey = { ...OF, types: redisTypes((_, space) => (space.spend(units), null)) };
     return new ChangeBatch(of, null, NOW_MS, Array(10).fill(commands("EVAL x 1 k"))).size;
   };
-  assertEquals([1, LIMITS.stepWork / 8, LIMITS.stepWork + 1].map(sizeAt), [10, 2, 1]);
+  assertEquals([1, LIMITS.sliceWork / 2, LIMITS.stepWork + 1].map(sizeAt), [10, 2, 1]);
 });
