@@ -30,7 +30,7 @@ const DAMAGES: Readonly<Record<string, (stage: StoreStage) => Promise<void>>> = 
     const { get } = engine();
     Object.assign(engine(), {
       get(this: Engine, partition: number, key: Uint8Array) {
-        const record = get.call(this, partition, key);
+        const record = get.call(this, partition, key, Infinity);
         if (record instanceof Uint8Array && equalBytes(record, GARBAGE)) {
           throw new EngineError("corrupt", "the record fails its checksum");
         }
@@ -135,7 +135,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     await damage(stage);
     await stage.write(objectOf("v"), 1);
     assertEquals(stage.heard, ["1 wrote unreadable"]);
-    assertEquals(get.call(stage.engine(), 0, KEY), GARBAGE);
+    assertEquals(get.call(stage.engine(), 0, KEY, Infinity), GARBAGE);
     await stage.stop();
   });
 

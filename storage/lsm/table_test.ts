@@ -34,7 +34,7 @@ const entries = fc.uniqueArray(entry, {
 })
   .map((entries) => entries.toSorted((a, b) => compareBytes(name(a), name(b))));
 
-function get(table: Table, partition: number, key: Uint8Array): Uint8Array | null | undefined {
+function get(table: Table, partition: number, key: Uint8Array) {
   const stored = tableKey(partition, key);
   return table.get(stored, stored.length, filterHash(partition, hashKey(key)));
 }
@@ -124,7 +124,7 @@ Deno.test("table: blocks that compress well are compressed, and others are store
 });
 
 /** Looks up all keys. Returns a record, null or undefined for each, or `corrupt` if the key cannot be read. */
-function saysAll(table: Table): (Uint8Array | null | undefined | "corrupt")[] {
+function saysAll(table: Table) {
   return some.map(({ partition, key }) => {
     try {
       return get(table, partition, key);

@@ -37,11 +37,15 @@ function onScene(partitions: number, task: (scene: Scene) => Promise<void>): Pro
       cost.sizeBytes += bytes.length;
       return honest.call(this, bytes);
     });
-  substituteMethod(LsmEngine.prototype, "get", (honest) =>
-    function (this: LsmEngine, ...where) {
-      cost.reads++;
-      return honest.apply(this, where);
-    });
+  substituteMethod(
+    LsmEngine.prototype,
+    "get",
+    (honest) =>
+      function (this: LsmEngine, ...where: Parameters<typeof honest>) {
+        cost.reads++;
+        return honest.apply(this, where);
+      } as typeof honest,
+  );
   substituteMethod(LsmEngine.prototype, "scan", (honest) =>
     function (this: LsmEngine, options) {
       const page = honest.call(this, options);

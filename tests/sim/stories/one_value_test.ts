@@ -137,11 +137,11 @@ for (const [role, reader] of [["the source", 1], ["a replica that is asked for i
         ObjectStore.prototype,
         "read",
         (honest) =>
-          function (this: ObjectStore, partition, key) {
-            const record = honest.call(this, partition, key);
+          function (this: ObjectStore, ...where: Parameters<typeof honest>) {
+            const record = honest.apply(this, where);
             const isHit = this.node === id && record instanceof Uint8Array && record.length > SIZE;
             return isHit && !isRepaired() ? record.with(-1, 0) : record;
-          },
+          } as typeof honest,
       );
       // Two reads, because a read asks the other owners in turn.
       for (const _ of [1, 2]) assert(await ask(owners[reader]!, "GET k") === OLD);
