@@ -73,6 +73,7 @@ type RuntimeStatus =
   | "uptimeMs"
   | "votes"
   | "clockAheadMs"
+  | "requestMemory"
   | "openHttp"
   | "certificates"
   | "space"

@@ -14,12 +14,8 @@
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
-import { definitely } from "../messages/coordinator_protocol.ts";
-import { isLarge } from "../messages/large_calls.ts";
+import { isLarge, NO_TURN } from "../messages/large_calls.ts";
 import { type Operations, perform, type Steps } from "./operation.ts";
-
-/** The failure of a call that has not got its turn in time. */
-export const NO_TURN = definitely("overloaded", "this node has too many large requests; try again");
 
 export class CallAdmission {
   readonly creating: AdmissionLane;

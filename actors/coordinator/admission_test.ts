@@ -1,8 +1,9 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { CallAdmission, NO_TURN } from "./admission.ts";
+import { CallAdmission } from "./admission.ts";
 import { until } from "./operation.ts";
 import { operationStage } from "./testing/operation_stage.ts";
+import { NO_TURN } from "../messages/large_calls.ts";
 
 const HALF = LIMITS.largeWriteBytes / 2;
 

@@ -37,12 +37,12 @@ import type { Term } from "../dynamo/object/winner.ts";
 import { commandNames, type SlowLog } from "../kv/slow_log.ts";
 import { runScript } from "../lua/engine.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../messages/coordinator_protocol.ts";
-import { firstReadBytes, isLarge, needsBytes, withHeadroom } from "../messages/large_calls.ts";
+import { firstReadBytes, isLarge, needsBytes, NO_TURN, withHeadroom } from "../messages/large_calls.ts";
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../messages/timeouts.ts";
 import type { LongTurn } from "../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../runtime/long_turns.ts";
 import { Stalls } from "../runtime/stalls.ts";
-import { type CallAdmission, NO_TURN } from "./admission.ts";
+import type { CallAdmission } from "./admission.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
 import type { Messenger } from "./messenger.ts";
 import { type Operations, pauseUntil, perform, type Steps, until } from "./operation.ts";
@@ -111,7 +111,10 @@ export class Leader {
     const { change } = routed;
     const queuedAt = this.stalls.tick();
     const onOutcome = (outcome: AtomicOutcome) => {
-      if (outcome.ok || outcome.code !== "too-large" || !outcome.definite || change.kind !== "commands") {
+      if (
+        outcome.ok || outcome.code !== "too-large" || !outcome.definite || needsBytes(outcome) ||
+        change.kind !== "commands"
+      ) {
         done(outcome);
       } else this.operations.run(this.#repeatInLongTurn(routed, change.client ?? 0, queuedAt), done);
     };

@@ -8,6 +8,7 @@ import type { NodeContext } from "../messages/directory.ts";
 import { TICK_MS } from "../messages/timeouts.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { KvOutcome, KvRequest, Requester } from "./kv_request.ts";
+import type { CallMemory } from "./call_memory.ts";
 
 /** A call that has no outcome yet. All times are on the local monotonic clock. */
 export class PendingCall {
@@ -23,6 +24,8 @@ export class PendingCall {
   context: Uint8Array | null = null;
   /** The limit of a read (`actors/messages/large_calls.ts`). */
   maxBytes = 0;
+  /** Null until the call needs memory for its outcome. */
+  memory: CallMemory | null = null;
   /** The call's place in the queue of its key, and the reads that share its outcome (`coalescer.ts`). */
   turn: Turn<PendingCall> | null = null;
   followers: PendingCall[] | null = null;
@@ -31,7 +34,7 @@ export class PendingCall {
     public request: KvRequest,
     readonly reply: Requester<KvOutcome>,
     readonly startedAt: number,
-    readonly deadline: number,
+    public deadline: number,
     readonly span: OpenSpan | undefined,
   ) {}
 }

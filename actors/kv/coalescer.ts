@@ -35,12 +35,14 @@ export class Coalescer {
     const [sent, follower] = call.deadline > before.deadline ? [call, before] : [before, call];
     sent.followers = before.followers ?? [];
     sent.followers.push(follower);
+    sent.maxBytes = Math.max(sent.maxBytes, follower.maxBytes);
     follower.followers = null;
     this.leave(follower);
     return false;
   }
 
-  leave({ turn }: PendingCall): void {
-    if (turn !== null) this.#queue.leave(turn);
+  leave(call: PendingCall): void {
+    if (call.turn !== null) this.#queue.leave(call.turn);
+    call.turn = null;
   }
 }

@@ -5,6 +5,7 @@
  *  1. `#admit` refuses the call while the node stops, validates it, checks the user's rights, and opens its context.
  *  2. The call waits in one table (`call_table.ts`): perhaps for its turn (`coalescer.ts`), and then for the answer of
  *     the coordinator or the key lister (`dispatcher.ts`). Its deadline or a crash of that actor also ends the wait.
+ *     If the outcome needs more memory than the client may take now, the call waits for that, and is sent again.
  *  3. `#finish` counts and times the call, ends its span, seals the context, and answers.
  *
  * Only Kv sends the calls of clients to these actors; `tests/tidy_test.ts` checks that no port does.
@@ -16,8 +17,8 @@ import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { type CallActor, definitely, type KvProtocol } from "../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
-import { firstReadBytes, needsBytes } from "../messages/large_calls.ts";
-import { LISTER_GRACE_MS, PORT_GRACE_MS } from "../messages/timeouts.ts";
+import { firstReadBytes, memoryFailure, needsBytes, NO_TURN, withHeadroom } from "../messages/large_calls.ts";
+import { LISTER_GRACE_MS, MEMORY_WAIT_MS, MIN_LEFT_MS, PORT_GRACE_MS } from "../messages/timeouts.ts";
 import { mayDo, type Role, type User } from "../messages/users.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import type { OpenSpan, Traced } from "../runtime/tracing.ts";
@@ -33,12 +34,15 @@ import {
   mayWrite,
   type NoticeReceiver,
   type Requester,
+  sizeOfOutcome,
 } from "./kv_request.ts";
 import type { RequestMetrics } from "./request_metrics.ts";
 import { narrowed } from "./rights.ts";
 import { SLOW_REQUEST_MS } from "./slow_log.ts";
 import { validateChecksum, validateCollection, validateKey, validateValue } from "./validate.ts";
 import { WatchTable } from "./watch_table.ts";
+import { CallMemory } from "./call_memory.ts";
+import type { MemoryHold } from "../runtime/memory_budget.ts";
 
 /** Returns a failure if the key is invalid or forbidden to the user; else null. `user` is null if logins are off. */
 export function checkAccess(user: User | null, role: Role, key: Uint8Array): Failure | null {
@@ -55,6 +59,11 @@ export interface KvOptions extends PortOptions {
   readonly sealKeys: () => readonly Uint8Array[];
   readonly metrics: RequestMetrics;
 }
+
+/** An outcome up to this size takes no memory from the budget: it is no larger than the call itself. */
+const UNCOUNTED_BYTES = 256;
+/** A listing of items cannot learn its size first, so it takes this much ahead. */
+const ITEMS_BYTES = 1024 * 1024;
 
 const TOO_MANY = definitely("overloaded", "this node has too many requests; try again");
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
@@ -88,6 +97,11 @@ export class Kv {
     this.#coalescers = new Map(kinds.map((kind) => [kind, new Coalescer(onTurn)]));
   }
 
+  /** The limit for the outcome of a new call (`actors/messages/large_calls.ts`). */
+  get firstReadBytes(): number {
+    return firstReadBytes(this.#calls.size);
+  }
+
   /** Makes a call. `user` is null if logins are off. Never throws: the outcome is a result or a `Failure`. */
   submit<R extends KvRequest>(user: User | null, request: R, reply: Requester<KvOutcome<R["kind"]>>): void;
   submit(user: User | null, request: KvRequest, reply: Requester<KvOutcome>): void {
@@ -96,17 +110,16 @@ export class Kv {
       now + Math.min(request.timeoutMs ?? LIMITS.defaultDeadlineMs, LIMITS.deadlineMs);
     const call = new PendingCall(request, reply, now, deadline, this.#beginSpan(request, reply));
     this.#calls.add(call);
-    call.maxBytes = firstReadBytes(this.#calls.size);
+    call.maxBytes = this.firstReadBytes;
     const refusal = this.#admit(user, call);
     if (refusal !== null) return this.#finish(call, refusal);
-    if (request.kind === "watch") this.#watchers.add(request.key, request.watcher, now);
-    if (this.#takeTurn(call)) this.#send(call);
-    else this.#calls.waitUntil(call, deadline);
+    if (request.kind === "items") this.#awaitMemory(call, ITEMS_BYTES);
+    else this.#begin(call, now);
   }
 
-  /** {@link Kv.submit} with a promise, which never rejects. */
-  ask<R extends KvRequest>(user: User | null, request: R): Promise<KvOutcome<R["kind"]>> {
-    return new Promise((answer) => this.submit(user, request, { answer }));
+  /** {@link Kv.submit} with a promise, which never rejects. `hold` pays for the outcome. */
+  ask<R extends KvRequest>(user: User | null, request: R, hold?: MemoryHold): Promise<KvOutcome<R["kind"]>> {
+    return new Promise((answer) => this.submit(user, request, { answer, memory: hold && (() => hold) }));
   }
 
   get callsInFlight(): number {
@@ -124,14 +137,10 @@ export class Kv {
   onAnswer(correlationId: number, outcome: KvOutcome): void {
     const call = this.#calls.get(correlationId);
     if (call === undefined) return;
-    if (needsBytes(outcome)) {
-      call.maxBytes = outcome.neededBytes;
-      return this.#send(call);
-    }
     // The leader of a change may have crashed, too.
     const isLost = !outcome.ok && !outcome.definite && outcome.code === "unavailable";
     if (isLost && call.request.kind === "change") this.#abandon(call, outcome.message);
-    else this.#finish(call, outcome);
+    else this.#deliver(call, outcome);
   }
 
   /** Fails the calls that `actor` has lost in a crash. */
@@ -222,6 +231,53 @@ export class Kv {
 
   // --- wait ------------------------------------------------------------------------------------------------
 
+  #begin(call: PendingCall, now: number): void {
+    const { request } = call;
+    if (request.kind === "watch") this.#watchers.add(request.key, request.watcher, now);
+    if (this.#takeTurn(call)) this.#send(call);
+    else this.#calls.waitUntil(call, call.deadline);
+  }
+
+  /** Each call that shares an outcome pays for it on its own, so a client without memory holds up no other. */
+  #deliver(call: PendingCall, outcome: KvOutcome): void {
+    const { followers, request } = call;
+    call.followers = null;
+    this.#coalescers.get(request.kind)?.leave(call);
+    followers?.forEach((one) => this.#calls.get(one.correlationId) && this.#deliver(one, outcome));
+    if (needsBytes(outcome)) {
+      const { neededBytes } = outcome;
+      return this.#awaitMemory(call, request.kind === "change" ? withHeadroom(neededBytes) : neededBytes);
+    }
+    const sizeBytes = sizeOfOutcome(outcome);
+    // Only a call without effects can be made again. The replies of commands have had their limit at the leader.
+    const isKept = sizeBytes <= UNCOUNTED_BYTES ||
+      (memoryOf(call)?.keep(sizeBytes, "answer" in outcome && outcome.answer !== null) ?? true);
+    if (isKept) this.#finish(call, outcome);
+    else this.#awaitMemory(call, withHeadroom(sizeBytes));
+  }
+
+  /** The call has changed nothing so far. It is sent when it has the memory for an outcome of this size. */
+  #awaitMemory(call: PendingCall, sizeBytes: number): void {
+    const { request, reply } = call;
+    call.actor = null;
+    call.maxBytes = Math.max(call.maxBytes, sizeBytes);
+    if (request.kind === "change" && request.change.kind === "commands") {
+      call.request = { ...request, change: { ...request.change, maxAnswerBytes: sizeBytes } };
+    }
+    const [memory, since] = [memoryOf(call), this.#now()];
+    if (memory === null) return this.#begin(call, since);
+    // A write keeps its deadline, because that is also the end of its lease.
+    const isPatient = !mayWrite(request) && (reply.deadline ?? request.timeoutMs) === undefined;
+    const lastStart = call.deadline - (mayWrite(request) ? MIN_LEFT_MS : 0);
+    this.#calls.waitUntil(call, isPatient ? call.startedAt + MEMORY_WAIT_MS : lastStart);
+    memory.wait(sizeBytes, (grant) => {
+      if (grant !== "granted") return this.#finish(call, memoryFailure(memory.hold, grant));
+      const now = this.#now();
+      if (isPatient) call.deadline += now - since;
+      this.#begin(call, now);
+    });
+  }
+
   /** Returns false if the call must wait for another call of its key. A read with options of its own never waits. */
   #takeTurn(call: PendingCall): boolean {
     const { request } = call;
@@ -263,7 +319,8 @@ export class Kv {
   // --- finish ----------------------------------------------------------------------------------------------
 
   #expire(call: PendingCall): void {
-    if (call.actor === null && mayWrite(call.request)) this.#finish(call, TOO_MANY_WRITES);
+    if (call.memory?.isWaiting) this.#finish(call, NO_TURN);
+    else if (call.actor === null && mayWrite(call.request)) this.#finish(call, TOO_MANY_WRITES);
     else this.#fail(call, "timeout", "no answer before the deadline");
   }
 
@@ -280,6 +337,7 @@ export class Kv {
   #finish(call: PendingCall, outcome: KvOutcome): void {
     if (!this.#calls.remove(call)) return;
     const { request, reply, followers } = call;
+    call.memory?.release();
     this.#coalescers.get(request.kind)?.leave(call);
     followers?.forEach((follower) => this.#finish(follower, outcome));
     const { metrics, timesCommands } = this.options;
@@ -301,6 +359,10 @@ export class Kv {
   #now(): number {
     return this.context.environment.clock.now();
   }
+}
+
+function memoryOf(call: PendingCall): CallMemory | null {
+  return call.memory ??= call.reply.memory ? new CallMemory(call.reply.memory()) : null;
 }
 
 function spanNameOf(request: KvRequest): string {

@@ -11,6 +11,7 @@ import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { GetOutcome, PutBody, PutOutcome, WriteKind } from "../messages/coordinator_protocol.ts";
 import type { ItemsRequest, Listed, ListedItems, NarrowedRequest } from "../messages/listing_protocol.ts";
+import type { MemoryHold } from "../runtime/memory_budget.ts";
 
 interface Timed {
   /** How long to wait for the outcome. Default 5 seconds, at most a minute. */
@@ -90,6 +91,11 @@ export interface Requester<T> {
   readonly client?: string;
   /** Set this if nobody uses the context of the outcome. The context then gets no seal, and may be empty. */
   readonly ignoresContext?: boolean;
+  /**
+   * Returns the hold that pays for the outcome. The bytes stay in it until the port gives them back. Leave this out
+   * only if the values of the outcome are dropped at once.
+   */
+  readonly memory?: (() => MemoryHold) | undefined;
   /** Called exactly once. A refusal arrives before `submit` has returned. */
   answer(outcome: T): void;
 }
@@ -101,4 +107,22 @@ export function mayWrite(request: KvRequest): boolean {
   }
   const { change } = request;
   return change.kind === "commands" ? change.mayWrite : change.kind !== "read";
+}
+
+/** The size of the values, replies or keys in an outcome. */
+export function sizeOfOutcome(outcome: KvOutcome): number {
+  if (!outcome.ok) return 0;
+  if ("values" in outcome) {
+    return sizeOfValues(outcome) + ("answer" in outcome ? outcome.answer?.length ?? 0 : 0);
+  }
+  if ("items" in outcome) {
+    return outcome.items.reduce((sum, one) => sum + one.item.length + sizeOfValues(one), 0);
+  }
+  return "keys" in outcome ? outcome.keys.reduce((sum, { key }) => sum + key.length, 0) : 0;
+}
+
+function sizeOfValues({ values }: { readonly values: readonly { readonly value: Uint8Array }[] }): number {
+  let sizeBytes = 0;
+  for (const { value } of values) sizeBytes += value.length;
+  return sizeBytes;
 }

@@ -2,11 +2,13 @@ import type { GetRequest, PutRequest } from "../messages/coordinator_protocol.ts
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
-import { TICK_MS } from "../messages/timeouts.ts";
+import { MEMORY_WAIT_MS, TICK_MS } from "../messages/timeouts.ts";
 import type { KvOutcome } from "./kv_request.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { RequestMetrics } from "./request_metrics.ts";
 import { Kv, type KvContext, type KvOptions } from "./kv.ts";
+import { MemoryBudget, MemoryHold } from "../runtime/memory_budget.ts";
+import { NO_TURN } from "../messages/large_calls.ts";
 
 /** Create the `Kv` of a port. `sent` are the requests that the coordinator got. */
 function created(options: Partial<KvOptions> = {}) {
@@ -215,3 +217,20 @@ for (const actor of ["coordinator", "port"]) {
     }
   });
 }
+
+Deno.test("a read that gets no memory fails as overloaded, and holds up no other read of its key", async () => {
+  const { kv, clock, sent } = created();
+  const budget = new MemoryBudget(clock);
+  const open = () => new MemoryHold(budget.open({ port: kv, disconnect() {} }));
+  const [stuck, healthy] = [open(), open()];
+  stuck.account.setUnread(2 ** 23);
+  const [refused, lost] = [stuck, healthy].map((hold) => kv.ask(null, { kind: "get", key: KEY }, hold));
+  for (const index of [0, 1]) {
+    kv.onAnswer(sent[index]!.correlationId, { ...NO_TURN, neededBytes: 2 ** 20 });
+    await clock.advance(1);
+  }
+  assertEquals([sent.length, stuck.sizeBytes, healthy.sizeBytes], [3, 0, 2 ** 20]);
+  await clock.advance(MEMORY_WAIT_MS + TICK_MS);
+  assertEquals([await refused, (await lost)!.ok], [NO_TURN, false]);
+  assertEquals(budget.status(), { maxBytes: budget.maxBytes, usedBytes: 2 ** 23, waiting: 0, refused: 1 });
+});

@@ -240,6 +240,7 @@ export const failureFields = {
   isLate: option(4),
   answered: optional(2, u8),
   needed: optional(2, u8),
+  neededBytes: optional(8, u32),
   message: sentence,
 };
 export const failure = published<Failure>()(struct(failureFields));

@@ -6,18 +6,32 @@
  *
  * The idea: a read first asks with a small limit, and a replica names only the size of a larger record. The call then
  * waits for its turn while it holds nothing, and reads again. So only large values pay a further round trip, and not
- * even that if the node is one of their replicas.
+ * even that if the node is one of their replicas. A step of Redis commands has such a limit for its replies.
  */
 
 import type { Failure } from "../dynamo/quorum/failure.ts";
+import type { MemoryGrant, MemoryHold } from "../runtime/memory_budget.ts";
+import { definitely } from "./coordinator_protocol.ts";
 
 /** A value of this size or more makes a call large. */
 const LARGE_BYTES = 64 * 1024;
 /** So many first reads in flight get the full limit. */
 const FULL_READS = 64;
-const MIN_READ_BYTES = 1024;
+/** The lowest limit of a first read. */
+export const MIN_READ_BYTES = 1024;
 
-/** A read has failed only because its `maxBytes` was too low. This failure stays in the node. */
+/** The failure of a call that has not got its turn, or its memory, in time. */
+export const NO_TURN = definitely("overloaded", "this node has too many large requests; try again");
+
+/** Returns the failure of a request whose wait for memory has ended without the bytes. */
+export function memoryFailure({ account: { budget } }: MemoryHold, grant: MemoryGrant): Failure {
+  // The code `overloaded` would let any client that hangs up make the node look ill.
+  if (grant === "closed") return definitely("bad-request", "the client has left");
+  const limit = `${budget.maxRequestBytes} bytes`;
+  return definitely("too-large", `the request and its reply need more than ${limit}; ask for less at once`);
+}
+
+/** A call has failed only because the limit of its result was too low. No client gets this failure. */
 export interface NeedsBytes extends Failure {
   /** A limit that suffices. */
   readonly neededBytes: number;

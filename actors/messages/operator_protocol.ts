@@ -37,6 +37,7 @@ import {
   text,
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import type { MemoryStatus } from "../runtime/memory_budget.ts";
 
 /** A member, as this node sees it. */
 export type MemberState = Member & {
@@ -100,6 +101,8 @@ export type NodeStatus = {
   readonly clockAheadMs: number | null;
   /** The address of the node's HTTP port, if other machines can reach that port without TLS; otherwise null. */
   readonly openHttp: string | null;
+  /** The budget for the requests, replies and published messages of all ports. */
+  readonly requestMemory: MemoryStatus;
   /** The certificates from the node's settings. Those that it derives from the cluster's secret never expire. */
   readonly certificates: readonly CertificateStatus[];
   /** The space on the disk of the data directory; null if it is unknown. The reserve counts as used. */

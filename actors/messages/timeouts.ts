@@ -59,6 +59,8 @@ export const ATTEMPT_MS = 400;
 export const SILENT_ATTEMPT_MS = 150;
 /** A large write stops waiting for its turn when it has only this much time left. Later it would end in doubt. */
 export const MIN_LEFT_MS = 2_000;
+/** How long a read waits for memory if its client has set no deadline. Its default deadline begins afterwards. */
+export const MEMORY_WAIT_MS = 30_000;
 
 // --- atomic changes ----------------------------------------------------------------------------------------------
 

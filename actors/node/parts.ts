@@ -36,6 +36,8 @@ import type { Tuning } from "./tuning.ts";
 import { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
 import type { TakeStep } from "../dynamo/recovery/gc_rounds.ts";
 import { openRegister, trustRef } from "./registrar.ts";
+import { MemoryBudget } from "../runtime/memory_budget.ts";
+import { requestsBytes } from "./memory.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
@@ -54,6 +56,7 @@ export interface NodeServices {
   readonly reserve: Reserve;
   readonly syncs: SyncMeter;
   readonly budget: Budget;
+  readonly memory: MemoryBudget;
   readonly metrics: RequestMetrics;
   readonly registrar: NodeParts["registrar"];
   readonly clocks: ClusterClock;
@@ -69,7 +72,7 @@ export interface NodeServices {
 export interface NetworkActors
   extends Pick<NodeParts, "peers" | "listeners" | "chores">, Pick<OperatorOptions, "dashboard" | "others"> {
   readonly secrets: Omit<OperatorOptions["secrets"], "save">;
-  status(): Pick<NodeStatus, "openHttp" | "certificates" | "traces">;
+  status(): Pick<NodeStatus, "requestMemory" | "openHttp" | "certificates" | "traces">;
 }
 
 /** Reads a node's identity, ring and users from its journal, and creates the objects that its actors share. */
@@ -87,6 +90,7 @@ export function createServices(
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
   const system: NodeSystem = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
   const budget = new Budget(system.clock);
+  const memory = new MemoryBudget(system.clock, requestsBytes(settings.memoryBytes));
   const metrics = new RequestMetrics(budget, new SlowLog(env));
   const { register, registrar } = openRegister(journal, start, system);
   const clocks = new ClusterClock(node);
@@ -105,7 +109,20 @@ export function createServices(
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
   const peers = new PeerTable(node, system.clock);
   const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));
-  return { ...prepared, peers, syncs, state, registrar, clocks, budget, metrics, tracer, system, access };
+  return {
+    ...prepared,
+    peers,
+    syncs,
+    state,
+    registrar,
+    clocks,
+    budget,
+    memory,
+    metrics,
+    tracer,
+    system,
+    access,
+  };
 }
 
 function stepTaker({ system }: NodeServices): TakeStep<"announce" | "close" | "seal"> {

@@ -176,7 +176,10 @@ export class NodeState {
   /** Returns the metrics for the node's status report that concern the whole process, and not a single actor. */
   metrics(
     system: NodeSystem,
-    others: Pick<NodeStatus, "clockAheadMs" | "syncs" | "openHttp" | "certificates" | "traces">,
+    others: Pick<
+      NodeStatus,
+      "clockAheadMs" | "syncs" | "requestMemory" | "openHttp" | "certificates" | "traces"
+    >,
   ): RuntimeMetrics {
     const { deadLetters, remoteLost, perActor } = system.stats();
     const { isConfirmed, mayVote } = this.register.trust.now;

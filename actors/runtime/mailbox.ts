@@ -42,6 +42,11 @@ export class Mailbox<T> {
     this.#length++;
   }
 
+  /** Returns the oldest message, and leaves it in the queue. */
+  peek(): T | undefined {
+    return this.#slots[this.#head];
+  }
+
   /** Remove and return the oldest message. Undefined if there is none. */
   take(): T | undefined {
     if (this.#length === 0) return undefined;

@@ -97,3 +97,4 @@ export type { EngineStats, SyncPolicy } from "../../storage/engine/engine.ts";
 export type { ProcessMetrics } from "../../storage/env/real/process.ts";
 export type { TraceExportStatus } from "../../actors/runtime/tracing.ts";
 export type { DiskSpace } from "../../storage/env/environment.ts";
+export type { MemoryStatus } from "../../actors/runtime/memory_budget.ts";

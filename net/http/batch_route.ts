@@ -23,10 +23,14 @@ import {
   valuesJson,
   WRITE_OPTIONS,
 } from "./key_routes.ts";
-import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./http_message.ts";
+import { refusal, shownFailure } from "./http_message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
 import { describeAnswer, describeJson, MAX_OPERATIONS } from "./openapi.ts";
+import { memoryFailure } from "../../actors/messages/large_calls.ts";
+import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
+import type { GetSuccess } from "../../actors/messages/coordinator_protocol.ts";
+import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 /** How many keys one batch reads or writes at the same time. */
 const AT_ONCE = 16;
@@ -81,20 +85,30 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
         }
         if (answerBytes <= ANSWER_BYTES) {
           const all = { ...common, ...(r !== undefined && { r }) };
-          const found = await kv.ask(user, { kind: "get", key: storedKeyOf(key), ...all });
+          const found = await kv.ask(user, { kind: "get", key: storedKeyOf(key), ...all }, request.hold);
           if (!found.ok) return shownFailure(found);
-          for (const { value } of found.values) answerBytes += value.length;
-          if (answerBytes <= ANSWER_BYTES) return valuesJson(found);
+          answerBytes += sizeOfOutcome(found);
+          if (answerBytes <= ANSWER_BYTES) return await formatValues(found, request.hold);
         }
         const message =
           `the values of this answer have more than ${ANSWER_BYTES} bytes: read this key with another request`;
         return shownFailure({ code: "too-large", message, definite: true });
       };
-      const results = await formatResults(operations, make, request.hold);
+      const results = await formatResults(operations, make);
       const headers = { "content-type": "application/json" };
       return { status: 200, headers, body: `[${results.join(",")}]\n` };
     },
   });
+}
+
+/** Returns the JSON of a read, which may be several times as large as the values. It is dropped during a wait. */
+function formatValues(found: GetSuccess, hold: MemoryHold): string | Promise<object | string> {
+  const json = valuesJson(found);
+  const lackingBytes = json.length - sizeOfOutcome(found);
+  if (hold.tryTake(lackingBytes)) return json;
+  return hold.take(lackingBytes).then((grant) =>
+    grant === "granted" ? valuesJson(found) : shownFailure(memoryFailure(hold, grant))
+  );
 }
 
 function parseOperations(body: unknown) {
@@ -128,7 +142,6 @@ function parseOperations(body: unknown) {
 async function formatResults(
   operations: readonly BatchOperation[],
   make: (operation: BatchOperation) => Promise<object | string>,
-  hold: HttpRequest["hold"],
 ): Promise<readonly string[]> {
   const results: string[] = [];
   const keys = Map.groupBy(operations, ({ key }) => toHex(key)).values();
@@ -136,10 +149,8 @@ async function formatResults(
     // All workers share the iterator `keys`, so each key goes to only one of them.
     for (const some of keys) {
       for (const operation of some) {
-        const made = await make(operation);
-        const result = typeof made === "string" ? made : JSON.stringify(made);
-        const hasRoom = hold(result.length) || operation.op !== "get";
-        results[operation.at] = hasRoom ? result : JSON.stringify(shownFailure(NO_MEMORY));
+        const result = await make(operation);
+        results[operation.at] = typeof result === "string" ? result : JSON.stringify(result);
       }
     }
   }));

@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { batchRoute } from "./batch_route.ts";
-import { FakeStore, sender } from "./testing/api.ts";
+import { FakeStore, holdOf, sender } from "./testing/api.ts";
 
 Deno.test("a batch has one result for each operation, and operations on one key are made in their order", async () => {
   const send = sender([batchRoute(new FakeStore())]);
@@ -63,8 +63,7 @@ Deno.test("a batch answers with at most 32 MiB of values, and refuses further re
 Deno.test("if a batch runs out of memory for read results, its remaining reads are refused, but its writes still run", async () => {
   const store = new FakeStore();
   await store.putAsync(null, new TextEncoder().encode("a"), new Uint8Array(1_000));
-  let heldBytes = 0;
-  const hold = (sizeBytes: number) => (heldBytes += sizeBytes) <= 20_000;
+  const hold = holdOf(32_000); // a request may take 20,000 bytes
   const body = JSON.stringify([...Array(10).fill({ op: "get", key: "a" }), {
     op: "put",
     key: "a",
@@ -72,7 +71,7 @@ Deno.test("if a batch runs out of memory for read results, its remaining reads a
   }]);
   const answer = await sender([batchRoute(store)])("POST", "/v1/batch", { body, hold });
   const codes = JSON.parse(answer.text).map((result: { error?: { code: string } }) => result.error?.code);
-  assertEquals(codes, [...Array(3).fill(undefined), ...Array(7).fill("overloaded"), undefined]);
+  assertEquals(codes, [...Array(3).fill(undefined), ...Array(7).fill("too-large"), undefined]);
 });
 
 Deno.test("a batch is refused if an operation has a field that it would ignore, or has a field twice", async () => {

@@ -16,6 +16,8 @@ import type { Clock } from "../../storage/env/environment.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type HttpRequest, refusal, tagOf } from "./http_message.ts";
+import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
+import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 
 /** `*`, or entity tags with their quotes. A weak tag begins with `W/`. */
 type EntityTags = "*" | readonly string[];
@@ -94,15 +96,17 @@ export async function writeIfMet(
   kv: Pick<Kv, "ask">,
   clock: Pick<Clock, "now">,
   write: ConditionalWrite,
+  hold: MemoryHold,
 ): Promise<ConditionalOutcome> {
   const { user, key, value, ttlMs, contentType, timeoutMs = LIMITS.defaultDeadlineMs, trace } = write;
   const deadline = clock.now() + timeoutMs;
+  const requestBytes = hold.sizeBytes;
   const typed = contentType === undefined ? {} : { contentType };
   const change = { kind: "compareAndSet", value, ...typed, ...(ttlMs !== undefined && { ttlMs }) } as const;
   // Only an absent key meets `If-None-Match: *`, and the compare-and-set checks that without a read.
   let found = write.ifNoneMatch === "*" && write.ifMatch === undefined
     ? ABSENT
-    : await kv.ask(user, { kind: "linearizable-get", key, timeoutMs, trace });
+    : await kv.ask(user, { kind: "linearizable-get", key, timeoutMs, trace }, hold);
   while (found.ok) {
     const { values, context } = found;
     const tag = entityTagOf(values);
@@ -117,7 +121,8 @@ export async function writeIfMet(
       change: { ...change, context },
       timeoutMs: leftMs,
       trace,
-    });
+    }, hold);
+    hold.resize(requestBytes + sizeOfOutcome(outcome));
     if (outcome.ok && outcome.isWritten) {
       const { writtenMs = 0, nowMs, context } = outcome;
       const expiry = ttlMs === undefined ? {} : { expiresMs: nowMs! + ttlMs };

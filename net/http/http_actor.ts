@@ -27,6 +27,7 @@ import { watchRoute } from "./watch_route.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { NodeActor } from "../../actors/messages/directory.ts";
+import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 export interface HttpActorOptions {
   readonly port: HttpPort;
@@ -34,6 +35,7 @@ export interface HttpActorOptions {
   readonly address: string;
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly metrics: RequestMetrics;
+  readonly memory: MemoryBudget;
   /** Returns why a load balancer should prefer other nodes; null if there is no reason. */
   readonly whyNotReady: () => string | null;
   /** Returns the keys that sign the contexts for clients (`context_seal.ts`). Empty if the cluster has no secret. */
@@ -99,6 +101,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         access,
         log: context.log,
       };
+      port.memory = options.memory;
       port.answer = (request) => answerTo(request, routes, admission);
       context.onStop(() => {
         port.detach();

@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import type { ClientFailure } from "../client/errors.ts";
-import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 /** A request. Its body is read only when the route asks for it. */
 export interface HttpRequest {
@@ -19,8 +19,8 @@ export interface HttpRequest {
   readonly isCertified: boolean;
   /** Read the whole body. Rejects if it has more than `maxBytes` bytes. `name` describes the body in that error. */
   body(name: string, maxBytes: number): Promise<Uint8Array>;
-  /** Reserve memory for a part of a request or an answer. Returns false if too much memory is reserved already. */
-  hold(sizeBytes: number): boolean;
+  /** Pays for the body, and for the values of the answer. The port gives the bytes back. */
+  readonly hold: MemoryHold;
   /** Report that the client has logged in. Its connection then loses the limits for strangers. */
   onLogin?(): void;
   /** Closes the connection and throws if the node has stalled since the request arrived. Call it between steps. */
@@ -104,8 +104,6 @@ export class HttpError extends Error {
     this.answer = failed(failure, headers);
   }
 }
-
-export const NO_MEMORY = definitely("overloaded", "this node has too many large requests; try again");
 
 /** Returns the error for a request that this node refuses. The request has changed nothing. */
 export function refusal(code: string, message: string, headers?: HttpAnswer["headers"]): HttpError {

@@ -27,15 +27,19 @@ import {
   findFramingAmbiguity,
   type HttpClient,
   writeAnswer,
+  writeInParts,
 } from "./socket_exchange.ts";
 import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
 import { secureOptions } from "./http_options.ts";
 import { listCertificates, validateCertificate } from "../sockets/certificates.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
-import { failed, type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY } from "./http_message.ts";
+import { failed, type HttpAnswer, HttpError, type HttpRequest } from "./http_message.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
 import { Stranger } from "./strangers.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
+import { MemoryBudget, MemoryHold } from "../../actors/runtime/memory_budget.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { isLarge, NO_TURN } from "../../actors/messages/large_calls.ts";
 
 type Socket = IncomingMessage["socket"];
 
@@ -60,10 +64,6 @@ const HEADERS_BYTES = 128 * 1024;
 const MAX_CONNECTIONS = 1_024;
 /** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
 const MAX_WAITING = 32;
-/** The memory limit for all request and response bodies in progress. Requests that would exceed it are refused. */
-const MAX_BYTES = 256 * 1024 * 1024;
-/** Answers up to this size are exempt from the memory limit, so that monitoring works under heavy load. */
-const SMALL_BYTES = 64 * 1024;
 /** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
 const UNREAD_BYTES = 1024 * 1024;
 
@@ -84,6 +84,8 @@ interface HttpConnection {
 export class HttpPort {
   /** Answers the requests. The actor `http` sets it when it starts. */
   answer: Answerer = refuseWith(NO_ACTOR);
+  /** Pays for requests and answers. The actor `http` replaces it with the budget of the node. */
+  memory: MemoryBudget = new MemoryBudget(new RealClock());
   /** The certificates that the port uses now. */
   certificates: readonly CertificateStatus[];
   /** The address at which browsers reach this port through a proxy; null if none is set. */
@@ -103,7 +105,6 @@ export class HttpPort {
       this.log.warn("this node has stalled; it closes the HTTP connections with waiting input", { stallMs }),
   );
   #ticker: Timer | null = null;
-  #heldBytes = 0;
   #unguard = () => {};
 
   private constructor(
@@ -254,13 +255,8 @@ export class HttpPort {
       response.once("finish", resolve);
       response.once("close", resolve);
     });
-    let heldBytes = 0;
-    const hold = (sizeBytes: number) => {
-      if (this.#heldBytes + sizeBytes > MAX_BYTES) return false;
-      heldBytes += sizeBytes;
-      this.#heldBytes += sizeBytes;
-      return true;
-    };
+    const hold = this.#openHold(request.socket, client);
+    void ended.then(() => hold.account.close());
     const onRead = () => {
       if (mustContinue) response.writeContinue();
     };
@@ -292,12 +288,21 @@ export class HttpPort {
       // pipe, report 502 instead of this answer, and take the node for dead.
       const linger = () => stranger?.isAnswered ? stranger.linger() : rest(request);
       const isSending = !request.complete && !mustContinue;
-      if (writeAnswer(response, answer, isSending ? linger : undefined)) {
-        await this.#stream(response, answer.begin!, ended);
-      } else await ended;
+      const isStream = writeAnswer(response, answer, hold.account, isSending ? linger : undefined);
+      hold.resize(0);
+      await (isStream ? this.#stream(response, answer.begin!, hold, ended) : ended);
     } finally {
-      this.#heldBytes -= heldBytes;
+      hold.account.forget();
     }
+  }
+
+  /** A connection serves one request at a time, so each request has an account of its own. */
+  #openHold(socket: Socket, { remote }: HttpClient): MemoryHold {
+    const disconnect = () => {
+      this.log.warn("closed a slow client, because others wait for its memory", { remote });
+      socket.destroy();
+    };
+    return new MemoryHold(this.memory.open({ port: this, disconnect }));
   }
 
   async #answerTo(request: HttpRequest): Promise<HttpAnswer> {
@@ -307,10 +312,11 @@ export class HttpPort {
     try {
       request.refuseIfStale?.();
       const answer = await this.answer({ ...request, target: withoutRoot(request.target, root) });
+      const { hold, method } = request;
       const sizeBytes = answer.body?.length ?? 0;
-      // If memory is short, send an error instead of a large GET result. The result of a write is always sent.
-      if (sizeBytes <= SMALL_BYTES || request.hold(sizeBytes) || request.method !== "GET") return answer;
-      return failed(NO_MEMORY);
+      // A read of keys has waited for its memory. Other large answers need room now, unless they tell of a write.
+      const isUnpaid = method === "GET" && hold.sizeBytes === 0 && isLarge(sizeBytes);
+      return isUnpaid && !hold.tryTake(sizeBytes) ? failed(NO_TURN) : answer;
     } catch (error) {
       if (error instanceof HttpError) return error.answer;
       // A bug in one answer must not crash the actor, which serves other clients too.
@@ -322,31 +328,28 @@ export class HttpPort {
   async #stream(
     response: ServerResponse,
     begin: NonNullable<HttpAnswer["begin"]>,
+    hold: MemoryHold,
     ended: Promise<void>,
   ): Promise<void> {
     response.flushHeaders();
-    /** One function for each text that the socket has not taken yet. It gives the text's memory back. */
-    const unsent = new Set<() => void>();
+    const { account } = hold;
+    let sent = Promise.resolve();
     const send = (text: string) => {
       if (response.writableEnded || response.destroyed) return;
-      const { length } = text;
-      const isTooLarge = length > SMALL_BYTES && this.#heldBytes + length > MAX_BYTES;
-      if (isTooLarge || response.writableLength > UNREAD_BYTES) return void response.destroy();
-      this.#heldBytes += length;
-      return new Promise<void>((resolve) => {
-        const release = () => {
-          if (unsent.delete(release)) this.#heldBytes -= length;
-          resolve();
-        };
-        unsent.add(release);
-        response.write(text, release);
+      if (account.unreadBytes > UNREAD_BYTES) return void response.destroy();
+      const bytes = encodeUtf8(text);
+      // The event takes the place of the values from which it was made.
+      account.setUnread(account.unreadBytes + bytes.length);
+      hold.resize(0);
+      return sent = sent.then(async () => {
+        await writeInParts(response, bytes, account);
+        account.setUnread(account.unreadBytes - bytes.length);
       });
     };
-    const end = begin(send, () => void response.end());
+    const end = begin(send, () => void sent.then(() => response.end()));
     this.#streams.add(response);
     await ended;
     this.#streams.delete(response);
-    for (const release of unsent) release();
     end();
   }
 

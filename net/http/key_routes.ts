@@ -184,7 +184,7 @@ export function keyRoutes(
           key: storedKeyOf(parseKey(item)),
           ...parseRequestOptions(query),
           ...readTraceHeader(request.headers),
-        });
+        }, request.hold);
         return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);
       },
     }),
@@ -225,7 +225,10 @@ export function keyRoutes(
 async function write(
   kv: KeyStore,
   clock: Environment["clock"],
-  { request: { headers }, user, item }: Pick<RouteCall<Record<never, never>>, "request" | "user" | "item">,
+  { request: { headers, hold }, user, item }: Pick<
+    RouteCall<Record<never, never>>,
+    "request" | "user" | "item"
+  >,
   value: Uint8Array | null,
   options: KvWriteOptions,
 ): Promise<HttpAnswer> {
@@ -248,7 +251,7 @@ async function write(
   }
   // Without this check, a user who may only read would get 412 or 403, depending on the value.
   const outcome = checkAccess(user, "write", key) ??
-    await writeIfMet(kv, clock, { ...options, ...conditions, ...trace, user, key, value });
+    await writeIfMet(kv, clock, { ...options, ...conditions, ...trace, user, key, value }, hold);
   if (!outcome.ok) {
     const doubt = outcome.definite ? "" : "; the write may have taken effect nevertheless";
     return failed({ ...outcome, message: outcome.message + doubt });

@@ -48,10 +48,10 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
       timeout: OPTIONS.timeout,
     },
     answers: describeAnswer("Keys"),
-    async answer({ user, query }) {
+    async answer({ request, user, query }) {
       const { prefix = new Uint8Array(0), cursor: place = null, limit: most = DEFAULT_LIMIT } = query;
       const { timeout: timeoutMs = LIMITS.defaultDeadlineMs } = query;
-      const listed = await kv.ask(user, { kind: "list", place, prefix, most, timeoutMs });
+      const listed = await kv.ask(user, { kind: "list", place, prefix, most, timeoutMs }, request.hold);
       if (!listed.ok) return failed(listed);
       const { keys, next } = listed;
       return json({

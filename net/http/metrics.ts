@@ -64,6 +64,19 @@ export function nodeMetrics(status: NodeStatus): Metrics {
       "Problems of the node, by their codes.",
       labelled("code", problems.map(([code, all]) => [code, all.length])),
     ],
+    denamo_request_memory_max_bytes: [
+      "The budget for the requests, replies and published messages of clients.",
+      status.requestMemory.maxBytes,
+    ],
+    denamo_request_memory_used_bytes: [
+      "The part of that budget that is taken.",
+      status.requestMemory.usedBytes,
+    ],
+    denamo_request_memory_waiting: ["Requests and reads that wait for memory.", status.requestMemory.waiting],
+    denamo_request_memory_refused_total: [
+      "Requests that got no memory, and slow clients that were disconnected to free it.",
+      status.requestMemory.refused,
+    ],
     denamo_members: ["Members of the cluster.", status.members],
     denamo_members_alive: ["Members that this node considers alive.", status.alive],
     denamo_peer_round_trip_seconds: [

@@ -19,6 +19,7 @@ Deno.test("metrics: requests are counted by operation and outcome, and by how lo
   for (
     const line of [
       "denamo_members 1",
+      "denamo_request_memory_waiting 0",
       "denamo_severity 2",
       'denamo_problems{code="under-replicated"} 1',
       'denamo_requests_total{operation="read",outcome="ok"} 2',

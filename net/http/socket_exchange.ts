@@ -3,7 +3,9 @@ import type { TLSSocket } from "node:tls";
 import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { isLoopback } from "../../storage/env/address.ts";
-import { type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY, refusal } from "./http_message.ts";
+import { type HttpAnswer, HttpError, type HttpRequest, refusal } from "./http_message.ts";
+import { memoryFailure } from "../../actors/messages/large_calls.ts";
+import type { MemoryAccount } from "../../actors/runtime/memory_budget.ts";
 
 /**
  * Returns why a proxy and this node could disagree about where a request ends; null if they cannot. Attackers use such
@@ -63,31 +65,72 @@ export function createRequest(
       if (expectedBytes !== undefined && expectedBytes > maxBytes) {
         throw refusal("too-large", `the ${name} has ${expectedBytes} bytes, the limit is ${maxBytes}`);
       }
+      const grant = await hold.take(expectedBytes ?? 0);
+      if (grant !== "granted") throw new HttpError(memoryFailure(hold, grant));
       onRead();
-      // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory. An
-      // exaggerated `content-length` wastes no memory: only the written part of the buffer takes physical memory.
-      let body = new ByteWriter(expectedBytes);
-      let sizeBytes = 0;
-      return await new Promise((resolve, reject) => {
-        const onData = (part: Uint8Array) => {
-          sizeBytes += part.length;
-          if (sizeBytes <= maxBytes && hold(part.length)) return body.bytes(part);
-          message.off("data", onData);
-          body = new ByteWriter();
-          if (sizeBytes <= maxBytes) reject(new HttpError(NO_MEMORY));
-          else {reject(
-              refusal("too-large", `the ${name} has more than ${maxBytes} bytes, which is the limit`),
-            );}
-        };
-        message.on("data", onData);
-        message.once("end", () => resolve(body.result));
-        message.once(
-          "error",
-          () => reject(refusal("bad-request", "the connection ended before the request")),
-        );
-      });
+      hold.account.isReceiving = true;
+      const body = await readBody(message, hold, expectedBytes, maxBytes)
+        .finally(() => hold.account.isReceiving = false);
+      if (body !== null) return body;
+      throw refusal("too-large", `the ${name} has more than ${maxBytes} bytes, which is the limit`);
     },
   };
+}
+
+/** Resolves to null if the body is too large. A body of unknown size takes its memory part by part. */
+function readBody(
+  message: IncomingMessage,
+  hold: HttpRequest["hold"],
+  expectedBytes: number | undefined,
+  maxBytes: number,
+): Promise<Uint8Array | null> {
+  const { account } = hold;
+  // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory.
+  let body = new ByteWriter(expectedBytes);
+  return new Promise((resolve, reject) => {
+    const end = (result: Uint8Array | null) => {
+      message.off("data", onData);
+      body = new ByteWriter();
+      resolve(result);
+    };
+    const onData = (part: Uint8Array) => {
+      account.movedBytes += part.length;
+      if (body.length + part.length > maxBytes) return end(null);
+      body.bytes(part);
+      if (expectedBytes !== undefined || hold.tryTake(part.length)) return;
+      message.pause();
+      account.isReceiving = false;
+      hold.wait(part.length, (grant) => {
+        if (grant !== "granted") return reject(new HttpError(memoryFailure(hold, grant)));
+        account.isReceiving = !message.readableEnded;
+        message.resume();
+      });
+    };
+    const onBroken = () => reject(refusal("bad-request", "the connection ended before the request"));
+    message.on("data", onData);
+    message.once("end", () => end(body.result));
+    message.once("error", onBroken);
+    if (account.isClosed) onBroken();
+  });
+}
+
+/** Output goes to the socket in parts of this size, because only a finished part shows that the client reads. */
+const PART_BYTES = 256 * 1024;
+
+/** Resolves when the socket has taken the bytes, or is closed. */
+export async function writeInParts(
+  response: ServerResponse,
+  bytes: Uint8Array,
+  account?: MemoryAccount,
+): Promise<void> {
+  for (let at = 0; at < bytes.length && !response.destroyed && !response.writableEnded; at += PART_BYTES) {
+    const part = bytes.subarray(at, at + PART_BYTES);
+    const { promise, resolve } = Promise.withResolvers<unknown>();
+    response.once("close", resolve).write(part, resolve);
+    await promise;
+    response.off("close", resolve);
+    if (account) account.movedBytes += part.length;
+  }
 }
 
 /** The headers of every answer. They keep browsers from running a value as a script, or showing it as a page. */
@@ -101,11 +144,13 @@ const PROTECTION = {
 /**
  * Write an answer; for `HEAD`, only its headers. Returns true if the answer is a stream, which stays open.
  *
+ * @param account counts the body as unread
  * @param linger delays the end of an answer with a body until it resolves. The client gets all bytes at once anyway.
  */
 export function writeAnswer(
   response: ServerResponse,
   { status, headers, body, begin }: HttpAnswer,
+  account?: MemoryAccount,
   linger?: () => Promise<void>,
 ): boolean {
   const bytes = typeof body === "string" ? encodeUtf8(body) : body;
@@ -118,10 +163,11 @@ export function writeAnswer(
   });
   if (goesOn) return true;
   const sent = response.req.method === "HEAD" ? undefined : bytes;
-  if (linger === undefined || !sent) response.end(sent);
+  account?.setUnread(sent?.length ?? 0);
+  if (!sent || linger === undefined && sent.length <= PART_BYTES) response.end(sent);
   else {
-    response.write(sent);
-    void linger().then(() => response.end());
+    response.flushHeaders();
+    void Promise.all([writeInParts(response, sent, account), linger?.()]).then(() => response.end());
   }
   return false;
 }

@@ -3,6 +3,7 @@ import { Readable } from "node:stream";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { createRequest, findFramingAmbiguity } from "./socket_exchange.ts";
 import type { HttpError, HttpRequest } from "./http_message.ts";
+import { holdOf } from "./testing/api.ts";
 
 Deno.test("an HTTP request is refused if a proxy and the node could disagree about where the request ends", () => {
   const doubt = (rawHeaders: string[], httpVersion = "1.1") =>
@@ -38,20 +39,15 @@ function chunked(parts: readonly Uint8Array[], hold: HttpRequest["hold"]): HttpR
 
 Deno.test("the body of an HTTP request is read correctly, even if it arrives in many parts", async () => {
   const parts = new Array<Uint8Array>(200_000).fill(Uint8Array.of(97));
-  const { body } = chunked(parts, () => true);
+  const { body } = chunked(parts, holdOf(2 ** 20));
   assertEquals((await body("value", parts.length)).length, parts.length);
 });
 
-Deno.test("the body of an HTTP request takes memory only as it arrives, and is refused when no memory is left", async () => {
-  let heldBytes = 0;
-  const hold = (sizeBytes: number) => {
-    if (heldBytes + sizeBytes > 10) return false;
-    heldBytes += sizeBytes;
-    return true;
-  };
+Deno.test("an HTTP body of unknown size takes memory as it arrives, and is refused when it can never fit", async () => {
+  const hold = holdOf(16_000); // a request may take 10,000 bytes
   const upload = (parts: number) =>
-    chunked(new Array<Uint8Array>(parts).fill(new Uint8Array(3)), hold).body("value", 8_000_000)
+    chunked(new Array<Uint8Array>(parts).fill(new Uint8Array(3_000)), hold).body("value", 8_000_000)
       .then(({ length }) => length, ({ answer }: HttpError) => answer.status);
-  assertEquals([await upload(2), heldBytes], [6, 6]);
-  assertEquals([await upload(2), heldBytes], [503, 9]);
+  assertEquals([await upload(2), hold.sizeBytes], [6_000, 6_000]);
+  assertEquals([await upload(3), hold.sizeBytes], [413, 9_000]);
 });

@@ -33,13 +33,13 @@ export function watchRoute(
       "If the node cannot read a majority of the key's owners, it sends the event `failure` and ends the stream.",
     item: "The bytes of the key, percent-encoded: `/` is `%2F`.",
     answers: STREAM,
-    answer({ user, item }) {
+    answer({ request, user, item }) {
       const key = storedKeyOf(parseKey(item));
       const refusal = checkAccess(user, "read", key) ?? (open < LIMITS.httpWatches ? null : TOO_MANY);
       if (refusal !== null) return failed(refusal);
       return eventStream((send, end) => {
         const watch: KeyWatch = new KeyWatch(
-          () => kv.ask(user, { kind: "watch", key, watcher: watch }),
+          () => kv.ask(user, { kind: "watch", key, watcher: watch }, request.hold),
           environment,
         );
         open++;

@@ -5,7 +5,7 @@ import { definitely, type KeyOutcome } from "../../actors/messages/coordinator_p
 import type { Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
-import type { Channel } from "../wire/channel.ts";
+import type { Channel, ChannelMeter } from "../wire/channel.ts";
 import { writeOutcome } from "../wire/wire_codec.ts";
 import type { Connections } from "./connections.ts";
 import { type Frame, WireError } from "../wire/frames/frame.ts";
@@ -13,12 +13,13 @@ import type { FrameWriter } from "../wire/frames/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { askForClient } from "./operator_requests.ts";
-import type { Requester } from "../../actors/kv/kv_request.ts";
+import { type Requester, sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import { readMessage, writeMessage } from "../wire/messages/message.ts";
 import { CHANGE, CHANGED, GET, NOTICE, PUT } from "../wire/messages/key_messages.ts";
 import { InFlight, Window } from "../wire/window.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
+import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 /** While backpressure keeps the node from reading a client's requests, it sends a pong this often as a sign of life. */
 const ALIVE_MS = 50;
@@ -30,8 +31,7 @@ class SessionRequest implements Requester<KeyOutcome> {
   readonly deadline: number;
   readonly trace: Uint8Array | undefined;
 
-  /** @param sizeBytes counts towards the limit on the bytes that one client may have in flight */
-  constructor(readonly session: ClientSession, frame: Frame, readonly sizeBytes: number) {
+  constructor(readonly session: ClientSession, frame: Frame, readonly hold: MemoryHold) {
     this.number = frame.number;
     this.deadline = frame.deadline;
     this.trace = frame.trace;
@@ -41,18 +41,25 @@ class SessionRequest implements Requester<KeyOutcome> {
     return this.session.channel.remote;
   }
 
+  memory(): MemoryHold {
+    return this.hold;
+  }
+
   answer(outcome: KeyOutcome): void {
     this.session.answer(this, outcome);
   }
 }
 
-export class ClientSession {
+export class ClientSession implements ChannelMeter {
   /** The user who has logged in. Null if the client need not log in: such a client may do everything. */
   readonly user: User | null;
   readonly #inFlight = new InFlight();
   readonly #window = new Window();
   /** Maps each recent write's request number to its timeout. A frame that repeats both values is a duplicate. */
   readonly #writes = new Recent<number, number>(LIMITS.requestsPerConnection);
+  readonly #account: MemoryAccount;
+  /** The bytes of the frame that is arriving. */
+  #incoming: MemoryHold;
   #wake: (() => void) | null = null;
 
   constructor(
@@ -61,13 +68,43 @@ export class ClientSession {
     readonly owner: Connections,
   ) {
     this.user = channel.user as User | undefined ?? null;
+    this.#account = owner.options.memory.open({
+      port: owner,
+      disconnect() {
+        context.log.warn("closed a slow client, because others wait for its memory", {
+          remote: channel.remote,
+        });
+        channel.close("too slow");
+      },
+    });
+    this.#incoming = new MemoryHold(this.#account);
   }
 
   get inFlight(): number {
     return this.#inFlight.count;
   }
 
+  beforeRead(frameBytes: number): Promise<void> | null {
+    const lackingBytes = frameBytes - this.#incoming.sizeBytes;
+    if (!this.#incoming.tryTake(lackingBytes)) return this.#untilGranted(lackingBytes);
+    this.#account.isReceiving = frameBytes > 0;
+    return null;
+  }
+
+  onTraffic(count: number): void {
+    this.#account.movedBytes += count;
+    this.#account.setUnread(this.channel.queuedBytes);
+    this.#wake?.();
+  }
+
   onFrame(frame: Frame): void {
+    this.#account.isReceiving = false;
+    this.#incoming.resize(frame.left);
+    this.#handle(frame);
+    if (this.#incoming.sizeBytes > 0) this.#incoming.resize(0); // the frame has begun no request
+  }
+
+  #handle(frame: Frame): void {
     // The periodic check alone would leave a user the old rights for a moment. A ping needs no rights, and must not cut
     // off the answer to an admin who changes the own password.
     if (this.user !== null && frame.message !== PING.number && !this.owner.isCurrent(this.user)) {
@@ -97,18 +134,21 @@ export class ClientSession {
 
   /** Called when the channel closes. Wakes the session if it is paused by backpressure. */
   onClose(): void {
+    this.#account.close();
+    this.#incoming.resize(0);
     this.#wake?.();
   }
 
-  answer({ number, sizeBytes }: SessionRequest, outcome: KeyOutcome): void {
-    this.#inFlight.end(sizeBytes, bytesOf(outcome));
+  answer({ number, hold }: SessionRequest, outcome: KeyOutcome): void {
+    this.#inFlight.end(sizeOfOutcome(outcome));
     this.#reply(number, outcome);
+    hold.resize(0);
     this.#wake?.();
   }
 
   /** A client that does not read its answers gets no notices. Its watches read their keys again anyway. */
   onNotice(key: Uint8Array): void {
-    if (this.channel.queuedBytes < LIMITS.clientOutputBytes) {
+    if (this.#account.isReading) {
       this.channel.send(NOTICE, { number: 0 }, { key });
     }
   }
@@ -117,14 +157,20 @@ export class ClientSession {
     return this.#inFlight.isFull(
       Math.min(this.#window.size, this.owner.maxInFlight),
       this.channel.queuedBytes,
-    );
+    ) || !this.#account.hasRoom(0);
+  }
+
+  /** Every frame fits the budget, so only the end of the connection refuses the bytes. */
+  async #untilGranted(sizeBytes: number): Promise<void> {
+    const timer = this.#sayAlive();
+    this.#account.isReceiving = await this.#incoming.take(sizeBytes) === "granted";
+    timer.cancel();
   }
 
   async #untilRoom(): Promise<void> {
     const timer = this.#sayAlive();
     while (this.#full() && this.channel.closed === null) {
-      if (this.channel.queuedBytes >= LIMITS.clientOutputBytes) await this.channel.flushed();
-      else await new Promise<void>((resolve) => this.#wake = resolve);
+      await new Promise<void>((resolve) => this.#wake = resolve);
     }
     timer.cancel();
     this.#wake = null;
@@ -144,26 +190,21 @@ export class ClientSession {
   #onGet(frame: Frame): void {
     const { key, r, sloppy, isLinearizable, isWatched } = readMessage(GET, frame);
     const { user, owner: { kv } } = this;
-    const reply = this.#begin(frame, key.length);
+    const reply = this.#begin(frame);
     if (isWatched) kv.submit(user, { kind: "watch", key, watcher: this }, reply);
     else kv.submit(user, { kind: isLinearizable ? "linearizable-get" : "get", key, r, sloppy }, reply);
   }
 
   #onPut(frame: Frame): void {
     const body = readMessage(PUT, frame);
-    const { key, value, context } = body;
     if (this.#isRepeated(frame)) return;
-    const sizeBytes = key.length + (value?.length ?? 0) + (context?.length ?? 0);
-    this.owner.kv.submit(this.user, body, this.#begin(frame, sizeBytes));
+    this.owner.kv.submit(this.user, body, this.#begin(frame));
   }
 
   #onChange(frame: Frame): void {
     const { key, change, createBy } = readMessage(CHANGE, frame);
     if (this.#isRepeated(frame)) return;
-    const heldBytes = change.kind === "compareAndSet"
-      ? (change.value?.length ?? 0) + change.context.length
-      : 0;
-    const reply = this.#begin(frame, key.length + heldBytes);
+    const reply = this.#begin(frame);
     // The decoder leaves absent fields out, although its type allows them to be undefined.
     this.owner.kv.submit(this.user, { kind: "change", key, change: change as AtomicChange, createBy }, reply);
   }
@@ -175,18 +216,16 @@ export class ClientSession {
     return false;
   }
 
-  #begin(frame: Frame, sizeBytes: number): SessionRequest {
-    this.#inFlight.begin(sizeBytes);
-    return new SessionRequest(this, frame, sizeBytes);
+  #begin(frame: Frame): SessionRequest {
+    const request = new SessionRequest(this, frame, this.#incoming);
+    this.#incoming = new MemoryHold(this.#account);
+    this.#inFlight.begin();
+    return request;
   }
 
   #reply(number: number, outcome: KeyOutcome): void {
     const { writer } = this.channel;
     if (this.channel.closed !== null) return;
-    const reads = outcome.ok && "values" in outcome && !("isWritten" in outcome && outcome.isWritten);
-    if (reads && this.channel.queuedBytes > LIMITS.clientOutputMaxBytes) {
-      outcome = definitely("overloaded", "this client does not read its answers");
-    }
     if (!writeAnswer(writer, number, outcome)) {
       const message = `the values do not fit a message of ${LIMITS.messageBytes} bytes`;
       writeOutcome(writer, { correlationId: number, outcome: definitely("too-large", message) });
@@ -199,15 +238,16 @@ export class ClientSession {
     const { number, deadline } = frame;
     const { kind, body } = readMessage(ADMIN, frame);
     const timeoutMs = deadline - this.context.environment.clock.now();
-    this.#inFlight.begin(0);
+    const { hold } = this.#begin(frame);
     const sender = { remote: this.channel.host, user: this.user };
     const isCurrent = (user: User) => this.owner.isCurrent(user);
     const request = { sender, isCurrent, kind, body, timeoutMs };
-    void askForClient(this.context, this.owner.kv, request).then((reply) => {
-      this.#inFlight.end(0);
+    void askForClient(this.context, this.owner.kv, request, hold).then((reply) => {
+      this.#inFlight.end();
       // The request may have changed the membership. If so, send clients the new member list before the reply.
       this.owner.tellAbout();
       this.#sendAdminReply(number, kind, reply);
+      hold.resize(0);
       this.#wake?.();
     }).catch(this.context.crash);
   }
@@ -232,11 +272,4 @@ function writeAnswer(writer: FrameWriter, number: number, outcome: KeyOutcome): 
   }
   const { ok, isWritten, nowMs, answer } = outcome;
   return writeMessage(writer, CHANGED, { number }, { ok, isWritten, nowMs, answer, got: outcome });
-}
-
-function bytesOf(outcome: KeyOutcome): number {
-  if (!outcome.ok || !("values" in outcome)) return 0;
-  let sizeBytes = 0;
-  for (const { value } of outcome.values) sizeBytes += value.length;
-  return sizeBytes;
 }

@@ -181,6 +181,7 @@ export class Connections {
     for (const channel of this.#shaking) channel.close(reason);
     for (const channel of this.#clients.keys()) channel.close(reason);
     for (const { channel } of this.#peers.values()) channel.close(reason);
+    this.options.memory.forget(this);
   }
 
   #inFlight(): number {
@@ -308,6 +309,7 @@ export class Connections {
     channel.takeTurns();
     channel.onBusy = () => channel.sayAlive();
     const session = new ClientSession(channel, this.context, this);
+    channel.meter = session;
     channel.send(ABOUT, { number: 0 }, this.#about());
     this.#clients.set(channel, session);
     try {
@@ -315,7 +317,6 @@ export class Connections {
       this.context.log.debug("a client left", { remote: channel.remote, reason });
     } finally {
       this.#clients.delete(channel);
-      session.onClose();
     }
   }
 

@@ -9,6 +9,7 @@ import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import type { About, Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
 import type { Refused } from "../wire/messages/handshake_messages.ts";
+import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 export interface ListenerOptions {
   /** The address to listen on. Port 0 takes a free port, which stays the same when the actor is restarted. */
@@ -32,6 +33,7 @@ export interface ListenerOptions {
   readonly isCurrent?: (user: User) => boolean;
   /** The keys that sign the causal contexts given to clients, so that clients cannot forge them. Default none. */
   readonly sealKeys?: () => readonly Uint8Array[];
+  readonly memory: MemoryBudget;
   /** Counts the requests of clients, for the metrics. */
   readonly metrics?: RequestMetrics;
   /** Called when a peer has connected. */

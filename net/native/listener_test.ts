@@ -243,13 +243,13 @@ Deno.test("flow control: the values of atomic changes count towards the bytes in
   let taken = 0;
   substituteMethod(Kv.prototype, "submit", () => () => void taken++);
   try {
-    const value = new Uint8Array(LIMITS.requestBytesPerConnection / 8);
+    const value = new Uint8Array(LIMITS.minRequestsBytes / 16);
     const change = { kind: "compareAndSet", value, context: new Uint8Array(0) } as const;
     for (let number = 1; number <= 10; number++) {
       channel.send(CHANGE, { number, remainingMs: 60_000 }, { key, change });
     }
     await simulation.runFor(2_000);
-    assertEquals(taken, 8);
+    assertEquals(taken, 3, "two fit the share of a connection, and one has the reserve");
   } finally {
     removeSubstitutes();
   }

@@ -13,6 +13,7 @@ import { ADMIN_REQUESTS, isAdminKind } from "../wire/messages/admin.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
+import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 export interface OperatorRequest {
   /** The host that has sent the request, and the user who has logged in. `user` is null if nobody has to log in. */
@@ -59,13 +60,16 @@ export function askForClient(
   context: Pick<NodeContext, "log" | "ref">,
   kv: Pick<Kv, "ask">,
   request: OperatorRequest,
+  hold?: MemoryHold,
 ): Promise<AdminReply> {
   const { sender: { user }, timeoutMs } = request;
   return askOperator(context, request, async (kind, body) => {
     if (kind === "keys") {
-      return { ok: true, reply: await kv.ask(user, { ...body as ListRequest, kind: "list" }) };
+      return { ok: true, reply: await kv.ask(user, { ...body as ListRequest, kind: "list" }, hold) };
     }
-    if (kind === "items") return { ok: true, reply: await kv.ask(user, { ...body as ItemsRequest, kind }) };
+    if (kind === "items") {
+      return { ok: true, reply: await kv.ask(user, { ...body as ItemsRequest, kind }, hold) };
+    }
     return await operate(context.ref, kind, body, timeoutMs);
   });
 }

@@ -23,6 +23,8 @@ export class ProtocolError extends Error {
 
 const SMALLEST_BUFFER_BYTES = 4 * 1024;
 const LARGEST_BUFFER_BYTES = 64 * 1024;
+/** The buffer of a larger argument grows by this factor, up to its exact size. It then becomes the argument. */
+const LARGE_GROWTH = 8;
 const INLINE_BYTES = 64 * 1024;
 /** The maximum size of a line that holds only a length, such as `$3`. A valid line is much shorter. */
 const LENGTH_LINE_BYTES = 32;
@@ -74,6 +76,11 @@ export class CommandReader {
     return this.#at === this.#end && this.#missing === 0;
   }
 
+  /** The memory that the unfinished command needs, as far as its lengths have arrived. */
+  get announcedBytes(): number {
+    return this.#missing > 0 ? this.#commandBytes : 0;
+  }
+
   /** Returns the buffer for the next bytes of the stream. It has room for at least one byte. */
   space(): Uint8Array<ArrayBuffer> {
     const { length } = this.#bytes;
@@ -82,7 +89,9 @@ export class CommandReader {
       if (length > LARGEST_BUFFER_BYTES) this.#bytes = new Uint8Array(LARGEST_BUFFER_BYTES);
     } else if (this.#end === length) {
       const waiting = this.#bytes.subarray(this.#at, this.#end);
-      if (waiting.length > length / 2) this.#bytes = new Uint8Array(2 * length);
+      if (this.#argumentBytes > LARGEST_BUFFER_BYTES) {
+        this.#bytes = new Uint8Array(Math.min(this.#argumentBytes + 2, LARGE_GROWTH * length));
+      } else if (waiting.length > length / 2) this.#bytes = new Uint8Array(2 * length);
       this.#bytes.set(waiting);
       this.#at = 0;
       this.#end = waiting.length;
@@ -117,12 +126,13 @@ export class CommandReader {
           throw new ProtocolError("an unauthenticated client may not send so many arguments");
         }
         this.#missing = count;
-        this.#arguments = [];
         this.#commandBytes = 0;
         this.#charge(count * ARGUMENT_OVERHEAD_BYTES, "invalid multibulk length");
       }
       while (this.#missing > 0) if (!this.#argument()) return null;
-      return this.#arguments;
+      const words = this.#arguments;
+      this.#arguments = []; // or an idle connection would keep its last command in memory
+      return words;
     }
   }
 
@@ -145,21 +155,25 @@ export class CommandReader {
     if (this.#bytes[end] !== CR || this.#bytes[end + 1] !== LF) {
       throw new ProtocolError("invalid bulk length");
     }
-    // A client that has not logged in gets no slab, which is larger than all that it may send.
-    const argument = this.isTrusted
-      ? this.#slab.take(this.#argumentBytes)
-      : new Uint8Array(this.#argumentBytes);
-    argument.set(this.#bytes.subarray(this.#at, end));
-    this.#arguments.push(argument);
+    const argument = this.#bytes.subarray(this.#at, end);
+    const fillsBuffer = argument.length > LARGEST_BUFFER_BYTES && argument.length + 2 === this.#bytes.length;
+    this.#arguments.push(fillsBuffer ? argument : this.#copyOf(argument));
     this.#at = end + 2;
     this.#argumentBytes = -1;
     this.#missing--;
     return true;
   }
 
+  #copyOf(argument: Uint8Array): Uint8Array {
+    // A client that has not logged in gets no slab, which is larger than all that it may send.
+    const copy = this.isTrusted ? this.#slab.take(argument.length) : new Uint8Array(argument.length);
+    copy.set(argument);
+    return copy;
+  }
+
   #charge(sizeBytes: number, problem: string): void {
     this.#commandBytes += sizeBytes;
-    if (this.#commandBytes > LIMITS.requestBytesPerConnection) throw new ProtocolError(problem);
+    if (this.#commandBytes > LIMITS.commandBytes) throw new ProtocolError(problem);
   }
 
   /** Read the number in a line such as `*2`. Returns null if the line is not complete. */

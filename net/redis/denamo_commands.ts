@@ -29,7 +29,8 @@ function parseQuorum(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") 
   return { [name]: count };
 }
 
-async function get({ server, user, database }: Session, [key, ...words]: Arguments): Promise<RedisReply> {
+async function get(client: Session, [key, ...words]: Arguments): Promise<RedisReply> {
+  const { server, user, database } = client;
   const requestOptions = parseQuorum(parseOptions(words, ["r"]), "r");
   const { context, values } = unwrap(
     await server.kv.ask(user, {
@@ -37,7 +38,7 @@ async function get({ server, user, database }: Session, [key, ...words]: Argumen
       key: storedKeyOf(key!, database),
       sloppy: false,
       ...requestOptions,
-    }),
+    }, client.holdOf(key)),
   );
   return fields({ context: bulk(toHex(context)), values: values.map(({ value }) => value) });
 }

@@ -1,5 +1,4 @@
-import { LIMITS } from "../../storage/util/limits.ts";
-import { EncodedReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { EncodedReply } from "../../actors/datatypes/reply.ts";
 
 /** The maximum number of keys that one connection's commands use at the same time. It limits the memory for values. */
 export const MAX_KEYS = 32;
@@ -8,24 +7,15 @@ export const MAX_KEYS = 32;
  * Call `ask` for each item, for at most {@link MAX_KEYS} items at the same time. Returns the replies in the order of
  * the items. If a call fails, no further calls begin. The error is thrown only when the other calls have ended, because
  * they could still change keys that the client's next command uses.
- *
- * @throws {ReplyError} if the replies would take too much memory
  */
 export async function gather<T, R>(items: readonly T[], ask: (item: T) => R | Promise<R>): Promise<R[]> {
   const replies = new Array<R>(items.length);
   let next = 0;
-  let sizeBytes = 0;
   const work = async () => {
     while (next < items.length) {
       const place = next++;
       try {
-        const reply = replies[place] = await ask(items[place]!);
-        sizeBytes += replyBytesOf(reply);
-        if (sizeBytes > LIMITS.messageBytes) {
-          throw new ReplyError(
-            `ERR the reply has more than ${LIMITS.messageBytes} bytes; ask for fewer values at once`,
-          );
-        }
+        replies[place] = await ask(items[place]!);
       } catch (error) {
         next = items.length;
         throw error;

@@ -28,7 +28,7 @@ import {
 } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 import { COLLECTION_CONTENT_TYPES, redisTypeOf } from "../../actors/datatypes/key_value.ts";
-import { inSteps, remove } from "./store.ts";
+import { inSteps, remove, takeMemory } from "./store.ts";
 
 /** The types that SCAN knows. No key is a stream, but Redis has that type. */
 const TYPES = ["string", ...Object.keys(COLLECTION_CONTENT_TYPES), "stream"];
@@ -36,30 +36,22 @@ const TYPES = ["string", ...Object.keys(COLLECTION_CONTENT_TYPES), "stream"];
 const FEW_KEYS = 10;
 /** KEYS is refused as soon as its reply exceeds this size. */
 const MAX_REPLY_BYTES = 32 * 1024 * 1024;
-/** Only one reply to KEYS at a time may grow beyond this size. */
-const SMALL_REPLY_BYTES = 128 * 1024;
 
 /** Encodes each page at once: a million keys would take long at the end, and far more memory until then. */
 async function keys(client: Session, [pattern]: Arguments): Promise<RedisReply> {
   const pages = listPages(client, { pattern: parsePattern(pattern!) });
   const parts: Uint8Array[] = [];
   let [count, sizeBytes] = [0, 0];
-  const endsWithin = async (maxBytes: number) => {
-    while (sizeBytes <= maxBytes) {
-      const page = await pages.next();
-      if (page.done) return true;
-      if (page.value.length === 0) continue;
-      const writer = new ReplyWriter();
-      for (const { key } of page.value) writer.write(key);
-      parts.push(writer.result.slice());
-      count += page.value.length;
-      sizeBytes += writer.length;
-    }
-    return false;
-  };
-  const fits = await endsWithin(SMALL_REPLY_BYTES) ||
-    await client.server.largeListings.run(() => endsWithin(MAX_REPLY_BYTES));
-  if (!fits) throw new ReplyError("ERR too many keys match; use SCAN");
+  for await (const page of pages) {
+    if (page.length === 0) continue;
+    const writer = new ReplyWriter();
+    for (const { key } of page) writer.write(key);
+    count += page.length;
+    sizeBytes += writer.length;
+    if (sizeBytes > MAX_REPLY_BYTES) throw new ReplyError("ERR too many keys match; use SCAN");
+    await takeMemory(client.holdOf(), writer.length);
+    parts.push(writer.result.slice());
+  }
   return new EncodedReply(concatBytes(bulk(`*${count}\r\n`), ...parts));
 }
 

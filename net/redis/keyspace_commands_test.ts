@@ -1,6 +1,6 @@
 import * as pagesModule from "../../actors/coordinator/key_pages.ts";
 import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
-import { Semaphore } from "../../actors/runtime/semaphore.ts";
+import { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { Slices } from "../../actors/runtime/slices.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -11,6 +11,7 @@ import { KEYSPACE } from "./keyspace_commands.ts";
 import type { Session } from "./session.ts";
 import { type Answer, RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
+import { holdOf } from "../http/testing/api.ts";
 
 type Connect = (index: number) => Promise<RedisClient>;
 
@@ -249,14 +250,18 @@ Deno.test("KEYS builds one large reply at a time, and is refused as soon as the 
   const server = {
     kv: { ask },
     slices: new Slices(new RealClock(), Infinity),
-    largeListings: new Semaphore(1),
   };
+  const { account } = holdOf(64 * 2 ** 20);
   await Promise.all(["a", "b"].map((user) => {
+    const hold = new MemoryHold(account);
     const list = async () =>
-      await KEYSPACE["keys"]!.run({ server, user } as unknown as Session, [encodeUtf8("*")]);
-    return assertRejects(list, Error, "too many keys match; use SCAN");
+      await KEYSPACE["keys"]!.run({ server, user, holdOf: () => hold } as unknown as Session, [
+        encodeUtf8("*"),
+      ]);
+    return assertRejects(list, Error, "too many keys match; use SCAN").then(() => hold.resize(0));
   }));
-  assertEquals(asked, `ab${"a".repeat(31)}${"b".repeat(31)}`);
+  // The second reply waits when it has the 12 MiB that a connection may take without the reserve.
+  assertEquals([asked.length, /(a{20}|b{20})$/.test(asked)], [64, true]);
 });
 
 Deno.test("INFO counts hits, misses and expired keys, and leaves the keyspace out", () =>

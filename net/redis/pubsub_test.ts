@@ -444,17 +444,18 @@ Deno.test("a subscriber that does not read is disconnected, and the others get e
 Deno.test("the queue for a silent member is limited: PUBLISH is refused at first, and then skips the member", async () => {
   await onStage(async ({ ports, connect, wait }) => {
     const payload = new Uint8Array(LIMITS.valueBytes);
-    const fitting = 1 + LIMITS.relayBytes / payload.length; // the first message is on its way
     const publish = async () => (await (await connect(1)).pipeline([["PUBLISH", "c", payload]]))[0];
     ports.delaysOf = () => [];
-    const replies = await Promise.all(numbers(fitting + 1).map(publish));
-    assertEquals(replies.filter((reply) => reply !== 0), [
-      `-TRYAGAIN ${LIMITS.relayBytes} bytes of published messages wait for another node`,
-    ]);
+    const replies = await Promise.all(numbers(20).map(publish));
+    const fitting = replies.filter((reply) => reply === 0).length;
+    assertEquals(
+      new Set(replies),
+      new Set([0, "-TRYAGAIN too many published messages wait for another node"]),
+    );
     ports.silent.add(idOf(2));
     for (const _ of numbers(3)) assertEquals(await publish(), 0);
     await wait(20 * PUBLISH_TIMEOUT_MS);
-    assertEquals(ports.sent.flatMap(({ body }) => (body as PublishedBatch).messages).length, fitting + 1);
+    assertEquals(ports.sent.flatMap(({ body }) => (body as PublishedBatch).messages).length, fitting);
   });
 });
 
@@ -477,7 +478,7 @@ Deno.test("a subscription to keyspace notifications is refused, because no messa
   }));
 
 Deno.test("a port drops further batches while 16 MiB of messages wait for its patterns", async () => {
-  const relay = new MessageRelay(null!, null!, () => []);
+  const relay = new MessageRelay(null!, null!, () => [], null!);
   const messages = [{ channel: encodeUtf8("c"), payload: new Uint8Array(8 * MIB), isSharded: false }];
   const matched = Promise.withResolvers<number>();
   const receive = (serial: number) =>

@@ -26,6 +26,8 @@ import { Session } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
+import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
+import { MessagePool } from "./shared_bytes.ts";
 
 /** How often the port checks its connections. */
 const SWEEP_MS = 250;
@@ -59,6 +61,7 @@ export interface RedisPortOptions {
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly sealKeys: () => readonly Uint8Array[];
   readonly metrics: RequestMetrics;
+  readonly memory: MemoryBudget;
   /** Returns the wall-clock time on which the members agree, in milliseconds since 1970; null while it is not known. */
   readonly wallMs: () => number | null;
   readonly about: () => About;
@@ -130,8 +133,6 @@ export class RedisServer {
   readonly slices: Slices;
   /** FLUSHDB and FLUSHALL delete one page of keys at a time, however many clients send them. */
   readonly flushes: Semaphore = new Semaphore(1);
-  /** KEYS builds one large reply at a time. */
-  readonly largeListings: Semaphore = new Semaphore(1);
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
   readonly own: Omit<RedisPort, "canServe">;
@@ -174,11 +175,17 @@ export class RedisServer {
     this.slices = new Slices(environment.clock, SLICE_STEPS);
     this.subscriptions = new Subscriptions(
       this.slices,
+      new MessagePool(options.memory),
       (user) => options.access.isCurrent(user),
       ({ remote, unreadBytes }) =>
         log.warn("closed a Redis subscriber that reads too slowly", { remote, unreadBytes }),
     );
-    this.relay = new MessageRelay(context, options.peers, () => this.#others());
+    this.relay = new MessageRelay(
+      context,
+      options.peers,
+      () => this.#others(),
+      new MessagePool(options.memory),
+    );
     const answering = () => this.#others().filter((node) => options.peers.answers(node));
     this.scripts = new ScriptCache(context, answering);
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
@@ -262,6 +269,8 @@ export class RedisServer {
 
   close(): void {
     for (const session of this.sessions) session.close();
+    this.relay.pool.close();
+    this.options.memory.forget(this);
   }
 
   /** @throws {RequestFailed} TRYAGAIN while this node does not know the time of the cluster */

@@ -29,13 +29,12 @@ import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { type MessagePool, SHARED_OVERHEAD_BYTES, SharedBytes, unpinned } from "./shared_bytes.ts";
 
 /** A batch takes no further message when it has this size. */
 const BATCH_BYTES = 1024 * 1024;
 /** A port drops further batches while messages of this size wait to be matched with its patterns. */
 const MAX_UNDELIVERED_BYTES = 16 * BATCH_BYTES;
-/** The memory that a waiting message takes besides its channel and its payload. */
-const MESSAGE_OVERHEAD_BYTES = 512;
 /** For how many senders a port remembers the last batch. Each restart of a member's port makes a new sender. */
 const MAX_SENDERS = 4 * LIMITS.members;
 
@@ -45,6 +44,7 @@ type Peers = Pick<PeerView, "answers" | "hedgeMs" | "suitabilityOf">;
 /** A message in the queue of a member. */
 interface Waiting {
   readonly message: Publication;
+  readonly payload: SharedBytes;
   /** Tells the publisher how many clients of the member got the message. Only the first call counts. */
   readonly settle: (receivers: number) => void;
 }
@@ -61,6 +61,7 @@ export class MessageRelay {
     readonly context: RelayContext,
     readonly peers: Peers,
     readonly others: () => readonly NodeId[],
+    readonly pool: MessagePool,
   ) {}
 
   /**
@@ -70,10 +71,11 @@ export class MessageRelay {
   send(message: Publication): Promise<number>[] {
     const links = this.#ports();
     if (links.some((link) => link.isFull && link.answers)) {
-      throw new ReplyError(`TRYAGAIN ${LIMITS.relayBytes} bytes of published messages wait for another node`);
+      throw new ReplyError("TRYAGAIN too many published messages wait for another node");
     }
-    const kept = { ...message, channel: unshared(message.channel), payload: unshared(message.payload) };
-    return links.map((link) => link.send(kept));
+    const payload = new SharedBytes(this.pool, message.payload);
+    const kept = { ...message, channel: unpinned(message.channel), payload: payload.bytes };
+    return links.map((link) => link.send(kept, payload));
   }
 
   /** Resolves when every member that answers in time knows that this node has a Redis port. */
@@ -130,7 +132,7 @@ export class MessageRelay {
   }
 
   #link(node: NodeId): Link {
-    const link = new Link(this.context, this.peers, node);
+    const link = new Link(this.context, this.peers, node, this.pool);
     this.#links.set(node, link);
     return link;
   }
@@ -154,7 +156,12 @@ class Link {
   /** How many batches the member has sent to this node. */
   #heardCount = 0;
 
-  constructor(readonly context: RelayContext, readonly peers: Peers, readonly node: NodeId) {
+  constructor(
+    readonly context: RelayContext,
+    readonly peers: Peers,
+    readonly node: NodeId,
+    readonly pool: MessagePool,
+  ) {
     const { random } = context.environment;
     this.#port = context.ref({ node, actor: "redis_port" });
     this.#sender = random.integer(2 ** 21) * 2 ** 32 + random.integer(2 ** 32);
@@ -164,14 +171,17 @@ class Link {
     return this.peers.answers(this.node);
   }
 
+  /** A member that does not answer gets a short queue, because its messages keep their memory for long. */
   get isFull(): boolean {
-    return this.#queuedBytes >= LIMITS.relayBytes;
+    if (this.#queuedBytes >= BATCH_BYTES && this.pool.isFull) return true;
+    return this.#queuedBytes >= this.pool.minBytes && !this.answers;
   }
 
-  send(message: Publication): Promise<number> {
+  send(message: Publication, payload: SharedBytes): Promise<number> {
     if (this.isFull) return Promise.resolve(0);
     return new Promise((settle) => {
-      const waiting = { message, settle };
+      const waiting = { message, payload, settle };
+      payload.retain();
       this.#queue.force(waiting);
       this.#queuedBytes += sizeOf(message);
       if (this.#isAwaited) this.#awaited.add(waiting);
@@ -228,6 +238,7 @@ class Link {
     this.isIntroduced ||= answer !== null;
     for (const [at, waiting] of batch.entries()) {
       waiting.settle(answer?.receivers[at] ?? 0);
+      waiting.payload.release();
       this.#awaited.delete(waiting);
     }
   }
@@ -256,11 +267,6 @@ class Link {
   }
 }
 
-/** Copy bytes that were cut from a slab, so that a queue does not keep the whole slab in memory. */
-function unshared(bytes: Uint8Array): Uint8Array {
-  return bytes.length < bytes.buffer.byteLength ? bytes.slice() : bytes;
-}
-
 function sizeOf({ channel, payload }: Publication): number {
-  return channel.length + payload.length + MESSAGE_OVERHEAD_BYTES;
+  return channel.length + payload.length + SHARED_OVERHEAD_BYTES;
 }

@@ -9,6 +9,7 @@
  *
  * A reply waits in memory until the replies to all earlier commands are sent. To limit this memory, the commands under
  * way use at most {@link MAX_KEYS} keys together, and further commands wait. A command with more keys runs alone.
+ * Each command takes its bytes from the node's budget before they are read (`actors/runtime/memory_budget.ts`).
  *
  * Until a client has logged in, it gets only an {@link Allowance} of bytes and time.
  *
@@ -23,26 +24,33 @@ import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { PIPELINE_MS, REDIS_HANG_UP_MS } from "../../actors/messages/timeouts.ts";
-import { MAX_KEYS } from "./gather.ts";
+import { MAX_KEYS, replyBytesOf } from "./gather.ts";
 import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
 import { refusalWhileListening } from "./pubsub_commands.ts";
 import type { RedisServer } from "./redis_port.ts";
-import { type RedisReply, ReplyError, ReplyWriter } from "../../actors/datatypes/reply.ts";
+import { type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import { type CommandCall, findCommand } from "./command_table.ts";
 import { runTogether, sharedKeyOf } from "./data_commands.ts";
 import type { Transaction, WatchedKey } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
 import { beginInTurn } from "./turns.ts";
+import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
+import { memoryFailure } from "../../actors/messages/large_calls.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import { ReplyOutput } from "./output.ts";
+import type { SharedBytes } from "./shared_bytes.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
 interface ReplySlot {
   reply: RedisReply | undefined;
-  readonly sizeBytes: number;
+  readonly hold: MemoryHold;
+  /** The keys of the command; null if it may use any key. */
+  readonly keys: readonly Uint8Array[] | null;
   /** The number of keys that the command uses. All commands under way may use at most {@link MAX_KEYS} together. */
   readonly keyCount: number;
-  readonly onSent: (sizeBytes: number) => void;
+  readonly onSent: (replyBytes: number) => void;
 }
 
 /** What a client may still use before it has to be logged in. */
@@ -76,8 +84,10 @@ export class Session {
   /** How often commands of this connection may have changed a key. */
   writes = 0;
   readonly #reader = new CommandReader();
-  #writer = new ReplyWriter();
-  #spare = new ReplyWriter();
+  readonly #output = new ReplyOutput();
+  readonly account: MemoryAccount;
+  /** The bytes of the command that is arriving, and of the transaction that it belongs to. */
+  #incoming: MemoryHold;
   /** Whether there are replies that the client has not read. */
   isFlushing = false;
   #isClosed = false;
@@ -108,6 +118,15 @@ export class Session {
   constructor(readonly id: number, readonly connection: Connection, readonly server: RedisServer) {
     this.#lastActiveAt = server.environment.clock.now();
     this.setUser(null);
+    this.account = server.options.memory.open({
+      port: server,
+      isNext: (hold) => hold === (this.#replies[0]?.hold ?? this.#incoming),
+      disconnect: () => {
+        server.log.warn("closed a slow client, because others wait for its memory", { remote: this.remote });
+        this.close();
+      },
+    });
+    this.#incoming = new MemoryHold(this.account);
   }
 
   get isLoggedIn(): boolean {
@@ -124,11 +143,11 @@ export class Session {
   }
 
   get protocol(): 2 | 3 {
-    return this.#writer.protocol;
+    return this.#output.protocol;
   }
 
   set protocol(version: 2 | 3) {
-    this.#writer.protocol = this.#spare.protocol = version;
+    this.#output.protocol = version;
   }
 
   get remote(): string {
@@ -166,15 +185,20 @@ export class Session {
         if (allowance !== null && (words === null ? allowance.inBytes : allowance.outBytes) <= 0) {
           throw new ProtocolError("an unauthenticated client may not send so much; log in first");
         }
+        const commandBytes = words === null ? this.#reader.announcedBytes : sizeOf(words);
+        const lackingBytes = commandBytes + (this.transaction?.sizeBytes ?? 0) - this.#incoming.sizeBytes;
+        if (!this.#incoming.tryTake(lackingBytes) && !await this.#awaitMemory(lackingBytes)) break;
         if (words === null) {
           this.#isBetweenPipelines = hasReadAll && this.#reader.isEmpty;
           if (this.isFinishing) this.finish();
           const space = this.#phase === "serving" ? this.#reader.space() : DISCARDED;
+          this.account.isReceiving = this.#incoming.sizeBytes > 0;
           const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
-          this.#isBetweenPipelines = false;
+          this.#isBetweenPipelines = this.account.isReceiving = false;
           hasReadAll = count !== space.length;
           this.#hasInputEnded = count === null;
           if (count === null) break;
+          this.account.movedBytes += count;
           this.#lastActiveAt = this.server.environment.clock.now();
           if (this.#replies.length === 0) this.#inputAt = this.#lastActiveAt;
           if (this.#closeIfStale()) break;
@@ -182,31 +206,18 @@ export class Session {
           if (this.#phase === "serving") this.#reader.fed(count);
           continue;
         }
-        const call = findCommand(words);
-        const ended = call instanceof ReplyError || call.command !== TRANSACTIONS.exec
-          ? null
-          : this.transaction;
-        const keyCount = this.server.options.isOrdered ? MAX_KEYS : keyCountOf(call, ended);
-        // A PUBLISH waits until all earlier commands have ended, unless only other PUBLISH commands are under way.
-        const publishes = !(call instanceof ReplyError) && call.command.publishes === true;
-        const room = publishes && !this.#hasPublished ? MAX_KEYS : keyCount;
-        this.#hasPublished = publishes;
-        if (!this.#hasRoom(room)) await this.#until(() => this.#hasRoom(room));
-        const waiting = beginInTurn(this, words.length + (ended?.wordCount ?? 0), () => {
-          if (this.#isClosed || this.#closeIfStale() || this.#phase !== "serving") return;
-          const onSent = call instanceof ReplyError ? undefined : this.#time(call, ended);
-          this.answer(this.#take(call, words), sizeOf(words) + (ended?.sizeBytes ?? 0), keyCount, onSent);
-        });
+        const waiting = this.#admit(words);
         if (waiting) await waiting;
       }
       await this.#until(() => !this.isBusy);
     } catch (error) {
       if (error instanceof ProtocolError) {
-        this.answer(new ReplyError(`ERR ${error.message}`));
+        this.#answer(new ReplyError(`ERR ${error.message}`), [], 1);
         await this.#until(() => !this.isBusy);
       } else if (!(error instanceof NetworkError)) throw error;
     } finally {
       this.close();
+      this.#incoming.resize(0);
     }
   }
 
@@ -235,6 +246,8 @@ export class Session {
   close(): void {
     this.#isClosed = true;
     this.connection.close();
+    this.account.close();
+    this.#output.clear();
     this.#wake();
   }
 
@@ -267,7 +280,46 @@ export class Session {
     return this.#order.run(keys.length < MAX_KEYS ? keys : [], () => this.#whenRead(work));
   }
 
+  /**
+   * Returns the memory of the running command that uses a key, or that runs alone. The commands of a key run in their
+   * order, so it is the first of them without a reply. A command that is just beginning has no slot yet.
+   */
+  holdOf(key?: Uint8Array): MemoryHold {
+    for (const { reply, keys, hold } of this.#replies) {
+      if (reply !== undefined) continue;
+      if (key === undefined || keys === null || keys.some((one) => equalBytes(one, key))) return hold;
+    }
+    return this.#incoming;
+  }
+
   // --- commands ---------------------------------------------------------------------------------------------
+
+  /** Returns false if the connection has ended meanwhile. */
+  async #awaitMemory(sizeBytes: number): Promise<boolean> {
+    const grant = await this.#incoming.take(sizeBytes);
+    if (grant === "too-large") throw new ProtocolError(memoryFailure(this.#incoming, grant).message);
+    return grant === "granted";
+  }
+
+  /** Begins a command. Returns a promise if the command must first wait for earlier ones. */
+  #admit(words: Uint8Array[]): Promise<void> | void {
+    const call = findCommand(words);
+    const ended = call instanceof ReplyError || call.command !== TRANSACTIONS.exec ? null : this.transaction;
+    const keys = ended === null ? keysOf(call) : ended.keys();
+    const isAlone = this.server.options.isOrdered || keys === null;
+    const keyCount = isAlone ? MAX_KEYS : Math.min(Math.max(keys.length, 1), MAX_KEYS);
+    // A PUBLISH waits until all earlier commands have ended, unless only other PUBLISH commands are under way.
+    const publishes = !(call instanceof ReplyError) && call.command.publishes === true;
+    const room = publishes && !this.#hasPublished ? MAX_KEYS : keyCount;
+    this.#hasPublished = publishes;
+    const begin = () =>
+      beginInTurn(this, words.length + (ended?.wordCount ?? 0), () => {
+        if (this.#isClosed || this.#closeIfStale() || this.#phase !== "serving") return;
+        const onSent = call instanceof ReplyError ? undefined : this.#time(call, ended);
+        this.#answer(this.#take(call, words), keyCount < MAX_KEYS ? keys : null, keyCount, onSent);
+      });
+    return this.#hasRoom(room) ? begin() : this.#until(() => this.#hasRoom(room)).then(begin);
+  }
 
   #take(call: CommandCall | ReplyError, words: readonly Uint8Array[]): RedisReply | Promise<RedisReply> {
     this.server.commandCount++;
@@ -306,8 +358,8 @@ export class Session {
     );
 
   #whenRead<T>(work: () => T | Promise<T>): T | Promise<T> {
-    if (this.unreadBytes < LIMITS.clientOutputBytes) return work();
-    return this.#until(() => this.unreadBytes < LIMITS.clientOutputBytes).then(work);
+    if (this.account.isReading) return work();
+    return this.#until(() => this.account.isReading).then(work);
   }
 
   /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */
@@ -321,14 +373,15 @@ export class Session {
   }
 
   /** Begins to time a command. The result ends this, and takes the size of the command with its reply. */
-  #time({ words, keys }: CommandCall, ended: Transaction | null): (sizeBytes: number) => void {
+  #time({ words, keys }: CommandCall, ended: Transaction | null): ReplySlot["onSent"] {
     const { environment, options: { metrics } } = this.server;
     // The clock of the actors stands still while a command begins.
     const { clock } = metrics.slow?.environment ?? environment;
     const startedAt = clock.now();
-    return (sizeBytes) => {
+    return (replyBytes) => {
       const elapsedMs = clock.now() - startedAt;
       if (elapsedMs < SLOW_REQUEST_MS) return;
+      const sizeBytes = sizeOf(words) + (ended?.sizeBytes ?? 0) + replyBytes;
       metrics.slow?.add(causeBySize(sizeBytes), elapsedMs, () => ({
         command: commandNames([words]),
         key: (ended?.keys() ?? keys)[0],
@@ -345,29 +398,34 @@ export class Session {
 
   // --- replies ----------------------------------------------------------------------------------------------
 
-  /**
-   * Send a reply after the replies to all earlier commands. Until then, `sizeBytes` and `keyCount` count towards the
-   * connection's limits on commands under way.
-   */
-  answer(
+  /** Send a reply after the replies to all earlier commands. Until then, the command keeps its memory and its keys. */
+  #answer(
     reply: RedisReply | Promise<RedisReply>,
-    sizeBytes = 0,
-    keyCount = 1,
+    keys: ReplySlot["keys"],
+    keyCount: number,
     onSent: ReplySlot["onSent"] = () => {},
   ): void {
     if (!(reply instanceof Promise) && this.#replies.length === 0) {
-      return onSent(sizeBytes + this.#send(reply));
+      onSent(this.#send(reply));
+      return this.#incoming.resize(this.transaction?.sizeBytes ?? 0);
     }
-    const place: ReplySlot = { reply: undefined, sizeBytes, keyCount, onSent };
-    this.#inFlight.begin(sizeBytes, keyCount);
+    // The bytes of a queued command stay with its transaction.
+    const fresh = new MemoryHold(this.account);
+    const hold = this.transaction === null ? this.#incoming : fresh;
+    if (this.transaction === null) this.#incoming = fresh;
+    const place: ReplySlot = { reply: undefined, hold, keys, keyCount, onSent };
+    this.#inFlight.begin(keyCount);
     this.#replies.push(place);
+    const commandBytes = hold.sizeBytes;
     const fill = (reply: RedisReply) => {
       place.reply = reply;
+      if (place !== this.#replies[0]) hold.resize(commandBytes + replyBytesOf(reply));
       while (this.#replies[0]?.reply !== undefined) {
-        const { reply, sizeBytes, keyCount, onSent } = this.#replies.shift()!;
+        const { reply, hold, keyCount, onSent } = this.#replies.shift()!;
         const replyBytes = this.#send(reply!);
-        this.#inFlight.end(sizeBytes, replyBytes, keyCount);
-        onSent(sizeBytes + replyBytes);
+        this.#inFlight.end(replyBytes, keyCount);
+        onSent(replyBytes);
+        hold.resize(0);
       }
       this.#wake();
     };
@@ -375,9 +433,16 @@ export class Session {
     else fill(reply);
   }
 
-  /** Send a published message or the confirmation of a subscription, ahead of the replies that are not ready. */
+  /** Send the confirmation of a subscription, ahead of the replies that are not ready. */
   push(message: RedisReply): void {
     this.#send(message);
+  }
+
+  /** The same for a published message, whose parts other subscribers get, too. */
+  pushShared(parts: readonly SharedBytes[]): void {
+    if (this.#isClosed || this.#phase === "ended") return;
+    for (const part of parts) this.#output.share(part);
+    this.#onOutput();
   }
 
   /** Whether the next command may begin. False if too many commands are running, or too many replies are unread. */
@@ -385,38 +450,42 @@ export class Session {
     return !this.#inFlight.isFull(MAX_KEYS + 1 - keyCount, this.unreadBytes);
   }
 
-  /** The size of all unsent replies. `#spare` contains the replies that are being sent, `#writer` the later ones. */
+  /** The size of all unsent replies. */
   get unreadBytes(): number {
-    return this.#writer.length + this.#spare.length;
+    return this.#output.unreadBytes;
   }
 
   /** Write a reply, to be sent at the end of this turn of the event loop. Returns its size. */
   #send(reply: RedisReply): number {
     if (this.#isClosed || this.#phase === "ended") return 0;
-    const before = this.#writer.length;
-    this.#writer.write(reply);
-    if (!this.isFlushing) {
-      this.isFlushing = true;
-      queueMicrotask(() => void this.#flush());
-    }
-    const sizeBytes = this.#writer.length - before;
+    const before = this.unreadBytes;
+    this.#output.write(reply);
+    this.#onOutput();
+    const sizeBytes = this.unreadBytes - before;
     if (this.#allowance !== null) this.#allowance.outBytes -= sizeBytes;
     return sizeBytes;
+  }
+
+  #onOutput(): void {
+    this.account.setUnread(this.unreadBytes, this.#output.sharedBytes);
+    if (this.isFlushing) return;
+    this.isFlushing = true;
+    queueMicrotask(() => void this.#flush());
   }
 
   /** Send all written replies, including those that are written while this function is sending. */
   async #flush(): Promise<void> {
     try {
-      while (this.#writer.length > 0 && !this.#isClosed) {
-        const writer = this.#writer;
-        this.#writer = this.#spare;
-        this.#spare = writer;
-        const bytes = writer.result;
+      while (this.unreadBytes > 0 && !this.#isClosed) {
+        const bytes = this.#output.take();
         for (let at = 0; at < bytes.length;) {
-          at += await this.connection.write(bytes.subarray(at));
+          const count = await this.connection.write(bytes.subarray(at));
+          at += count;
+          this.account.movedBytes += count;
           this.#lastActiveAt = this.server.environment.clock.now();
         }
-        writer.clear();
+        this.#output.sent();
+        this.#onOutput();
       }
     } catch (error) {
       if (!(error instanceof NetworkError)) throw error;
@@ -439,15 +508,12 @@ export class Session {
   }
 }
 
-/**
- * Returns the number of keys that a command uses, from 1 to the connection's limit {@link MAX_KEYS}. `ended` is the
- * transaction that the command runs, if it is EXEC.
- */
-function keyCountOf(call: CommandCall | ReplyError, ended: Transaction | null): number {
-  if (call instanceof ReplyError) return 1;
-  const keys = ended !== null ? ended.keys() : call.command.runsAlone ? null : call.keys;
-  const count = keys?.length ?? MAX_KEYS;
-  return Math.min(Math.max(count, 1), MAX_KEYS);
+/** Returns the keys that a command uses; null if it runs alone. */
+function keysOf(call: CommandCall | ReplyError): ReplySlot["keys"] {
+  if (call instanceof ReplyError) return [];
+  const { command: { runsAlone, isData, toData }, keys } = call;
+  // A script without keys may need memory for its reply, and `holdOf` finds a command only by a key or if it is alone.
+  return runsAlone || keys.length === 0 && (isData || toData) ? null : keys;
 }
 
 function sizeOf(words: readonly Uint8Array[]): number {

@@ -10,6 +10,7 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { Session } from "./session.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
+import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 /**
  * Serve a client that sends `commands`, and then ends its half of the connection. The store has every key, and its name
@@ -53,7 +54,7 @@ function served(
   const server = {
     environment: fake().environment,
     context: { turns: new Scheduler(fake().environment.clock) },
-    options: { hasUsers: false, metrics: {}, wallMs: () => 0 },
+    options: { hasUsers: false, metrics: {}, wallMs: () => 0, memory: new MemoryBudget(fake().clock) },
     scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },
     stalls: { isStale: () => false },

@@ -39,6 +39,7 @@ import {
   watch,
 } from "./store.ts";
 import { inSlice, MAX_SHORT_WORDS } from "./turns.ts";
+import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 const SOURCE_CHANGED =
   "ERR another client changed the key meanwhile; its earlier value was copied, and this command did not delete it";
@@ -68,7 +69,7 @@ const removeAll = inSteps(async (client, keys) =>
 );
 
 async function countAll(client: Session, keys: Arguments): Promise<number> {
-  return countTrue(await gather(keys, (key) => readAs(client, key, (found) => found !== null)));
+  return countTrue(await gather(keys, (key) => readAs(client, key, (found) => found !== null, false)));
 }
 
 function getAll(client: Session, keys: Arguments): Promise<(Uint8Array | null)[]> {
@@ -90,11 +91,16 @@ const setAll = inSteps(async (client, words) => {
 
 /**
  * Yields once for each try, until the deadline of a request. Random pauses keep two commands from blocking each other.
+ * A try gets the memory of the command that uses `key`, and gives back what it has taken.
  */
-async function* tries({ server: { environment: { clock, random } } }: Session): AsyncGenerator<void> {
+async function* tries(client: Session, key: Uint8Array): AsyncGenerator<MemoryHold> {
+  const { clock, random } = client.server.environment;
   const deadline = clock.now() + LIMITS.defaultDeadlineMs;
+  const hold = client.holdOf(key);
+  const { sizeBytes } = hold;
   for (let count = 0; clock.now() < deadline; count++) {
-    yield;
+    yield hold;
+    hold.resize(sizeBytes);
     await sleep(clock, backoffMs(PAUSE, count, random.next()));
   }
 }
@@ -122,13 +128,13 @@ async function transfer(
   database: number,
   replaces: boolean,
 ) {
-  for await (const _ of tries(client)) {
+  for await (const hold of tries(client, from)) {
     // Another caller may finish the same RENAME, and then write the destination. A late copy must not replace that
     // write. So the copy needs the destination as it was before the source was seen to exist.
-    const target = await watch(client, to, database);
-    const { found, watched } = await watch(client, from);
+    const target = await watch(client, to, database).then(({ watched }) => watched);
+    const { found, watched } = await watch(client, from, client.database, hold);
     if (found === null) return null;
-    const isPlaced = await place(client, found, to, replaces, { database, watched: target.watched });
+    const isPlaced = await place(client, found, to, replaces, { database, watched: target });
     if (isPlaced === null) continue;
     if (!isPlaced) return false;
     const { replies } = await change(client, from, [[bulk("del"), from]], { watched });
@@ -175,8 +181,8 @@ async function copy(client: Session, [from, to, ...options]: Arguments): Promise
 const moveMember = inSteps(async (client, parameters) => {
   const [from, to, member] = parameters as [Uint8Array, Uint8Array, Uint8Array];
   let hasAdded = false;
-  for await (const _ of tries(client)) {
-    const { found, watched } = await watch(client, from);
+  for await (const hold of tries(client, from)) {
+    const { found, watched } = await watch(client, from, client.database, hold);
     const calls = [[bulk("sismember"), to, member], [bulk("smove"), ...parameters]];
     const [had, moved] = (await change(client, to, calls, { inputs: [[from, found]] })).replies!;
     if (!isOne(moved!)) {

@@ -15,7 +15,7 @@ import { commandNames } from "../../actors/kv/slow_log.ts";
 import { runScript } from "../../actors/lua/engine.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { gather } from "./gather.ts";
+import { gather, replyBytesOf } from "./gather.ts";
 import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
@@ -24,6 +24,8 @@ import type { RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 import { clientNumberOf, inLongTurn, inSlice } from "./turns.ts";
 import { SHORT_STEP_WORK } from "../../actors/runtime/long_turns.ts";
+import { memoryFailure, MIN_READ_BYTES } from "../../actors/messages/large_calls.ts";
+import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 /** Maps a failure code to the first word of its error reply, which clients check. Codes not listed here get `ERR`. */
 const CODES: Partial<Record<Failure["code"], string>> = {
@@ -99,26 +101,35 @@ export interface WatchedVersion {
   readonly exists: boolean;
 }
 
-/** Reads a key for a later {@link change} with the option `watched`. */
-export async function watch(client: Session, key: Uint8Array, database = client.database) {
+/** Reads a key for a later {@link change} with the option `watched`. `hold` pays if the value is kept. */
+export async function watch(client: Session, key: Uint8Array, database = client.database, hold?: MemoryHold) {
   const outcome = unwrap(
-    await client.server.kv.ask(client.user, { kind: "linearizable-get", key: storedKeyOf(key, database) }),
+    await client.server.kv.ask(
+      client.user,
+      { kind: "linearizable-get", key: storedKeyOf(key, database) },
+      hold,
+    ),
   );
   const found = winningValue(outcome);
   const watched: WatchedVersion = { context: outcome.context, exists: found !== null };
   return { found, watched };
 }
 
-/** Read a key and transform its value with `shown`, which gets null if the key does not exist. */
+/**
+ * Read a key and transform its value with `shown`, which gets null if the key does not exist. The command pays for the
+ * value until it ends, unless `keepsValue` is false.
+ */
 export function readAs<T>(
   client: Session,
   key: Uint8Array,
   shown: (found: SiblingValue | null) => T,
+  keepsValue = true,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     const request = { kind: "linearizable-get", key: storedKeyOf(key, client.database) } as const;
     client.server.kv.submit(client.user, request, {
       ignoresContext: true,
+      memory: keepsValue ? () => client.holdOf(key) : undefined,
       answer(outcome) {
         if (!outcome.ok) return reject(new RequestFailed(outcome));
         const found = winningValue(outcome);
@@ -146,8 +157,31 @@ export async function remove(client: Session, key: Uint8Array, database = client
   return isOne((await change(client, key, [[DEL, key]], { database })).replies![0]!);
 }
 
-/** Runs commands that only read, on values that were read before. Returns their replies. */
+/**
+ * Runs commands that only read, on values that were read before. Their replies take the memory of these values. If they
+ * need more, and there is no room, they are dropped, and the commands run again after a wait.
+ */
 export async function runHere(
+  client: Session,
+  keys: FoundKeys,
+  calls: readonly Arguments[],
+  paidBytes = keys.reduce((sum, [, found]) => sum + (found?.value.length ?? 0), 0),
+): Promise<EncodedReply[]> {
+  const replies = await runOnce(client, keys, calls);
+  const sizeBytes = replyBytesOf(replies);
+  if (Math.max(sizeBytes, paidBytes) <= MIN_READ_BYTES) return replies;
+  const hold = client.holdOf(keys[0]?.[0]);
+  if (hold.tryTake(Math.max(sizeBytes - paidBytes, -hold.sizeBytes))) return replies;
+  return takeMemory(hold, sizeBytes - paidBytes).then(() => runHere(client, keys, calls, sizeBytes));
+}
+
+/** Waits until a command has further bytes. @throws {RequestFailed} if it cannot get them */
+export async function takeMemory(hold: MemoryHold, sizeBytes: number): Promise<void> {
+  const grant = await hold.take(sizeBytes);
+  if (grant !== "granted") throw new RequestFailed(memoryFailure(hold, grant));
+}
+
+async function runOnce(
   client: Session,
   keys: FoundKeys,
   calls: readonly Arguments[],
@@ -223,6 +257,7 @@ export function change(
       seed: random.integer(2 ** 32),
       mayWrite,
       client: clientNumberOf(client),
+      maxAnswerBytes: client.account.hasRoom(kv.firstReadBytes) ? kv.firstReadBytes : MIN_READ_BYTES,
     };
     if (inputs) {
       step = { ...step, inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) };
@@ -231,6 +266,7 @@ export function change(
     if (watched) step = { ...step, watched };
     kv.submit(user, { kind: "change", key: storedKeyOf(key, database), change: step }, {
       ignoresContext: true,
+      memory: () => client.holdOf(key),
       answer(outcome) {
         if (outcome.ok ? outcome.isWritten : !outcome.definite) client.writes++;
         if (!outcome.ok) return reject(new RequestFailed(outcome));

@@ -1,14 +1,7 @@
 /** The subscriptions of this node's Redis clients, and the delivery of published messages to them. */
 
 import { costOf, matches, maxStepsOf } from "../../actors/datatypes/glob.ts";
-import {
-  bulk,
-  EncodedReply,
-  Push,
-  type RedisReply,
-  ReplyError,
-  ReplyWriter,
-} from "../../actors/datatypes/reply.ts";
+import { bulk, EncodedReply, Push, ReplyError, ReplyWriter } from "../../actors/datatypes/reply.ts";
 import type {
   Publication,
   SubscriptionQuery,
@@ -16,15 +9,16 @@ import type {
 } from "../../actors/messages/redis_port_protocol.ts";
 import { mayDo, type User } from "../../actors/messages/users.ts";
 import type { Slices } from "../../actors/runtime/slices.ts";
-import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { concatBytes, decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Session } from "./session.ts";
+import { type MessagePool, SharedBytes } from "./shared_bytes.ts";
 
 /** SUBSCRIBE names a `channel`, PSUBSCRIBE a `pattern`, and SSUBSCRIBE a `shard` channel. */
 export type SubscriptionKind = SubscriptionQuery["kind"];
 
 /** The parts of a client's connection that its subscriptions use. */
-export type Receiver = Pick<Session, "user" | "protocol" | "unreadBytes" | "remote" | "push" | "close">;
+export type Receiver = Pick<Session, "user" | "protocol" | "unreadBytes" | "remote" | "pushShared" | "close">;
 
 /** A channel or a pattern that has subscribers. */
 interface Topic {
@@ -38,6 +32,8 @@ const GRANTED_SUBSCRIPTIONS = 16;
 const MAX_QUERY_STEPS = 100_000_000;
 /** Looking at a topic takes as long as this many steps of a match. */
 export const TOPIC_STEPS = 100;
+const LINE_END = bulk("\r\n");
+const NO_PAYLOAD = new EncodedReply(new Uint8Array(0));
 const MESSAGE = bulk("message"), PATTERN_MESSAGE = bulk("pmessage"), SHARD_MESSAGE = bulk("smessage");
 
 export class Subscriptions {
@@ -54,8 +50,6 @@ export class Subscriptions {
   #count = 0;
   /** The sum of {@link costOf} over all patterns. */
   #patternCost = 0;
-  /** The unread bytes of all subscribers when they were last counted, plus the bytes of all messages since then. */
-  #unreadBytes = 0;
 
   /**
    * @param isCurrent whether a user is unchanged since the login
@@ -63,6 +57,7 @@ export class Subscriptions {
    */
   constructor(
     readonly slices: Slices,
+    readonly pool: MessagePool,
     readonly isCurrent: (user: User) => boolean,
     readonly onSlow: (client: Receiver) => void,
   ) {}
@@ -154,14 +149,19 @@ export class Subscriptions {
 
   #deliver({ channel, payload, isSharded }: Publication): number | Promise<number> {
     const topic = this.#topics[isSharded ? "shard" : "channel"].get(decodeLatin1(channel));
+    // All topics and both versions of the protocol share the payload.
+    let body: SharedBytes | undefined;
+    const bodyOf = () =>
+      body ??= new SharedBytes(this.pool, concatBytes(lengthLine(payload), payload, LINE_END));
+    if (this.pool.isFull) this.#dropSlowest();
     let count = topic
-      ? this.#push(topic, channel, [isSharded ? SHARD_MESSAGE : MESSAGE, channel, payload])
+      ? this.#push(topic, channel, [isSharded ? SHARD_MESSAGE : MESSAGE, channel], bodyOf)
       : 0;
     if (isSharded || this.#topics.pattern.size === 0) return count;
     // The copy keeps a pattern that is subscribed anew between two slices from getting the message twice.
     const matching = this.slices.each([...this.#topics.pattern.values()], (pattern) => {
       if (matches(pattern.name, channel)) {
-        count += this.#push(pattern, channel, [PATTERN_MESSAGE, pattern.name, channel, payload]);
+        count += this.#push(pattern, channel, [PATTERN_MESSAGE, pattern.name, channel], bodyOf);
       }
       return maxStepsOf(pattern.name, channel);
     });
@@ -197,34 +197,37 @@ export class Subscriptions {
     }
   }
 
-  #push({ receivers }: Topic, channel: Uint8Array, items: readonly RedisReply[]): number {
-    const encoded: (EncodedReply | undefined)[] = [];
+  #push(
+    { receivers }: Topic,
+    channel: Uint8Array,
+    names: readonly Uint8Array[],
+    bodyOf: () => SharedBytes,
+  ): number {
+    const encoded: (readonly [head: SharedBytes, body: SharedBytes] | undefined)[] = [];
     let count = 0;
     for (const client of receivers) {
       const { user, protocol } = client;
       if (user !== null && !(this.isCurrent(user) && mayDo(user, "read", channel))) continue;
-      const message = encoded[protocol] ??= encode(new Push(items), protocol);
-      if (client.unreadBytes + message.bytes.length > LIMITS.subscriberOutputBytes) {
+      const message = encoded[protocol] ??= [
+        new SharedBytes(this.pool, encodeHead(names, protocol)),
+        bodyOf(),
+      ];
+      if (
+        client.unreadBytes + message[0].bytes.length + message[1].bytes.length > LIMITS.subscriberOutputBytes
+      ) {
         this.#dropSlow(client);
         continue;
       }
-      client.push(message);
+      client.pushShared(message);
       count++;
-      this.#unreadBytes += message.bytes.length;
-      if (this.#unreadBytes > LIMITS.allSubscribersOutputBytes) this.#dropSlowest();
     }
     return count;
   }
 
-  /** Count the unread bytes. Disconnect the slowest subscribers until a quarter of the limit is free. */
+  /** Disconnects the subscribers with the most unread bytes, until there is room for messages again. */
   #dropSlowest(): void {
     const clients = [...this.#receivers.keys()].sort((a, b) => a.unreadBytes - b.unreadBytes);
-    this.#unreadBytes = clients.reduce((sum, { unreadBytes }) => sum + unreadBytes, 0);
-    while (this.#unreadBytes > LIMITS.allSubscribersOutputBytes * 3 / 4) {
-      const slowest = clients.pop()!;
-      this.#unreadBytes -= slowest.unreadBytes;
-      this.#dropSlow(slowest);
-    }
+    while (this.pool.isFull && clients.length > 0) this.#dropSlow(clients.pop()!);
   }
 
   #dropSlow(client: Receiver): void {
@@ -238,9 +241,14 @@ export class Subscriptions {
   }
 }
 
-function encode(push: Push, protocol: 2 | 3): EncodedReply {
+function lengthLine({ length }: Uint8Array): Uint8Array {
+  return bulk(`$${length}\r\n`);
+}
+
+/** Encodes a message up to its last item, the payload. */
+function encodeHead(names: readonly Uint8Array[], protocol: 2 | 3): Uint8Array {
   const writer = new ReplyWriter();
   writer.protocol = protocol;
-  writer.write(push);
-  return new EncodedReply(writer.result);
+  writer.write(new Push([...names, NO_PAYLOAD]));
+  return writer.result;
 }

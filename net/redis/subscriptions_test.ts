@@ -1,49 +1,58 @@
-import { type EncodedReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { Slices } from "../../actors/runtime/slices.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { type SubscriptionKind, Subscriptions } from "./subscriptions.ts";
+import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
+import { fake } from "../../actors/runtime/testing/fake.ts";
+import { ReplyOutput } from "./output.ts";
+import { MessagePool, type SharedBytes } from "./shared_bytes.ts";
 
 /** A client that reads nothing. */
-class Stuck {
+class Stuck extends ReplyOutput {
   readonly user = null;
-  readonly protocol = 2;
   readonly remote = "";
-  unreadBytes = 0;
   isClosed = false;
 
-  push(message: unknown): void {
-    this.unreadBytes += (message as EncodedReply).bytes.length;
+  pushShared(parts: readonly SharedBytes[]): void {
+    for (const part of parts) this.share(part);
   }
 
   close(): void {
     this.isClosed = true;
+    this.clear();
   }
 }
 
 function setUp() {
-  const subscriptions = new Subscriptions(new Slices(new RealClock(), Infinity), () => true, () => {});
+  const memory = new MemoryBudget(fake().clock);
+  const subscriptions = new Subscriptions(
+    new Slices(new RealClock(), Infinity),
+    new MessagePool(memory),
+    () => true,
+    () => {},
+  );
   const subscribe = (kind: SubscriptionKind, texts: readonly string[], client = new Stuck()) => {
     const names = texts.map(encodeUtf8);
     subscriptions.checkRoom(client, kind, names);
     for (const name of names) subscriptions.add(client, kind, name);
     return client;
   };
-  return { subscriptions, subscribe };
+  return { memory, subscriptions, subscribe };
 }
 
 Deno.test("the unread messages of all subscribers together are limited, and the slowest are disconnected", () => {
-  const { subscriptions, subscribe } = setUp();
-  const stuck = Array.from({ length: 40 }, () => subscribe("channel", ["c"]));
-  const reader = subscribe("channel", ["c"]);
-  const message = { channel: encodeUtf8("c"), payload: new Uint8Array(1024 * 1024), isSharded: false };
-  for (let i = 0; i < 20; i++) {
-    subscriptions.deliver(message);
-    reader.unreadBytes = 0;
-    const heldBytes = stuck.reduce((sum, one) => sum + (one.isClosed ? 0 : one.unreadBytes), 0);
-    assert(heldBytes <= LIMITS.allSubscribersOutputBytes, `${heldBytes} bytes are unread`);
+  const { memory, subscriptions, subscribe } = setUp();
+  const stuck = Array.from({ length: 40 }, (_, i) => subscribe("channel", [`c${i}`]));
+  const reader = subscribe("pattern", ["c*"]);
+  const payload = new Uint8Array(1024 * 1024);
+  for (let i = 0; i < 200; i++) {
+    subscriptions.deliver({ channel: encodeUtf8(`c${i % 40}`), payload, isSharded: false });
+    reader.clear();
+    const heldBytes = stuck.reduce((sum, { unreadBytes }) => sum + unreadBytes, 0);
+    assert(heldBytes <= memory.maxRequestBytes + payload.length, `${heldBytes} bytes are unread`);
   }
   assert(!reader.isClosed && stuck.some(({ isClosed }) => !isClosed));
 });

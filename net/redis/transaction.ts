@@ -18,7 +18,7 @@ import { gather, replyBytesOf } from "./gather.ts";
 import { tagOf } from "./hash_tag.ts";
 import type { Session } from "./session.ts";
 import { beginInTurn } from "./turns.ts";
-import { distinct, RequestFailed, type WatchedVersion } from "./store.ts";
+import { distinct, RequestFailed, takeMemory, type WatchedVersion } from "./store.ts";
 import {
   type DatabaseKey,
   joinReplies,
@@ -40,7 +40,6 @@ const SAME_TAG =
   "ERR a transaction that writes several keys of one {tag} is not supported: a step is atomic for one " +
   "key. If their order is enough, use a pipeline without MULTI";
 const HAS_FAILED = "another command of the transaction has failed";
-const TOO_LARGE = `the replies have more than ${LIMITS.messageBytes} bytes`;
 
 /** The key that a connection watches. */
 export interface WatchedKey extends DatabaseKey {
@@ -70,10 +69,8 @@ export class Transaction {
   /** Queues a command for EXEC, and returns the reply to it. */
   add(call: CommandCall, sizeBytes: number): RedisReply {
     try {
-      this.sizeBytes += sizeBytes;
-      this.wordCount += call.words.length;
-      if (this.sizeBytes > LIMITS.requestBytesPerConnection) {
-        throw new ReplyError(`ERR a transaction may have at most ${LIMITS.requestBytesPerConnection} bytes`);
+      if (this.sizeBytes + sizeBytes > LIMITS.commandBytes) {
+        throw new ReplyError(`ERR a transaction may have at most ${LIMITS.commandBytes} bytes`);
       }
       if (call.command.notInTransaction !== undefined) {
         const name = word(call.words[0]).toUpperCase();
@@ -90,6 +87,8 @@ export class Transaction {
       this.isBroken = true;
       return error;
     }
+    this.sizeBytes += sizeBytes;
+    this.wordCount += call.words.length;
     this.#calls.push(call);
     return "QUEUED";
   }
@@ -135,7 +134,6 @@ class Execution {
   readonly #failed = new Set<CommandCall>();
   /** The reason. Of several failures, one that is in doubt counts. */
   #failure: RequestFailed | null = null;
-  #replyBytes = 0;
   /** Whether a command has run that does more than read keys. */
   #hasEffects = false;
   #hasWatchedChanged = false;
@@ -152,6 +150,8 @@ class Execution {
       for (const call of calls) {
         if (this.#pieces.has(call) || this.#replies.has(call)) continue;
         await this.#attempt([call], () => this.#runSingly(call));
+        const hold = this.client.holdOf(call.keys[0]);
+        await this.#attempt([], () => takeMemory(hold, replyBytesOf(this.#replies.get(call))));
       }
     }
     if (this.#failure !== null && !this.#hasEffects) return this.#failure;
@@ -159,7 +159,7 @@ class Execution {
   }
 
   get #isStopped(): boolean {
-    return this.#failure !== null || this.#replyBytes > LIMITS.messageBytes;
+    return this.#failure !== null;
   }
 
   /** Finds the pieces of a command, or the error for which none of them may run. */
@@ -183,7 +183,6 @@ class Execution {
       const options = { database, ...(watched && { watched }) };
       const replies = await runOnKey(client, key, pieces.map(({ words }) => words), options);
       this.#hasWatchedChanged = replies === null;
-      this.#replyBytes += replyBytesOf(replies);
       replies?.forEach((reply, index) => pieces[index]!.reply = reply);
     });
   }
@@ -192,7 +191,6 @@ class Execution {
     const reply = await replyOf(() =>
       beginInTurn(this.client, call.words.length, () => call.command.run(this.client, call.parameters))
     );
-    this.#replyBytes += replyBytesOf(reply);
     this.#replies.set(call, reply);
   }
 
@@ -217,7 +215,7 @@ class Execution {
     const failure = this.#failure;
     if (failure === null || !this.#failed.has(call)) {
       const extent = replies.length > 0 ? "run for only some of its keys" : "not run";
-      return new ReplyError(`ERR ${extent}, because ${failure === null ? TOO_LARGE : HAS_FAILED}`);
+      return new ReplyError(`ERR ${extent}, because ${HAS_FAILED}`);
     }
     // After CLUSTERDOWN or TRYAGAIN a Cluster client would repeat the steps that have taken effect.
     const isInDoubt = replies.length > 0 || /^(CLUSTERDOWN|TRYAGAIN) /.test(failure.message);

@@ -53,7 +53,7 @@ export interface Ports {
 }
 
 export function createNetworkActors(services: NodeServices, ports: Ports): NetworkActors {
-  const { env, access, metrics, state, system } = services;
+  const { env, access, memory, metrics, state, system } = services;
   const { socket, http: httpPort, openHttp, traces } = ports;
   const { facts, register } = state;
   const others = otherPorts(services, ports);
@@ -84,6 +84,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
       nameOf: async (secret) => (await import("../sockets/credentials.ts")).nameOfSecret(secret),
     },
     status: () => ({
+      requestMemory: memory.status(),
       openHttp,
       certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],
       traces: traces?.status ?? null,
@@ -126,6 +127,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         onPeer: (node) => void system.ref("peers").tell("heard", { node }),
         onBusy,
         isCurrent: (user) => access.isCurrent(user),
+        memory,
         metrics,
         sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],
         onOtherCluster: (known) => {
@@ -159,12 +161,12 @@ type OtherPort = NodeActor<HttpProtocol> | NodeActor<RedisPortProtocol>;
 
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
-  { peers, settings, env, isSimulated, access, metrics, state }: NodeServices,
+  { peers, settings, env, isSimulated, access, memory, metrics, state }: NodeServices,
   { openNetwork, http: httpPort, resp, redisTls }: Ports,
 ): readonly OtherPort[] {
   const { nodeId: node, address } = state.facts;
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
-  const common = { version: VERSION, address, access, metrics, sealKeys };
+  const common = { version: VERSION, address, access, memory, metrics, sealKeys };
   const ports: OtherPort[] = [];
   if (httpPort !== null) {
     const whyNotReady = () => {

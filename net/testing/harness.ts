@@ -30,6 +30,7 @@ import type { PeerEvent } from "../native/peer.ts";
 import { peers } from "../native/peers.ts";
 import { ActorSystem } from "../../actors/runtime/system.ts";
 import type { ListenerProtocol, PeersProtocol } from "../../actors/messages/network_protocol.ts";
+import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 /** The id of node `i`. */
 export function idOf(i: number): string {
@@ -192,6 +193,7 @@ export class TestNode {
         onPeer: (node, event, code) => void this.events.push([node, event, code]),
       }),
       listener({
+        memory: new MemoryBudget(this.environment.clock),
         endpoint: { host: `n${this.number}`, port: 3001 },
         facts: this.facts,
         control: this.control,

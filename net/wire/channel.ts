@@ -17,6 +17,15 @@ import { DiallingEnd, type SendTimes } from "./frames/sent_at.ts";
 const BUSY_BYTES = 64 * 1024;
 const BUSY_MS = 50;
 
+/** Counts the memory of a client's connection. */
+export interface ChannelMeter {
+  /** Called before each read, with the size of the frame that is arriving, or 0. The read waits for the promise. */
+  beforeRead(frameBytes: number): Promise<void> | null;
+  /** Called when `queuedBytes` may have changed, or when the socket has moved `count` bytes in either direction. */
+  onTraffic(count: number): void;
+  onClose(): void;
+}
+
 /** A connection that reads and writes frames. Only small frames are accepted until the handshake is over. */
 export class Channel {
   /** Collects outgoing frames until {@link Channel.flush} sends them. */
@@ -28,6 +37,7 @@ export class Channel {
   lastReadAt: number;
   /** Called now and then while a large message arrives. Other messages, such as pings, wait behind it. */
   onBusy: (() => void) | null = null;
+  meter: ChannelMeter | null = null;
   #busyAt = -Infinity;
   readonly #connection: Connection;
   readonly #clock: Clock;
@@ -106,6 +116,7 @@ export class Channel {
 
   /** Send the contents of the writer at the end of this turn of the event loop. */
   flush(): void {
+    this.meter?.onTraffic(0);
     if (this.#flushing || this.#closed !== null) return;
     this.#flushing = true;
     queueMicrotask(() => void this.#drain());
@@ -143,6 +154,8 @@ export class Channel {
           if (pausing) await pausing;
           if (this.#closed !== null) return this.#closed;
         }
+        const admitting = this.meter?.beforeRead(this.#reader.frameBytes);
+        if (admitting) await admitting;
         const count = await this.#connection.read(this.#reader.space());
         if (this.#closed !== null) return this.#closed;
         if (count === null) {
@@ -159,6 +172,7 @@ export class Channel {
 
   #fed(count: number): void {
     this.#reader.fed(count);
+    this.meter?.onTraffic(count);
     this.lastReadAt = this.#clock.now();
     if (this.#reader.waitingBytes < BUSY_BYTES || this.lastReadAt < this.#busyAt + BUSY_MS) return;
     this.#busyAt = this.lastReadAt;
@@ -178,6 +192,7 @@ export class Channel {
     if (this.#closed === null) {
       this.#closed = reason;
       this.#connection.close();
+      this.meter?.onClose();
       this.#wake();
     }
     return this.#closed;
@@ -192,11 +207,14 @@ export class Channel {
     try {
       while (this.writer.sizeBytes > 0 && this.#closed === null) {
         this.#writingBytes = this.writer.sizeBytes;
-        for (const chunk of this.writer.take()) {
+        // A chunk leaves the list when it is sent, so that its memory is free when it no longer counts.
+        const chunks = this.writer.take();
+        for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) {
           for (let at = 0; at < chunk.length;) {
             const count = await this.#connection.write(at === 0 ? chunk : chunk.subarray(at));
             at += count;
             this.#writingBytes -= count;
+            this.meter?.onTraffic(count);
           }
         }
         this.writer.written();

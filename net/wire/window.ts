@@ -28,32 +28,28 @@ const ANSWER_DECAY = 0.9;
 export class InFlight {
   /** How many requests have no answer yet. */
   count = 0;
-  #bytes = 0;
   /** The size of the largest recent answer. */
   #answerBytes = 0;
 
-  /** Record that `count` requests have begun. Their total size is `sizeBytes`. */
-  begin(sizeBytes: number, count = 1): void {
+  /** Record that `count` requests have begun. */
+  begin(count = 1): void {
     this.count += count;
-    this.#bytes += sizeBytes;
   }
 
-  /** Record that `count` requests have ended. The requests total `sizeBytes`, and their answers total `answerBytes`. */
-  end(sizeBytes: number, answerBytes = 0, count = 1): void {
+  /** Record that `count` requests have ended. Their answers total `answerBytes`. */
+  end(answerBytes = 0, count = 1): void {
     this.count -= count;
-    this.#bytes -= sizeBytes;
     this.#answerBytes = Math.max(answerBytes / count, this.#answerBytes * ANSWER_DECAY);
   }
 
   /**
-   * Whether the node must pause reading requests. It pauses if `most` requests or too many bytes are in flight. It also
+   * Whether the node must pause reading requests. It pauses if `most` requests are in flight. It also
    * pauses if too many bytes of answers (`queuedBytes`) are waiting for the client to read them.
    */
   isFull(most: number, queuedBytes: number): boolean {
     return this.count >= most ||
       // Small requests can have large answers. Estimate the size of the coming answers from the largest recent one.
       this.count * this.#answerBytes >= LIMITS.clientOutputBytes ||
-      this.#bytes >= LIMITS.requestBytesPerConnection ||
       queuedBytes >= LIMITS.clientOutputBytes;
   }
 }

@@ -97,12 +97,8 @@ export const LIMITS = {
   firstRequests: 32,
   /** Bytes of answers that a client has not read yet. At the limit the node reads no more requests from this client. */
   clientOutputBytes: 4 * MIB,
-  /** Bytes of answers that a client has not read. Above this limit, its read requests fail with `overloaded`. */
-  clientOutputMaxBytes: 32 * MIB,
   /** Bytes that a Redis subscriber has not read. It is disconnected if a message would exceed this limit. */
   subscriberOutputBytes: 32 * MIB,
-  /** Bytes that all Redis subscribers of a node have not read. At the limit the slowest ones are disconnected. */
-  allSubscribersOutputBytes: 256 * MIB,
   /** Subscriptions of all Redis clients of a node, to channels and to patterns. */
   subscriptions: 100_000,
   /** The cost of all patterns to which the clients of a node subscribe: 1 each, plus the bytes after the first `*`. */
@@ -117,8 +113,6 @@ export const LIMITS = {
   watchReadMs: 5_000,
   /** A port or a replica store keeps the request for a notice at least this long. */
   watchLeaseMs: 7_000,
-  /** Bytes of published messages that wait for one member. */
-  relayBytes: 64 * MIB,
   /** Bytes that wait to be sent to one peer, or less with little memory. Further messages are dropped and counted. */
   peerOutputBytes: 64 * MIB,
   /** Client requests that one coordinator handles at the same time. Further requests are answered with `overloaded`. */
@@ -197,8 +191,10 @@ export const LIMITS = {
   partingMs: 5_000,
   /** The connection to a peer is closed if the peer has sent nothing for this long, not even an answer to a ping. */
   peerSilentMs: 10_000,
-  /** Bytes of unanswered requests of one client. At the limit the node stops reading from this client. */
-  requestBytesPerConnection: 32 * MIB,
+  /** Maximum size of a Redis command, and of the commands of a transaction together. */
+  commandBytes: 32 * MIB,
+  /** The least memory for the requests, replies and published messages of all clients of a node. */
+  minRequestsBytes: 64 * MIB,
   /** How long a node waits before it accepts connections again after an attempt has failed. */
   acceptPauseMs: 100,
 } as const;

@@ -72,7 +72,7 @@ export class Input {
     this.manyMembers = valuesWith(sizeBytes, shortName, (index) => Uint8Array.of(48 + index % 10));
     this.longMembers = valuesWith(sizeBytes, longName);
     this.#names = names(
-      Math.floor(scale * LIMITS.requestBytesPerConnection / (ARGUMENT_OVERHEAD_BYTES + 24)),
+      Math.floor(scale * LIMITS.commandBytes / (ARGUMENT_OVERHEAD_BYTES + 24)),
     );
     this.#words = {
       $value: letters(sizeBytes),

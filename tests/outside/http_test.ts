@@ -12,6 +12,7 @@ import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { Client } from "../../net/client/client.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { freePorts, isInstalled, newSecret, ROOT, Scratch, ServerProcess, until } from "./harness.ts";
+import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 /** A node with an HTTP port. */
 class HttpNode implements AsyncDisposable {
@@ -332,7 +333,7 @@ Deno.test("HTTP: requests that a client sends without waiting are answered in th
 
 Deno.test("HTTP: while slow clients download large values, further requests for large values get 503, and requests for small values succeed", async () => {
   using http = await openPort();
-  const large = new Uint8Array(64 * 1024 * 1024);
+  const large = new Uint8Array(LIMITS.minRequestsBytes / 4);
   http.answerWith(({ target }) => ({ status: 200, body: target === "/large" ? large : "small" }));
   const ask = async (path: string) => {
     const response = await fetch(`http://127.0.0.1:${http.port}${path}`);
@@ -597,4 +598,28 @@ Deno.test("the verdict warns before the certificate of a node with only a Redis 
   await using client = await Client.connect(node.address);
   const { problems } = await client.admin("health", {});
   assertEquals(problems.map(({ code }) => code), ["certificate-expires", "under-replicated"]);
+});
+
+Deno.test("an HTTP body waits for its memory, and a client that holds it without reading is disconnected", async () => {
+  const [port] = freePorts(1) as [number];
+  const { clock, environment } = fake();
+  const http = await HttpPort.open({ port }, environment.log);
+  using _ = { [Symbol.dispose]: () => http.close() };
+  const memory = http.memory = new MemoryBudget(clock);
+  const large = new Uint8Array(memory.maxRequestBytes);
+  http.answer = async ({ method, body, hold }) => {
+    if (method === "PUT") return { status: 200, body: `${(await body("body", large.length)).length}` };
+    await hold.take(large.length);
+    return { status: 200, body: large };
+  };
+  using stuck = await Deno.connect({ hostname: "127.0.0.1", port });
+  await stuck.write(new TextEncoder().encode("GET /a HTTP/1.1\r\nHost: a\r\n\r\n"));
+  await until("the read waits for its turn", () => memory.status().waiting === 1);
+  await clock.advance(1);
+  const answer = fetch(`http://127.0.0.1:${port}/a`, { method: "PUT", body: large });
+  await until("the body waits", () => memory.status().waiting === 1);
+  assertEquals(memory.status().usedBytes, large.length);
+  await clock.advance(20_000);
+  assertEquals([await (await answer).text(), memory.status().refused], [`${large.length}`, 1]);
+  await until("all bytes are back", () => memory.status().usedBytes === 0);
 });

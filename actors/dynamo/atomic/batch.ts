@@ -161,8 +161,9 @@ export class ChangeBatch {
       };
       return effect;
     } catch (error) {
-      if (error instanceof ImpossibleChange) return error;
-      throw error;
+      if (!(error instanceof ImpossibleChange)) throw error;
+      this.#writtenBytes += error.neededBytes ?? 0;
+      return error;
     }
   }
 
@@ -182,7 +183,8 @@ export class ChangeBatch {
   outcome(index: number, created: CreatedChange | null): ChangeSuccess | Failure {
     const [effect, state] = this.#steps[index]!;
     if (effect instanceof ImpossibleChange) {
-      return { ok: false, code: effect.code, message: effect.message, definite: true };
+      const { code, message, neededBytes } = effect;
+      return { ok: false, code, message, definite: true, ...(neededBytes !== undefined && { neededBytes }) };
     }
     assert(state.writes === 0 || created !== null, "a change is answered, but its version does not exist");
     const { answer, showsValues = false } = effect;

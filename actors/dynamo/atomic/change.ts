@@ -61,6 +61,8 @@ export class ImpossibleChange extends Error {
   constructor(
     readonly code: "not-a-number" | "bad-context" | "too-large" | "bad-request" | "unavailable",
     message: string,
+    /** The size of the answer, if the change is impossible only because of its `maxAnswerBytes`. */
+    readonly neededBytes?: number,
   ) {
     super(message);
   }
@@ -113,13 +115,16 @@ export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEf
 }
 
 function decideCommands(change: AtomicChange & { kind: "commands" }, input: ChangeInput): ChangeEffect {
-  const { inputs = [], watched } = change;
+  const { inputs = [], watched, maxAnswerBytes = Infinity } = change;
   for (const { held } of inputs) checkContentType(held?.contentType);
   // A key that has expired was not written, but it has changed.
   if (watched && (!input.isUnwritten(watched.context) || watched.exists !== (input.current !== null))) {
     return { answer: null };
   }
-  return input.types.runStep(change, input);
+  const effect = input.types.runStep(change, input);
+  const answerBytes = effect.answer?.length ?? 0;
+  if (answerBytes <= maxAnswerBytes) return effect;
+  throw new ImpossibleChange("too-large", "the reply needs more memory; nothing was changed", answerBytes);
 }
 
 /** @throws {ImpossibleChange} if no replica could decode a version with this content type */

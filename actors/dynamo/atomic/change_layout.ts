@@ -78,6 +78,8 @@ const commands = struct({
   /** The version of the Redis protocol in which the replies are written. */
   protocol: checked(u8, (version) => version === 2 || version === 3, "a Redis protocol other than 2 and 3"),
   seed: u32,
+  /** If the answer would be larger, nothing changes, and the failure has `neededBytes`. Default: no limit. */
+  maxAnswerBytes: optional(32, u32),
   /** What WATCH has seen of the key. If the key has changed since, no command runs, and the answer is null. */
   watched: optional(2, struct({ exists: boolean, context: sized(u32) })),
   /** The other keys that the commands read, as the Redis port has found them. */

@@ -45,6 +45,8 @@ export interface Failure {
   readonly answered?: number;
   /** How many replicas had to succeed. Only set if too few did. */
   readonly needed?: number;
+  /** The call has failed only because its result needs this much memory. Clients never get such a failure. */
+  readonly neededBytes?: number;
   /** True if a write was refused only because its lease had ended. The sender may re-send it with a longer lease. */
   readonly isLate?: boolean;
 }

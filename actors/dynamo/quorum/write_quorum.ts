@@ -23,7 +23,7 @@ import type { NodeId } from "../object/ids.ts";
 import type { Failure, FailureCode } from "./failure.ts";
 import type { QuorumOptions } from "./read_quorum.ts";
 
-export type WriteFailure = Required<Omit<Failure, "ok" | "isLate">>;
+export type WriteFailure = Required<Omit<Failure, "ok" | "isLate" | "neededBytes">>;
 
 /** The failure that is reported for a write whose deadline has passed. The write may have happened all the same. */
 export function expiry(answered: number, needed: number): WriteFailure {

@@ -16,6 +16,7 @@ import type { Admission } from "../admission.ts";
 import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
 import { type Route, Routes } from "../route.ts";
+import { MemoryBudget, MemoryHold } from "../../../actors/runtime/memory_budget.ts";
 
 /** A value, and the number of the write that made it. */
 interface Kept {
@@ -125,7 +126,7 @@ export function requestWith({ body = "", ...more }: Asked): HttpRequest {
     isLocal: true,
     isEncrypted: false,
     isCertified: false,
-    hold: () => true,
+    hold: holdOf(2 ** 30),
     ...more,
     headers: { host: "localhost:8080", ...more.headers },
     body: (name, maxBytes) =>
@@ -170,4 +171,13 @@ export function percentEncode(bytes: Uint8Array): string {
     text += /[\w.~-]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
   }
   return text;
+}
+
+/** Returns the hold of a request that is alone in a budget of this size. Its waits need no real timer. */
+export function holdOf(maxBytes: number): MemoryHold {
+  const after = (delayMs: number, run: () => void) => {
+    if (delayMs === 0) queueMicrotask(run);
+    return { cancel() {} };
+  };
+  return new MemoryHold(new MemoryBudget({ after }, maxBytes).open({ port: {}, disconnect() {} }));
 }

@@ -11,6 +11,7 @@ import { addressOf, idOf, ringOf } from "../../testing/harness.ts";
 import { redisPort } from "../redis_port.ts";
 import { RedisClient } from "./redis_client.ts";
 import { PORT } from "./simulated.ts";
+import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 
 /** The nodes have the numbers from 1 on. */
 export class BarePorts {
@@ -49,6 +50,7 @@ export class BarePorts {
       access: this.access,
       sealKeys: () => [],
       metrics: new RequestMetrics(),
+      memory: new MemoryBudget(environment.clock),
       wallMs: () => 0,
       about: () => about,
       isReady: () => true,

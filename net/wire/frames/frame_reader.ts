@@ -37,7 +37,6 @@ export class FrameReader {
   #bytes = new Uint8Array(FIRST_BUFFER_BYTES);
   #at = 0;
   #end = 0;
-  /** The size of the frame that is arriving; 0 if its length has not arrived yet. */
   #frameBytes = 0;
   /** The size of the next buffer, unless a large frame needs more. */
   #bufferBytes = FIRST_BUFFER_BYTES;
@@ -57,6 +56,11 @@ export class FrameReader {
   /** The number of bytes that have arrived and were not returned as messages yet. */
   get waitingBytes(): number {
     return this.#end - this.#at + this.#partsBytes;
+  }
+
+  /** The size of the frame that is arriving; 0 if its length has not arrived yet. */
+  get frameBytes(): number {
+    return this.#frameBytes;
   }
 
   /** Returns the free part of the buffer, for incoming bytes. This part is never empty after `next` returned null. */
@@ -155,6 +159,7 @@ export class FrameReader {
     const largeBytes = Math.min(this.#frameBytes, GROWTH * start.length);
     this.#bytes = new Uint8Array(Math.max(this.#bufferBytes, largeBytes));
     this.#bytes.set(start);
+    this.#frame.openBody(this.#bytes); // or an idle connection would keep its last large frame in memory
     this.#end = start.length;
     this.#at = 0;
   }

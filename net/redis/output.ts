@@ -1,0 +1,110 @@
+/** The replies that a client has not read. Small ones share a buffer. Large values and messages are not copied. */
+
+import { ReplyWriter } from "../../actors/datatypes/reply.ts";
+import { isLarge } from "../../actors/messages/large_calls.ts";
+import { Mailbox } from "../../actors/runtime/mailbox.ts";
+import { concatBytes } from "../../storage/util/bytes.ts";
+import { SharedBytes, unpinned } from "./shared_bytes.ts";
+
+/** Small pieces go to the socket together, until they have this size. A connection keeps no larger buffer. */
+const WRITE_BYTES = 16 * 1024;
+
+type Piece = Uint8Array | SharedBytes;
+
+const bytesOf = (piece: Piece) => piece instanceof SharedBytes ? piece.bytes : piece;
+
+export class ReplyOutput extends ReplyWriter {
+  /** The part of {@link ReplyOutput.unreadBytes} that is shared with other clients. */
+  sharedBytes = 0;
+  /** The pieces that come before the contents of the buffer. */
+  readonly #pieces = new Mailbox<Piece>(Infinity);
+  #piecesBytes = 0;
+  /** The piece that the socket has. */
+  #sending: Piece | null = null;
+  /** The socket sends from one buffer while later replies fill the other. */
+  #spare = new Uint8Array(256);
+
+  get unreadBytes(): number {
+    return this.#piecesBytes + this.length;
+  }
+
+  override bytes(bytes: Uint8Array): void {
+    if (isLarge(bytes.length)) this.#append(unpinned(bytes));
+    else super.bytes(bytes);
+  }
+
+  share(shared: SharedBytes): void {
+    shared.retain();
+    this.sharedBytes += shared.bytes.length;
+    this.#append(shared);
+  }
+
+  /** Returns the next bytes for the socket. They count as unread until {@link ReplyOutput.sent} is called. */
+  take(): Uint8Array {
+    const first = this.#pieces.peek();
+    if (first !== undefined && bytesOf(first).length >= WRITE_BYTES) {
+      return bytesOf(this.#sending = this.#pieces.take()!);
+    }
+    const bytes = this.#sending = first === undefined ? this.#swap() : this.#joinSmall();
+    this.#piecesBytes += bytes.length;
+    return bytes;
+  }
+
+  sent(): void {
+    if (this.#sending !== null) this.#drop(this.#sending);
+    this.#sending = null;
+    if (this.#spare.length > WRITE_BYTES) this.#spare = new Uint8Array(256);
+  }
+
+  override clear(): void {
+    this.sent();
+    while (this.#pieces.length > 0) this.#drop(this.#pieces.take()!);
+    super.clear();
+  }
+
+  protected override grow(sizeBytes: number): void {
+    if (isLarge(this.length)) this.#cut();
+    if (this.length + sizeBytes > this.target.length) super.grow(sizeBytes);
+  }
+
+  #swap(): Uint8Array {
+    const { result, target } = this;
+    this.target = this.#spare;
+    this.#spare = target;
+    this.next = 0;
+    return result;
+  }
+
+  #joinSmall(): Uint8Array {
+    const parts: Uint8Array[] = [];
+    for (let sizeBytes = 0; sizeBytes < WRITE_BYTES && this.#pieces.length > 0;) {
+      const bytes = bytesOf(this.#pieces.peek()!);
+      if (bytes.length >= WRITE_BYTES) break;
+      parts.push(bytes);
+      sizeBytes += bytes.length;
+      this.#drop(this.#pieces.take()!);
+    }
+    return parts.length === 1 ? parts[0]! : concatBytes(...parts);
+  }
+
+  #append(piece: Piece): void {
+    this.#cut();
+    this.#pieces.force(piece);
+    this.#piecesBytes += bytesOf(piece).length;
+  }
+
+  /** Turns the contents of the buffer into a piece. */
+  #cut(): void {
+    if (this.length === 0) return;
+    this.#pieces.force(this.result.slice());
+    this.#piecesBytes += this.length;
+    this.next = 0;
+  }
+
+  #drop(piece: Piece): void {
+    this.#piecesBytes -= bytesOf(piece).length;
+    if (!(piece instanceof SharedBytes)) return;
+    this.sharedBytes -= piece.bytes.length;
+    piece.release();
+  }
+}
