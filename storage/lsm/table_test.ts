@@ -34,9 +34,11 @@ const entries = fc.uniqueArray(entry, {
 })
   .map((entries) => entries.toSorted((a, b) => compareBytes(name(a), name(b))));
 
-function get(table: Table, partition: number, key: Uint8Array) {
+function get(table: Table, partition: number, key: Uint8Array): Uint8Array | null | undefined {
   const stored = tableKey(partition, key);
-  return table.get(stored, stored.length, filterHash(partition, hashKey(key)));
+  const record = table.get(stored, stored.length, filterHash(partition, hashKey(key)));
+  assert(typeof record !== "number", "a read without a limit gets the whole record");
+  return record;
 }
 
 function shown({ key, keyBytes, bytes, recordAt, recordBytes }: Cursor) {
@@ -124,7 +126,7 @@ Deno.test("table: blocks that compress well are compressed, and others are store
 });
 
 /** Looks up all keys. Returns a record, null or undefined for each, or `corrupt` if the key cannot be read. */
-function saysAll(table: Table) {
+function saysAll(table: Table): (Uint8Array | null | undefined | "corrupt")[] {
   return some.map(({ partition, key }) => {
     try {
       return get(table, partition, key);
