@@ -191,8 +191,10 @@ export class LuaStack {
     const isShort = !needsHeap && value.length <= SCRATCH_BYTES;
     const address = isShort ? SCRATCH_ADDRESS : this.c.malloc(value.length);
     if (address === 0) throw tooMuchMemory();
-    if (typeof value === "string") this.machine.memory.write(value, address, "latin1");
-    else this.machine.memory.set(value, address);
+    const { memory } = this.machine;
+    if (typeof value !== "string") memory.set(value, address);
+    // Deno's `Buffer.write` would first build an array with a number for each character.
+    else for (let at = 0; at < value.length; at++) memory[address + at] = value.charCodeAt(at);
     const result = use(address);
     if (!isShort) this.c.free(address);
     return result;

@@ -10,7 +10,16 @@
  */
 
 import { type Cut, DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
-import { FIELD, gcTagged, PAGE_ENTRIES, partitionEntry, piece, placement, rest } from "./store_protocol.ts";
+import {
+  FIELD,
+  gcTagged,
+  PAGE_ENTRIES,
+  type PartitionEntry,
+  partitionEntry,
+  piece,
+  placement,
+  rest,
+} from "./store_protocol.ts";
 import {
   bytes,
   flag,
@@ -24,6 +33,9 @@ import {
   record,
   type RecordOf,
 } from "../../storage/util/schema.ts";
+import { array, checked, encodeWhole, sized, struct, u16, u32 } from "../../storage/util/binary.ts";
+import { readWhole } from "../../storage/util/byte_reader.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 
 /** The maximum number of partitions in a `treeRoots` request, and of range boundaries in a `treeDigests` request. */
@@ -63,7 +75,7 @@ export const TREE_MESSAGES = {
     body: record({
       ...stretch,
       most: optional(integer(1)),
-      /** Whether to return the objects too, and not only their hashes. Older releases ignore this field. */
+      /** Whether to return `objects` in place of `keys`. */
       withObjects: optional(flag),
       ...piece,
     }),
@@ -73,6 +85,8 @@ export const TREE_MESSAGES = {
       /** The next page begins after this key; null if the range has no more keys. */
       next: cut,
       isDamaged: flag,
+      /** See {@link packEntries}. */
+      objects: optional(FIELD.object),
       gcRound: optional(gcTagged.gcRound),
       ...rest,
     }),
@@ -145,4 +159,24 @@ export interface TreeStatus {
   readonly leaves: number;
   /** How often a hash tree disagreed with the stored data although no data was damaged. Above 0 means a bug. */
   readonly wrong: number;
+}
+
+const packedEntries = array(
+  checked(u16, (count) => count <= PAGE_ENTRIES, "too many entries"),
+  struct({
+    key: sized(
+      checked(u16, (length) => length > 0 && length <= LIMITS.storedKeyBytes, "the length of a key"),
+    ),
+    object: sized(u32),
+  }),
+);
+
+/** Encodes a page of a transfer. With small values, MessagePack would take most of the sender's time. */
+export function packEntries(page: readonly PartitionEntry[]): Uint8Array {
+  return encodeWhole(packedEntries, page);
+}
+
+/** Returns null if the bytes are not a result of {@link packEntries}. */
+export function unpackEntries(packed: Uint8Array): readonly PartitionEntry[] | null {
+  return readWhole(packed, (reader) => packedEntries.read(reader));
 }

@@ -28,6 +28,7 @@ import {
   type MergeAnswer,
   NO_DIGESTS,
   type TreeProtocol,
+  unpackEntries,
 } from "../messages/tree_protocol.ts";
 import { equalBytes, toHex } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
@@ -207,31 +208,30 @@ class Exchange {
 
   async run(): Promise<void> {
     const whole = { after: null, upTo: null };
-    const open: Difference[] = this.options.fetchesAll && await this.#fetchAll() ? [] : [whole];
+    if (this.options.fetchesAll) await this.#fetchAll();
+    const open: Difference[] = this.options.fetchesAll ? [] : [whole];
     for (let next = open.pop(); next !== undefined; next = open.pop()) open.push(...await this.#divide(next));
     await this.#pay();
   }
 
-  /** Fetches all objects, page by page. Returns false if the other owner runs an older release and sends only keys. */
-  async #fetchAll(): Promise<boolean> {
+  /** Fetches all objects, page by page. */
+  async #fetchAll(): Promise<void> {
     const { placement, mine, theirs, batchKeys = BATCH_KEYS } = this.options;
     let after: Cut = null;
     do {
       await this.#pay();
       const request: KeyRequest = { ...placement, after, upTo: null, most: batchKeys, withObjects: true };
       const page = await theirs.ask("treeKeys", { ...request, ...this.#piece() });
-      const { ok, keys, next, isDamaged, gcRound } = page;
+      const { ok, objects, next, isDamaged, gcRound } = page;
       this.#restMs = page.restMs ?? 0;
-      check(ok, "the other owner cannot list its keys");
-      const entries = keys.flatMap(({ key, object }) => object === undefined ? [] : [{ key, object }]);
-      if (gcRound === undefined || entries.length < keys.length) return false;
-      for (const { key, hash, object } of keys) this.#count([key, hash, object!]);
+      const entries = objects ? unpackEntries(objects) : null;
+      check(ok && entries !== null && gcRound !== undefined, "the other owner cannot list its keys");
+      for (const { key, object } of entries) this.#count([key, object]);
       if (entries.length > 0) await this.#merge(mine, entries, gcRound);
       this.isDamaged ||= isDamaged;
       this.repaired += entries.length;
       after = next;
     } while (after !== null);
-    return true;
   }
 
   /** Divides a range of keys, and returns the parts that differ. If it cannot be divided, repairs its keys instead. */
@@ -366,6 +366,6 @@ class Exchange {
   }
 }
 
-function check(holds: boolean, otherwise: string): void {
+function check(holds: boolean, otherwise: string): asserts holds {
   if (!holds) throw new Error(otherwise);
 }

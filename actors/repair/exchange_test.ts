@@ -293,11 +293,12 @@ Deno.test("anti-entropy: a full fetch of a partition transfers each object once,
   assertEquals(bytes, storedBytes + 700 * HASH_BYTES);
 });
 
-Deno.test("anti-entropy: a full fetch of a partition also works with an older release that lists keys without their objects", async () => {
+Deno.test("anti-entropy: a full fetch of a partition fails if a page lacks its objects, or they are cut off", async () => {
   const [mine, theirs] = await sidesOf(differing.filter(({ at }) => at === "theirs"));
-  const older: Side = { ask: (kind, body) => theirs.ask(kind, { ...body, withObjects: false }) };
-  assert((await meet(mine, older, { isOneWay: true, fetchesAll: true })).ok);
-  assertEquals(await contents(mine), await contents(theirs));
+  for (const objects of [undefined, Uint8Array.of(1, 0)]) {
+    const faulty = answering(theirs, async (_kind, _body, ask) => ({ ...await ask(), objects }));
+    assertEquals((await meet(mine, faulty, { isOneWay: true, fetchesAll: true })).ok, false);
+  }
 });
 
 Deno.test("anti-entropy: fetched objects are not sent back, and all transferred bytes count towards the rate limit of background work", async () => {

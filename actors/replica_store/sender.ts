@@ -12,7 +12,7 @@ import {
   type SmallObjects,
   type SmallRequest,
 } from "../messages/store_protocol.ts";
-import type { KeyRequest, Objects, TreeProtocol } from "../messages/tree_protocol.ts";
+import { type KeyRequest, type Objects, packEntries, type TreeProtocol } from "../messages/tree_protocol.ts";
 import type { Budget } from "../runtime/budget.ts";
 import type { Trees } from "./trees.ts";
 
@@ -27,7 +27,17 @@ export class Sender {
   constructor(readonly trees: Trees, readonly budget: SenderBudget = UNLIMITED) {}
 
   /** Answers `treeKeys`. */
-  keys(request: KeyRequest, gcRound: number): Promise<KeyPage> {
+  async keys(request: KeyRequest, gcRound: number): Promise<TreeProtocol["treeKeys"][1]> {
+    const page = await this.#page(request, gcRound);
+    if (!request.withObjects) return page;
+    return {
+      ...page,
+      keys: [],
+      objects: packEntries(page.keys.map(({ key, object }) => ({ key, object: object! }))),
+    };
+  }
+
+  #page(request: KeyRequest, gcRound: number): Promise<KeyPage> {
     if (request.pieceBytes === undefined) return this.trees.keys(request, gcRound);
     const limits = this.#limits(request);
     const most = Math.min(limits.most, request.most ?? Infinity);

@@ -35,7 +35,7 @@ import { type CommandCall, findCommand } from "./command_table.ts";
 import { runTogether, sharedKeyOf } from "./data_commands.ts";
 import type { Transaction, WatchedKey } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
-import { beginInTurn } from "./turns.ts";
+import { beginInTurn, writeInTurn } from "./turns.ts";
 import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
@@ -479,7 +479,7 @@ export class Session {
       while (this.unreadBytes > 0 && !this.#isClosed) {
         const bytes = this.#output.take();
         for (let at = 0; at < bytes.length;) {
-          const count = await this.connection.write(bytes.subarray(at));
+          const count = await writeInTurn(this, bytes.subarray(at));
           at += count;
           this.account.movedBytes += count;
           this.#lastActiveAt = this.server.environment.clock.now();

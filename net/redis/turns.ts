@@ -1,9 +1,13 @@
 /** Shares the event loop among the connections of the Redis port (`actors/runtime/scheduler.ts`). */
 
+import { isLarge } from "../../actors/messages/large_calls.ts";
 import type { Session } from "./session.ts";
 
 /** A command with more words may need more than a slice to check its keys. */
 export const MAX_SHORT_WORDS = 4_096;
+
+/** The operating system copies the bytes during a write. So longer output is written in pieces. */
+const PIECE_BYTES = 128 * 1024;
 
 /** Names a connection at all nodes. Ports start at different times, so their numbers rarely meet, which is harmless. */
 export function clientNumberOf({ id, server }: Session): number {
@@ -32,4 +36,10 @@ export async function inLongTurn<T>(client: Session, task: () => T): Promise<Awa
 /** Calls `begin`, which begins the command with so many words, in the kind of turn that the command needs. */
 export function beginInTurn<T>(client: Session, wordCount: number, begin: () => T): T | Promise<Awaited<T>> {
   return wordCount > MAX_SHORT_WORDS ? inLongTurn(client, begin) : inSlice(client, begin);
+}
+
+/** Writes a part of the bytes to the client, and returns its length. Large output of many clients takes turns. */
+export function writeInTurn(client: Session, bytes: Uint8Array): Promise<number> {
+  if (!isLarge(bytes.length)) return client.connection.write(bytes);
+  return inSlice(client, () => client.connection.write(bytes.subarray(0, PIECE_BYTES)));
 }

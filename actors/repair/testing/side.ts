@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Sender } from "../../replica_store/sender.ts";
 import type { Body, Reply } from "../../runtime/messages.ts";
 import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { Simulation } from "../../simulated/simulation.ts";
@@ -82,7 +83,7 @@ export class TestSide implements Side {
       treePieces: (stretch) => trees.pieces(stretch, stretch.most),
       treeDigests: ({ partition, cuts }) => trees.digests(partition, cuts),
       listKeys: () => assert(false, "an exchange lists no keys for clients"),
-      treeKeys: (stretch) => trees.keys(stretch),
+      treeKeys: (stretch) => new Sender(trees).keys(stretch, 0),
       treeObjects: ({ partition, keys }) => trees.objects(partition, keys, 0),
       treeMerge: ({ partition, entries }): MergeAnswer => {
         for (const { key, object } of entries) this.write(partition, key, object);
