@@ -28,6 +28,7 @@ import {
 } from "../engine/engine.ts";
 import { refuseAtLimit } from "../engine/backlog.ts";
 import { CHANGES_RECORD, DROP_RECORD, encodeChanges, encodeDrop } from "../journal/log_records.ts";
+import { isSmallFor } from "./write_control.ts";
 import { Background } from "./background.ts";
 import { openTree } from "./open.ts";
 import type { LsmOptions } from "./options.ts";
@@ -73,7 +74,8 @@ export class LsmEngine implements Engine {
     const { refusal, pressure } = tree;
     if (refusal !== null) throw refusal;
     if (changes.length === 0) return DONE;
-    refuseAtLimit(pressure);
+    const roomBytes = tree.options.memtableBytes - tree.view.memtables[0].writtenBytes;
+    if (pressure > 0 && !isSmallFor(roomBytes, changes)) refuseAtLimit(pressure);
     const durable = tree.wal.append(CHANGES_RECORD, encodeChanges(changes));
     for (const change of changes) tree.view.apply(change);
     this.#freezeIfFull();

@@ -1130,3 +1130,28 @@ Deno.test("lsm: close() waits for a running flush, so that no file changes after
   await world.runFor(1000);
   assertEquals(await world.settle(changesAtClose), world.changes());
 });
+
+Deno.test("lsm: when large writes have filled the backlog, small writes go on until the memtable is nearly full", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world, { memtableBytes: 100_000, waitingBytes: 300_000 });
+  const countAccepted = (sizeBytes: number) => {
+    let count = 0;
+    assertThrows(
+      () => {
+        for (; count < 10_000; count++) {
+          engine.write([{
+            partition: 0,
+            key: key(count),
+            record: new Uint8Array(sizeBytes),
+          }]);
+        }
+      },
+      EngineError,
+      "too far behind",
+    );
+    return count;
+  };
+  assertEquals(countAccepted(50_000), 6);
+  assert(countAccepted(10) > 100);
+  await world.settle(engine.close());
+});

@@ -138,8 +138,8 @@ Deno.test("items: clear leaves a value that it has not listed, and a failure say
     await fill();
     const clearing = items.clear();
     await untilBegun();
-    await others.set("00000", "new");
-    assertEquals([await clearing, (await items.get("00000")).texts()], [600, ["new"]]);
+    await others.set("00360", "new"); // near the end of the first page, which is listed already
+    assertEquals([await clearing, (await items.get("00360")).texts()], [600, ["new"]]);
 
     await fill();
     const controller = new AbortController();
