@@ -118,7 +118,9 @@ for (const engine of ENGINES) {
     stage(engine, 1, async (stage) => {
       const client = await stage.cluster.connect();
       for (let round = 0; round < 2; round++) {
-        const count = await fill(stage, client, { ttlMs: 20_000 });
+        let count = await fill(stage, client, { ttlMs: 20_000 });
+        await stage.sleep(3_000); // a compaction may hold a part of the space at the first refusal
+        while (await succeeds(client.put(`k${count}`, VALUE, { timeoutMs: 500, ttlMs: 17_000 }))) count++;
         assert(count > 120, `only ${count} values fit in round ${round}`);
         await stage.sleep(60_000);
         assertEquals((await statusOf(stage, 0)).state, "under-replicated"); // not `full: …`
