@@ -8,7 +8,8 @@
  * body or its value is read, and waits if there is no room. Three rules make every wait end:
  *
  *  1. The more a connection holds, the less of the common part it may fill. So a greedy connection leaves room for the
- *     first large request of another, and large requests leave room for small ones. Waiting accounts take turns.
+ *     first large request of another, and large requests leave room for small ones. Waiting accounts take turns,
+ *     but small ones go first, in the order of their sizes.
  *  2. The rest of the budget is a reserve for one request at a time, whose account has waited longest. This request
  *     waits for no other, so it can always finish (Dijkstra's banker). A request that outgrows the reserve is refused.
  *  3. A client that keeps its bytes, because it hardly sends or reads, is disconnected once others wait.
@@ -36,6 +37,8 @@ const CHECK_MS = 250;
 /** A client is slow if it moves less than `MIN_MOVED_BYTES` during this many checks. */
 const SLOW_CHECKS = 8;
 const MIN_MOVED_BYTES = 512 * 1024;
+/** A client that has waited for its bytes has had time to send. It is slow if it moves nothing in this many checks. */
+const SILENT_CHECKS = 2;
 /** A client is also slow if it keeps the reserve for this many checks, however much it sends. */
 const RESERVE_CHECKS = 60;
 
@@ -200,6 +203,7 @@ export class MemoryBudget {
 
   #giveTurns(): void {
     this.#turnTimer = null;
+    this.#grantSmallest();
     // An account that had its turn moves to the end of the map, where this loop meets it again.
     for (const [account, waits] of this.#waits) {
       const next = waits.find(({ hold }) => hold === this.#finisher) ??
@@ -212,6 +216,14 @@ export class MemoryBudget {
       this.#end(wait, grant);
     }
     this.#isContended = this.#waits.keys().some(({ isReading }) => isReading);
+  }
+
+  #grantSmallest(): void {
+    const isDue = ({ hold, sizeBytes }: MemoryWait) =>
+      hold.account.sizeBytes + sizeBytes <= SMALL_BYTES && this.#fits(hold, sizeBytes);
+    const waits = this.#waits.values().map((waits) => waits[0]!).filter(isDue).toArray();
+    waits.sort((a, b) => a.sizeBytes - b.sizeBytes);
+    for (const wait of waits) if (isDue(wait)) this.#end(wait, "granted");
   }
 
   /** Returns null if the request must wait on. */
@@ -252,9 +264,12 @@ export class MemoryBudget {
       const isInTheWay = !account.isClosed && (account.isReceiving || account.unreadBytes > 0) &&
         (hasReserve || heldBytes > (isFull ? FREE_BYTES : SMALL_BYTES)) &&
         waiting.some((other) => other !== account);
+      if (account.movedBytes > 0) account.isSilentSinceWait = false;
+      if (this.#waits.has(account) && !account.isReceiving) account.isSilentSinceWait = true;
       if (!isInTheWay || account.movedBytes >= MIN_MOVED_BYTES) account.slowChecks = account.movedBytes = 0;
       if (!isInTheWay) continue;
-      if (++account.slowChecks > SLOW_CHECKS || hasReserve && ++this.#finisherChecks > RESERVE_CHECKS) {
+      const maxChecks = account.isReceiving && account.isSilentSinceWait ? SILENT_CHECKS : SLOW_CHECKS;
+      if (++account.slowChecks > maxChecks || hasReserve && ++this.#finisherChecks > RESERVE_CHECKS) {
         this.#refused++;
         account.owner.disconnect();
         account.close();
@@ -275,6 +290,8 @@ export class MemoryAccount {
   movedBytes = 0;
   /** How many checks in a row have found the client in the way of others, without enough moved bytes. */
   slowChecks = 0;
+  /** Whether the client has moved nothing since a check found it waiting for bytes. */
+  isSilentSinceWait = false;
   #outputBytes = 0;
   #isForgotten = false;
 

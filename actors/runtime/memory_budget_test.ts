@@ -63,3 +63,29 @@ Deno.test("while others wait, a client that trickles is disconnected, and one th
   assertEquals(await closedAfter(3), [true, false, false]);
   assertEquals(await closedAfter(13), [true, false, true], "no client keeps the reserve for good");
 });
+
+/** Opens accounts that ask for 120 kB each, and then send nothing. */
+function announce({ open }: ReturnType<typeof setUp>, count: number): void {
+  for (let i = 0; i < count; i++) {
+    const account = open();
+    const hold = new MemoryHold(account);
+    account.owner.disconnect = () => hold.resize(0);
+    hold.wait(120_000, () => account.isReceiving = true);
+  }
+}
+
+Deno.test("a small request goes ahead of thousands of larger ones that have waited longer", async () => {
+  const world = setUp();
+  announce(world, 3_000);
+  const hold = new MemoryHold(world.open());
+  void hold.take(100_000);
+  await world.clock.advance(2_500);
+  assertEquals(hold.sizeBytes, 100_000);
+});
+
+Deno.test("a client that has waited for its bytes and then sends nothing gets no further two seconds", async () => {
+  const world = setUp();
+  announce(world, 1_000);
+  await world.clock.advance(5_000);
+  assertEquals(world.budget.status().waiting, 0);
+});

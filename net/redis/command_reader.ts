@@ -6,6 +6,8 @@
  *
  * Each length in the stream is compared with a limit before it is used, and memory grows only with the bytes that have
  * arrived. Error messages are those of Redis, because clients and people know them.
+ *
+ * A read keeps its buffer for as long as the client is silent. So the buffer is large only while more input is due.
  */
 
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
@@ -21,10 +23,10 @@ export class ProtocolError extends Error {
   }
 }
 
-const SMALLEST_BUFFER_BYTES = 4 * 1024;
-const LARGEST_BUFFER_BYTES = 64 * 1024;
-/** The buffer of a larger argument grows by this factor, up to its exact size. It then becomes the argument. */
-const LARGE_GROWTH = 8;
+/** An argument up to this size shares a slab with others. Code that keeps it for long must copy it. */
+export const SMALL_ARGUMENT_BYTES = 1024;
+/** The buffer of a large argument grows by this factor, up to its exact size. It then becomes the argument. */
+const LARGE_GROWTH = 16;
 const INLINE_BYTES = 64 * 1024;
 /** The maximum size of a line that holds only a length, such as `$3`. A valid line is much shorter. */
 const LENGTH_LINE_BYTES = 32;
@@ -58,8 +60,9 @@ const MAX_DIGITS = 15;
 export class CommandReader {
   /** Whether the client has logged in, or need not log in. If false, its commands must be small. */
   isTrusted = true;
-  readonly #slab = new Slab(LARGEST_BUFFER_BYTES, 4 * 1024);
-  #bytes = new Uint8Array(SMALLEST_BUFFER_BYTES);
+  readonly #slab = new Slab(LIMITS.idleBufferBytes, SMALL_ARGUMENT_BYTES);
+  readonly #idleBuffer = new Uint8Array(LIMITS.idleBufferBytes);
+  #bytes = this.#idleBuffer;
   #at = 0;
   #end = 0;
   /** The arguments of the current command that were read already. */
@@ -76,37 +79,41 @@ export class CommandReader {
     return this.#at === this.#end && this.#missing === 0;
   }
 
-  /** The memory that the unfinished command needs, as far as its lengths have arrived. */
+  /** The memory that the unfinished command needs. Its announced lengths count only after a part has arrived. */
   get announcedBytes(): number {
-    return this.#missing > 0 ? this.#commandBytes : 0;
+    if (this.#missing === 0) return this.#end - this.#at;
+    const dueBytes = this.#missing * ARGUMENT_OVERHEAD_BYTES + Math.max(0, this.#argumentBytes);
+    const arrivedBytes = this.#commandBytes - dueBytes + this.#end - this.#at;
+    return arrivedBytes < LIMITS.minArrivedBytes ? arrivedBytes : this.#commandBytes;
   }
 
   /** Returns the buffer for the next bytes of the stream. It has room for at least one byte. */
   space(): Uint8Array<ArrayBuffer> {
-    const { length } = this.#bytes;
-    if (this.#at === this.#end) {
-      this.#at = this.#end = 0;
-      if (length > LARGEST_BUFFER_BYTES) this.#bytes = new Uint8Array(LARGEST_BUFFER_BYTES);
-    } else if (this.#end === length) {
-      const waiting = this.#bytes.subarray(this.#at, this.#end);
-      if (this.#argumentBytes > LARGEST_BUFFER_BYTES) {
-        this.#bytes = new Uint8Array(Math.min(this.#argumentBytes + 2, LARGE_GROWTH * length));
-      } else if (waiting.length > length / 2) this.#bytes = new Uint8Array(2 * length);
-      this.#bytes.set(waiting);
-      this.#at = 0;
-      this.#end = waiting.length;
-    }
+    const [old, sizeBytes] = [this.#bytes, this.#nextBufferBytes()];
+    if (sizeBytes !== old.length) {
+      this.#bytes = sizeBytes === LIMITS.idleBufferBytes ? this.#idleBuffer : new Uint8Array(sizeBytes);
+      this.#bytes.set(old.subarray(this.#at, this.#end));
+    } else if (this.#at > 0) old.copyWithin(0, this.#at, this.#end);
+    this.#end -= this.#at;
+    this.#at = 0;
     return this.#bytes.subarray(this.#end);
+  }
+
+  #nextBufferBytes(): number {
+    const { length } = this.#bytes;
+    const waitingBytes = this.#end - this.#at;
+    const isFull = this.#end === length;
+    if (waitingBytes < LIMITS.minArrivedBytes) {
+      return isFull && !this.isEmpty ? LIMITS.busyBufferBytes : LIMITS.idleBufferBytes;
+    }
+    if (!isFull && this.#at === 0) return length;
+    if (this.#argumentBytes < 0) return 2 * waitingBytes; // an inline command
+    return Math.max(LIMITS.busyBufferBytes, Math.min(this.#argumentBytes + 2, LARGE_GROWTH * waitingBytes));
   }
 
   /** Record that `count` bytes were written to the start of {@link CommandReader.space}. */
   fed(count: number): void {
     this.#end += count;
-    if (this.#end === this.#bytes.length && this.#at === 0 && this.#end < LARGEST_BUFFER_BYTES) {
-      const larger = new Uint8Array(4 * this.#bytes.length);
-      larger.set(this.#bytes);
-      this.#bytes = larger;
-    }
   }
 
   /** Returns the name and the arguments of the next command; null if more bytes are needed. @throws {ProtocolError} */
@@ -156,7 +163,8 @@ export class CommandReader {
       throw new ProtocolError("invalid bulk length");
     }
     const argument = this.#bytes.subarray(this.#at, end);
-    const fillsBuffer = argument.length > LARGEST_BUFFER_BYTES && argument.length + 2 === this.#bytes.length;
+    const fillsBuffer = argument.length > LIMITS.busyBufferBytes &&
+      argument.length + 2 === this.#bytes.length;
     this.#arguments.push(fillsBuffer ? argument : this.#copyOf(argument));
     this.#at = end + 2;
     this.#argumentBytes = -1;
@@ -165,15 +173,18 @@ export class CommandReader {
   }
 
   #copyOf(argument: Uint8Array): Uint8Array {
-    // A client that has not logged in gets no slab, which is larger than all that it may send.
-    const copy = this.isTrusted ? this.#slab.take(argument.length) : new Uint8Array(argument.length);
+    const copy = this.#slab.take(argument.length);
     copy.set(argument);
     return copy;
   }
 
   #charge(sizeBytes: number, problem: string): void {
     this.#commandBytes += sizeBytes;
-    if (this.#commandBytes > LIMITS.commandBytes) throw new ProtocolError(problem);
+    if (this.#commandBytes <= LIMITS.commandBytes) return;
+    throw new ProtocolError(
+      `${problem}: a command may have at most ${LIMITS.commandBytes} bytes, ` +
+        `and each argument counts ${ARGUMENT_OVERHEAD_BYTES} bytes more than its length`,
+    );
   }
 
   /** Read the number in a line such as `*2`. Returns null if the line is not complete. */

@@ -122,3 +122,37 @@ Deno.test("whatever arrives, the reader returns commands or throws a ProtocolErr
   const report = `${RUNS} inputs, ${Math.round(Deno.memoryUsage().rss / 2 ** 20)} MiB of memory\n`;
   if (RUNS > 2_000) Deno.stderr.writeSync(encodeUtf8(report));
 });
+
+Deno.test("arguments of any size stay intact, and afterwards the reader waits with a small buffer", () => {
+  const size = fc.oneof(fc.nat(70_000), fc.nat(3_000), fc.constantFrom(4_094, 16_382, 16_384, 16_385));
+  fc.assert(fc.property(fc.array(size), fc.integer({ min: 500, max: 70_000 }), (sizes, pieceBytes) => {
+    const sent = sizes.map((size, i) => [new Uint8Array(size).fill(i), new Uint8Array(size).fill(100 + i)]);
+    const [reader, received] = [new CommandReader(), [] as Uint8Array[][]];
+    for (let rest = concatBytes(...sent.map(encodeCommand)); rest.length > 0;) {
+      const space = reader.space();
+      const count = Math.min(space.length, pieceBytes, rest.length);
+      space.set(rest.subarray(0, count));
+      reader.fed(count);
+      rest = rest.subarray(count);
+      for (let words = reader.next(); words !== null; words = reader.next()) received.push(words);
+    }
+    assertEquals(received.flat().map(decodeLatin1), sent.flat().map(decodeLatin1));
+    assertEquals(reader.space().buffer.byteLength, 4_096);
+  }));
+});
+
+Deno.test("a command asks for its announced size only after a part of it has arrived", () => {
+  const reader = new CommandReader();
+  read(encodeUtf8("*1000\r\n$120000\r\n"), [], reader);
+  assertEquals(reader.announcedBytes, 0);
+  read(new Uint8Array(2_048), [], reader);
+  assertEquals(reader.announcedBytes, 248_000);
+});
+
+Deno.test("the error for too many arguments names the limit", () => {
+  assertThrows(
+    () => read(encodeUtf8("*300002\r\n")),
+    ProtocolError,
+    "33554432 bytes, and each argument counts 128",
+  );
+});

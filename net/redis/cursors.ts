@@ -53,7 +53,8 @@ export class Cursors {
     let cursor: number;
     // A listing that got the position of another listing would leave keys out.
     do cursor = first + random.integer(RANDOM_RANGE); while (this.#known.get(cursor) !== undefined);
-    this.#known.set(cursor, { user, after, count });
+    // The key is copied, because it would keep its whole page in memory.
+    this.#known.set(cursor, { user, after: after && after.slice(), count });
     return cursor;
   }
 

@@ -4,9 +4,10 @@ import { ReplyWriter } from "../../actors/datatypes/reply.ts";
 import { isLarge } from "../../actors/messages/large_calls.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { concatBytes } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { SharedBytes, unpinned } from "./shared_bytes.ts";
 
-/** Small pieces go to the socket together, until they have this size. A connection keeps no larger buffer. */
+/** Small pieces go to the socket together, until they have this size. */
 const WRITE_BYTES = 16 * 1024;
 
 type Piece = Uint8Array | SharedBytes;
@@ -53,7 +54,8 @@ export class ReplyOutput extends ReplyWriter {
   sent(): void {
     if (this.#sending !== null) this.#drop(this.#sending);
     this.#sending = null;
-    if (this.#spare.length > WRITE_BYTES) this.#spare = new Uint8Array(256);
+    this.#spare = shrunk(this.#spare);
+    if (this.length === 0) this.target = shrunk(this.target);
   }
 
   override clear(): void {
@@ -107,4 +109,9 @@ export class ReplyOutput extends ReplyWriter {
     this.sharedBytes -= piece.bytes.length;
     piece.release();
   }
+}
+
+/** Replaces an empty buffer that is too large for an idle connection. */
+function shrunk(buffer: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
+  return buffer.length > LIMITS.idleBufferBytes ? new Uint8Array(256) : buffer;
 }

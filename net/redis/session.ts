@@ -337,7 +337,8 @@ export class Session {
     const refusal = refusalWhileListening(this, call);
     if (refusal !== null) return refusal;
     if (call.command.isImmediate) return this.#run(call);
-    const meant = call.command.onArrival?.(this, words) ?? words;
+    const kept = this.transaction?.copyOf(words) ?? words;
+    const meant = call.command.onArrival?.(this, kept) ?? kept;
     if (meant !== words) call = findCommand(meant) as CommandCall;
     return this.transaction === null ? this.#start(call) : this.transaction.add(call, sizeOf(words));
   }

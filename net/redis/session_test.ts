@@ -60,12 +60,13 @@ function served(
     stalls: { isStale: () => false },
     kv: { ask, submit },
   };
-  const replies = new Session(1, connection, server as unknown as RedisServer).run().then(() => received);
+  const session = new Session(1, connection, server as unknown as RedisServer);
+  const replies = session.run().then(() => received);
   const answer = (key: string) => {
     reads.get(key)!();
     reads.delete(key);
   };
-  return { reads, answer, replies };
+  return { reads, answer, replies, session };
 }
 
 /** Answer all reads. Returns how many there were at the same time. */
@@ -152,4 +153,13 @@ Deno.test("if one write of MSET is refused and another is in doubt, the error is
     await replies,
     "-TIMEOUT too few replicas; the command may have taken effect nevertheless\r\n",
   );
+});
+
+Deno.test("a transaction keeps no bytes of refused commands, and queues nothing once it is broken", async () => {
+  const refused = `WATCH${` ${"x".repeat(1_000)}`.repeat(4)}`;
+  const commands = Array.from({ length: 20 }, (_, i) => [`GET k${i}`, refused]).flat();
+  const { session, replies } = served(["MULTI", ...commands, "NOPE", "GET late"]);
+  assert((await replies).endsWith("+QUEUED\r\n"));
+  const buffers = session.transaction!.keys()!.map(({ buffer }) => buffer);
+  assertEquals([buffers.length, new Set(buffers).size], [20, 1]);
 });

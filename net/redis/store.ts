@@ -111,7 +111,7 @@ export async function watch(client: Session, key: Uint8Array, database = client.
     ),
   );
   const found = winningValue(outcome);
-  const watched: WatchedVersion = { context: outcome.context, exists: found !== null };
+  const watched: WatchedVersion = { context: outcome.context.slice(), exists: found !== null };
   return { found, watched };
 }
 

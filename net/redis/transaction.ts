@@ -12,6 +12,8 @@ import { type EncodedReply, NULL_ARRAY, type RedisReply, ReplyError } from "../.
 import { checkPairs } from "../../actors/datatypes/string_commands.ts";
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { Slab } from "../../storage/util/slab.ts";
+import { SMALL_ARGUMENT_BYTES } from "./command_reader.ts";
 import type { CommandCall } from "./command_table.ts";
 import { checkCall, runOnKey } from "./data_commands.ts";
 import { gather, replyBytesOf } from "./gather.ts";
@@ -53,6 +55,7 @@ export class Transaction {
   readonly #client: Session;
   readonly #watched: WatchedKey | null;
   readonly #calls: CommandCall[] = [];
+  readonly #slab = new Slab(LIMITS.idleBufferBytes, SMALL_ARGUMENT_BYTES);
   /** For each tag, the key that the commands write. */
   readonly #written = new Map<string, Uint8Array>();
   /** The size of the queued commands. */
@@ -64,6 +67,16 @@ export class Transaction {
   constructor(client: Session) {
     this.#client = client;
     this.#watched = client.watched;
+  }
+
+  /** Copies the words of a command for the queue. In the reader's slabs, they would keep other commands in memory. */
+  copyOf(words: Arguments): Arguments {
+    return words.map((bytes) => {
+      if (bytes.length > SMALL_ARGUMENT_BYTES) return bytes;
+      const copy = this.#slab.take(bytes.length);
+      copy.set(bytes);
+      return copy;
+    });
   }
 
   /** Queues a command for EXEC, and returns the reply to it. */
@@ -80,13 +93,14 @@ export class Transaction {
       for (const key of checkCall(this.#client, call.command, call.words)) {
         const tag = decodeLatin1(tagOf(key));
         if (!equalBytes(this.#written.get(tag) ?? key, key)) throw new ReplyError(SAME_TAG);
-        this.#written.set(tag, key);
+        if (!this.isBroken) this.#written.set(tag, key);
       }
     } catch (error) {
       if (!(error instanceof ReplyError)) throw error;
       this.isBroken = true;
       return error;
     }
+    if (this.isBroken) return "QUEUED";
     this.sizeBytes += sizeBytes;
     this.wordCount += call.words.length;
     this.#calls.push(call);

@@ -15,7 +15,7 @@ const SECOND_KEY = "WATCH is not supported for several keys: a transaction is at
 function beginWatch(client: Session, keys: Arguments): RedisReply | Promise<RedisReply> {
   if (client.transaction !== null) throw new ReplyError("ERR WATCH inside MULTI is not allowed");
   const { database, watched: earlier } = client;
-  const key = keys[0]!;
+  const key = keys[0]!.slice();
   const watched: WatchedKey = client.watched ??= { key, database, seen: null, refusal: null };
   // Libraries do not send UNWATCH after a WATCH that failed. They must get as far as EXEC, which ends the refusal.
   const first = watched.refusal === null ? watched : { key, database };

@@ -37,6 +37,7 @@ export class Channel {
   lastReadAt: number;
   /** Called now and then while a large message arrives. Other messages, such as pings, wait behind it. */
   onBusy: (() => void) | null = null;
+  /** Set at a node's end of a client's connection. Such a channel keeps only small buffers while it is idle. */
   meter: ChannelMeter | null = null;
   #busyAt = -Infinity;
   readonly #connection: Connection;
@@ -154,9 +155,12 @@ export class Channel {
           if (pausing) await pausing;
           if (this.#closed !== null) return this.#closed;
         }
-        const admitting = this.meter?.beforeRead(this.#reader.frameBytes);
+        const { frameBytes, waitingBytes } = this.#reader;
+        const admitting = this.meter?.beforeRead(waitingBytes < LIMITS.minArrivedBytes ? 0 : frameBytes);
         if (admitting) await admitting;
-        const count = await this.#connection.read(this.#reader.space());
+        const count = await this.#connection.read(
+          this.meter ? this.#reader.smallSpace() : this.#reader.space(),
+        );
         if (this.#closed !== null) return this.#closed;
         if (count === null) {
           return this.close(this.#reader.waitingBytes > 0 ? "hung up in mid-frame" : "hung up");
@@ -219,6 +223,7 @@ export class Channel {
         }
         this.writer.written();
       }
+      if (this.meter) this.writer.shrink();
     } catch (error) {
       this.close(describeEnd(error));
     } finally {

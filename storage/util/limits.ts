@@ -91,6 +91,12 @@ export const LIMITS = {
   connections: 4096,
   /** Connections of one user to one node. Lower than `connections`, so that other users can still connect. */
   connectionsPerUser: 2048,
+  /** The size of each buffer that a client's idle connection keeps. The memory budget does not count them. */
+  idleBufferBytes: 4 * KIB,
+  /** The size of a client's read buffer while its reads fill it. A larger request gets its own buffer. */
+  busyBufferBytes: 16 * KIB,
+  /** A request takes its announced size from the memory budget only when this much of it has arrived. */
+  minArrivedBytes: 2 * KIB,
   /** Unanswered requests of one connection. At the limit the node stops reading from the connection. */
   requestsPerConnection: 1024,
   /** A new connection may have this many unanswered requests. Each answer raises this limit by 2. */

@@ -18,6 +18,7 @@
 
 import { concatBytes, u32At } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { BUFFER_BYTES, Frame, HEADER_BYTES, PREFIX_BYTES, WireError } from "./frame.ts";
 
 /** The first buffer of a connection has this size, because many connections carry little data. */
@@ -69,6 +70,18 @@ export class FrameReader {
     const fits = this.#frameBytes > 0 && this.#at + this.#frameBytes <= length;
     if (length - this.#end < MIN_BYTES && !fits) this.#replaceBuffer();
     return this.#bytes.subarray(this.#end);
+  }
+
+  /**
+   * Like {@link FrameReader.space}, for one of a node's many clients. A read keeps its buffer for as long as the client
+   * is silent. So the buffer is large only while more input is due.
+   */
+  smallSpace(): Uint8Array<ArrayBuffer> {
+    const { length } = this.#bytes;
+    const isEmpty = this.#at === this.#end;
+    this.#bufferBytes = isEmpty ? LIMITS.idleBufferBytes : LIMITS.busyBufferBytes;
+    if (isEmpty && length > this.#bufferBytes) this.#replaceBuffer();
+    return this.space();
   }
 
   /** Record that `count` bytes were written to the start of {@link FrameReader.space}. */

@@ -7,6 +7,7 @@ import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { InstantWriter } from "../../../storage/util/binary.ts";
 import { ByteWriter } from "../../../storage/util/byte_writer.ts";
 import { putU32, putU64, u32At, u64At } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { FLAG_MORE, FLAG_TRACE, HEADER_BYTES, PREFIX_BYTES, TRACE_BYTES } from "./frame.ts";
 
 /** Pieces of a message of at least this size are not copied into the buffer, but go directly to the socket. */
@@ -171,6 +172,12 @@ export class FrameWriter extends ByteWriter implements InstantWriter {
   /** Call this when the socket has taken all data. The buffer is then used again from its start. */
   written(): void {
     if (this.sizeBytes === 0) this.next = this.#chunkAt = 0;
+  }
+
+  /** Replaces the buffer if it is empty, and too large for an idle connection. */
+  shrink(): void {
+    if (this.next > 0 || this.target.length <= LIMITS.idleBufferBytes) return;
+    this.target = this.#prefix = new Uint8Array(LIMITS.idleBufferBytes);
   }
 
   protected override grow(sizeBytes: number): void {

@@ -174,10 +174,10 @@ Deno.test("large requests wait before their bodies are read, also within MULTI, 
     assertEquals(memory.status().refused, 0);
   }));
 
-Deno.test("a client that announces a large body and sends none is disconnected only once others wait", () =>
+Deno.test("a client that announces a large body and sends little is disconnected only once others wait", () =>
   story(async ({ cluster, connect, memory }) => {
     const slow = await connect();
-    await slow.write(encodeUtf8(`*2\r\n$4\r\nECHO\r\n$${30 * UNIT}\r\nx`));
+    await slow.write(encodeUtf8(`*2\r\n$4\r\nECHO\r\n$${30 * UNIT}\r\n${"x".repeat(2_048)}`));
     await cluster.sleep(20_000);
     assertEquals([memory.status().usedBytes > 30 * UNIT, memory.status().refused], [true, 0]);
     const [reply] = await (await connect()).pipeline([["SET", "k", "v", text(24 * UNIT)]]);
