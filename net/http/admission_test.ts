@@ -4,7 +4,7 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import { eventStream } from "./event_routes.ts";
 import { json, type SendText } from "./http_message.ts";
 import { route } from "./route.ts";
-import { type Asked, sender } from "./testing/api.ts";
+import { type Asked, sender, textOf } from "./testing/api.ts";
 
 const ANN: User = { name: "ann", role: "read", prefixes: [], verifier: "", version: 1, stamp: "" };
 
@@ -154,7 +154,7 @@ Deno.test("if a user is changed or removed, no more events are sent to this user
   });
   const { begin } = await follow("GET", "/events", { headers: basic("ann:pass:word") });
   const heard: string[] = [];
-  begin!((text) => void heard.push(text));
+  begin!((text) => void heard.push(textOf(text)));
   send("first");
   isCurrent = false;
   send("second");

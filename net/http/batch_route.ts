@@ -1,5 +1,5 @@
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { toHex } from "../../storage/util/bytes.ts";
+import { concatBytes, encodeUtf8, toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   exact,
@@ -15,6 +15,7 @@ import {
 import type { Kv } from "../../actors/kv/kv.ts";
 import { readShownBytes } from "../../storage/util/shown_bytes.ts";
 import {
+  COMMA,
   contentTypeOf,
   contextText,
   parseContext,
@@ -23,14 +24,13 @@ import {
   valuesJson,
   WRITE_OPTIONS,
 } from "./key_routes.ts";
-import { refusal, shownFailure } from "./http_message.ts";
+import { formattedJson, HttpError, refusal, shownFailure } from "./http_message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
 import { describeAnswer, describeJson, MAX_OPERATIONS } from "./openapi.ts";
-import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import type { GetSuccess } from "../../actors/messages/coordinator_protocol.ts";
-import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
+import { type ConvertingCall, formatPaid } from "./conversion.ts";
 
 /** How many keys one batch reads or writes at the same time. */
 const AT_ONCE = 16;
@@ -71,11 +71,11 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
     query: { ...READ_OPTIONS, ...WRITE_OPTIONS },
     body: { description: "The operations.", content: describeJson("Operations") },
     answers: describeAnswer("Results"),
-    async answer({ request, user, query: { r, w, ...both } }) {
-      const operations = parseOperations(await readJson(request));
+    async answer({ request, turns, user, query: { r, w, ...both } }) {
+      const operations = await readJson({ request, turns }, parseOperations);
       const common = parseRequestOptions(both);
       let answerBytes = 0;
-      const make = async ({ op, key, value, options }: BatchOperation): Promise<object | string> => {
+      const make = async ({ op, key, value, options }: BatchOperation): Promise<object | Uint8Array> => {
         request.refuseIfStale?.();
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...options };
@@ -88,27 +88,25 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
           const found = await kv.ask(user, { kind: "get", key: storedKeyOf(key), ...all }, request.hold);
           if (!found.ok) return shownFailure(found);
           answerBytes += sizeOfOutcome(found);
-          if (answerBytes <= ANSWER_BYTES) return await formatValues(found, request.hold);
+          if (answerBytes <= ANSWER_BYTES) return await formatValues({ request, turns }, found);
         }
         const message =
           `the values of this answer have more than ${ANSWER_BYTES} bytes: read this key with another request`;
         return shownFailure({ code: "too-large", message, definite: true });
       };
-      const results = await formatResults(operations, make);
-      const headers = { "content-type": "application/json" };
-      return { status: 200, headers, body: `[${results.join(",")}]\n` };
+      return formattedJson(await formatResults(operations, make));
     },
   });
 }
 
-/** Returns the JSON of a read, which may be several times as large as the values. It is dropped during a wait. */
-function formatValues(found: GetSuccess, hold: MemoryHold): string | Promise<object | string> {
-  const json = valuesJson(found);
-  const lackingBytes = json.length - sizeOfOutcome(found);
-  if (hold.tryTake(lackingBytes)) return json;
-  return hold.take(lackingBytes).then((grant) =>
-    grant === "granted" ? valuesJson(found) : shownFailure(memoryFailure(hold, grant))
-  );
+/** Returns the JSON of a read, or the failure if there is no memory for it. */
+async function formatValues(call: ConvertingCall, found: GetSuccess): Promise<object | Uint8Array> {
+  try {
+    return await formatPaid(call, sizeOfOutcome(found), () => valuesJson(found));
+  } catch (error) {
+    if (error instanceof HttpError) return shownFailure(error.failure);
+    throw error;
+  }
 }
 
 function parseOperations(body: unknown) {
@@ -141,18 +139,18 @@ function parseOperations(body: unknown) {
 /** Returns the results in the order of the operations, as JSON. */
 async function formatResults(
   operations: readonly BatchOperation[],
-  make: (operation: BatchOperation) => Promise<object | string>,
-): Promise<readonly string[]> {
-  const results: string[] = [];
+  make: (operation: BatchOperation) => Promise<object | Uint8Array>,
+): Promise<Uint8Array> {
+  const results: Uint8Array[] = [];
   const keys = Map.groupBy(operations, ({ key }) => toHex(key)).values();
   await Promise.all(Array.from({ length: AT_ONCE }, async () => {
     // All workers share the iterator `keys`, so each key goes to only one of them.
     for (const some of keys) {
       for (const operation of some) {
         const result = await make(operation);
-        results[operation.at] = typeof result === "string" ? result : JSON.stringify(result);
+        results[operation.at] = result instanceof Uint8Array ? result : encodeUtf8(JSON.stringify(result));
       }
     }
   }));
-  return results;
+  return concatBytes(encodeUtf8("["), ...results.flatMap((one) => [COMMA, one]).slice(1), encodeUtf8("]\n"));
 }

@@ -6,7 +6,11 @@
  * would turn it into a string.
  */
 
-import { COLLECTION_CONTENT_TYPES } from "../../actors/datatypes/key_value.ts";
+import {
+  COLLECTION_CONTENT_TYPES,
+  type CollectionType,
+  redisTypeOf,
+} from "../../actors/datatypes/key_value.ts";
 import {
   COLLECTION_TYPES,
   collectionJson,
@@ -14,10 +18,12 @@ import {
   readCollection,
 } from "../../actors/datatypes/readable.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
-import { decodeUtf8 } from "../../storage/util/bytes.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { accepts, refusal } from "./http_message.ts";
 import { parseJson } from "./node_routes.ts";
+import { isLarge } from "../../actors/messages/large_calls.ts";
+import { type ConvertingCall, inTurn } from "./conversion.ts";
 
 /** The most commas and opening brackets in a body. Sorting more members would take longer than a step. */
 export const MAX_PARTS = 100_000;
@@ -27,32 +33,53 @@ interface TypedBytes {
   readonly contentType?: string | undefined;
 }
 
-/** Returns a value as it is sent. A collection is sent as JSON, unless the client accepts only its stored bytes. */
-export function toBody<T extends TypedBytes>(stored: T, accept: string | undefined): T {
-  const { value, contentType } = stored;
-  if (contentType === undefined) return stored;
-  const readableType = `${contentType}+json`;
-  const wantsBytes = !accepts(accept, readableType) &&
-    (accepts(accept, contentType) || accepts(accept, "application/octet-stream"));
-  const readable = wantsBytes ? null : collectionJson(value, contentType);
-  if (readable === null) return stored;
-  return { ...stored, value: readable, contentType: readableType };
+/** The length of each byte in a JSON string. */
+const ESCAPED_BYTES = Uint8Array.from(
+  { length: 256 },
+  (_, byte) => JSON.stringify(String.fromCharCode(byte)).length - 2,
+);
+
+/** A collection is sent as JSON, unless the client accepts only its stored bytes. */
+export function wantsReadable({ contentType }: TypedBytes, accept: string | undefined): boolean {
+  if (contentType === undefined || redisTypeOf({ contentType }) === "string") return false;
+  return accepts(accept, `${contentType}+json`) ||
+    !(accepts(accept, contentType) || accepts(accept, "application/octet-stream"));
 }
 
-/** Returns a value with its attributes as JSON. The members of a collection never become objects. */
-export function valueJson({ value, ...more }: SiblingValue): string {
+/** Returns a value as it is sent. */
+export function toBody<T extends TypedBytes>(stored: T, accept: string | undefined): T {
+  const { value, contentType } = stored;
+  const readable = wantsReadable(stored, accept) ? collectionJson(value, contentType) : null;
+  return readable === null ? stored : { ...stored, value: readable, contentType: `${contentType}+json` };
+}
+
+/** Returns a value with its attributes as parts of JSON. The members of a collection never become objects. */
+export function valueJson({ value, ...more }: SiblingValue): readonly Uint8Array[] {
   const collection = collectionJson(value, more.contentType);
-  if (collection === null) return JSON.stringify({ ...shownBytes("value", value), ...more });
-  return `${decodeUtf8(collection.subarray(0, -"}\n".length))},${JSON.stringify(more).slice(1)}`;
+  if (collection !== null) {
+    return [collection.subarray(0, -"}\n".length), encodeUtf8(`,${JSON.stringify(more).slice(1)}`)];
+  }
+  const isBloated = isLarge(value.length) && escapedBytes(value) > 2 * value.length;
+  const shown = isBloated ? { value_base64: value.toBase64() } : shownBytes("value", value);
+  return [encodeUtf8(JSON.stringify({ ...shown, ...more }))];
+}
+
+function escapedBytes(text: Uint8Array): number {
+  let sizeBytes = 0;
+  for (let at = 0; at < text.length; at++) sizeBytes += ESCAPED_BYTES[text[at]!]!;
+  return sizeBytes;
 }
 
 /** Returns a body as it is stored. @throws {HttpError} if it claims to be a collection in JSON, and is none */
-export function fromBody(body: TypedBytes): TypedBytes {
+export function fromBody(call: ConvertingCall, body: TypedBytes): TypedBytes | Promise<TypedBytes> {
   const mediaType = body.contentType?.split(";")[0]?.trim().toLowerCase();
   const type = mediaType &&
     COLLECTION_TYPES.find((one) => `${COLLECTION_CONTENT_TYPES[one]}+json` === mediaType);
-  if (!type) return body;
-  const parsed = parseJson(body.value, MAX_PARTS);
+  return type ? inTurn(call, body.value.length, () => parseCollection(type, body.value)) : body;
+}
+
+function parseCollection(type: CollectionType, json: Uint8Array): TypedBytes {
+  const parsed = parseJson(json, MAX_PARTS);
   const fields = typeof parsed === "object" ? Object.entries(parsed ?? {}) : [];
   if (fields.length !== 1 || fields[0]![0] !== type) {
     throw refusal("bad-request", `expected a JSON object whose only field is "${type}"`);

@@ -3,7 +3,7 @@ import { AskError, type Ref } from "../../actors/runtime/messages.ts";
 import { assertEquals, fail } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { stateRoute, UNSEEN_MS, Watcher } from "./event_routes.ts";
-import { sender } from "./testing/api.ts";
+import { sender, textOf } from "./testing/api.ts";
 
 type Operator = Ref<OperatorProtocol>;
 
@@ -29,7 +29,7 @@ Deno.test("events: a client gets the state of the node every second, until the c
   );
   const epochs: unknown[] = [];
   const leave = begin!((text) =>
-    void epochs.push(eventsIn(text).map(([name, data]) => `${name} ${data["epoch"]}`))
+    void epochs.push(eventsIn(textOf(text)).map(([name, data]) => `${name} ${data["epoch"]}`))
   );
   for (epoch = 1; epoch <= 4; epoch++) {
     isBusy = epoch === 3;
@@ -50,7 +50,7 @@ Deno.test("dashboard: a newly opened page first receives the recent history of t
     await watcher.look();
   };
   const events: ReturnType<typeof eventsIn> = [];
-  const open = () => watcher.add((text) => void events.push(...eventsIn(text)));
+  const open = () => watcher.add((text) => void events.push(...eventsIn(textOf(text))));
   open()();
   assertEquals(watcher.pauseMs, UNSEEN_MS);
   for (let n = 0; n < 3; n++) await next();

@@ -28,6 +28,7 @@ import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { NodeActor } from "../../actors/messages/directory.ts";
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
+import type { Turns } from "../../actors/runtime/actor.ts";
 
 export interface HttpActorOptions {
   readonly port: HttpPort;
@@ -102,7 +103,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         log: context.log,
       };
       port.memory = options.memory;
-      port.answer = (request) => answerTo(request, routes, admission);
+      port.answer = (request) => answerTo(request, routes, admission, context.turns);
       context.onStop(() => {
         port.detach();
         kv.close();
@@ -129,13 +130,20 @@ export async function answerTo(
   request: HttpRequest,
   routes: Routes,
   admission: Admission,
+  turns: Turns,
 ): Promise<HttpAnswer> {
   try {
     const { path, query } = splitTarget(request.target);
     const { route, item } = routes.find(request.method, path);
     const user = route.isPublic ? null : admit(request, admission);
     await refuseUnread(request, route);
-    const answer = await route.answer({ request, user, item, query: readQuery(query, route.query ?? {}) });
+    const answer = await route.answer({
+      request,
+      turns,
+      user,
+      item,
+      query: readQuery(query, route.query ?? {}),
+    });
     const { begin } = answer;
     if (user === null || begin === undefined) return answer;
     // End the stream once the user's account is changed or removed.

@@ -28,7 +28,7 @@ export interface HttpRequest {
 }
 
 /** Sends a part of a stream. A promise resolves when the socket has taken the text, or is closed. */
-export type SendText = (text: string) => void | Promise<void>;
+export type SendText = (text: string | Uint8Array) => void | Promise<void>;
 
 /** Starts a stream, which `end` can end. Returns a function that must be called once when the stream has ended. */
 export type BeginStream = (send: SendText, end?: () => void) => () => void;
@@ -84,11 +84,15 @@ export function failed(failure: ShownFailure, headers: HttpAnswer["headers"] = {
 }
 
 export function json(body: unknown, status = 200, headers: HttpAnswer["headers"] = {}): HttpAnswer {
-  return {
-    status,
-    headers: { "content-type": "application/json", ...headers },
-    body: `${JSON.stringify(body)}\n`,
-  };
+  return formattedJson(`${JSON.stringify(body)}\n`, status, headers);
+}
+
+export function formattedJson(
+  body: string | Uint8Array,
+  status = 200,
+  headers: HttpAnswer["headers"] = {},
+): HttpAnswer {
+  return { status, headers: { "content-type": "application/json", ...headers }, body };
 }
 
 export function plain(body: string, status = 200): HttpAnswer {
@@ -99,7 +103,7 @@ export class HttpError extends Error {
   override readonly name = "HttpError";
   readonly answer: HttpAnswer;
 
-  constructor(failure: ShownFailure, headers?: HttpAnswer["headers"]) {
+  constructor(readonly failure: ShownFailure, headers?: HttpAnswer["headers"]) {
     super(failure.message);
     this.answer = failed(failure, headers);
   }

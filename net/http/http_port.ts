@@ -334,10 +334,10 @@ export class HttpPort {
     response.flushHeaders();
     const { account } = hold;
     let sent = Promise.resolve();
-    const send = (text: string) => {
+    const send = (text: string | Uint8Array) => {
       if (response.writableEnded || response.destroyed) return;
       if (account.unreadBytes > UNREAD_BYTES) return void response.destroy();
-      const bytes = encodeUtf8(text);
+      const bytes = typeof text === "string" ? encodeUtf8(text) : text;
       // The event takes the place of the values from which it was made.
       account.setUnread(account.unreadBytes + bytes.length);
       hold.resize(0);

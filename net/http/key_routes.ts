@@ -8,15 +8,16 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import { checkAccess, type Kv } from "../../actors/kv/kv.ts";
-import type { KvWriteOptions } from "../../actors/kv/kv_request.ts";
+import { type KvWriteOptions, sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import { selectRange } from "./byte_range.ts";
-import { fromBody, toBody, valueJson } from "./collection_bodies.ts";
+import { fromBody, toBody, valueJson, wantsReadable } from "./collection_bodies.ts";
 import { entityTagOf, meetsIfMatch, meetsIfNoneMatch, parsePreconditions, writeIfMet } from "./conditions.ts";
 import type { HttpAnswer, HttpRequest } from "./http_message.ts";
-import { accepts, failed, json, refusal } from "./http_message.ts";
+import { accepts, failed, formattedJson, refusal } from "./http_message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
 import { type BodyDescription, type Route, route, type RouteCall } from "./route.ts";
 import { describeJson } from "./openapi.ts";
+import { formatPaid } from "./conversion.ts";
 
 export const OPTIONS = {
   timeout: whole(
@@ -59,6 +60,7 @@ const CONTEXT_ANSWER = {
 const NO_VERSIONS = "00";
 const BINARY = "application/octet-stream";
 const JSON_TYPE = "application/json";
+export const COMMA = encodeUtf8(",");
 const BYTES = { type: "string", format: "binary" };
 
 /** The latest time that a JavaScript `Date` can have. */
@@ -177,7 +179,7 @@ export function keyRoutes(
           headers: CONTEXT_ANSWER,
         },
       },
-      async answer({ request, user, item, query: { linearizable, ...query } }) {
+      async answer({ request, turns, user, item, query: { linearizable, ...query } }) {
         if (linearizable) refuseQuorum("a linearizable read", "r", query.r, query.strict === false);
         const found = await kv.ask(user, {
           kind: linearizable ? "linearizable-get" : "get",
@@ -185,7 +187,9 @@ export function keyRoutes(
           ...parseRequestOptions(query),
           ...readTraceHeader(request.headers),
         }, request.hold);
-        return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);
+        return found.ok
+          ? await shown(found, { request, turns }, () => toHex(random.bytes(12)))
+          : failed(found);
       },
     }),
     route("PUT /v1/keys/{key}", {
@@ -203,10 +207,11 @@ export function keyRoutes(
         if (refused !== null) return failed(refused);
         const { ttl, ...query } = call.query;
         const options = { ...parseRequestOptions(query), ...(ttl !== undefined && { ttlMs: ttl * 1000 }) };
-        const { value, ...typed } = fromBody({
+        const { value, ...typed } = await fromBody(call, {
           ...contentTypeOf(call.request.headers["content-type"]),
           value: await call.request.body("value", LIMITS.valueBytes),
         });
+        call.request.refuseIfStale?.();
         return await write(kv, clock, call, value, { ...options, ...typed });
       },
     }),
@@ -299,12 +304,23 @@ function versionHeaders(context: Uint8Array): Record<string, string> {
   return { [CONTEXT]: contextText(context) };
 }
 
-export function valuesJson({ context, values }: Pick<GetSuccess, "context" | "values">): string {
-  return `{"context":${JSON.stringify(contextText(context))},"values":[${values.map(valueJson).join()}]}`;
+/** Returns the JSON of a read between two texts. */
+export function valuesJson({ context, values }: GetSuccess, before = "", after = ""): Uint8Array {
+  return concatBytes(
+    encodeUtf8(`${before}{"context":"${contextText(context)}","values":[`),
+    ...values.flatMap((one) => [COMMA, ...valueJson(one)]).slice(1),
+    encodeUtf8(`]}${after}`),
+  );
 }
 
 /** Answer with the values of a key, in the form that the client accepts. */
-function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: () => string): HttpAnswer {
+async function shown(
+  found: GetSuccess,
+  call: Pick<RouteCall<Record<never, never>>, "request" | "turns">,
+  newBoundary: () => string,
+): Promise<HttpAnswer> {
+  const request = call.request.headers;
+  const paid = (format: () => Uint8Array) => formatPaid(call, sizeOfOutcome(found), format);
   const { values, context } = found;
   const headers = { ...versionHeaders(context), "cache-control": "no-cache", vary: "accept" };
   const [first] = values;
@@ -320,7 +336,8 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   if (isSingle && (wantsParts || !wantsJson(accept, first.contentType ?? BINARY))) {
     const dated = { ...headers, etag: tag, "last-modified": formatDate(first) };
     if (!meetsIfNoneMatch(conditions, tag)) return { status: 304, headers: dated };
-    const { value, contentType = BINARY } = toBody(first, accept);
+    const value = wantsReadable(first, accept) ? await paid(() => toBody(first, accept).value) : first.value;
+    const contentType = value === first.value ? first.contentType ?? BINARY : `${first.contentType}+json`;
     const typed = { ...dated, "content-type": contentType, "accept-ranges": "bytes" };
     const isPart = range !== undefined && (rangeTag ?? tag) === tag;
     return isPart ? selectRange(value, range, typed) : { status: 200, headers: typed, body: value };
@@ -328,12 +345,14 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   if (isSingle && range !== undefined) {
     throw refusal("bad-request", "Range applies to the bytes of a value, and not to JSON: send Accept: */*");
   }
-  if (!wantsParts) return { ...json(null, isSingle ? 200 : 300, headers), body: `${valuesJson(found)}\n` };
+  if (!wantsParts) {
+    return formattedJson(await paid(() => valuesJson(found, "", "\n")), isSingle ? 200 : 300, headers);
+  }
   const boundary = newBoundary();
   return {
     status: 300,
     headers: { ...headers, "content-type": `multipart/mixed; boundary=${boundary}` },
-    body: multipart(values.map((one) => toBody(one, accept)), boundary),
+    body: await paid(() => multipart(values.map((one) => toBody(one, accept)), boundary)),
   };
 }
 

@@ -3,10 +3,13 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { OPTIONS } from "./key_routes.ts";
-import { failed, json } from "./http_message.ts";
+import { failed, formattedJson } from "./http_message.ts";
 import { bytes, text, whole } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
 import { describeAnswer } from "./openapi.ts";
+import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
+import { formatPaid } from "./conversion.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 
 const DEFAULT_LIMIT = 100;
 
@@ -48,19 +51,26 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
       timeout: OPTIONS.timeout,
     },
     answers: describeAnswer("Keys"),
-    async answer({ request, user, query }) {
+    async answer({ request, turns, user, query }) {
       const { prefix = new Uint8Array(0), cursor: place = null, limit: most = DEFAULT_LIMIT } = query;
       const { timeout: timeoutMs = LIMITS.defaultDeadlineMs } = query;
       const listed = await kv.ask(user, { kind: "list", place, prefix, most, timeoutMs }, request.hold);
       if (!listed.ok) return failed(listed);
       const { keys, next } = listed;
-      return json({
-        keys: keys.map(({ key, hasItems }) => ({
-          ...shownBytes("key", key),
-          ...(hasItems && { items: true }),
-        })),
-        cursor: next === null ? null : formatCursor(next),
-      });
+      const format = () =>
+        JSON.stringify({
+          keys: keys.map(({ key, hasItems }) => ({
+            ...shownBytes("key", key),
+            ...(hasItems && { items: true }),
+          })),
+          cursor: next === null ? null : formatCursor(next),
+        });
+      const body = await formatPaid(
+        { request, turns },
+        sizeOfOutcome(listed),
+        () => encodeUtf8(`${format()}\n`),
+      );
+      return formattedJson(body);
     },
   });
 }

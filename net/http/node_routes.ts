@@ -8,12 +8,13 @@ import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { askAt, askOperator } from "../native/operator_requests.ts";
 import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
-import { HttpError, type HttpRequest, json, refusal } from "./http_message.ts";
+import { HttpError, json, refusal } from "./http_message.ts";
 import { parseKey } from "./key_routes.ts";
 import { describeAnswer, describeJson, MAX_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";
 import { type Route, route, type RouteCall } from "./route.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
+import { inTurn } from "./conversion.ts";
 
 /** The time limits for a request that only reads, and for one that changes something. */
 const QUESTION_MS = 5_000, CHANGE_MS = 30_000;
@@ -161,7 +162,7 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       body: { description: "The settings.", content: describeJson("BackgroundSettings") },
       answers: describeAnswer("Background"),
       async answer(call) {
-        const set = await readJson(call.request);
+        const set = await readJson(call, (parsed) => parsed);
         if (set === null) throw refusal("bad-request", "expected a record with maxBytesPerS and isPaused");
         // The settings are not validated here, but by the actor `operator`.
         return json(await operators.ask(call, "background", { set: set as never }, await addressAt(call)));
@@ -176,8 +177,15 @@ export const JSON_BYTES = 2 * LIMITS.valueBytes;
 /** The maximum number of commas and opening brackets in a JSON body. It bounds the parsing time. */
 const JSON_PARTS = 16 * MAX_OPERATIONS;
 
-export async function readJson({ body }: HttpRequest): Promise<unknown> {
-  return parseJson(await body("body", JSON_BYTES), JSON_PARTS);
+/** Parses the body, and passes it to `read` in the same turn. */
+export async function readJson<T>(
+  call: Pick<RouteCall<Record<never, never>>, "request" | "turns">,
+  read: (parsed: unknown) => T,
+): Promise<T> {
+  const body = await call.request.body("body", JSON_BYTES);
+  const result = await inTurn(call, body.length, () => read(parseJson(body, JSON_PARTS)));
+  call.request.refuseIfStale?.();
+  return result;
 }
 
 /** Parses a body with at most `maxParts` commas and opening brackets. @throws {HttpError} */

@@ -36,7 +36,10 @@ export function describeAnswer(name: keyof typeof SCHEMAS): Readonly<Record<numb
 
 const bytes = (name: string, what: string) => ({
   [name]: described(string, `${what}, if it is valid UTF-8.`),
-  [`${name}_base64`]: described(string, `${what} in base64, if it is not valid UTF-8.`),
+  [`${name}_base64`]: described(
+    string,
+    `${what} in base64, if it is not valid UTF-8, or is large and full of control bytes.`,
+  ),
 });
 
 const member = { id: string, address: string, zone: string, weight: number };

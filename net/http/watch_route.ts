@@ -7,9 +7,11 @@ import type { NodeContext } from "../../actors/messages/directory.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { KeyWatch } from "../client/watch.ts";
 import { event, eventStream, STREAM } from "./event_routes.ts";
-import { failed, type SendText, shownFailure } from "./http_message.ts";
+import { failed, HttpError, type SendText, shownFailure } from "./http_message.ts";
 import { parseKey, valuesJson } from "./key_routes.ts";
 import { type Route, route } from "./route.ts";
+import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
+import { type ConvertingCall, formatPaid } from "./conversion.ts";
 
 /** The stream ends after so many failed reads in a row, so that its client can turn to another node. */
 const MAX_FAILURES = 3;
@@ -33,7 +35,7 @@ export function watchRoute(
       "If the node cannot read a majority of the key's owners, it sends the event `failure` and ends the stream.",
     item: "The bytes of the key, percent-encoded: `/` is `%2F`.",
     answers: STREAM,
-    answer({ request, user, item }) {
+    answer({ request, turns, user, item }) {
       const key = storedKeyOf(parseKey(item));
       const refusal = checkAccess(user, "read", key) ?? (open < LIMITS.httpWatches ? null : TOO_MANY);
       if (refusal !== null) return failed(refusal);
@@ -43,7 +45,7 @@ export function watchRoute(
           environment,
         );
         open++;
-        follow(watch, send).then(end, crash);
+        follow({ request, turns }, watch, send).then(end, crash);
         return () => {
           open--;
           watch.stop();
@@ -54,11 +56,25 @@ export function watchRoute(
 }
 
 /** Reads the key again only when the socket has taken the last event. So a slow client skips states. */
-async function follow(watch: KeyWatch, send: SendText): Promise<void> {
-  while (!watch.isStopped) {
-    const outcome = await watch.poll();
-    if (outcome?.ok) await send(`event: state\ndata: ${valuesJson(outcome)}\n\n`);
-    else if (outcome === null || watch.failures < MAX_FAILURES) await send(UNCHANGED);
-    else return await send(event("failure", shownFailure(outcome)));
+async function follow(call: ConvertingCall, watch: KeyWatch, send: SendText): Promise<void> {
+  try {
+    while (!watch.isStopped) await nextEvent(call, watch).then(send);
+  } catch (error) {
+    if (!(error instanceof HttpError)) throw error;
+    await send(event("failure", shownFailure(error.failure)));
   }
+}
+
+/** Keeps no values once it has returned, because nothing pays for them then. @throws {HttpError} to end the stream */
+async function nextEvent(call: ConvertingCall, watch: KeyWatch): Promise<string | Uint8Array> {
+  const outcome = await watch.poll();
+  if (outcome?.ok) {
+    return await formatPaid(
+      call,
+      sizeOfOutcome(outcome),
+      () => valuesJson(outcome, "event: state\ndata: ", "\n\n"),
+    );
+  }
+  if (outcome === null || watch.failures < MAX_FAILURES) return UNCHANGED;
+  throw new HttpError(outcome);
 }

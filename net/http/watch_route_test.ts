@@ -2,7 +2,7 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals, fail } from "../../storage/util/testing/assert.ts";
 import type { HttpAnswer } from "./http_message.ts";
-import { sender } from "./testing/api.ts";
+import { sender, textOf } from "./testing/api.ts";
 import { simulatedHttp } from "./testing/simulated.ts";
 import { watchRoute } from "./watch_route.ts";
 
@@ -12,7 +12,7 @@ const OPTIONS = { seed: 1, node: { partitions: 4 } };
 function listen({ begin }: Pick<HttpAnswer, "begin">, taken: () => Promise<void> | void = () => {}) {
   const heard: string[] = [];
   const leave = begin!((text) => {
-    const [, name, data] = /^event: (\w+)\ndata: (.*)\n\n$/.exec(text) ?? [];
+    const [, name, data] = /^event: (\w+)\ndata: (.*)\n\n$/.exec(textOf(text)) ?? [];
     if (name === "state") {
       heard.push(JSON.parse(data!).values.map(({ value }: { value: string }) => value).join());
     } else if (name !== undefined) heard.push(name);

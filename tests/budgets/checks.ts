@@ -9,6 +9,7 @@ import { PORT } from "../../net/redis/testing/simulated.ts";
 import { concatBytes, decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { textOf } from "../../net/http/testing/api.ts";
 import type { BlockCounter } from "./block_counter.ts";
 import { type Input, PORT_ROWS, SERVED_ROWS, spaceFor } from "./largest_input.ts";
 import { type RequestRow, requestRows } from "./largest_requests.ts";
@@ -72,7 +73,7 @@ async function sendRequest(send: SendToNode, [line, expected, more]: RequestRow)
   assertEquals(status, expected, `${line.slice(0, 50)}: ${text.slice(0, 200)}`);
   if (begin === undefined) return text.length;
   const event = Promise.withResolvers<number>();
-  const stop = begin((text) => void (text.includes("data:") && event.resolve(text.length)), () => {});
+  const stop = begin((text) => void (textOf(text).includes("data:") && event.resolve(text.length)), () => {});
   return await event.promise.finally(stop);
 }
 

@@ -17,6 +17,7 @@ import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
 import { type Route, Routes } from "../route.ts";
 import { MemoryBudget, MemoryHold } from "../../../actors/runtime/memory_budget.ts";
+import type { Turns } from "../../../actors/runtime/actor.ts";
 
 /** A value, and the number of the write that made it. */
 interface Kept {
@@ -142,10 +143,24 @@ export interface TextAnswer extends Omit<HttpAnswer, "body"> {
   readonly text: string;
 }
 
+export function textOf(body: string | Uint8Array): string {
+  return typeof body === "string" ? body : decodeUtf8(body);
+}
+
+/** Gives every turn at once. */
+export const IDLE_TURNS: Turns = {
+  inSlice: (_, task) => task(),
+  askForLongTurn(_, onTurn) {
+    onTurn();
+    return { end() {} };
+  },
+};
+
 /** Returns a function that sends requests to these routes. */
 export function sender(
   all: readonly Route[],
   admission: Partial<Admission> = {},
+  turns: Turns = IDLE_TURNS,
 ): (method: string, target: string, more?: Asked) => Promise<TextAnswer> {
   const routes = new Routes(all);
   const rules: Admission = {
@@ -157,9 +172,9 @@ export function sender(
     ...admission,
   };
   return async (method, target, more = {}) => {
-    const answer = await answerTo(requestWith({ ...more, method, target }), routes, rules);
+    const answer = await answerTo(requestWith({ ...more, method, target }), routes, rules, turns);
     const { body = "", headers = {} } = answer;
-    return { ...answer, headers, text: typeof body === "string" ? body : decodeUtf8(body) };
+    return { ...answer, headers, text: textOf(body) };
   };
 }
 
