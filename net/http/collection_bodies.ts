@@ -26,7 +26,7 @@ import { isLarge } from "../../actors/messages/large_calls.ts";
 import { type ConvertingCall, inTurn } from "./conversion.ts";
 
 /** The most commas and opening brackets in a body. Sorting more members would take longer than a step. */
-export const MAX_PARTS = 100_000;
+export const MAX_PARTS = 50_000;
 
 interface TypedBytes {
   readonly value: Uint8Array;

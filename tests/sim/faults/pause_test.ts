@@ -128,13 +128,14 @@ testWithSubstitutes(
       }
     }
     substitute(membershipModule, () => ({ Membership: Deaf }));
-    const { news } = await largeAndHot();
+    const { news } = await longQueues();
     assert(news.some((line) => /suspect/.test(line)));
   },
 );
 
-Deno.test("FAULTS 64: a connection that needs over ten seconds for its data does not count as dead", async () => {
-  const { news, failures } = await watch(async ({ cluster, world }, failures) => {
+/** Forty clients each put 1 MiB at one node, over the same slow links. */
+function longQueues(): Promise<Watched> {
+  return watch(async ({ cluster, world }, failures) => {
     const clients = await Promise.all(Array.from({ length: 40 }, () => cluster.connect({ to: [0] })));
     Object.assign(world.network.faults, { delayMinMs: 90, delayMaxMs: 110 });
     const value = new Uint8Array(2 ** 20);
@@ -144,6 +145,10 @@ Deno.test("FAULTS 64: a connection that needs over ten seconds for its data does
       clients.map((client, index) => put(client, index).catch((error) => failures.push(String(error)))),
     );
   });
+}
+
+Deno.test("FAULTS 64: a connection that needs over ten seconds for its data does not count as dead", async () => {
+  const { news, failures } = await longQueues();
   assertEquals([news, failures], [[], []]);
 });
 
