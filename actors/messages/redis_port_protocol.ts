@@ -52,7 +52,7 @@ const query = record({
 export type SubscriptionQuery = Infer<typeof query>;
 
 const report = record({
-  found: nullable(list(record({ name: channel, count: integer(1) }), 2 * LIMITS.subscriptions)),
+  found: nullable(list(record({ name: channel, count: integer(1) }), LIMITS.reportedChannels)),
 });
 /** The names that a query has found, each with its number of subscribers; null if the query was too costly. */
 export type SubscriptionReport = Infer<typeof report>;

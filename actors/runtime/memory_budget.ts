@@ -16,6 +16,8 @@
  *
  * Published messages cannot wait. They borrow from the reserve, and the Redis port drops them when it is full. Traffic
  * between nodes does not use this budget, so clients cannot hold up replication.
+ *
+ * Subscriptions may stay for days, so no request waits for their bytes. They only leave less room for messages.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
@@ -77,6 +79,8 @@ export interface MemoryWait {
 export class MemoryBudget {
   /** The size of the reserve, and so the limit of one request with its reply. */
   readonly maxRequestBytes: number;
+  /** The bytes of the subscriptions of the Redis port. */
+  subscriptionBytes = 0;
   readonly #accounts = new Set<MemoryAccount>();
   /** The waits of each account. The account whose last turn is longest ago comes first. */
   readonly #waits = new Map<MemoryAccount, MemoryWait[]>();
@@ -98,7 +102,7 @@ export class MemoryBudget {
   status(): MemoryStatus {
     return {
       maxBytes: this.maxBytes,
-      usedBytes: this.#accountBytes + this.#messageBytes,
+      usedBytes: this.#accountBytes + this.#messageBytes + this.subscriptionBytes,
       waiting: this.#waits.values().reduce((sum, { length }) => sum + length, 0),
       refused: this.#refused,
     };
@@ -121,8 +125,12 @@ export class MemoryBudget {
     if (sizeBytes < 0) this.#planTurns();
   }
 
+  get maxSubscriptionBytes(): number {
+    return Math.floor(this.maxBytes / 4);
+  }
+
   get hasRoomForMessages(): boolean {
-    return this.#messageBytes + this.#finisherBytes < this.maxRequestBytes;
+    return this.#messageBytes + this.subscriptionBytes + this.#finisherBytes < this.maxRequestBytes;
   }
 
   // --- for accounts and holds ------------------------------------------------------------------------------

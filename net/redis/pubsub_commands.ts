@@ -7,18 +7,22 @@
 import { type Arguments, parsePattern, word } from "../../actors/datatypes/arguments.ts";
 import { bulk, EncodedReply, Push, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import { MAX_COUNTED, type SubscriptionQuery } from "../../actors/messages/redis_port_protocol.ts";
+import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { mayDo, type Role } from "../../actors/messages/users.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { isToReplica } from "./cluster_commands.ts";
 import type { CommandCall } from "./command_table.ts";
+import { replyBytesOf } from "./gather.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import { isSentinelEvent } from "./sentinel_commands.ts";
 import type { Session } from "./session.ts";
-import { type SubscriptionKind, TOPIC_STEPS } from "./subscriptions.ts";
+import { stepsOf, type SubscriptionKind } from "./subscriptions.ts";
 
 /** The reply of a command that has pushed its confirmations. */
 const NO_REPLY = new EncodedReply(new Uint8Array(0));
+/** A survey of all topics holds this much memory while it runs, for their names as bytes and as text. */
+const SURVEY_BYTES = 2 * LIMITS.valueBytes;
 /** A command that pushes confirmations runs alone, so that they come after the replies to all earlier commands. */
 const CONFIRMED = {
   runsAlone: true,
@@ -106,6 +110,18 @@ function confirm(client: Session, verb: string, kind: SubscriptionKind, name: Ui
   );
 }
 
+/** Calls `visit` for each name, in slices, while the connection is open. */
+function eachName(
+  client: Session,
+  names: Iterable<Uint8Array>,
+  visit: (name: Uint8Array) => void,
+): Promise<void> | undefined {
+  return client.server.slices.each(names, (name) => {
+    if (!client.isClosed) visit(name);
+    return stepsOf(name);
+  });
+}
+
 function subscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand {
   return {
     arity: -2,
@@ -113,16 +129,19 @@ function subscribing(verb: string, kind: SubscriptionKind, summary: string): Red
     summary,
     async run(client, names) {
       const { relay, subscriptions } = client.server;
-      // A pattern needs no rights: it delivers only the messages of the channels that the user may read.
-      for (const name of names) kind === "pattern" ? checkLength(name) : checkChannel(client, "read", name);
-      for (const name of names) refuseNotifications(kind, name);
+      const checkRoom = subscriptions.roomCheck(client, kind);
+      await eachName(client, names, (name) => {
+        // A pattern needs no rights: it delivers only the messages of the channels that the user may read.
+        kind === "pattern" ? checkLength(name) : checkChannel(client, "read", name);
+        refuseNotifications(kind, name);
+        checkRoom(name);
+      });
       await relay.introduce();
-      if (client.isClosed) return NO_REPLY;
-      subscriptions.checkRoom(client, kind, names);
-      for (const name of names) {
+      // If other clients take the room meanwhile, an error follows the confirmations so far.
+      await eachName(client, names, (name) => {
         subscriptions.add(client, kind, name);
         confirm(client, verb, kind, name);
-      }
+      });
       return NO_REPLY;
     },
   };
@@ -133,14 +152,14 @@ function unsubscribing(verb: string, kind: SubscriptionKind, summary: string): R
     arity: -1,
     ...CONFIRMED,
     summary,
-    run(client, given) {
+    async run(client, given) {
       const { subscriptions } = client.server;
       const names = given.length > 0 ? given : subscriptions.namesOf(client, kind);
-      if (names.length === 0) confirm(client, verb, kind, null);
-      for (const name of names) {
+      if (given.length === 0 && subscriptions.countOf(client, kind) === 0) confirm(client, verb, kind, null);
+      await eachName(client, names, (name) => {
         subscriptions.remove(client, kind, name);
         confirm(client, verb, kind, name);
-      }
+      });
       return NO_REPLY;
     },
   };
@@ -163,10 +182,28 @@ async function survey(
     await server.slices.each(found, ({ name, count }) => {
       const id = decodeLatin1(name);
       topics.set(id, { name, count: count + (topics.get(id)?.count ?? 0) });
-      return TOPIC_STEPS + name.length;
+      return stepsOf(name);
     });
   }
   return topics;
+}
+
+/** Returns the names that a {@link survey} of all topics finds. It first waits for memory. */
+async function surveyNames(
+  client: Session,
+  kind: SubscriptionKind,
+  pattern: Uint8Array | null,
+): Promise<Uint8Array[]> {
+  const hold = client.holdOf();
+  const grant = await hold.take(SURVEY_BYTES);
+  if (grant !== "granted") throw new ReplyError(`ERR ${memoryFailure(hold, grant).message}`);
+  try {
+    const names = Array.from((await survey(client, { kind, pattern })).values(), ({ name }) => name);
+    hold.add(replyBytesOf(names));
+    return names;
+  } finally {
+    hold.add(-SURVEY_BYTES);
+  }
 }
 
 function listing(kind: SubscriptionKind, summary: string): RedisCommand {
@@ -177,11 +214,7 @@ function listing(kind: SubscriptionKind, summary: string): RedisCommand {
         `ERR unknown subcommand or wrong number of arguments for '${name}'. Try PUBSUB HELP.`,
       );
     }
-    const topics = await survey(client, {
-      kind,
-      pattern: pattern === undefined ? null : parsePattern(pattern),
-    });
-    return [...topics.values()].map(({ name }) => name);
+    return await surveyNames(client, kind, pattern === undefined ? null : parsePattern(pattern));
   });
 }
 
@@ -216,7 +249,7 @@ export const PUBSUB: Commands = {
     channels: alone(listing("channel", "Returns the channels that have subscribers. Option: a pattern.")),
     numsub: alone(counting("channel", "Returns how many subscribers each channel has in the cluster.")),
     numpat: alone(keyless(2, "Returns the number of different patterns in the cluster.", async (client) => {
-      return (await survey(client, { kind: "pattern" })).size;
+      return (await surveyNames(client, "pattern", null)).length;
     })),
     shardchannels: alone(listing("shard", "Like CHANNELS, for shard channels.")),
     shardnumsub: alone(counting("shard", "Like NUMSUB, for shard channels.")),

@@ -24,6 +24,7 @@ import { MessageRelay } from "./relay.ts";
 import { ScriptCache } from "./script_cache.ts";
 import { Session } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
+import { SUBSCRIBER_WRITES_PER_TURN } from "./turns.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
@@ -129,8 +130,9 @@ export class RedisServer {
   readonly relay: MessageRelay;
   readonly scripts: ScriptCache;
   readonly stalls: Stalls;
-  /** Keys and channels are matched with patterns in these slices. */
+  /** Keys and channels are matched with patterns in these slices, and subscriptions are served. */
   readonly slices: Slices;
+  readonly subscriberWrites: Slices;
   /** FLUSHDB and FLUSHALL delete one page of keys at a time, however many clients send them. */
   readonly flushes: Semaphore = new Semaphore(1);
   readonly sessions = new Set<Session>();
@@ -173,6 +175,7 @@ export class RedisServer {
           .then(({ after }) => after, () => null),
     });
     this.slices = new Slices(environment.clock, SLICE_STEPS);
+    this.subscriberWrites = new Slices(environment.clock, SUBSCRIBER_WRITES_PER_TURN);
     this.subscriptions = new Subscriptions(
       this.slices,
       new MessagePool(options.memory),

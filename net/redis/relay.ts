@@ -33,7 +33,7 @@ import { type MessagePool, SHARED_OVERHEAD_BYTES, SharedBytes, unpinned } from "
 
 /** A batch takes no further message when it has this size. */
 const BATCH_BYTES = 1024 * 1024;
-/** A port drops further batches while messages of this size wait to be matched with its patterns. */
+/** A port drops further batches while messages of this size wait for delivery. */
 const MAX_UNDELIVERED_BYTES = 16 * BATCH_BYTES;
 /** For how many senders a port remembers the last batch. Each restart of a member's port makes a new sender. */
 const MAX_SENDERS = 4 * LIMITS.members;

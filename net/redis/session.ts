@@ -35,7 +35,7 @@ import { type CommandCall, findCommand } from "./command_table.ts";
 import { runTogether, sharedKeyOf } from "./data_commands.ts";
 import type { Transaction, WatchedKey } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
-import { beginInTurn, writeInTurn } from "./turns.ts";
+import { beginInTurn, inSubscribersTurn, writeInTurn } from "./turns.ts";
 import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
@@ -478,13 +478,9 @@ export class Session {
   async #flush(): Promise<void> {
     try {
       while (this.unreadBytes > 0 && !this.#isClosed) {
-        const bytes = this.#output.take();
-        for (let at = 0; at < bytes.length;) {
-          const count = await writeInTurn(this, bytes.subarray(at));
-          at += count;
-          this.account.movedBytes += count;
-          this.#lastActiveAt = this.server.environment.clock.now();
-        }
+        await (this.#output.sharedBytes > 0
+          ? inSubscribersTurn(this, () => this.#writeNext())
+          : this.#writeNext());
         this.#output.sent();
         this.#onOutput();
       }
@@ -494,6 +490,16 @@ export class Session {
     } finally {
       this.isFlushing = false;
       this.#wake();
+    }
+  }
+
+  async #writeNext(): Promise<void> {
+    const bytes = this.#output.take();
+    for (let at = 0; at < bytes.length;) {
+      const count = await writeInTurn(this, bytes.subarray(at));
+      at += count;
+      this.account.movedBytes += count;
+      this.#lastActiveAt = this.server.environment.clock.now();
     }
   }
 

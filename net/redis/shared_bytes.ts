@@ -10,6 +10,7 @@ const READER_OVERHEAD_BYTES = 16;
 export class MessagePool {
   /** The pool may always have this size, so that a large request costs no healthy receiver its messages. */
   readonly minBytes: number;
+  subscriptionBytes = 0;
   #sizeBytes = 0;
   #isClosed = false;
 
@@ -27,7 +28,14 @@ export class MessagePool {
     this.budget.addMessages(sizeBytes);
   }
 
+  addSubscriptions(sizeBytes: number): void {
+    if (this.#isClosed) return;
+    this.subscriptionBytes += sizeBytes;
+    this.budget.subscriptionBytes += sizeBytes;
+  }
+
   close(): void {
+    this.addSubscriptions(-this.subscriptionBytes);
     this.add(-this.#sizeBytes);
     this.#isClosed = true;
   }

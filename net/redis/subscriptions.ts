@@ -1,4 +1,10 @@
-/** The subscriptions of this node's Redis clients, and the delivery of published messages to them. */
+/**
+ * The subscriptions of this node's Redis clients, and the delivery of published messages to them.
+ *
+ * All loops over topics or their subscribers run in slices, so the subscriptions may change during a delivery. Each
+ * subscription has a serial number, and a delivery skips those that are younger than itself. So a client that
+ * subscribes anew does not get the message twice.
+ */
 
 import { costOf, matches, maxStepsOf } from "../../actors/datatypes/glob.ts";
 import { bulk, EncodedReply, Push, ReplyError, ReplyWriter } from "../../actors/datatypes/reply.ts";
@@ -23,15 +29,35 @@ export type Receiver = Pick<Session, "user" | "protocol" | "unreadBytes" | "remo
 /** A channel or a pattern that has subscribers. */
 interface Topic {
   readonly name: Uint8Array;
-  readonly receivers: Set<Receiver>;
+  /** The serial number of its first subscription. */
+  readonly serial: number;
+  /** The serial number of each subscription, in rising order. */
+  readonly subscribers: Map<Subscriber, number>;
 }
 
-/** A connection gets this many cheap subscriptions beyond the node's limits, because Sentinel clients need some. */
-const GRANTED_SUBSCRIPTIONS = 16;
+/** The subscriptions of one connection. */
+interface Subscriber extends Record<SubscriptionKind, Set<Topic>> {
+  /** Null once the subscriptions have ended, and only wait for their removal. */
+  client: Receiver | null;
+  /** The memory that the subscriptions would take if no other connection shared their topics. */
+  sizeBytes: number;
+}
+
+/** A job yields the steps of each piece of work before it does that work. */
+type Job = Generator<number, void>;
+
+/** The memory of a subscription, and that of a topic without its name. */
+const SUBSCRIPTION_BYTES = 128, TOPIC_BYTES = 512;
+/** A connection gets cheap subscriptions of this size beyond the node's limits, because Sentinel clients need some. */
+const GRANTED_BYTES = 8 * 1024;
 /** How many bytes a query of PUBSUB CHANNELS may compare at one node. That takes less than a second. */
 const MAX_QUERY_STEPS = 100_000_000;
 /** Looking at a topic takes as long as this many steps of a match. */
-export const TOPIC_STEPS = 100;
+const TOPIC_STEPS = 100;
+/** The steps of queueing a short message for one subscriber, and those of disconnecting a subscriber. */
+const PUSH_STEPS = 25, DROP_STEPS = 25_000;
+/** A longer message costs more steps, so that the writes to the sockets keep up with the publishers. */
+const BYTES_PER_STEP = 2, MAX_PUSH_STEPS = 8_192;
 const LINE_END = bulk("\r\n");
 const NO_PAYLOAD = new EncodedReply(new Uint8Array(0));
 const MESSAGE = bulk("message"), PATTERN_MESSAGE = bulk("pmessage"), SHARD_MESSAGE = bulk("smessage");
@@ -44,10 +70,10 @@ export class Subscriptions {
     shard: new Map(),
   };
   /** The topics of each open connection that has ever subscribed. */
-  readonly #receivers = new Map<Receiver, Record<SubscriptionKind, Set<Topic>>>();
+  readonly #receivers = new Map<Receiver, Subscriber>();
   /** The last message of each source whose messages wait for slices. */
   readonly #delivering = new Map<unknown, Promise<number>>();
-  #count = 0;
+  #serial = 0;
   /** The sum of {@link costOf} over all patterns. */
   #patternCost = 0;
 
@@ -69,75 +95,115 @@ export class Subscriptions {
     return kind === undefined ? own.channel.size + own.pattern.size + own.shard.size : own[kind].size;
   }
 
-  namesOf(client: Receiver, kind: SubscriptionKind): Uint8Array[] {
-    return [...this.#receivers.get(client)?.[kind] ?? []].map(({ name }) => name);
+  *namesOf(client: Receiver, kind: SubscriptionKind): Iterable<Uint8Array> {
+    for (const { name } of this.#receivers.get(client)?.[kind] ?? []) yield name;
   }
 
-  /** @throws {ReplyError} if these further subscriptions of a client would exceed a limit of the node */
-  checkRoom(client: Receiver, kind: SubscriptionKind, names: readonly Uint8Array[]): void {
-    const topics = this.#topics[kind];
-    const added = [...new Map(names.map((name) => [decodeLatin1(name), name]))]
-      .filter(([id]) => !topics.get(id)?.receivers.has(client));
-    const costs = kind === "pattern"
-      ? added.filter(([id]) => !topics.has(id)).map(([, name]) => costOf(name))
-      : [];
-    const isGranted = this.countOf(client) + added.length <= GRANTED_SUBSCRIPTIONS;
-    if (added.length === 0 || isGranted && costs.every((cost) => cost === 1)) return;
-    if (this.#count + added.length > LIMITS.subscriptions) {
-      throw new ReplyError(
-        `ERR the clients of a node may have at most ${LIMITS.subscriptions} subscriptions`,
-      );
-    }
-    if (costs.length > 0 && costs.reduce((sum, cost) => sum + cost, this.#patternCost) > LIMITS.patternCost) {
-      throw new ReplyError(
-        `ERR the patterns of a node may cost at most ${LIMITS.patternCost}: ` +
-          "each pattern costs 1, and 1 more for each byte after its first *",
-      );
-    }
+  /**
+   * Returns a function to call with each further subscription that a client wants. It throws a {@link ReplyError} when
+   * these subscriptions together would exceed a limit.
+   */
+  roomCheck(client: Receiver, kind: SubscriptionKind): (name: Uint8Array) => void {
+    const { maxSubscriptionBytes: maxBytes } = this.pool.budget;
+    const own = this.#receivers.get(client);
+    const seen = new Set<string>();
+    let ownBytes = own?.sizeBytes ?? 0, addedBytes = 0, addedCost = 0;
+    return (name) => {
+      const id = decodeLatin1(name);
+      const topic = this.#topics[kind].get(id);
+      if (seen.has(id) || topic && own?.[kind].has(topic)) return;
+      seen.add(id);
+      const cost = kind === "pattern" && !topic ? costOf(name) : 0;
+      addedCost += cost;
+      addedBytes += topic ? SUBSCRIPTION_BYTES : sizeOf(name);
+      ownBytes += sizeOf(name);
+      if (ownBytes <= GRANTED_BYTES && cost <= 1) return;
+      if (ownBytes > maxBytes / 2 || this.pool.subscriptionBytes + addedBytes > maxBytes) {
+        throw new ReplyError(
+          `ERR the subscriptions of a node may take at most ${maxBytes} bytes, and those of one connection half of ` +
+            "that; use fewer channels, or raise the setting memory",
+        );
+      }
+      if (cost > 0 && this.#patternCost + addedCost > LIMITS.patternCost) {
+        throw new ReplyError(
+          `ERR the patterns of a node may cost at most ${LIMITS.patternCost}: ` +
+            "each pattern costs 1, and 1 more for each byte after its first *",
+        );
+      }
+    };
   }
 
+  /** @throws {ReplyError} if the subscription would exceed a limit */
   add(client: Receiver, kind: SubscriptionKind, name: Uint8Array): void {
-    let own = this.#receivers.get(client);
-    if (own === undefined) {
-      this.#receivers.set(client, own = { channel: new Set(), pattern: new Set(), shard: new Set() });
-    }
+    this.roomCheck(client, kind)(name);
+    const own = this.#receivers.get(client) ?? this.#register(client);
     const id = decodeLatin1(name);
     let topic = this.#topics[kind].get(id);
+    if (topic?.subscribers.has(own)) return;
+    const serial = ++this.#serial;
+    this.pool.addSubscriptions(topic ? SUBSCRIPTION_BYTES : sizeOf(name));
     if (topic === undefined) {
       // The name is copied, because it would keep its whole slab in memory.
-      this.#topics[kind].set(id, topic = { name: name.slice(), receivers: new Set() });
+      this.#topics[kind].set(id, topic = { name: name.slice(), serial, subscribers: new Map() });
       if (kind === "pattern") this.#patternCost += costOf(name);
     }
-    if (!topic.receivers.has(client)) this.#count++;
-    topic.receivers.add(client);
+    topic.subscribers.set(own, serial);
     own[kind].add(topic);
+    own.sizeBytes += sizeOf(name);
   }
 
   remove(client: Receiver, kind: SubscriptionKind, name: Uint8Array): void {
-    const id = decodeLatin1(name);
-    const topic = this.#topics[kind].get(id);
-    if (!topic?.receivers.delete(client)) return;
-    this.#count--;
-    this.#receivers.get(client)![kind].delete(topic);
-    if (topic.receivers.size > 0) return;
-    this.#topics[kind].delete(id);
-    if (kind === "pattern") this.#patternCost -= costOf(name);
+    const own = this.#receivers.get(client), topic = this.#topics[kind].get(decodeLatin1(name));
+    if (own && topic) this.#remove(own, kind, topic);
   }
 
+  /** Ends all subscriptions of a client at once. Their memory comes back in slices. */
   removeAll(client: Receiver): void {
-    for (const kind of ["channel", "pattern", "shard"] as const) {
-      for (const name of this.namesOf(client, kind)) this.remove(client, kind, name);
-    }
+    if (!this.#receivers.has(client)) return;
+    this.forget(client);
+    // The client may still have unread messages, so `#dropSlowest` must find it.
+    this.#register(client);
   }
 
   /** Forget a client whose connection is closed. */
   forget(client: Receiver): void {
-    this.removeAll(client);
+    const own = this.#receivers.get(client);
+    if (own === undefined) return;
     this.#receivers.delete(client);
+    own.client = null;
+    for (const kind of ["channel", "pattern", "shard"] as const) {
+      void this.slices.each(own[kind], (topic) => {
+        this.#remove(own, kind, topic);
+        return stepsOf(topic.name);
+      });
+    }
+  }
+
+  #register(client: Receiver): Subscriber {
+    const own: Subscriber = {
+      client,
+      sizeBytes: 0,
+      channel: new Set(),
+      pattern: new Set(),
+      shard: new Set(),
+    };
+    this.#receivers.set(client, own);
+    return own;
+  }
+
+  #remove(own: Subscriber, kind: SubscriptionKind, topic: Topic): void {
+    const { name, subscribers } = topic;
+    if (!subscribers.delete(own)) return;
+    own[kind].delete(topic);
+    own.sizeBytes -= sizeOf(name);
+    this.pool.addSubscriptions(subscribers.size > 0 ? -SUBSCRIPTION_BYTES : -sizeOf(name));
+    if (subscribers.size > 0) return;
+    this.#topics[kind].delete(decodeLatin1(name));
+    if (kind === "pattern") this.#patternCost -= costOf(name);
   }
 
   /**
-   * Send a message to its subscribers at this node. Returns how many subscriptions got it. Many patterns take several
+   * Send a message to its subscribers at this node. Returns how many subscriptions got it. This may take several
    * slices. The later messages of the same `source` then wait, so that they stay in order.
    */
   deliver(message: Publication, source?: unknown): number | Promise<number> {
@@ -147,25 +213,54 @@ export class Subscriptions {
     return count.finally(() => this.#delivering.get(source) === count && this.#delivering.delete(source));
   }
 
-  #deliver({ channel, payload, isSharded }: Publication): number | Promise<number> {
-    const topic = this.#topics[isSharded ? "shard" : "channel"].get(decodeLatin1(channel));
+  #deliver(message: Publication): number | Promise<number> {
+    let count = 0;
+    return this.slices.each(this.#delivery(message, () => count++), (steps) => steps)?.then(() => count) ??
+      count;
+  }
+
+  *#delivery({ channel, payload, isSharded }: Publication, onPushed: () => void): Job {
+    const lastSerial = this.#serial;
+    const pushSteps = Math.min(
+      MAX_PUSH_STEPS,
+      PUSH_STEPS + (channel.length + payload.length) / BYTES_PER_STEP,
+    );
     // All topics and both versions of the protocol share the payload.
     let body: SharedBytes | undefined;
-    const bodyOf = () =>
-      body ??= new SharedBytes(this.pool, concatBytes(lengthLine(payload), payload, LINE_END));
-    if (this.pool.isFull) this.#dropSlowest();
-    let count = topic
-      ? this.#push(topic, channel, [isSharded ? SHARD_MESSAGE : MESSAGE, channel], bodyOf)
-      : 0;
-    if (isSharded || this.#topics.pattern.size === 0) return count;
-    // The copy keeps a pattern that is subscribed anew between two slices from getting the message twice.
-    const matching = this.slices.each([...this.#topics.pattern.values()], (pattern) => {
-      if (matches(pattern.name, channel)) {
-        count += this.#push(pattern, channel, [PATTERN_MESSAGE, pattern.name, channel], bodyOf);
+    for (const [topic, isPattern] of this.#candidates(channel, isSharded)) {
+      if (topic.serial > lastSerial) break;
+      yield TOPIC_STEPS + (isPattern ? maxStepsOf(topic.name, channel) : 0);
+      if (isPattern && !matches(topic.name, channel)) continue;
+      if (body === undefined) yield* this.#dropSlowest();
+      const names = isPattern
+        ? [PATTERN_MESSAGE, topic.name, channel]
+        : [isSharded ? SHARD_MESSAGE : MESSAGE, channel];
+      const encoded: (readonly [head: SharedBytes, body: SharedBytes] | undefined)[] = [];
+      for (const [subscriber, serial] of topic.subscribers) {
+        if (serial > lastSerial) break;
+        yield pushSteps;
+        const { client } = subscriber;
+        if (client === null || !topic.subscribers.has(subscriber)) continue;
+        const { user, protocol, unreadBytes } = client;
+        if (user !== null && !(this.isCurrent(user) && mayDo(user, "read", channel))) continue;
+        body ??= new SharedBytes(this.pool, concatBytes(lengthLine(payload), payload, LINE_END));
+        const parts = encoded[protocol] ??= [new SharedBytes(this.pool, encodeHead(names, protocol)), body];
+        if (unreadBytes + parts[0].bytes.length + body.bytes.length > LIMITS.subscriberOutputBytes) {
+          yield DROP_STEPS;
+          this.#dropSlow(client);
+        } else {
+          client.pushShared(parts);
+          onPushed();
+        }
       }
-      return maxStepsOf(pattern.name, channel);
-    });
-    return matching?.then(() => count) ?? count;
+    }
+  }
+
+  /** Yields the topic of a channel, and then the patterns that may match it, oldest first. */
+  *#candidates(channel: Uint8Array, isSharded: boolean): Iterable<[topic: Topic, isPattern: boolean]> {
+    const topic = this.#topics[isSharded ? "shard" : "channel"].get(decodeLatin1(channel));
+    if (topic) yield [topic, false];
+    if (!isSharded) { for (const pattern of this.#topics.pattern.values()) yield [pattern, true]; }
   }
 
   /** Returns the topics that a query asks for, each with the number of its subscribers. */
@@ -174,13 +269,14 @@ export class Subscriptions {
     const named = names && new Set(names.flatMap((name) => topics.get(decodeLatin1(name)) ?? []));
     const found: { name: Uint8Array; count: number }[] = [];
     let allSteps = 0, sizeBytes = 0;
-    const isTooMuch = () => allSteps > MAX_QUERY_STEPS || sizeBytes > LIMITS.valueBytes;
-    await this.slices.each(named ?? topics.values().take(topics.size), ({ name, receivers }) => {
+    const isTooMuch = () =>
+      allSteps > MAX_QUERY_STEPS || sizeBytes > LIMITS.valueBytes || found.length > LIMITS.reportedChannels;
+    await this.slices.each(named ?? topics.values().take(topics.size), ({ name, subscribers }) => {
       if (isTooMuch() || !mayDo({ role: "read", prefixes }, "read", name)) return TOPIC_STEPS;
       const steps = pattern === null ? 0 : maxStepsOf(pattern, name);
       allSteps += steps;
       if (pattern === null || matches(pattern, name)) {
-        found.push({ name, count: receivers.size });
+        found.push({ name, count: subscribers.size });
         sizeBytes += name.length;
       }
       return TOPIC_STEPS + steps;
@@ -197,40 +293,17 @@ export class Subscriptions {
     }
   }
 
-  #push(
-    { receivers }: Topic,
-    channel: Uint8Array,
-    names: readonly Uint8Array[],
-    bodyOf: () => SharedBytes,
-  ): number {
-    const encoded: (readonly [head: SharedBytes, body: SharedBytes] | undefined)[] = [];
-    let count = 0;
-    for (const client of receivers) {
-      const { user, protocol } = client;
-      if (user !== null && !(this.isCurrent(user) && mayDo(user, "read", channel))) continue;
-      const message = encoded[protocol] ??= [
-        new SharedBytes(this.pool, encodeHead(names, protocol)),
-        bodyOf(),
-      ];
-      if (
-        client.unreadBytes + message[0].bytes.length + message[1].bytes.length > LIMITS.subscriberOutputBytes
-      ) {
-        this.#dropSlow(client);
-        continue;
-      }
-      client.pushShared(message);
-      count++;
-    }
-    return count;
-  }
-
   /** Disconnects the subscribers with the most unread bytes, until there is room for messages again. */
-  #dropSlowest(): void {
-    const clients = [...this.#receivers.keys()].sort((a, b) => a.unreadBytes - b.unreadBytes);
-    while (this.pool.isFull && clients.length > 0) this.#dropSlow(clients.pop()!);
+  *#dropSlowest(): Job {
+    while (this.pool.isFull) {
+      yield DROP_STEPS;
+      if (!this.pool.isFull || this.#receivers.size === 0) return;
+      this.#dropSlow(this.#receivers.keys().reduce((a, b) => a.unreadBytes > b.unreadBytes ? a : b));
+    }
   }
 
   #dropSlow(client: Receiver): void {
+    if (!this.#receivers.has(client)) return;
     this.onSlow(client);
     this.#drop(client);
   }
@@ -239,6 +312,16 @@ export class Subscriptions {
     this.forget(client);
     client.close();
   }
+}
+
+/** Returns the steps of checking, adding or removing a topic. */
+export function stepsOf(name: Uint8Array): number {
+  return 2 * TOPIC_STEPS + name.length;
+}
+
+/** Returns the memory of a topic with one subscription. The name is kept as bytes and as text. */
+function sizeOf(name: Uint8Array): number {
+  return SUBSCRIPTION_BYTES + TOPIC_BYTES + 2 * name.length;
 }
 
 function lengthLine({ length }: Uint8Array): Uint8Array {

@@ -1,6 +1,5 @@
 import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { Slices } from "../../actors/runtime/slices.ts";
-import { RealClock } from "../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
@@ -26,21 +25,23 @@ class Stuck extends ReplyOutput {
   }
 }
 
-function setUp() {
+function setUp(sliceSteps = Infinity) {
+  const timers: (() => void)[] = [];
+  const after = (_: number, task: () => void) => (timers.push(task), { cancel() {} });
   const memory = new MemoryBudget(fake().clock);
   const subscriptions = new Subscriptions(
-    new Slices(new RealClock(), Infinity),
+    new Slices({ after }, sliceSteps),
     new MessagePool(memory),
     () => true,
     () => {},
   );
   const subscribe = (kind: SubscriptionKind, texts: readonly string[], client = new Stuck()) => {
     const names = texts.map(encodeUtf8);
-    subscriptions.checkRoom(client, kind, names);
+    names.forEach(subscriptions.roomCheck(client, kind));
     for (const name of names) subscriptions.add(client, kind, name);
     return client;
   };
-  return { memory, subscriptions, subscribe };
+  return { timers, memory, subscriptions, subscribe };
 }
 
 Deno.test("the unread messages of all subscribers together are limited, and the slowest are disconnected", () => {
@@ -72,14 +73,44 @@ Deno.test("costly patterns are limited, but a Sentinel client can always subscri
   subscribe("pattern", ["*a"]);
 });
 
-Deno.test("the subscriptions of a node are limited, and so is the work of a query", async () => {
+const rooms = (count: number, prefix = "room", length = 0) =>
+  Array.from({ length: count }, (_, i) => `${prefix}${i}`.padEnd(length));
+
+Deno.test("subscriptions are limited by bytes, one connection gets half, and the bytes come back in slices", () => {
+  const { timers, memory, subscriptions, subscribe } = setUp(250_000);
+  const refuse = (names: string[], client?: Stuck) =>
+    assertThrows(() => subscribe("channel", names, client), ReplyError, "at most 16777216 bytes");
+  refuse(rooms(3_121, "a", 1024));
+  const greedy = ["a", "b"].map((prefix) => subscribe("channel", rooms(3_120, prefix, 1024)));
+  subscribe("channel", rooms(1, "a", 1024), greedy[0]);
+  refuse(rooms(4, "c", 1024));
+  const sentinel = subscribe("channel", rooms(12, "+switch-master"));
+  for (const client of [...greedy, sentinel]) subscriptions.forget(client);
+  assert(memory.status().usedBytes > memory.maxSubscriptionBytes * 0.9);
+  for (const task of timers) task();
+  assertEquals(memory.status().usedBytes, 0);
+});
+
+Deno.test("a message reaches many subscribers in slices: each at most once, and none that has left", async () => {
+  const { timers, subscriptions, subscribe } = setUp(1_000);
+  const clients = rooms(200).map(() => subscribe("channel", ["c"]));
+  const channel = encodeUtf8("c");
+  const count = subscriptions.deliver({ channel, payload: channel, isSharded: false });
+  const next = clients.findIndex(({ unreadBytes }) => unreadBytes === 0);
+  assert(next > 0 && next < 50, `${next} clients in the first slice`);
+  for (const at of [0, next]) subscriptions.remove(clients[at]!, "channel", channel);
+  subscribe("channel", ["c"], clients[0]);
+  subscriptions.removeAll(clients[next + 1]!);
+  for (const task of timers) task();
+  assertEquals(await count, 198);
+  assertEquals([0, next, next + 1].map((at) => clients[at]!.unreadBytes), [clients[1]!.unreadBytes, 0, 0]);
+});
+
+Deno.test("the work of a query is limited", async () => {
   const { subscriptions, subscribe } = setUp();
-  const greedy = subscribe("channel", Array.from({ length: LIMITS.subscriptions }, (_, i) => `room${i}`));
-  assertThrows(() => subscribe("channel", ["more"], greedy), ReplyError, "at most 100000 subscriptions");
-  subscribe("channel", ["room0"], greedy);
-  subscribe("channel", ["+switch-master"]);
+  subscribe("channel", rooms(10_000, "a-large-room"));
   const found = async (pattern: string) =>
     (await subscriptions.report({ kind: "channel", names: null, pattern: encodeUtf8(pattern), prefixes: [] }))
       .found;
-  assertEquals([(await found("*m9999?"))?.length, await found("*".padEnd(1024, "a"))], [10, null]);
+  assertEquals([(await found("*m999?"))?.length, await found("*".padEnd(1024, "a"))], [10, null]);
 });

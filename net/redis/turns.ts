@@ -9,6 +9,15 @@ export const MAX_SHORT_WORDS = 4_096;
 /** The operating system copies the bytes during a write. So longer output is written in pieces. */
 const PIECE_BYTES = 128 * 1024;
 
+/** The writes to all subscribers take turns as this one client, so that a command waits for at most one of them. */
+const SUBSCRIBERS = -1;
+
+/**
+ * Deno completes about 128 socket operations in one turn (Tokio's cooperative budget). Further writes would queue up
+ * there, ahead of the reads of other clients.
+ */
+export const SUBSCRIBER_WRITES_PER_TURN = 64;
+
 /** Names a connection at all nodes. Ports start at different times, so their numbers rarely meet, which is harmless. */
 export function clientNumberOf({ id, server }: Session): number {
   return (server.startedAt * 2 ** 20 + id) >>> 0;
@@ -42,4 +51,10 @@ export function beginInTurn<T>(client: Session, wordCount: number, begin: () => 
 export function writeInTurn(client: Session, bytes: Uint8Array): Promise<number> {
   if (!isLarge(bytes.length)) return client.connection.write(bytes);
   return inSlice(client, () => client.connection.write(bytes.subarray(0, PIECE_BYTES)));
+}
+
+/** Runs a task that writes published messages. Further messages gather while it waits, and share the write. */
+export async function inSubscribersTurn<T>({ server }: Session, task: () => T): Promise<T> {
+  await server.subscriberWrites.take(1);
+  return await server.context.turns.inSlice(SUBSCRIBERS, task);
 }

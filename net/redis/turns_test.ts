@@ -4,8 +4,9 @@ import { sleep } from "../../storage/env/sleep.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { substitute, substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import type { Cluster } from "../cluster/cluster.ts";
+import { ReplyOutput } from "./output.ts";
 import type { Answer } from "./testing/redis_client.ts";
 import { simulated } from "./testing/simulated.ts";
 
@@ -153,4 +154,30 @@ testWithSubstitutes(
       assertEquals(await client.pipeline([mset, "GET many1"]), ["OK", "9999"]);
       assert(Map.groupBy(events, (event) => event).values().every(({ length }) => length < 5_000));
     }),
+);
+
+testWithSubstitutes(
+  "during slow writes to many subscribers, a PING waits for a few slices, and messages keep their order",
+  async () => {
+    await simulated(1, async (connect, { simulation }) => {
+      const { clock } = simulation!.environment("harness");
+      const [publisher, other, ...subscribers] = await Promise.all(times(152, () => connect(0)));
+      await Promise.all(subscribers.map((one) => one.ask("SUBSCRIBE c")));
+      substituteMethod(ReplyOutput.prototype, "take", (take) =>
+        function (this: ReplyOutput) {
+          if (this.sharedBytes > 0) simulation!.work(2);
+          return take.call(this);
+        });
+      const counts = publisher!.pipeline(times(100, (at) => `PUBLISH c ${at}`));
+      for (let round = 0; round < 30; round++) {
+        const begunAt = clock.now();
+        await other!.ask("PING");
+        assert(clock.now() - begunAt < 100, `a PING took ${clock.now() - begunAt} ms`);
+      }
+      assertEquals(await counts, times(100, () => 150));
+      for (const one of subscribers) {
+        for (let at = 0; at < 100; at++) assertEquals(await one.read(), ["message", "c", `${at}`]);
+      }
+    });
+  },
 );

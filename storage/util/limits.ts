@@ -105,8 +105,8 @@ export const LIMITS = {
   clientOutputBytes: 4 * MIB,
   /** Bytes that a Redis subscriber has not read. It is disconnected if a message would exceed this limit. */
   subscriberOutputBytes: 32 * MIB,
-  /** Subscriptions of all Redis clients of a node, to channels and to patterns. */
-  subscriptions: 100_000,
+  /** Channels or patterns that one node reports to a PUBSUB command. */
+  reportedChannels: 100_000,
   /** The cost of all patterns to which the clients of a node subscribe: 1 each, plus the bytes after the first `*`. */
   patternCost: 16_384,
   /** Watches of one client. Lower than `requestsInFlight`, so that their reads leave room for other calls. */
