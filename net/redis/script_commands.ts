@@ -17,6 +17,12 @@ function digestOf(argument: Uint8Array): string {
     : "";
 }
 
+/** The size of the script that an EVALSHA names, and so takes to the leader. 0 for other commands. */
+export function namedScriptBytes(client: Session, words: Arguments): number {
+  if (words[1]?.length !== 40 || !/^evalsha/i.test(decodeLatin1(words[0]!.subarray(0, 7)))) return 0;
+  return client.server.scripts.get(digestOf(words[1]))?.length ?? 0;
+}
+
 /** Clients send EVALSHA right behind the EVAL of the same script, and the two may run in either order. */
 function remembering(command: RedisCommand): RedisCommand {
   return { ...command, onArrival: (client, words) => (client.server.scripts.remember(words[1]!), words) };

@@ -130,3 +130,17 @@ Deno.test("the cache of scripts forgets those that were not used for the longest
   shas.push(keep(4));
   assertEquals(shas.map((sha) => cache.get(sha)?.[0]), [1, undefined, 3, 4]);
 });
+
+Deno.test("an EVALSHA counts as large as its script, so a short transaction cannot grow to gigabytes", () =>
+  simulated(9, async (connect) => {
+    const client = await connect(0);
+    const script = "return 1 --".padEnd(500_000, "x");
+    assertEquals(await send(client, "SCRIPT", "LOAD", script), shaOf(script));
+    const replies = await client.pipeline([
+      "MULTI",
+      ...Array(100).fill(`EVALSHA ${shaOf(script)} 1 k`),
+      "EXEC",
+    ]);
+    assertMatch(`${replies.at(-2)}`, /a transaction may have at most/);
+    assertMatch(`${replies.at(-1)}`, /EXECABORT/);
+  }));

@@ -35,6 +35,7 @@ import { type CommandCall, findCommand } from "./command_table.ts";
 import { runTogether, sharedKeyOf } from "./data_commands.ts";
 import type { Transaction, WatchedKey } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
+import { namedScriptBytes } from "./script_commands.ts";
 import { beginInTurn, inSubscribersTurn, writeInTurn } from "./turns.ts";
 import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
@@ -185,7 +186,9 @@ export class Session {
         if (allowance !== null && (words === null ? allowance.inBytes : allowance.outBytes) <= 0) {
           throw new ProtocolError("an unauthenticated client may not send so much; log in first");
         }
-        const commandBytes = words === null ? this.#reader.announcedBytes : sizeOf(words);
+        const commandBytes = words === null
+          ? this.#reader.announcedBytes
+          : sizeOf(words) + namedScriptBytes(this, words);
         const lackingBytes = commandBytes + (this.transaction?.sizeBytes ?? 0) - this.#incoming.sizeBytes;
         if (!this.#incoming.tryTake(lackingBytes) && !await this.#awaitMemory(lackingBytes)) break;
         if (words === null) {
@@ -340,7 +343,7 @@ export class Session {
     const kept = this.transaction?.copyOf(words) ?? words;
     const meant = call.command.onArrival?.(this, kept) ?? kept;
     if (meant !== words) call = findCommand(meant) as CommandCall;
-    return this.transaction === null ? this.#start(call) : this.transaction.add(call, sizeOf(words));
+    return this.transaction === null ? this.#start(call) : this.transaction.add(call, sizeOf(meant));
   }
 
   /** Run a command in its turn. If the client has disconnected by then, a command that only reads keys is skipped. */

@@ -246,8 +246,10 @@ export function change(
 ): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
   const { user, protocol, server: { kv, environment: { random } } } = client;
   return new Promise((resolve, reject) => {
+    // Many EVALSHAs may share one large script, so the encoding could be far larger than the request.
+    checkStepSize(calls.reduce((sum, words) => words.reduce((sum, { length }) => sum + length, sum), 0));
     const encoded = encodeCalls(calls);
-    checkStepSize(encoded, inputs);
+    checkStepSize(encoded.length, inputs);
     client.refuseIfStale();
     const mayWrite = calls.some((words) => findDataCommand(words)!.isWrite);
     let step: AtomicChange = {
@@ -281,8 +283,8 @@ export function change(
 /**
  * A message to another node has this limit. The port checks it, so that the answer is the same whichever node leads.
  */
-function checkStepSize(calls: Uint8Array, inputs: FoundKeys = []): void {
-  let sizeBytes = calls.length;
+function checkStepSize(callsBytes: number, inputs: FoundKeys = []): void {
+  let sizeBytes = callsBytes;
   for (const [name, found] of inputs) {
     sizeBytes += name.length + (found?.value.length ?? 0) + INPUT_OVERHEAD_BYTES;
   }
