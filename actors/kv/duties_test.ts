@@ -10,7 +10,7 @@ import { connectTo, greet } from "../../net/wire/greet.ts";
 import { ADMIN, ADMIN_REPLY } from "../../net/wire/messages/control.ts";
 import { CHANGE, FAILED, GET, PUT } from "../../net/wire/messages/key_messages.ts";
 import { type Message, readMessage } from "../../net/wire/messages/message.ts";
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
@@ -69,7 +69,7 @@ function http(method: string, target: string, headers = {}): MakeCall {
 async function httpWatch({ send, key }: Site): Promise<boolean> {
   const { begin } = await send(0, "GET", `/v1/watch/${key}`);
   const first = Promise.withResolvers<string>();
-  const leave = begin!(first.resolve, () => {});
+  const leave = begin!((text) => first.resolve(typeof text === "string" ? text : decodeUtf8(text)), () => {});
   return (await first.promise.finally(leave)).startsWith("event: state");
 }
 

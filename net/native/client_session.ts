@@ -155,7 +155,7 @@ export class ClientSession implements ChannelMeter {
 
   #full(): boolean {
     return this.#inFlight.isFull(
-      Math.min(this.#window.size, this.owner.maxInFlight),
+      Math.min(this.#window.size, this.owner.maxInFlight()),
       this.channel.queuedBytes,
     ) || !this.#account.hasRoom(0);
   }

@@ -88,7 +88,7 @@ export class Connections {
    * How many requests one connection may have in flight. On a crowded node the connections share half of its limit, so
    * that a flood waits in its own sockets, and other clients do not get `overloaded`.
    */
-  get maxInFlight(): number {
+  maxInFlight(): number {
     if (this.kv.callsInFlight < LIMITS.requestsInFlight / 4) return Infinity;
     return Math.ceil(LIMITS.requestsInFlight / 2 / this.#clients.size);
   }

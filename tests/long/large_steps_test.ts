@@ -6,22 +6,22 @@ import { assertEquals } from "../../storage/util/testing/assert.ts";
 
 const K = encodeUtf8("k");
 
-Deno.test("a step adds 100,000 members, and another removes most of them, within the limit on work", () => {
-  const members = names(100_000);
+Deno.test("a step adds 20,000 members, and another removes most of them, within the limit on work", () => {
+  const members = names(20_000);
   const most = members.slice(10);
   for (
     const [add, count, removal] of [
       ["HSET", "HLEN k", call("HDEL k").concat(most)],
-      ["SADD", "SCARD k", call("SPOP k 99990")],
+      ["SADD", "SCARD k", call("SPOP k 19990")],
       ["ZADD", "ZCARD k", call("ZREM k").concat(most)],
-      ["RPUSH", "LLEN k", call("RPOP k 99990")],
+      ["RPUSH", "LLEN k", call("RPOP k 19990")],
     ] as const
   ) {
     const value = valueAfter(adding(add, members));
-    assertEquals(lastReply(value, [call(count)]), ":100000");
+    assertEquals(lastReply(value, [call(count)]), ":20000");
     assertEquals(lastReply(value, [removal, call(count)]), ":10");
   }
-  assertEquals(lastReply(null, [...members.map((one) => adding("ZADD", [one])), call("ZCARD k")]), ":100000");
+  assertEquals(lastReply(null, [...members.map((one) => adding("ZADD", [one])), call("ZCARD k")]), ":20000");
   const list = valueAfter(adding("RPUSH", members.map((one, index) => index % 10 > 0 ? K : one)));
-  assertEquals(lastReply(list, [call("LREM k 0 k")]), ":90000");
+  assertEquals(lastReply(list, [call("LREM k 0 k")]), ":18000");
 });

@@ -9,8 +9,15 @@ import type { ClusterOptions } from "../../../net/cluster/cluster.ts";
 import { Window } from "../../../net/wire/window.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import { Link } from "../../../net/client/link.ts";
-import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { Connections } from "../../../net/native/connections.ts";
+import {
+  removeSubstitutes,
+  substituteMethod,
+  testWithSubstitutes,
+} from "../../../storage/util/testing/substitute.ts";
 import { ignoreAgeOfRequests } from "../planted/clients.ts";
+
+Deno.test.afterEach(removeSubstitutes);
 
 type StageNode = NonNullable<ClusterOptions["node"]>;
 
@@ -72,6 +79,8 @@ const CLIENTS = 17;
 
 /** Connect clients, and send writes until each client may have the highest number of requests under way. */
 async function wellKnown({ cluster, world }: Stage): Promise<Client[]> {
+  // So few clients would only wait in their sockets. These stories are about the limit behind that.
+  substituteMethod(Connections.prototype, "maxInFlight", () => () => Infinity);
   const clients = await Promise.all(
     Array.from({ length: CLIENTS }, () => cluster.connect({ to: [0, 1, 2] })),
   );

@@ -3,12 +3,14 @@
 import { Handover } from "../../../actors/coordinator/handover.ts";
 import { KeyRead } from "../../../actors/coordinator/key_read.ts";
 import { until } from "../../../actors/coordinator/operation.ts";
-import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
+
+Deno.test.afterEach(removeSubstitutes);
 
 const CALLS = {
   get: (client: Client, n: number) => client.get(`plain${n % 50}`),
