@@ -1,4 +1,5 @@
 import { simulatedHttp } from "../../net/http/testing/simulated.ts";
+import { ScriptCache } from "../../net/redis/script_cache.ts";
 import { Session } from "../../net/redis/session.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../net/redis/testing/simulated.ts";
@@ -54,6 +55,7 @@ function delays() {
         return { ...clock, now: () => clock.now() + aheadMs };
       },
   );
+  substituteMethod(ScriptCache.prototype, "remember", () => () => {}); // its trial compilation is no step
   substituteMethod(KeySpace.prototype, "spend", (honest) =>
     function (this: KeySpace, ...args) {
       pass("step");

@@ -82,7 +82,7 @@ export const LIMITS = {
   /** Messages that an actor handles before the next actor has its turn. */
   messagesPerSlice: 64,
   /** How long actors and ports work before the event loop can serve sockets and timers again. */
-  sliceMs: 10,
+  sliceMs: 5,
   /** The same in messages, for a simulated clock. */
   messagesPerTurn: 10_000,
   /** Maximum number of requests between actors (`ask`) that wait for a reply on one node. */

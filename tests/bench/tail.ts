@@ -70,7 +70,7 @@ async function measureCluster({ keys, memory, seconds, rows }: TailOptions): Pro
     seconds,
   };
   let goalMs: number | undefined;
-  for (const row of ["calm", ...TAIL_ROWS.filter((row) => row !== "etcd" && rows.includes(row))]) {
+  for (const row of ["calm", ...rows.filter((row) => row !== "etcd")]) {
     const { outcome } = row === "calm"
       ? { outcome: sleep(1000 * seconds).then(() => "") }
       : await (row === "join" ? startJoin(cluster) : startNeighbour(row, plan));

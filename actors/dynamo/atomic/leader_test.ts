@@ -265,7 +265,7 @@ Deno.test("leader: changes that are too large for one batch go into the next, in
   const [steps] = host.run(
     ...[..."1234567"].map((text) => commands(`APPEND k ${text}`)),
   );
-  assertEquals(steps, "read create key read create key");
+  assertEquals(steps, Array(4).fill("read create key").join(" "));
   assertEquals(decodeUtf8(host.held!.siblings[0]!.value.subarray(-7)), "1234567");
 });
 
