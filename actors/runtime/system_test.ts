@@ -384,6 +384,6 @@ Deno.test("slow messages end a slice by their time, and the clock of the actors 
   clock.after(0, () => handledWhenFired = lagsMs.length);
   await clock.advance(1_000);
   assertEquals([handledWhenFired, lagsMs.length], [8, 100]);
-  assert(Math.max(...lagsMs) < 2 * LIMITS.sliceMs);
+  assert(Math.max(...lagsMs) < 8 * 2, "at most eight messages share one reading");
   await system.stop();
 });
