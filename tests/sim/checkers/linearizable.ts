@@ -17,6 +17,7 @@
  * Expiry has one allowance: the members know the time only up to `clockErrorMs`.
  */
 
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { originsOf } from "../plans/key_types.ts";
 import { atomicCallsByKey, isOverwrite, isQuiet, isRead } from "./atomic_effects.ts";
 import type { Evidence, Violation } from "./evidence.ts";
@@ -268,10 +269,20 @@ function stepsOf(
       : NEVER;
     const endMs = outcome === "ok" ? lastMs : seenMs.get(originsOf(key, value ?? "")[0] ?? "") ?? Infinity;
     const text = endMs < Infinity ? value ?? "" : "?".repeat(value?.length ?? 0);
-    const later = outcome === "ok" ? [] : overwrites.filter(({ startMs }) => startMs >= call.endMs);
+    const later = outcome === "ok" ? [] : overwrites.filter(({ startMs }) => startMs >= leaseEndOf(call));
     const fenceMs = Math.min(...later.map(({ startMs }) => startMs));
     return [{ call, given: { value: text, expiresMs }, endMs, fenceMs }];
   });
+}
+
+/**
+ * A failure comes after the end of the write's lease, except if a Redis client loses its connection. That is a limit of
+ * the product: `net/redis/README.md` states it, and `lost_connection_test.ts` shows it.
+ */
+function leaseEndOf({ verb, error, endMs }: ClientOperation): number {
+  const isCutOff = /^[A-Z]/.test(verb!) &&
+    /^closed: (connection reset|the connection is closed)/.test(error ?? "");
+  return endMs + (isCutOff ? LIMITS.defaultDeadlineMs : 0);
 }
 
 /**

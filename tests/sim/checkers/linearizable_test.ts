@@ -270,3 +270,20 @@ Deno.test("a compare-and-set may leave a value that it has seen only if a majori
   verdict([], story(true));
   verdict(["a replaced value is a sibling"], story(false));
 });
+
+Deno.test("only a Redis write whose connection is lost may follow a later overwrite, and only for five seconds", () => {
+  const countFindings = (error: string, atMs: number) =>
+    findingsOf([0, 5, "SET", "+a", "?", { error }], [atMs, atMs + 1, "SET", "+b", "OK"], [
+      9_000,
+      9_001,
+      "GET",
+      null,
+      "+a",
+    ]).length;
+  const reset = "closed: connection reset by peer";
+  assertEquals([countFindings(reset, 6), countFindings(reset, 5_005), countFindings("closed: -TIMEOUT", 6)], [
+    0,
+    1,
+    1,
+  ]);
+});
