@@ -92,6 +92,7 @@ export class Scheduler implements Turns {
     now: () => this.#isAtWork ? this.#nowMs : this.#clock.now(),
     wall: () => this.#clock.wall(),
     after: (delayMs, task) => this.#clock.after(delayMs, task),
+    afterPoll: (task) => this.#clock.afterPoll ? this.#clock.afterPoll(task) : task(),
   };
 
   /** Cancel the scheduler's timers. Called when the actor system has ended. */

@@ -35,7 +35,7 @@ export class Stalls {
 
   /** @param onStall gets the length of each stall */
   constructor(
-    readonly clock: Pick<Clock, "now" | "after">,
+    readonly clock: Pick<Clock, "now" | "after" | "afterPoll">,
     readonly onStall: (stallMs: number) => void = () => {},
   ) {
     this.#tickedAt = clock.now();
@@ -50,7 +50,9 @@ export class Stalls {
     this.#wokeAt = now;
     this.#freshFrom = Infinity;
     this.#quietTurns = 0;
-    this.#awaitQuiet(now, 1);
+    // Sockets that the event loop has not looked at yet only seem quiet.
+    if (this.clock.afterPoll) this.clock.afterPoll(() => this.#awaitQuiet(now, 1));
+    else this.#awaitQuiet(now, 1);
     this.onStall(Math.round(gapMs));
     return now;
   }

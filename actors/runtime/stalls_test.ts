@@ -1,5 +1,6 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Stalls } from "./stalls.ts";
+import { fake } from "./testing/fake.ts";
 
 /** A process that has just woken from a stall. `turn` lets time pass, and runs all timers. */
 function woken() {
@@ -32,4 +33,21 @@ Deno.test("stalls: a second stall lets the waking begin again", () => {
   const { stalls, turn } = woken();
   [10, 10, 3_000, 10, 10].forEach(turn);
   assertEquals(stalls.isStale(), true);
+});
+
+Deno.test("waking does not end before the event loop has looked at its sockets, however many timers have run", async () => {
+  const { clock } = fake();
+  let onPoll = () => {};
+  const stalls = new Stalls({
+    now: () => clock.now(),
+    after: clock.after.bind(clock),
+    afterPoll: (task) => onPoll = task,
+  });
+  clock.jump(3_000);
+  stalls.tick();
+  await clock.advance(500);
+  assertEquals(stalls.isStale(), true);
+  onPoll();
+  await clock.advance(500);
+  assertEquals(stalls.isStale(), false);
 });

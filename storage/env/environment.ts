@@ -20,6 +20,8 @@ export interface Clock {
   wall(): number;
   /** Run `task` once, after `delayMs` milliseconds. If the delay is 0, `task` runs after all tasks that are due now. */
   after(delayMs: number, task: () => void): Timer;
+  /** Run `task` once the event loop has looked at its sockets. Absent if timers never overtake waiting input. */
+  readonly afterPoll?: ((task: () => void) => void) | undefined;
 }
 
 /** Random numbers. */

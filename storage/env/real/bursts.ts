@@ -17,6 +17,13 @@ export const BURST_MS = 4;
 /** Deno looks at its sockets at least once in this many turns. */
 const TURNS_PER_POLL = 61;
 
+/** Implements `Clock.afterPoll`. A busy event loop runs even timers with a delay without looking at its sockets. */
+export function afterPoll(task: () => void): void {
+  let turnsLeft = TURNS_PER_POLL;
+  const onTurn = (): void => turnsLeft-- > 0 ? void setImmediate(onTurn) : task();
+  setImmediate(onTurn);
+}
+
 export class Bursts {
   /** When the present burst must end; null if no burst is under way. */
   #burstEndsAt: number | null = null;

@@ -2,7 +2,7 @@
 
 import { setImmediate } from "node:timers";
 import type { Clock, Timer } from "../environment.ts";
-import { Bursts } from "./bursts.ts";
+import { afterPoll, Bursts } from "./bursts.ts";
 
 /** The longest delay of a system timer. A timer with a longer delay would fire at once. */
 const LONGEST_MS = 2 ** 31 - 1;
@@ -11,6 +11,9 @@ const LONGEST_MS = 2 ** 31 - 1;
 const bursts = new Bursts(() => performance.now());
 
 export class RealClock implements Clock {
+  /** See {@link Clock.afterPoll}. */
+  readonly afterPoll: (task: () => void) => void = afterPoll;
+
   /** Returns the milliseconds since the start of the process. */
   now(): number {
     return performance.now();
