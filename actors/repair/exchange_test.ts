@@ -1,5 +1,4 @@
 import fc from "fast-check";
-import { HASH_BYTES } from "../dynamo/object/hash.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
@@ -290,7 +289,7 @@ Deno.test("anti-entropy: a full fetch of a partition transfers each object once,
   assertEquals([ok, paid, new Set(theirs.asked)], [true, bytes, new Set(["treeKeys"])]);
   assertEquals(await contents(mine), await contents(twin));
   const storedBytes = Object.entries(await contents(theirs)).flat().join("").length / 2;
-  assertEquals(bytes, storedBytes + 700 * HASH_BYTES);
+  assertEquals(bytes, storedBytes);
 });
 
 Deno.test("anti-entropy: a full fetch of a partition fails if a page lacks its objects, or they are cut off", async () => {

@@ -98,7 +98,8 @@ const SHORT_STEPS = {
 for (const [load, pipeline] of Object.entries(SHORT_STEPS)) {
   testWithSubstitutes(`during ${load} that take 2 ms each, a PING waits for a few slices`, async () => {
     const { pingMs, commandMs, replies } = await beside([pipeline]);
-    assert(pingMs < 4 * LIMITS.sliceMs && commandMs < STEP_MS, `${pingMs} and ${commandMs} ms`);
+    // A slice may overrun by eight messages, because they share one reading of the clock.
+    assert(pingMs < 8 * 2 + 2 * LIMITS.sliceMs && commandMs < STEP_MS, `${pingMs} and ${commandMs} ms`);
     assertEquals(replies.flat().filter((reply) => String(reply).startsWith("-")), []);
   });
 }
