@@ -14,7 +14,7 @@
  * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
  * after an interruption the refiller continues where it was.
  *
- * A ring may have 65,536 partitions, and an exchange for each of them would take minutes. So the refiller compares a
+ * A ring may have 16,384 partitions, and an exchange for each of them would take minutes. So the refiller compares a
  * thousand partitions in one message, and first fetches the small ones among them in bulk. The bulk fetch proves
  * nothing: a partition still counts only if its hash trees are equal afterwards, or after an exchange.
  *

@@ -53,7 +53,7 @@ export const FIELDS = {
     1,
     "Share of the partitions relative to other nodes; a change needs denamo rebalance",
   ),
-  "partitions": defaulted(kind.integer(1, 65536), 256, "Partitions, fixed when the cluster is created"),
+  "partitions": defaulted(kind.integer(1, 16384), 256, "Partitions, fixed when the cluster is created"),
   "quorum.n": defaulted(kind.integer(1, 16), 3, "Replicas of a key, fixed when the cluster is created"),
   "quorum.r": defaulted(kind.integer(1, 16), 2, "Replicas that must answer a read"),
   "quorum.w": defaulted(kind.integer(1, 16), 2, "Replicas that must acknowledge a write"),

@@ -499,7 +499,7 @@ Deno.test("a node stays connected to a non-member only while the non-member has 
 
 Deno.test("FAULTS 54: another major protocol version is refused, and the lower of two minor versions is used", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
-  const facts = { ...node!.facts, nodeId: idOf(2), hash: "murmur3-32" };
+  const facts = { ...node!.facts, nodeId: idOf(2), hash: "crc16-slots" };
   const answerTo = async (major: number, minor: number) => {
     const channel = new Channel(await dial(simulation, 1), simulation.environment("c").clock);
     channel.send(HELLO, { number: 0 }, { version: { major, minor }, facts });

@@ -12,10 +12,8 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import type { RedisPort } from "./redis_port.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
-import { tagOf } from "./hash_tag.ts";
+import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
 import type { Session } from "./session.ts";
-
-const SLOTS = 16_384;
 
 /** Returns the nodes that can serve, by id, or else only this node. The first is the master. */
 async function shard({ server }: Session): Promise<readonly RedisPort[]> {
@@ -42,19 +40,6 @@ function describeNode(port: RedisPort, index: number): RedisReply {
     "replication-offset": 0,
     health: bulk("online"),
   });
-}
-
-/**
- * Returns the slot of a key: the CRC-16 (XMODEM) of the key, or of the part between `{` and `}`
- * (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/).
- */
-export function slotOf(key: Uint8Array): number {
-  let crc = 0;
-  for (const byte of tagOf(key)) {
-    crc ^= byte << 8;
-    for (let bit = 0; bit < 8; bit++) crc = crc & 0x8000 ? crc << 1 ^ 0x1021 : crc << 1;
-  }
-  return (crc & 0xffff) % SLOTS;
 }
 
 const COMMANDS: Commands = {

@@ -1,6 +1,6 @@
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
-import { tagOf } from "./hash_tag.ts";
+import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 
 interface Task<I, R> {
   /** For how many of its turns the task still waits. */
@@ -23,7 +23,7 @@ export class TaskOrder<I, R> {
   /** Run a task after all earlier tasks that use the same tags. */
   run<T>(keys: readonly Uint8Array[], work: () => T | Promise<T>): T | Promise<T> {
     const task: Task<I, R> = { waitsFor: 0, begin: null, shared: null };
-    const turns = keys.map((key) => this.#keys.join(tagOf(key), "write", task));
+    const turns = keys.map((key) => this.#keys.join(hashTagOf(key), "write", task));
     // A task that names a tag twice must not wait for itself.
     for (const turn of turns) if (turn.before?.value === task) this.#keys.leave(turn);
     return this.#begin(task, turns, work);
@@ -35,7 +35,7 @@ export class TaskOrder<I, R> {
    */
   share(key: Uint8Array, item: I, work: (items: readonly I[]) => Promise<readonly R[]>): Promise<R> {
     const task: Task<I, R> = { waitsFor: 0, begin: null, shared: null };
-    const turn = this.#keys.join(tagOf(key), "write", task);
+    const turn = this.#keys.join(hashTagOf(key), "write", task);
     let shared = turn.before?.state === "waiting" ? turn.before.value.shared : null;
     if (shared !== null && equalBytes(shared.key, key)) {
       this.#keys.leave(turn);

@@ -17,7 +17,7 @@ import { SMALL_ARGUMENT_BYTES } from "./command_reader.ts";
 import type { CommandCall } from "./command_table.ts";
 import { checkCall, runOnKey } from "./data_commands.ts";
 import { gather, replyBytesOf } from "./gather.ts";
-import { tagOf } from "./hash_tag.ts";
+import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 import type { Session } from "./session.ts";
 import { beginInTurn } from "./turns.ts";
 import { distinct, RequestFailed, takeMemory, type WatchedVersion } from "./store.ts";
@@ -91,7 +91,7 @@ export class Transaction {
       }
       // Keys get one tag so that Redis Cluster isolates their transaction. This port cannot do that.
       for (const key of checkCall(this.#client, call.command, call.words)) {
-        const tag = decodeLatin1(tagOf(key));
+        const tag = decodeLatin1(hashTagOf(key));
         if (!equalBytes(this.#written.get(tag) ?? key, key)) throw new ReplyError(SAME_TAG);
         if (!this.isBroken) this.#written.set(tag, key);
       }

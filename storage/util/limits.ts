@@ -69,8 +69,8 @@ export const LIMITS = {
   backupPieceBytes: 1 * MIB,
   /** Maximum number of members of a ring. An encoded ring must fit in one network frame. */
   members: 1024,
-  /** Maximum number of partitions of a ring (Q). An encoded ring must fit in one network frame. */
-  partitions: 65536,
+  /** Maximum number of partitions of a ring (Q). Each partition needs at least one slot. */
+  partitions: 16384,
   /** Limit on members × partitions of a ring. Assigning partitions to members takes 100 bytes of memory per pair. */
   claimCells: 4_194_304,
   /** Maximum number of removed members whose ids a ring remembers. At the limit, no further member can be removed. */

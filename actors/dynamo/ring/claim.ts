@@ -26,13 +26,11 @@
  * several members have the same value at the end, the flow chooses among them, so that fewer copies move. This is why
  * each member has a `least` and a `most`.
  *
- * The owners of one partition are ordered by a hash of member and partition (Thaler and Ravishankar, "Using Name-Based
- * Mappings to Increase Hit Rates", 1998). So every member comes first equally often.
+ * Then `owner_order.ts` orders the owners of each partition.
  */
 
-import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import { murmur3 } from "../../../storage/util/murmur3.ts";
 import { FlowNetwork } from "./flow.ts";
+import { orderOwners } from "./owner_order.ts";
 import type { Member } from "./ring.ts";
 
 /** An assignment of partitions to members. */
@@ -63,7 +61,12 @@ export function claim(input: ClaimInput): number[][] {
   const spread = spreadOver(zones.map((zone) => zone.length), copies);
   const counts = shareOut(input, copies, zones, spread);
   const owners = assign(input, copies, zones, rangesAround(input, counts, zones, spread));
-  sortByPreference(owners, members);
+  const indexes = input.previous?.members.map(({ id }) => members.findIndex((member) => member.id === id));
+  const previous = input.previous?.owners.map((list) => list.map((owner) => indexes![owner]!));
+  orderOwners(
+    owners.map((owners, partition) => ({ owners, previous: previous?.[partition] ?? [] })),
+    members,
+  );
   return owners;
 }
 
@@ -211,13 +214,4 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
   const owners: number[][] = Array.from({ length: partitions }, () => []);
   for (const { partition, member, arc } of arcs) if (flow.carried(arc) === 1) owners[partition]!.push(member);
   return owners;
-}
-
-/** Sorts the owners of each partition by a hash of partition and owner, the greatest first. */
-function sortByPreference(owners: readonly number[][], members: readonly Member[]): void {
-  const ids = members.map(({ id }) => encodeUtf8(id));
-  owners.forEach((list, partition) => {
-    const hash = new Map(list.map((member) => [member, murmur3(ids[member]!, partition)]));
-    list.sort((a, b) => hash.get(b)! - hash.get(a)! || a - b);
-  });
 }

@@ -8,10 +8,10 @@ import type { NodeId } from "../object/ids.ts";
 import { clientKeyOf, isTermKey } from "../object/stored_key.ts";
 import { encodeUtf8, u16At } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { murmur3 } from "../../../storage/util/murmur3.ts";
+import { slotOf, SLOTS } from "./slots.ts";
 
 /** The hash that maps keys to partitions. Nodes compare its name when they connect, and when a node joins. */
-export const HASH_NAME = "murmur3-32";
+export const HASH_NAME = "crc16-slots";
 
 /** A ring member. */
 export type Member = {
@@ -117,7 +117,7 @@ export function createRing({ clusterId, cluster, n, partitions, member }: RingSe
 /** Returns the partition of a key. All items of a key are in the partition of this key. */
 export function partitionOf(key: Uint8Array, partitions: number): number {
   if (isTermKey(key)) return u16At(key, 3) % partitions;
-  return Math.floor(murmur3(clientKeyOf(key)) * partitions / 0x1_0000_0000);
+  return Math.floor(slotOf(clientKeyOf(key)) * partitions / SLOTS);
 }
 
 export interface PartitionOwners {

@@ -2,7 +2,8 @@ import fc from "fast-check";
 import { equalBytes } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { murmur3 } from "../../../storage/util/murmur3.ts";
+import { slotOf, slotsOf } from "./slots.ts";
+import { storedKeyOf } from "../object/stored_key.ts";
 import {
   assert,
   assertEquals,
@@ -55,12 +56,12 @@ const rings: fc.Arbitrary<Ring> = fc.record({
   change: null,
 }));
 
-Deno.test("ring: partitions are equal parts of the hash space, and each key belongs to one of them", () => {
+Deno.test("ring: partitions are ranges of slots, and each key belongs to one of them", () => {
   fc.assert(
-    fc.property(fc.uint8Array(), fc.integer({ min: 1, max: 65536 }), (key, partitions) => {
-      const partition = partitionOf(key, partitions);
-      const twin = Number(BigInt(murmur3(key)) * BigInt(partitions) / 2n ** 32n);
-      assertEquals(partition, twin);
+    fc.property(fc.uint8Array(), fc.integer({ min: 1, max: 16384 }), (key, partitions) => {
+      const partition = partitionOf(storedKeyOf(key), partitions);
+      const { first, last } = slotsOf(partition, partitions);
+      assert(first <= slotOf(key) && slotOf(key) <= last);
       assert(partition >= 0 && partition < partitions);
     }),
   );
@@ -104,7 +105,7 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
     [{ epoch: 2 ** 53 }, "epoch"],
     [{ n: 0 }, "n 0"],
     [{ n: 17 }, "n 17"],
-    [{ partitions: 65537 }, "not from 1 to 65536"],
+    [{ partitions: 16385 }, "not from 1 to 16384"],
     [{ partitions: 3 }, "owners for 2 of 3"],
     [{ members: [] }, "0 members"],
     [{ members: [member(2), member(1)] }, "sorted"],
@@ -123,7 +124,7 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
     [{ removed: [id(5), id(4)] }, "removed ids are not sorted"],
     [{ removed: [id(2)] }, "was removed"],
     [{ removed: ["x"] }, "a removed id is not 32 hex digits"],
-    [{ removed: [...former, id(99_999_999)] }, "more than 65536 removed"],
+    [{ removed: [...former, id(99_999_999)] }, "more than 16384 removed"],
   ];
   for (const [change, words] of wrong) {
     const fault = checkRing({ ...two, ...change });

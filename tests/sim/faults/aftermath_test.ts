@@ -19,7 +19,7 @@ async function stranger(client: Client, world: Stage["world"]): Promise<Candidat
     cluster,
     partitions: 16,
     n: 3,
-    hash: "murmur3-32",
+    hash: "crc16-slots",
     holdsData: false,
     conflicts: "siblings",
   };

@@ -224,7 +224,7 @@ testWithSubstitutes(
           cluster: name,
           partitions: 16,
           n: 3,
-          hash: "murmur3-32",
+          hash: "crc16-slots",
           holdsData: false,
           conflicts: "siblings",
         },

@@ -60,7 +60,7 @@ const facts = {
   ...{ nodeId: "11".repeat(16), bootId: "22".repeat(8), clusterId: "33".repeat(16), address: "a:1" },
   ...{
     cluster: "denamo",
-    hash: "murmur3-32",
+    hash: "crc16-slots",
     partitions: 16,
     n: 3,
     epoch: 1,

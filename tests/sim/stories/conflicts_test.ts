@@ -67,7 +67,7 @@ Deno.test("conflicts: a node with another conflict policy may not join", async (
     const client = await cluster.connect();
     const member = { id: "a".repeat(32), address: "gone.invalid:4001", zone: "default", weight: 1 };
     const { cluster: name } = await client.admin("clusterState", {});
-    const terms = { cluster: name, partitions: 16, n: 3, hash: "murmur3-32", holdsData: false };
+    const terms = { cluster: name, partitions: 16, n: 3, hash: "crc16-slots", holdsData: false };
     const { partitions, n } = await client.admin("ring", {}).then(({ owners }) => ({
       partitions: owners.length,
       n: 3,
