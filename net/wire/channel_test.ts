@@ -33,7 +33,7 @@ Deno.test("after large frames, a client's channel goes back to small buffers in 
     closeWrite() {},
     close() {},
   }, fake().clock);
-  channel.open({ major: 7, minor: 0 }, {});
+  channel.open({ major: 8, minor: 0 }, {});
   channel.meter = { beforeRead: () => null, onTraffic() {}, onClose() {} };
   const reason = await channel.run((frame) => {
     writeFrame(channel.writer, frame.left);

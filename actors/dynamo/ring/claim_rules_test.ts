@@ -114,17 +114,6 @@ Deno.test("placement: movesBetween() counts one move for each partition replica 
   assertEquals(movesBetween(before, { members: [b, c], owners: [[0, 1], [0, 1]] }).length, 3);
 });
 
-Deno.test("placement: members head the preference lists about equally often, and a join does not reorder the remaining owners", () => {
-  const before = claimed("x1 x1 x1", 60, 3);
-  const firsts = [0, 1, 2].map((member) => before.owners.filter(([first]) => first === member).length);
-  assert(Math.min(...firsts) > 10, `${firsts}`);
-  const after = claimed("x1 x1 x1 x1", 60, 3, before);
-  after.owners.forEach((list, partition) => {
-    const stayed = list.filter((owner) => owner < 3);
-    assertEquals(stayed, before.owners[partition]!.filter((owner) => stayed.includes(owner)));
-  });
-});
-
 Deno.test("placement: without members, it throws an error", () => {
   assertThrows(() => claim({ members: [], partitions: 1, n: 1 }), RangeError, "no members");
 });

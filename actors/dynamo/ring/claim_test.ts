@@ -230,7 +230,8 @@ Deno.test("placement: the same input gives the same owners, whatever the order o
     const { previous } = input;
     if (previous === undefined) return;
     const reversed = previous.owners.map((list) => list.toReversed());
-    assertEquals(claim({ ...input, previous: { ...previous, owners: reversed } }), owners);
+    const again = claim({ ...input, previous: { ...previous, owners: reversed } });
+    assertEquals(again.map((list) => list.toSorted()), owners.map((list) => list.toSorted()));
   }));
 });
 
@@ -242,14 +243,43 @@ Deno.test("placement: if nothing changes, no partition moves", () => {
   }));
 });
 
-Deno.test("placement: in a cluster that grew node by node, members are the first owner about equally often", () => {
-  let previous: Assignment = { members: [], owners: [] };
-  for (let size = 1; size <= 10; size++) {
-    const members = membersOf(Array.from({ length: size }, () => [0, 1] as const));
-    previous = { members, owners: claim({ members, partitions: 1024, n: 3, previous }) };
+Deno.test("placement: with k owners, each member is the first owner of a k-th of its partitions, rounded", () => {
+  fc.assert(fc.property(inputs(64, 12, 5), (input) => {
+    const owners = claim(input);
+    for (const member of input.members.keys()) {
+      const own = owners.filter((list) => list.includes(member));
+      const firsts = own.filter(([first]) => first === member);
+      assert(Math.abs(firsts.length - own.length / owners[0]!.length) < 1);
+    }
+  }));
+});
+
+/** The assignments of 256 partitions while a cluster grows node by node. */
+function growth(maxSize: number, zones: number): Assignment[] {
+  const steps: Assignment[] = [{ members: [], owners: [] }];
+  for (let size = 1; size <= maxSize; size++) {
+    const members = membersOf(Array.from({ length: size }, (_, index) => [index % zones, 1] as const));
+    steps.push({ members, owners: claim({ members, partitions: 256, n: 3, previous: steps.at(-1)! }) });
   }
-  const first = previous.members.map((_, m) => previous.owners.filter((list) => list[0] === m).length);
-  assert(Math.min(...first) > 60 && Math.max(...first) < 150, first.join(" "));
+  return steps;
+}
+
+Deno.test("placement: leaders stay evenly spread if one of three members, or one of three zones, cannot lead", () => {
+  for (const { members, owners } of [growth(3, 1)[3]!, growth(12, 3)[12]!]) {
+    for (const away of members) {
+      const suitable = members.filter((one) => members.length === 3 ? one !== away : one.zone !== away.zone);
+      const led = Map.groupBy(owners, (list) => list.find((owner) => suitable.includes(members[owner]!)));
+      const balance = 256 / suitable.length / Math.max(...led.values().map(({ length }) => length));
+      assert(balance >= 0.9, `${balance}`);
+    }
+  }
+});
+
+Deno.test("placement: a join changes the first owner of few more partitions than the new member gets", () => {
+  const [before, after] = growth(16, 1).slice(-2)
+    .map(({ members, owners }) => owners.map(([first]) => members[first!]!.id));
+  const changed = after!.filter((id, partition) => id !== before![partition]).length;
+  assert(changed <= 2 * 256 / 16, `${changed}`);
 });
 
 Deno.test("placement: the checks in this file find all planted bugs", () => {

@@ -159,9 +159,9 @@ Deno.test("ring change: invalid changes are refused with a reason", () => {
   assertEquals(code(ring, { kind: "force-remove", id: id(9) }), "not-a-member");
   assertEquals(code(ring, { kind: "join", member: { ...member(9), weight: 0 } }), "bad-member");
   assertEquals(code(first, { kind: "leave", id: id(1) }), "last-member");
-  const wide = createRing({ ...first, partitions: 65536, member: member(1) });
-  const members = Array.from({ length: 64 }, (_, i) => member(i + 1)).sort((a, b) => a.id < b.id ? -1 : 1);
-  assertEquals(code({ ...wide, members }, { kind: "join", member: member(99) }), "too-large");
+  const wide = createRing({ ...first, partitions: 16384, member: member(1) });
+  const members = Array.from({ length: 256 }, (_, i) => member(i + 1)).sort((a, b) => a.id < b.id ? -1 : 1);
+  assertEquals(code({ ...wide, members }, { kind: "join", member: member(999) }), "too-large");
 });
 
 Deno.test("ring change: no node can join a ring with 1,024 members or 65,536 removed members", () => {
