@@ -25,8 +25,8 @@ export function checkChanges(changes: readonly Change[]): void {
     if (key.length === 0 || key.length > LIMITS.storedKeyBytes) {
       throw new RangeError(`a key must have 1 to ${LIMITS.storedKeyBytes} bytes, not ${key.length}`);
     }
-    if (!Number.isInteger(partition) || partition < 0 || partition >= LIMITS.partitions) {
-      throw new RangeError(`a partition must be 0 to ${LIMITS.partitions - 1}, not ${partition}`);
+    if (!Number.isInteger(partition) || partition < 0 || partition > LIMITS.storedPartition) {
+      throw new RangeError(`a partition must be 0 to ${LIMITS.storedPartition}, not ${partition}`);
     }
     sizeBytes += key.length + (record?.length ?? 0);
   }

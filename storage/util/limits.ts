@@ -71,6 +71,8 @@ export const LIMITS = {
   members: 1024,
   /** Maximum number of partitions of a ring (Q). Each partition needs at least one slot. */
   partitions: 16384,
+  /** Highest number of a partition in an engine, which stores it in two bytes. */
+  storedPartition: 0xffff,
   /** Limit on members × partitions of a ring. Assigning partitions to members takes 100 bytes of memory per pair. */
   claimCells: 4_194_304,
   /** Maximum number of removed members whose ids a ring remembers. At the limit, no further member can be removed. */
