@@ -524,12 +524,12 @@ async function refusalOfFormat(format: number): Promise<EngineError> {
 }
 
 Deno.test("FAULTS 47: a journal of a newer format is refused, and no file is changed", async () => {
-  const { code, message } = await refusalOfFormat(5);
+  const { code, message } = await refusalOfFormat(6);
   assertEquals([code, message.includes("it was written by a newer release")], ["newer", true]);
 });
 
-Deno.test("a journal of format 1 to 3 is refused untouched, and the message names export and import", async () => {
-  for (const format of [1, 2, 3]) {
+Deno.test("a journal of format 1 to 4 is refused untouched, and the message names export and import", async () => {
+  for (const format of [1, 2, 3, 4]) {
     const { code, message } = await refusalOfFormat(format);
     assertEquals(code, "older");
     for (const words of ["an older release", "`denamo export`", "`denamo import`"]) {
