@@ -66,7 +66,9 @@ export const REDIS_PORT_MESSAGES = {
     reply: record({ after: nullable(bytes(LIMITS.storedKeyBytes)) }),
   },
   /** Pass messages to this node's subscribers. Return how many got each message (`net/redis/relay.ts`). */
-  published: { body: batch, reply: record({ receivers: list(integer(0), MAX_PUBLICATIONS) }) },
+  published: { body: batch, reply: record({ receivers: list(integer(0), MAX_PUBLICATIONS), maySkip: flag }) },
+  /** Stop skipping the sender: it has a Redis port, and a subscriber. */
+  subscribed: { body: record({}), reply: record({}) },
   /** Return subscriptions of this node's clients, for the command PUBSUB. */
   subscriptions: { body: query, reply: report },
   /** Return the Lua script with this SHA-1 digest, if this node has it (`net/redis/script_cache.ts`). */

@@ -86,6 +86,8 @@ export const LIST_TIMEOUT_MS = 1_000;
 export const LIST_RETRY_FOR_MS = 2_000;
 /** How long publishers still wait for a member after its answer is late. */
 export const PUBLISH_TIMEOUT_MS = 1_050;
+/** How long publishers skip a member that has no subscriber. Its first SUBSCRIBE may have to wait that long. */
+export const PUBLISH_SKIP_MS = 2_000;
 
 // --- after the deadline ------------------------------------------------------------------------------------------
 

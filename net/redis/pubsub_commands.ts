@@ -130,18 +130,21 @@ function subscribing(verb: string, kind: SubscriptionKind, summary: string): Red
     async run(client, names) {
       const { relay, subscriptions } = client.server;
       const checkRoom = subscriptions.roomCheck(client, kind);
+      let expectsMessages = false;
       await eachName(client, names, (name) => {
         // A pattern needs no rights: it delivers only the messages of the channels that the user may read.
         kind === "pattern" ? checkLength(name) : checkChannel(client, "read", name);
         refuseNotifications(kind, name);
         checkRoom(name);
+        expectsMessages ||= !isSentinelEvent(name);
       });
-      await relay.introduce();
       // If other clients take the room meanwhile, an error follows the confirmations so far.
-      await eachName(client, names, (name) => {
-        subscriptions.add(client, kind, name);
-        confirm(client, verb, kind, name);
-      });
+      const add = () =>
+        eachName(client, names, (name) => {
+          subscriptions.add(client, kind, name);
+          confirm(client, verb, kind, name);
+        });
+      await (expectsMessages ? relay.subscribe(add) : add());
       return NO_REPLY;
     },
   };

@@ -365,6 +365,7 @@ Deno.test("a node that hangs, is cut off or dies holds publishers up once, and g
       [() => cluster.kill(2), () => cluster.start(2)],
     ];
     for (const [leave, comeBack] of absences) {
+      await (await connect(2)).ask("SUBSCRIBE other");
       leave();
       let waitedMs = 0;
       for (const i of numbers(30)) {
@@ -419,7 +420,7 @@ Deno.test(
 );
 
 Deno.test("planted bug: a port confirms a subscription without telling the others that it exists", async () => {
-  const plant = () => substituteMethod(MessageRelay.prototype, "introduce", () => () => Promise.resolve());
+  const plant = () => substituteMethod(MessageRelay.prototype, "subscribe", () => async (add) => await add());
   await convict(plant, openLater, "the new port got nothing");
 });
 
@@ -478,7 +479,7 @@ Deno.test("a subscription to keyspace notifications is refused, because no messa
   }));
 
 Deno.test("a port drops further batches while 16 MiB of messages wait for its patterns", async () => {
-  const relay = new MessageRelay(null!, null!, () => [], null!);
+  const relay = new MessageRelay(null!, null!, () => [], null!, () => true, 0);
   const messages = [{ channel: encodeUtf8("c"), payload: new Uint8Array(8 * MIB), isSharded: false }];
   const matched = Promise.withResolvers<number>();
   const receive = (serial: number) =>

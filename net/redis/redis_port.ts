@@ -102,7 +102,9 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
             from?.node,
             (message) => server.subscriptions.deliver(message, batch.sender),
           ),
+          maySkip: from !== undefined && server.relay.allowSkipping(from.node),
         }),
+        subscribed: (_, from) => (from && server.relay.onSubscribed(from.node), {}),
         subscriptions: (query) => server.subscriptions.report(query),
         findScript: ({ sha }) => ({
           source: server.scripts.get(sha) ?? null,
@@ -188,6 +190,8 @@ export class RedisServer {
       options.peers,
       () => this.#others(),
       new MessagePool(options.memory),
+      () => this.subscriptions.expectsMessages,
+      environment.clock.now(),
     );
     const answering = () => this.#others().filter((node) => options.peers.answers(node));
     this.scripts = new ScriptCache(context, answering);

@@ -9,8 +9,17 @@
  * Publishers do not wait for a member that does not answer ({@link PeerView.answers}). The member still gets its
  * batches. Messages that do not fit its queue are dropped.
  *
- * A member without a Redis port says so in its first answer, and gets nothing more. If it is restarted with a port, it
- * sends every member an empty batch before it confirms its first subscription.
+ * Most members of a large cluster may have no subscriber at all. Such a member says so in its answer, and the sender
+ * then skips it. Before the member confirms a subscription, it introduces itself with `subscribed` to all members that
+ * may be skipping it. That alone is not enough: a sender that is slow or cut off would go on skipping, and the
+ * subscriber cannot wait for ever. So the permission to skip expires. The sender counts {@link PUBLISH_SKIP_MS} from
+ * its question, and the member from its answer, which is later. If an introduction gets no answer, the subscriber waits
+ * for the expiry. A port that has just started assumes that it gave everybody the permission before its start.
+ *
+ * After the expiry, the next message goes to the member again, and its answer renews the permission. Publishers do not
+ * wait for this answer, so a slow member without subscribers does not slow them.
+ *
+ * A member without a Redis port says so in its first answer, and gets nothing more until it sends something itself.
  */
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
@@ -24,10 +33,11 @@ import {
 } from "../../actors/messages/redis_port_protocol.ts";
 import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { publish } from "../../actors/messages/subscribers.ts";
-import { PUBLISH_TIMEOUT_MS } from "../../actors/messages/timeouts.ts";
+import { PUBLISH_SKIP_MS, PUBLISH_TIMEOUT_MS } from "../../actors/messages/timeouts.ts";
 import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
+import { sleep } from "../../storage/env/sleep.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type MessagePool, SHARED_OVERHEAD_BYTES, SharedBytes, unpinned } from "./shared_bytes.ts";
 
@@ -37,6 +47,8 @@ const BATCH_BYTES = 1024 * 1024;
 const MAX_UNDELIVERED_BYTES = 16 * BATCH_BYTES;
 /** For how many senders a port remembers the last batch. Each restart of a member's port makes a new sender. */
 const MAX_SENDERS = 4 * LIMITS.members;
+/** After this time, a permission to skip has expired even at a member whose clock runs slower. */
+const SKIP_EXPIRY_MS = 1.1 * PUBLISH_SKIP_MS;
 
 type RelayContext = Pick<NodeContext, "ref" | "environment" | "crash" | "announce">;
 type Peers = Pick<PeerView, "answers" | "hedgeMs" | "suitabilityOf">;
@@ -55,21 +67,28 @@ export class MessageRelay {
   readonly #received = new Map<number, { readonly serial: number; readonly receivers: Promise<number[]> }>();
   /** The size of the received batches that still wait for slices. */
   #undeliveredBytes = 0;
+  /** How many commands are about to add subscriptions. */
+  #subscribingCount = 0;
 
-  /** @param others returns the other members of the cluster */
+  /**
+   * @param others returns the other members of the cluster
+   * @param startedAt when this port was opened, on the monotonic clock
+   */
   constructor(
     readonly context: RelayContext,
     readonly peers: Peers,
     readonly others: () => readonly NodeId[],
     readonly pool: MessagePool,
+    readonly hasSubscribers: () => boolean,
+    readonly startedAt: number,
   ) {}
 
   /**
-   * Send a message to all other members. Each result is the number of receivers at one member.
+   * Send a message to the members that may have subscribers. Each result is the number of receivers at one member.
    * @throws {ReplyError} if the queue of a member that answers in time is full. Nothing is sent then.
    */
   send(message: Publication): Promise<number>[] {
-    const links = this.#ports();
+    const links = this.#ports().filter((link) => !link.isSkipped);
     if (links.some((link) => link.isFull && link.answers)) {
       throw new ReplyError("TRYAGAIN too many published messages wait for another node");
     }
@@ -78,9 +97,26 @@ export class MessageRelay {
     return links.map((link) => link.send(kept, payload));
   }
 
-  /** Resolves when every member that answers in time knows that this node has a Redis port. */
-  async introduce(): Promise<void> {
-    await Promise.all(this.#ports().map((link) => link.introduce()));
+  /** Calls `add`, which adds and confirms subscriptions, as soon as no member skips this node. */
+  async subscribe(add: () => Promise<void> | undefined): Promise<void> {
+    this.#subscribingCount++;
+    try {
+      await Promise.all(this.#ports().map((link) => link.endSkipping()));
+      await add();
+    } finally {
+      this.#subscribingCount--;
+    }
+  }
+
+  /** Decides whether the sender of a batch may skip this node. A node outside the ring would get no introduction. */
+  allowSkipping(node: NodeId): boolean {
+    if (this.#subscribingCount > 0 || this.hasSubscribers() || !this.others().includes(node)) return false;
+    this.#link(node).onAllowedSkipping();
+    return true;
+  }
+
+  onSubscribed(node: NodeId): void {
+    this.#links.get(node)?.onSubscribed();
   }
 
   /** Returns the reports of all other members that answer in time. */
@@ -114,36 +150,48 @@ export class MessageRelay {
     return receivers;
   }
 
-  /** Forget former members, and introduce this port to those that have missed its batches. */
+  /** Forget former members, and introduce this port to those that have missed the introduction. */
   sweep(): void {
     if (this.#links.size === 0) return;
     const members = new Set(this.others());
     for (const [node, link] of this.#links) {
       if (!members.has(node)) this.#links.delete(node);
-      else if (link.hasPort && !link.isIntroduced) link.flush();
+      else if (link.hasPort && this.hasSubscribers()) void link.introduce();
     }
   }
 
   /** Returns the links to the members that may have a Redis port. */
   #ports(): Link[] {
-    return this.others().map((node) => this.#links.get(node) ?? this.#link(node)).filter((link) =>
-      link.hasPort
-    );
+    return this.others().map((node) => this.#link(node)).filter((link) => link.hasPort);
   }
 
   #link(node: NodeId): Link {
-    const link = new Link(this.context, this.peers, node, this.pool);
-    this.#links.set(node, link);
+    let link = this.#links.get(node);
+    if (link === undefined) {
+      this.#links.set(node, link = new Link(this.context, this.peers, node, this.pool, this.startedAt));
+    }
     return link;
   }
 }
 
-/** The queue of one member. */
+/** A member's permission to skip this node. */
+interface SkipPermission {
+  /** On the monotonic clock. */
+  readonly givenAt: number;
+  /** The introduction that is on its way to withdraw the permission. */
+  introducing: Promise<void> | null;
+}
+
+/** The queue of one member, and whether either side skips the other. */
 class Link {
   /** False if the member has answered that it has no Redis port. */
   hasPort = true;
-  /** Whether the member has answered a batch, and so knows that this node has a Redis port. */
-  isIntroduced = false;
+  /** Null if the member has answered an introduction since it last got a permission. */
+  #permission: SkipPermission | null;
+  /** Until when this node skips the member. It stays after the expiry. Null if the member may have subscribers. */
+  #skipUntil: number | null = null;
+  /** How many introductions the member has sent to this node. */
+  #subscribedCount = 0;
   readonly #port;
   readonly #sender: number;
   #serial = 0;
@@ -153,7 +201,7 @@ class Link {
   readonly #awaited = new Set<Waiting>();
   /** Resolves when the batch that is on its way is answered or given up. Null if there is no such batch. */
   #sending: Promise<void> | null = null;
-  /** How many batches the member has sent to this node. */
+  /** How many batches and introductions the member has sent to this node. */
   #heardCount = 0;
 
   constructor(
@@ -161,7 +209,9 @@ class Link {
     readonly peers: Peers,
     readonly node: NodeId,
     readonly pool: MessagePool,
+    startedAt: number,
   ) {
+    this.#permission = { givenAt: startedAt, introducing: null };
     const { random } = context.environment;
     this.#port = context.ref({ node, actor: "redis_port" });
     this.#sender = random.integer(2 ** 21) * 2 ** 32 + random.integer(2 ** 32);
@@ -169,6 +219,10 @@ class Link {
 
   get answers(): boolean {
     return this.peers.answers(this.node);
+  }
+
+  get isSkipped(): boolean {
+    return this.#skipUntil !== null && this.context.environment.clock.now() < this.#skipUntil;
   }
 
   /** A member that does not answer gets a short queue, because its messages keep their memory for long. */
@@ -184,16 +238,41 @@ class Link {
       payload.retain();
       this.#queue.force(waiting);
       this.#queuedBytes += sizeOf(message);
-      if (this.#isAwaited) this.#awaited.add(waiting);
+      if (this.#isAwaited && this.#skipUntil === null) this.#awaited.add(waiting);
       else settle(0);
-      this.flush();
+      this.#flush();
     });
   }
 
-  async introduce(): Promise<void> {
-    if (this.isIntroduced) return;
-    this.flush();
-    if (this.answers) await this.#sending;
+  /** Resolves when the member has answered an introduction, or its permission to skip this node has expired. */
+  async endSkipping(): Promise<void> {
+    const introducing = this.introduce();
+    if (this.answers) await introducing;
+    if (this.#permission === null || !this.hasPort) return;
+    const { clock } = this.context.environment;
+    const leftMs = this.#permission.givenAt + SKIP_EXPIRY_MS - clock.now();
+    if (leftMs > 0) await sleep(clock, leftMs);
+  }
+
+  /** Tells the member that this node has a subscriber, unless the member knows it. */
+  introduce(): Promise<void> | undefined {
+    const permission = this.#permission;
+    if (permission === null) return;
+    const ask = () => this.#port.ask("subscribed", {}, { timeoutMs: LIMITS.peerSilentMs });
+    return permission.introducing ??= this.#answerOf(ask()).then((answer) => {
+      permission.introducing = null;
+      if (answer !== null && this.#permission === permission) this.#permission = null;
+    }, this.context.crash);
+  }
+
+  onAllowedSkipping(): void {
+    this.#permission = { givenAt: this.context.environment.clock.now(), introducing: null };
+  }
+
+  onSubscribed(): void {
+    this.onHeard();
+    this.#subscribedCount++;
+    this.#skipUntil = null;
   }
 
   async survey(query: SubscriptionQuery): Promise<SubscriptionReport | null> {
@@ -206,11 +285,11 @@ class Link {
     this.hasPort = true;
   }
 
-  /** Send the next batch, even an empty one, unless a batch is on its way. */
-  flush(): void {
+  /** Send the next batch, unless a batch is on its way. */
+  #flush(): void {
     this.#sending ??= this.#sendBatch().then(() => {
       this.#sending = null;
-      if (this.#queue.length > 0) this.flush();
+      if (this.#queue.length > 0) this.#flush();
     }, this.context.crash);
   }
 
@@ -231,11 +310,15 @@ class Link {
       serial: ++this.#serial,
       messages: batch.map(({ message }) => message),
     };
+    const [sentAt, subscribedCount] = [this.context.environment.clock.now(), this.#subscribedCount];
     // A node drops a request whose time is over. The long timeout lets a member that has paused deliver the batch.
     const answer = await this.#answerOf(
       this.#port.ask("published", body, { timeoutMs: LIMITS.peerSilentMs }),
     );
-    this.isIntroduced ||= answer !== null;
+    // An introduction may overtake the answer whose permission it withdraws.
+    if (answer !== null && subscribedCount === this.#subscribedCount) {
+      this.#skipUntil = answer.maySkip ? sentAt + PUBLISH_SKIP_MS : null;
+    }
     for (const [at, waiting] of batch.entries()) {
       waiting.settle(answer?.receivers[at] ?? 0);
       waiting.payload.release();
@@ -257,7 +340,7 @@ class Link {
     timer.cancel();
     if (answer !== null && !(answer instanceof AskError)) return answer;
     const isPortless = answer instanceof AskError && answer.code === "dead";
-    // If the member has sent a batch meanwhile, it has opened its port after this answer.
+    // If the member has sent something meanwhile, it has opened its port after this answer.
     if (isPortless && heardCount === this.#heardCount) this.hasPort = false;
     if (!isPortless) {
       for (const { settle } of this.#awaited) settle(0);

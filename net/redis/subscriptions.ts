@@ -17,6 +17,7 @@ import { mayDo, type User } from "../../actors/messages/users.ts";
 import type { Slices } from "../../actors/runtime/slices.ts";
 import { concatBytes, decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { isSentinelEvent } from "./sentinel_commands.ts";
 import type { Session } from "./session.ts";
 import { type MessagePool, SharedBytes } from "./shared_bytes.ts";
 
@@ -76,6 +77,8 @@ export class Subscriptions {
   #serial = 0;
   /** The sum of {@link costOf} over all patterns. */
   #patternCost = 0;
+  /** The number of topics, without the events of Sentinel, which nobody may publish. */
+  #publishableCount = 0;
 
   /**
    * @param isCurrent whether a user is unchanged since the login
@@ -87,6 +90,11 @@ export class Subscriptions {
     readonly isCurrent: (user: User) => boolean,
     readonly onSlow: (client: Receiver) => void,
   ) {}
+
+  /** Whether any published message could have a subscriber at this node. */
+  get expectsMessages(): boolean {
+    return this.#publishableCount > 0;
+  }
 
   /** Returns the number of a client's subscriptions of one kind, or of all kinds. */
   countOf(client: Receiver, kind?: SubscriptionKind): number {
@@ -146,6 +154,7 @@ export class Subscriptions {
       // The name is copied, because it would keep its whole slab in memory.
       this.#topics[kind].set(id, topic = { name: name.slice(), serial, subscribers: new Map() });
       if (kind === "pattern") this.#patternCost += costOf(name);
+      if (!isSentinelEvent(name)) this.#publishableCount++;
     }
     topic.subscribers.set(own, serial);
     own[kind].add(topic);
@@ -200,6 +209,7 @@ export class Subscriptions {
     if (subscribers.size > 0) return;
     this.#topics[kind].delete(decodeLatin1(name));
     if (kind === "pattern") this.#patternCost -= costOf(name);
+    if (!isSentinelEvent(name)) this.#publishableCount--;
   }
 
   /**

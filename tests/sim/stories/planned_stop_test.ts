@@ -159,6 +159,7 @@ Deno.test("the stop of another node does not hold publishers up", () =>
   simulated(6, async (connect, cluster) => {
     const client = await connect(0);
     const simulation = cluster.simulation!;
+    await (await connect(1)).ask("SUBSCRIBE c");
     await client.ask("PUBLISH c x");
     const stopped = cluster.stop(1);
     for (const endAt = simulation.now() + 500; simulation.now() < endAt;) {
