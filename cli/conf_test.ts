@@ -97,24 +97,33 @@ Deno.test("each service of the compose file starts a node that the others reach 
     readonly command: string;
     readonly environment: Record<string, string>;
     readonly volumes: readonly string[];
+    readonly ports: readonly string[];
   }
   const { services, volumes } = parse(read("conf/compose.yaml")) as {
     services: Record<string, Node>;
     volumes: Record<string, null>;
   };
-  for (const [name, { command, environment, volumes: [volume] }] of Object.entries(services)) {
+  for (const [name, { command, environment, ports, volumes: [volume] }] of Object.entries(services)) {
     const variables = { ...variablesOfImage(), ...environment, DENAMO_SECRET: SECRET };
     const node = await started(command, { variables });
     const [source, directory] = volume!.split(":") as [string, string];
     check(node, directory);
     assertEquals([node.advertise, source in volumes], [`${name}:3001`, true]);
+    assertEquals([node.resp?.host, node.resp?.plaintext], ["0.0.0.0", true]);
+    assertEquals(ports.map((port) => port.replace(/:\d+:/, " ")), [`127.0.0.1 ${node.resp!.port}`]);
   }
   assertEquals(Object.keys(services).length, 3);
 });
 
 Deno.test("each pod of the StatefulSet starts a node that the others and its probes can reach", async () => {
-  const [service, , set] = parseAll(read("conf/kubernetes.yaml")) as [Service, unknown, StatefulSet];
+  const [service, , set, redis] = parseAll(read("conf/kubernetes.yaml")) as [
+    Service,
+    unknown,
+    StatefulSet,
+    Service,
+  ];
   const { replicas, serviceName, template } = set.spec!;
+  assertEquals([redis.spec!.selector, template.spec!.enableServiceLinks], [template.metadata!.labels, false]);
   const { env, readinessProbe, livenessProbe, volumeMounts } = template.spec!.containers[0]!;
   const [, command] = /^CMD \["(.*)"\]$/m.exec(IMAGE)!;
   for (let index = 0; index < replicas!; index++) {
@@ -125,6 +134,8 @@ Deno.test("each pod of the StatefulSet starts a node that the others and its pro
       variables: { ...variablesOfImage(), ...Object.fromEntries(own) },
     });
     check(node, volumeMounts![0]!.mountPath);
+    assertEquals([node.resp?.host, node.resp?.plaintext], ["0.0.0.0", true]);
+    assertEquals(node.resp!.port, redis.spec!.ports![0]!.port);
     assertEquals([node.advertise, serviceName], [
       `${pod}.${service.metadata!.name}:3001`,
       service.metadata!.name,

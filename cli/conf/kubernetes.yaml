@@ -8,7 +8,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true # nodes must find each other before they are ready
   selector: { app: denamo }
-  ports: [{ port: 3001 }]
+  ports: [{ name: native, port: 3001 }, { name: redis, port: 6379 }]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -28,6 +28,7 @@ spec:
   template:
     metadata: { labels: { app: denamo } }
     spec:
+      enableServiceLinks: false # the variables for the service denamo-redis would look like settings
       securityContext: { fsGroup: 1000 } # the user of the image may write to the volume
       topologySpreadConstraints:
         - maxSkew: 1
@@ -47,6 +48,10 @@ spec:
               value: "denamo-0.denamo:3001,denamo-1.denamo:3001,denamo-2.denamo:3001"
             - { name: DENAMO_HTTP_PORT, value: "9001" }
             - { name: DENAMO_HTTP_HOST, value: 0.0.0.0 }
+            - { name: DENAMO_RESP_PORT, value: "6379" }
+            - { name: DENAMO_RESP_HOST, value: 0.0.0.0 }
+            # The passwords and values of Redis clients cross the pods' network unencrypted; see RUNNING.md.
+            - { name: DENAMO_RESP_PLAINTEXT, value: "true" }
             - { name: DENAMO_MEMORY, value: "1024" }
           resources: { requests: { memory: 1280Mi }, limits: { memory: 1280Mi } }
           readinessProbe: { httpGet: { path: /readyz, port: 9001 }, timeoutSeconds: 3 }
@@ -57,3 +62,11 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: 10Gi } }
+---
+# One address for Redis programs. It leads only to the nodes that are ready.
+apiVersion: v1
+kind: Service
+metadata: { name: denamo-redis }
+spec:
+  selector: { app: denamo }
+  ports: [{ name: redis, port: 6379 }]

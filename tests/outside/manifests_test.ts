@@ -21,8 +21,10 @@ Deno.test("the Kubernetes manifests pass a type check with the types of Kubernet
   const types = { Service: "core/v1", PodDisruptionBudget: "policy/v1", StatefulSet: "apps/v1" };
   const documents = parseAll(read("kubernetes.yaml")) as { readonly kind: keyof typeof types }[];
   const lines = documents.map((document, index) =>
-    `import type { ${document.kind} } from "kubernetes-types/${types[document.kind]}.d.ts";\n` +
-    `export const manifest${index}: ${document.kind} = ${JSON.stringify(document)};\n`
+    `import type { ${document.kind} as Kind${index} } from "kubernetes-types/${
+      types[document.kind]
+    }.d.ts";\n` +
+    `export const manifest${index}: Kind${index} = ${JSON.stringify(document)};\n`
   );
   check(lines.join(""));
 });
