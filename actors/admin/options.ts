@@ -74,6 +74,7 @@ type RuntimeStatus =
   | "votes"
   | "clockAheadMs"
   | "requestMemory"
+  | "misfits"
   | "openHttp"
   | "certificates"
   | "space"

@@ -134,6 +134,7 @@ export async function summary({ options, context }: Operator, health: Health): P
     freeBytes: runtime.status.space?.freeBytes ?? null,
     totalBytes: runtime.status.space?.totalBytes ?? null,
     hints: hints.targets,
+    misfits: runtime.status.misfits,
     cpuMs: process?.cpuMs ?? null,
     residentBytes: process?.residentBytes ?? null,
   };

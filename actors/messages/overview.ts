@@ -26,6 +26,26 @@ const STALE_MS = 20_000;
 /** Samples have the figures of each member only up to this many members. A chart cannot show more lines clearly. */
 const MAX_SAMPLED = 8;
 
+/** How many different names of misfits a node counts for each reason. */
+export const MAX_MISFITS = 32;
+const MISFIT_REASONS = [
+  "unsupported",
+  "several-keys",
+  "script-command",
+  "forbidden",
+  "not-isolated",
+] as const;
+
+/** A sign that a Redis program may not fit: a refused command, or a transaction over several keys. */
+export type Misfit = {
+  /** Why the command was refused. A transaction that is `not-isolated` was not refused. */
+  readonly reason: "unsupported" | "several-keys" | "script-command" | "forbidden" | "not-isolated";
+  /** The name of the command, or the names in the transaction, as in `DEL+HGETALL`. */
+  readonly command: string;
+  /** How often this has happened since the node started. */
+  readonly count: number;
+};
+
 /** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
 export type NodeSummary = {
   /** The node's uptime when it made this report. Rates use this time, not the arrival time, which may be delayed. */
@@ -50,6 +70,7 @@ export type NodeSummary = {
   readonly freeBytes: number | null;
   readonly totalBytes: number | null;
   readonly hints: readonly HintTarget[];
+  readonly misfits: readonly Misfit[];
   /** The process's total processor time and, below, its memory use; null for a simulated node. */
   readonly cpuMs: number | null;
   readonly residentBytes: number | null;
@@ -85,6 +106,10 @@ const report = record({
   freeBytes: nullable(figure),
   totalBytes: nullable(figure),
   hints: list(record({ node: hexId(16), count: figure, bytes: figure }), LIMITS.members),
+  misfits: list(
+    record({ reason: oneOf(...MISFIT_REASONS), command: words, count: figure }),
+    MISFIT_REASONS.length * MAX_MISFITS,
+  ),
   cpuMs: nullable(figure),
   residentBytes: nullable(figure),
 });

@@ -42,6 +42,7 @@ const summary = (more: Partial<NodeSummary> = {}): NodeSummary => ({
     p99Ms: null,
     repairs: 0,
     equalMs: 0,
+    misfits: [],
     dashboard: null,
   },
   ...{ keys: 1, diskBytes: 1, freeBytes: 1, hints: [], cpuMs: 0, residentBytes: 1, ...more },

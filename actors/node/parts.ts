@@ -72,7 +72,7 @@ export interface NodeServices {
 export interface NetworkActors
   extends Pick<NodeParts, "peers" | "listeners" | "chores">, Pick<OperatorOptions, "dashboard" | "others"> {
   readonly secrets: Omit<OperatorOptions["secrets"], "save">;
-  status(): Pick<NodeStatus, "requestMemory" | "openHttp" | "certificates" | "traces">;
+  status(): Pick<NodeStatus, "requestMemory" | "misfits" | "openHttp" | "certificates" | "traces">;
 }
 
 /** Reads a node's identity, ring and users from its journal, and creates the objects that its actors share. */

@@ -178,7 +178,7 @@ export class NodeState {
     system: NodeSystem,
     others: Pick<
       NodeStatus,
-      "clockAheadMs" | "syncs" | "requestMemory" | "openHttp" | "certificates" | "traces"
+      "clockAheadMs" | "syncs" | "requestMemory" | "misfits" | "openHttp" | "certificates" | "traces"
     >,
   ): RuntimeMetrics {
     const { deadLetters, remoteLost, perActor } = system.stats();

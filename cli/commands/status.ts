@@ -1,5 +1,6 @@
 import type { HintStoreStatus } from "../../actors/messages/handoff_protocol.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
+import type { Misfit } from "../../actors/messages/overview.ts";
 import type { BudgetStatus } from "../../actors/runtime/budget.ts";
 import { GC_EVERY_MS, GC_WAIT_MS } from "../../actors/dynamo/recovery/gc_rules.ts";
 import type { EngineStats } from "../../storage/engine/engine.ts";
@@ -97,6 +98,7 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
       `${counted(coordinator.failovers, "failover")}, ${counted(coordinator.readRepairs, "read repair")}`,
     ],
     ["failures", failures === "" ? "none" : paint.yellow(failures)],
+    ...misfitRows(status.misfits, paint),
     [
       "store",
       `${engine.engine}, ${keys}, ${size(engine.liveBytes)} live` +
@@ -124,6 +126,22 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
     ["actors", troubled && paint.yellow(`restarts or refused messages at ${troubled}; see --actors`)],
   ];
   return rows.filter(([, text]) => text !== "");
+}
+
+const MISFITS: Readonly<Record<Misfit["reason"], string>> = {
+  "unsupported": "refused, not supported",
+  "several-keys": "refused for several keys",
+  "script-command": "refused for a command in the script",
+  "forbidden": "refused for the user's rights",
+  "not-isolated": "MULTI over several keys, not isolated",
+};
+
+/** Returns one row for each reason. */
+function misfitRows(misfits: readonly Misfit[], paint: Paint): [name: string, text: string][] {
+  return [...Map.groupBy(misfits, ({ reason }) => reason)].map(([reason, group], index) => {
+    const counts = group.map(({ command, count }) => `${count} ${command}`).join(", ");
+    return [index === 0 ? "redis" : "", paint.yellow(`${MISFITS[reason]}: ${counts}`)];
+  });
 }
 
 /** The status highlights the age of the node's user table if the node has not synchronized it for this long. */

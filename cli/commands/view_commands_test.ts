@@ -88,3 +88,14 @@ Deno.test("commands print tables on a terminal, and otherwise JSON; colours do n
   assert(coloured.includes("\x1b[32m"));
   assertEquals(coloured.split("\n").map(width), bare.split("\n").map(width));
 });
+
+Deno.test("status names the refused Redis commands and the transactions over several keys", () => {
+  const misfits = [
+    { reason: "several-keys", command: "EVALSHA", count: 210 },
+    { reason: "not-isolated", command: "DEL+SET", count: 12 },
+    { reason: "several-keys", command: "WATCH", count: 1 },
+  ] as const;
+  const rows = "redis       refused for several keys: 210 EVALSHA, 1 WATCH\n" +
+    "            MULTI over several keys, not isolated: 12 DEL+SET\n";
+  assert(showStatus({ ...STATUS, misfits }, plain).includes(rows));
+});

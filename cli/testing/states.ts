@@ -43,6 +43,7 @@ export const STATUS: NodeStatus = {
   syncs: { durations: { counts: new Array(15).fill(0), sumS: 0 }, oldestMs: 0 },
   roundTrips: [{ address: "127.0.0.1:3002", latencyMs: 0.5 }],
   openHttp: null,
+  misfits: [],
   requestMemory: { maxBytes: 2 ** 26, usedBytes: 0, waiting: 0, refused: 0 },
   certificates: [],
   space: { freeBytes: 900, totalBytes: 1_000 },
@@ -154,6 +155,7 @@ export const OVERVIEW: Overview = {
     ...member,
     rates: null,
     summary: member.id !== STATUS.node ? null : {
+      misfits: [],
       ...{ uptimeMs: STATUS.uptimeMs, reads: 0, writes: 0, failures: 0, p99Ms: 2.5, repairs: 0, equalMs: 0 },
       ...{
         dashboard: null,

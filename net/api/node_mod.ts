@@ -36,6 +36,7 @@ export type {
 export type {
   Flow,
   MemberOverview,
+  Misfit,
   NodeSummary,
   Overview,
   Rates,

@@ -77,6 +77,16 @@ export function nodeMetrics(status: NodeStatus): Metrics {
       "Requests that got no memory, and slow clients that were disconnected to free it.",
       status.requestMemory.refused,
     ],
+    denamo_redis_refused_commands_total: [
+      "Redis commands that this node has refused. Their programs may hide the errors.",
+      status.misfits.filter(({ reason }) => reason !== "not-isolated")
+        .map(({ command, reason, count }) => [`command="${command}",reason="${reason}"`, count]),
+    ],
+    denamo_redis_multi_key_transactions_total: [
+      "Redis transactions over several keys, which have no isolation between the keys.",
+      status.misfits.filter(({ reason }) => reason === "not-isolated")
+        .map(({ command, count }) => [`commands="${command}"`, count]),
+    ],
     denamo_members: ["Members of the cluster.", status.members],
     denamo_members_alive: ["Members that this node considers alive.", status.alive],
     denamo_peer_round_trip_seconds: [

@@ -35,3 +35,16 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     ),
   },
 ];
+
+/** Further commands and subcommands of Redis. The port answers that they are unknown, but counts them by name. */
+export const MISSING_COMMANDS: ReadonlySet<string> = new Set(words(`
+  hexpire hpexpire hexpireat hpexpireat hexpiretime hpexpiretime httl hpttl hpersist hgetex hsetex hgetdel
+  msetex delifeq xsetid xdelex xackdel vadd vsim sync psync replconf
+  client|caching client|tracking client|kill client|pause client|unpause client|reply client|unblock
+  config|set config|resetstat config|rewrite cluster|countkeysinslot cluster|getkeysinslot cluster|replicas
+  function|delete function|dump function|restore function|stats module|load script|debug
+  object|encoding object|freq object|idletime memory|stats memory|doctor client|maint_notifications
+`));
+
+/** The prefixes of the commands of Redis's common modules. */
+export const MODULES: readonly string[] = words("json. ft. ts. bf. cf. cms. topk. tdigest. graph. cl.");

@@ -40,6 +40,7 @@ import { beginInTurn, inSubscribersTurn, writeInTurn } from "./turns.ts";
 import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
+import { countRefusals } from "./misfits.ts";
 import { ReplyOutput } from "./output.ts";
 import type { SharedBytes } from "./shared_bytes.ts";
 
@@ -51,7 +52,7 @@ interface ReplySlot {
   readonly keys: readonly Uint8Array[] | null;
   /** The number of keys that the command uses. All commands under way may use at most {@link MAX_KEYS} together. */
   readonly keyCount: number;
-  readonly onSent: (replyBytes: number) => void;
+  readonly onSent: (reply: RedisReply, replyBytes: number) => void;
 }
 
 /** What a client may still use before it has to be logged in. */
@@ -318,7 +319,7 @@ export class Session {
     const begin = () =>
       beginInTurn(this, words.length + (ended?.wordCount ?? 0), () => {
         if (this.#isClosed || this.#closeIfStale() || this.#phase !== "serving") return;
-        const onSent = call instanceof ReplyError ? undefined : this.#time(call, ended);
+        const onSent = this.#observe(call, words, ended);
         this.#answer(this.#take(call, words), keyCount < MAX_KEYS ? keys : null, keyCount, onSent);
       });
     return this.#hasRoom(room) ? begin() : this.#until(() => this.#hasRoom(room)).then(begin);
@@ -376,19 +377,24 @@ export class Session {
     }
   }
 
-  /** Begins to time a command. The result ends this, and takes the size of the command with its reply. */
-  #time({ words, keys }: CommandCall, ended: Transaction | null): ReplySlot["onSent"] {
+  /** Begins to time a command. The result records the command if it was slow or refused. */
+  #observe(
+    call: CommandCall | ReplyError,
+    words: Uint8Array[],
+    ended: Transaction | null,
+  ): ReplySlot["onSent"] {
     const { environment, options: { metrics } } = this.server;
     // The clock of the actors stands still while a command begins.
     const { clock } = metrics.slow?.environment ?? environment;
     const startedAt = clock.now();
-    return (replyBytes) => {
+    return (reply, replyBytes) => {
+      if (this.isLoggedIn) countRefusals(metrics.misfits, words, reply, ended);
       const elapsedMs = clock.now() - startedAt;
-      if (elapsedMs < SLOW_REQUEST_MS) return;
+      if (elapsedMs < SLOW_REQUEST_MS || call instanceof ReplyError) return;
       const sizeBytes = sizeOf(words) + (ended?.sizeBytes ?? 0) + replyBytes;
       metrics.slow?.add(causeBySize(sizeBytes), elapsedMs, () => ({
         command: commandNames([words]),
-        key: (ended?.keys() ?? keys)[0],
+        key: (ended?.keys() ?? call.keys)[0],
         user: this.user?.name,
       }));
     };
@@ -410,7 +416,7 @@ export class Session {
     onSent: ReplySlot["onSent"] = () => {},
   ): void {
     if (!(reply instanceof Promise) && this.#replies.length === 0) {
-      onSent(this.#send(reply));
+      onSent(reply, this.#send(reply));
       return this.#incoming.resize(this.transaction?.sizeBytes ?? 0);
     }
     // The bytes of a queued command stay with its transaction.
@@ -428,7 +434,7 @@ export class Session {
         const { reply, hold, keyCount, onSent } = this.#replies.shift()!;
         const replyBytes = this.#send(reply!);
         this.#inFlight.end(replyBytes, keyCount);
-        onSent(replyBytes);
+        onSent(reply!, replyBytes);
         hold.resize(0);
       }
       this.#wake();

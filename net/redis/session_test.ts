@@ -10,6 +10,7 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { Session } from "./session.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
+import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 /**
@@ -54,7 +55,12 @@ function served(
   const server = {
     environment: fake().environment,
     context: { turns: new Scheduler(fake().environment.clock) },
-    options: { hasUsers: false, metrics: {}, wallMs: () => 0, memory: new MemoryBudget(fake().clock) },
+    options: {
+      hasUsers: false,
+      metrics: new RequestMetrics(),
+      wallMs: () => 0,
+      memory: new MemoryBudget(fake().clock),
+    },
     scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },
     stalls: { isStale: () => false },

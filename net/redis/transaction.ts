@@ -38,6 +38,9 @@ import {
  */
 export const ABSENT_WATCH_MS = LIMITS.deadlineMs;
 
+/** How many commands the name of a transaction has in the metrics. */
+const MAX_NAMES = 6;
+
 const SAME_TAG =
   "ERR a transaction that writes several keys of one {tag} is not supported: a step is atomic for one " +
   "key. If their order is enough, use a pipeline without MULTI";
@@ -67,6 +70,10 @@ export class Transaction {
   constructor(client: Session) {
     this.#client = client;
     this.#watched = client.watched;
+  }
+
+  get calls(): readonly CommandCall[] {
+    return this.#calls;
   }
 
   /** Copies the words of a command for the queue. In the reader's slabs, they would keep other commands in memory. */
@@ -124,7 +131,12 @@ export class Transaction {
   async #run(): Promise<RedisReply> {
     const [client, calls, watched] = [this.#client, this.#calls, this.#watched];
     const parts = planTransaction(calls, client.database);
-    if (watched === null) return await new Execution(client).run(parts);
+    if (watched === null) {
+      if (usesSeveralKeys(calls, parts)) {
+        client.server.options.metrics.misfits.add("not-isolated", namesOf(calls));
+      }
+      return await new Execution(client).run(parts);
+    }
     const abort = (reason: string) => new ReplyError(`EXECABORT Transaction discarded because ${reason}`);
     if (watched.refusal !== null) throw abort(watched.refusal);
     const { key, database } = watched;
@@ -136,6 +148,19 @@ export class Transaction {
     if (!version.exists && client.server.environment.clock.now() - atMs > ABSENT_WATCH_MS) return NULL_ARRAY;
     return await new Execution(client, version).run([{ calls, rounds: [[step]] }]);
   }
+}
+
+function usesSeveralKeys(calls: readonly CommandCall[], parts: readonly TransactionPart[]): boolean {
+  // Two steps may have the same key in different databases, and a command such as RENAME is in no step.
+  if (parts.some(({ rounds }) => rounds.length > 1)) return true;
+  let first: Uint8Array | undefined;
+  return calls.some(({ keys }) => keys.some((key) => !equalBytes(key, first ??= key)));
+}
+
+/** Names a transaction by its first different commands, in alphabetical order. */
+function namesOf(calls: readonly CommandCall[]): string {
+  const different = new Map(calls.values().map(({ command, words }) => [command, words[0]]));
+  return different.values().take(MAX_NAMES).map(word).toArray().sort().join("+").toUpperCase();
 }
 
 /** One run of a transaction's plan. */

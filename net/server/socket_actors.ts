@@ -85,6 +85,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
     },
     status: () => ({
       requestMemory: memory.status(),
+      misfits: metrics.misfits.list(),
       openHttp,
       certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],
       traces: traces?.status ?? null,

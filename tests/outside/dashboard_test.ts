@@ -132,6 +132,20 @@ for (const [name, scene] of Object.entries(OTHER_SCENES)) {
   });
 }
 
+test("dashboard: it adds up the refused commands and the transactions over several keys of all members", async () => {
+  const misfits = [
+    { reason: "not-isolated", command: "DEL+HGETALL+ZREM", count: 4 },
+    { reason: "several-keys", command: "EVALSHA", count: 70 },
+  ] as const;
+  await using server = new MadeUpServer({ members: 3, misfits });
+  await using shown = await open(server.url);
+  assertEquals(await shown.page.locator(".misfits li > *").allTextContents(), [
+    ...["EVALSHA", "Refused for several keys", "210"],
+    ...["DEL+HGETALL+ZREM", "MULTI over several keys: not isolated", "12"],
+  ]);
+  assertEquals(shown.errors, []);
+});
+
 test("dashboard: the verdict says what is wrong, and since when; its button plans the removal of the member", async () => {
   await using server = new MadeUpServer(SCENES.down);
   await using shown = await open(server.url);

@@ -22,6 +22,8 @@ export class BarePorts {
   delaysOf: (envelope: Envelope) => readonly number[] = () => [1];
   /** The nodes that count as not answering. These nodes have no coordinator that would find it out. */
   readonly silent = new Set<string>();
+  /** All nodes share these metrics. */
+  readonly metrics = new RequestMetrics();
   readonly #systems = new Map<string, NodeSystem>();
   readonly #ring;
 
@@ -49,7 +51,7 @@ export class BarePorts {
       hasUsers: true,
       access: this.access,
       sealKeys: () => [],
-      metrics: new RequestMetrics(),
+      metrics: this.metrics,
       memory: new MemoryBudget(environment.clock),
       wallMs: () => 0,
       about: () => about,

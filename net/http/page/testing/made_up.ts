@@ -38,6 +38,8 @@ export interface Scene {
   readonly change?: "join" | "leave";
   /** Requests per second of each member. Default 400. */
   readonly rate?: number;
+  /** The misfits that each member reports. */
+  readonly misfits?: NodeSummary["misfits"];
 }
 
 const id = (number: number) => (number * 2654435761 >>> 0).toString(16).padStart(8, "0").repeat(4);
@@ -196,6 +198,7 @@ export class MadeUp {
         const count = Math.min(30_000, Math.round(0.07 * busy * this.#absentMs(node) / EVERY_MS));
         return { node, count, bytes: 1_100 * count };
       }).filter(({ count }) => count > 0),
+      misfits: this.scene.misfits ?? [],
       residentBytes: 188e6,
     };
   }

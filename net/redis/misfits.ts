@@ -1,0 +1,65 @@
+/**
+ * Finds the replies that show that a program does not fit. Many programs hide errors, so the node counts them.
+ *
+ * A refusal is recognized by its text, because a leader sends its replies already encoded. A name is counted only if it
+ * stands in one of our tables: a client that is out of step may send a password in the place of a command.
+ */
+
+import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
+import { EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import type { Misfits } from "../../actors/kv/misfits.ts";
+import type { Misfit } from "../../actors/messages/overview.ts";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { COMMANDS } from "./command_table.ts";
+import { MISSING_COMMANDS, MODULES, REFUSALS } from "./refused_commands.ts";
+import type { Transaction } from "./transaction.ts";
+
+const ERROR_MARK = "-".charCodeAt(0);
+/** Only this much of an error is searched, because a script can return a long one. */
+const MAX_ERROR_BYTES = 128;
+
+/** The first pattern that matches gives the reason. */
+const REASONS: readonly (readonly [RegExp, Misfit["reason"]])[] = [
+  [/^ERR unknown (sub)?command '/, "unsupported"],
+  [
+    /^ERR .*(several keys|other keys|only one key)|^EXECABORT .*only the watched key|^CROSSSLOT /,
+    "several-keys",
+  ],
+  [/^ERR Unknown Redis command called from script/, "script-command"],
+  [/^ERR [\w ]+ (is|are) not supported/, "unsupported"],
+  [/^NOPERM /, "forbidden"],
+];
+
+/** Counts a reply if it is a refusal. For EXEC, `ended` is its transaction, whose replies count one by one. */
+export function countRefusals(
+  misfits: Misfits,
+  words: Arguments,
+  reply: RedisReply,
+  ended: Transaction | null,
+): void {
+  if (ended !== null && Array.isArray(reply)) {
+    return ended.calls.forEach((call, at) => countRefusals(misfits, call.words, reply[at], null));
+  }
+  const error = errorOf(reply);
+  if (error === null) return;
+  const found = REASONS.find(([pattern]) => pattern.test(error));
+  if (found !== undefined) misfits.add(found[1], nameOf(words)?.toUpperCase() ?? "other");
+}
+
+function errorOf(reply: RedisReply): string | null {
+  if (reply instanceof ReplyError) return reply.message.slice(0, MAX_ERROR_BYTES);
+  const isError = reply instanceof EncodedReply && reply.bytes[0] === ERROR_MARK;
+  return isError ? decodeLatin1(reply.bytes.subarray(1, MAX_ERROR_BYTES)) : null;
+}
+
+function nameOf(words: Arguments): string | null {
+  const [name, inner] = [word(words[0]), word(words[1])];
+  if (Object.hasOwn(COMMANDS, name)) {
+    const isKnown = Object.hasOwn(COMMANDS[name]!.subcommands ?? {}, inner) ||
+      MISSING_COMMANDS.has(`${name}|${inner}`);
+    return isKnown ? `${name} ${inner}` : name;
+  }
+  if (MISSING_COMMANDS.has(name) || REFUSALS.some(({ commands }) => commands.includes(name))) return name;
+  const module = MODULES.find((prefix) => name.startsWith(prefix));
+  return module === undefined ? null : `${module}*`;
+}
