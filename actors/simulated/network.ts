@@ -15,7 +15,14 @@ import {
   SIMULATED_DOMAIN,
 } from "../../storage/env/environment.ts";
 import type { Events, Process } from "./events.ts";
-import { type Lane, type LinkFaults, NO_DETAIL, type SeenMessage, SimulatedLinks } from "./wires.ts";
+import {
+  type Lane,
+  type LinkFaults,
+  NO_DETAIL,
+  type SeenMessage,
+  SimulatedLinks,
+  type Zone,
+} from "./wires.ts";
 import type { SimulatedRandom } from "./random.ts";
 import { never, SimulatedStream } from "./stream.ts";
 
@@ -52,6 +59,7 @@ export class SimulatedNetwork {
   readonly #listeners = new Map<string, SimulatedListener>();
   readonly #streams = new Map<Process, Set<SimulatedStream>>();
   readonly #sockets = new Map<string, SocketFaults>();
+  readonly #zones = new Map<string, Zone>();
   #connections = 0;
   #nextPort = FIRST_EPHEMERAL_PORT;
 
@@ -105,6 +113,40 @@ export class SimulatedNetwork {
   /** Cut both directions between two groups of machines. */
   partition(some: readonly string[], others: readonly string[]): void {
     for (const a of some) for (const b of others) this.#links.cut(a, b), this.#links.cut(b, a);
+  }
+
+  /** Add a zone. `roundTripMs` returns the time of a round trip to each zone that was added before. */
+  addZone(name: string, roundTripMs: (other: string) => number): void {
+    const zone = { delaysMs: new Map<Zone, number>() };
+    for (const [otherName, other] of this.#zones) {
+      const delayMs = roundTripMs(otherName) / 2;
+      zone.delaysMs.set(other, delayMs);
+      other.delaysMs.set(zone, delayMs);
+    }
+    this.#zones.set(name, zone);
+  }
+
+  /** Put a machine into a zone. A machine without a zone is near all others, and reaches a zone that is cut off. */
+  place(machine: string, zone: string): void {
+    this.#links.zones.set(machine, this.#zone(zone));
+  }
+
+  /** Hold all data between this zone and the other zones, also for machines that are placed there later. */
+  cutOff(zone: string): void {
+    this.#links.cutOff(this.#zone(zone));
+  }
+
+  /** Undo {@link SimulatedNetwork.cutOff}. */
+  reconnectZone(zone: string): void {
+    this.#links.reconnectZone(this.#zone(zone));
+  }
+
+  #zone(name: string): Zone {
+    const zone = this.#zones.get(name);
+    if (zone) return zone;
+    throw new RangeError(
+      `there is no zone ${name}; the zones are: ${[...this.#zones.keys()].join(", ") || "none"}`,
+    );
   }
 
   /** End all partitions and all faults. */

@@ -54,6 +54,12 @@ export type SeenMessage = {
   held: boolean;
 };
 
+/** Machines that are near each other, such as those of one data centre. */
+export interface Zone {
+  /** The time that data needs to each other zone. It is added to the delay of the link, and is not a fault. */
+  readonly delaysMs: Map<Zone, number>;
+}
+
 /** One direction of one connection. Its data arrives in order. */
 export interface Lane {
   readonly connection: number;
@@ -85,6 +91,10 @@ export class SimulatedLinks {
   /** The default fault settings, for links that have no settings of their own. Loopback traffic is not affected. */
   readonly faults: LinkFaults = new LinkFaults();
 
+  /** The zone of each machine that has one. */
+  readonly zones: Map<string, Zone> = new Map();
+
+  readonly #cutZones = new Set<Zone>();
   /** Maps each sending machine to its links, by receiving machine. */
   readonly #links = new Map<string, Map<string, MachineLink>>();
 
@@ -111,14 +121,36 @@ export class SimulatedLinks {
     const link = this.#link(from, to);
     if (!link.cut) return;
     link.cut = false;
+    this.#release(from, to, link);
+  }
+
+  cutOff(zone: Zone): void {
+    this.#cutZones.add(zone);
+  }
+
+  reconnectZone(zone: Zone): void {
+    this.#cutZones.delete(zone);
+    for (const [from, links] of this.#links) {
+      for (const [to, link] of links) if (link.held.length > 0) this.#release(from, to, link);
+    }
+  }
+
+  #isCut(from: string, to: string, link: MachineLink): boolean {
+    if (link.cut || this.#cutZones.size === 0) return link.cut;
+    const a = this.zones.get(from), b = this.zones.get(to);
+    return a !== undefined && b !== undefined && a !== b && (this.#cutZones.has(a) || this.#cutZones.has(b));
+  }
+
+  #release(from: string, to: string, link: MachineLink): void {
     this.events.schedule(0, null, `mend ${from}>${to}`, () => {
-      if (link.cut) return;
+      if (this.#isCut(from, to, link)) return;
       for (const task of link.held.splice(0)) task();
     });
   }
 
   heal(): void {
     Object.assign(this.faults, new LinkFaults());
+    for (const zone of this.#cutZones) this.reconnectZone(zone);
     for (const [from, links] of this.#links) {
       for (const [to, link] of links) {
         if (link.faults) Object.assign(link.faults, new LinkFaults());
@@ -149,7 +181,7 @@ export class SimulatedLinks {
     };
     const label = `${from}>${to} #${connection} ${what}${detail.label}`;
     this.events.schedule(arrival - this.events.now, null, label, () => {
-      if (!link.cut && link.held.length === 0) return arrive();
+      if (!this.#isCut(from, to, link) && link.held.length === 0) return arrive();
       link.held.push(arrive);
       if (seen) seen.held = true;
     });
@@ -164,9 +196,10 @@ export class SimulatedLinks {
     return seen;
   }
 
-  #delayMs({ link: { faults, random } }: Lane): number {
+  #delayMs({ from, to, link: { faults, random } }: Lane): number {
     const { delayMinMs, delayMaxMs, slowRate, slowMs } = faults ?? this.faults;
-    const delayMs = random.between(delayMinMs, delayMaxMs);
+    const a = this.zones.get(from), b = a && this.zones.get(to);
+    const delayMs = random.between(delayMinMs, delayMaxMs) + ((b && a.delaysMs.get(b)) ?? 0);
     return this.events.occurs("delay", random, slowRate) ? delayMs + random.between(0, slowMs) : delayMs;
   }
 

@@ -14,7 +14,7 @@ import { type LogLine, Simulation } from "../../actors/simulated/simulation.ts";
 import { drawFaults } from "../../actors/simulated/timetable.ts";
 import { Client } from "../client/client.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
-import { type ClusterOptions, validateOptions } from "./cluster_options.ts";
+import { type ClusterOptions, roundTripOf, validateOptions } from "./cluster_options.ts";
 import { LEFT, Node, type NodeOptions, REMOVED } from "../server/node.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import { Machine, SIMULATED_PATH } from "./machine.ts";
@@ -89,6 +89,9 @@ export class Cluster implements AsyncDisposable {
     const hear = onLog && ((line: LogLine) => LEVELS.indexOf(line.level) >= least && onLog(line));
     const watch = { ...(hear && { onLog: hear }), ...(onMessage && { onMessage }) };
     this.simulation = seed === undefined ? null : new Simulation({ seed, ...watch });
+    for (const zone of new Set(options.zones)) {
+      this.simulation!.network.addZone(zone, (other) => roundTripOf(options, other, zone));
+    }
     const { nodes = 3, machines = nodes } = options;
     this.#nemesis = this.simulation && new Nemesis(
       this,
@@ -171,7 +174,9 @@ export class Cluster implements AsyncDisposable {
     const addresses = to
       ? to.map((index) => this.simulation ? this.#machine(index).address : this.node(index).address)
       : this.addresses;
-    const environment = this.simulation?.environment(`client${++this.#clients}`);
+    const name = `client${++this.#clients}`, zone = rest.zone ?? this.#options.client?.zone;
+    if (this.#options.zones && zone !== undefined) this.simulation!.network.place(name, zone);
+    const environment = this.simulation?.environment(name);
     return await Client.connect([...addresses], {
       ...this.#options.client,
       ...(to && { discover: false }),
@@ -215,7 +220,13 @@ export class Cluster implements AsyncDisposable {
 
   #machine(index: number): Machine {
     while (this.#machines.length <= index) {
-      this.#machines.push(new Machine(this, this.#machines.length, this.#store));
+      const machine = new Machine(this, this.#machines.length, this.#store);
+      this.#machines.push(machine);
+      const { zones } = this.#options;
+      if (zones === undefined) continue;
+      const zone = zones[machine.index % zones.length]!;
+      machine.placement = { zone };
+      this.simulation!.network.place(machine.name, zone);
     }
     return this.#machines[index]!;
   }
@@ -234,6 +245,17 @@ export class Cluster implements AsyncDisposable {
     machine.isEnded = true;
     if (power) this.simulation.crashNode(machine.name);
     else this.simulation.killNode(machine.name);
+  }
+
+  /** Cut a zone off from the other zones, with its nodes and its clients, until `reconnect` or `heal`. */
+  cutOff(zone: string): void {
+    if (this.simulation === null) throw new Error("only a simulated cluster has zones");
+    this.simulation.network.cutOff(zone);
+  }
+
+  /** Undo {@link Cluster.cutOff}. Unlike `heal`, this ends no other fault, and does not wait for the nodes. */
+  reconnect(zone: string): void {
+    this.simulation?.network.reconnectZone(zone);
   }
 
   /** Stop one node, as SIGTERM does. */

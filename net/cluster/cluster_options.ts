@@ -19,6 +19,16 @@ export interface ClusterOptions {
   readonly faults?: readonly FaultKind[] | readonly Fault[];
   /** The number of simulated machines. Default: as many as `nodes`. Nodes on additional machines can join later. */
   readonly machines?: number;
+  /**
+   * The zones of a simulation, such as data centres. The nodes take them in turn, and a name may occur several times.
+   * A client is in the zone that its option `zone` names. Without this option it is near all zones.
+   */
+  readonly zones?: readonly string[];
+  /**
+   * The time of a round trip between two `zones`: one time for all pairs, or a table that names each pair once, such as
+   * `{ a: { b: 20, c: 140 }, b: { c: 150 } }`. Default 0.
+   */
+  readonly roundTripMs?: number | Readonly<Record<string, Readonly<Record<string, number>>>>;
   /** Options of every node. The cluster chooses ports and paths itself. */
   readonly node?: Omit<NodeOptions, "host" | "port" | "advertise" | "seeds">;
   /** @ignore Only for denamo's own tests: the `NodeInternals` of all nodes, or of the node with each index. */
@@ -34,12 +44,17 @@ export interface ClusterOptions {
 /** The upper limit for the start time of a fault and for its duration: one simulated day. */
 const MAX_MS = 24 * 3_600_000;
 
+/** The longest round trip between two zones. It is longer than any on earth. */
+const MAX_ROUND_TRIP_MS = 500;
+
 const NAMES = Object.keys(
   {
     nodes: 0,
     seed: 0,
     faults: 0,
     machines: 0,
+    zones: 0,
+    roundTripMs: 0,
     node: 0,
     internals: 0,
     client: 0,
@@ -47,6 +62,19 @@ const NAMES = Object.keys(
     onMessage: 0,
   } satisfies Record<keyof ClusterOptions, 0>,
 );
+
+/** Returns the time of a round trip between two different zones. Throws if the options name no valid one. */
+export function roundTripOf({ roundTripMs = 0 }: ClusterOptions, a: string, b: string): number {
+  const ms = typeof roundTripMs === "number" ? roundTripMs : roundTripMs[a]?.[b] ?? roundTripMs[b]?.[a];
+  return real(0, MAX_ROUND_TRIP_MS)(ms, `roundTripMs.${a}.${b}`);
+}
+
+function validateZones({ zones, roundTripMs, seed, node }: ClusterOptions): void {
+  if (zones === undefined && roundTripMs === undefined) return;
+  if (!Array.isArray(zones) || zones.length === 0) throw new TypeError("zones: expected a list of names");
+  if (seed === undefined) throw new TypeError('only a simulated cluster has zones: set the option "seed"');
+  if (node?.zone !== undefined) throw new TypeError("node.zone: the option zones gives each node its zone");
+}
 
 export function validateOptions(options: ClusterOptions): void {
   const unknown = Object.keys(options).find((name) => !NAMES.includes(name));
@@ -66,6 +94,7 @@ export function validateOptions(options: ClusterOptions): void {
   if (nodes < 1 || machines < nodes) {
     throw new RangeError(`nodes: expected 1 to ${machines}, the number of machines, not ${nodes}`);
   }
+  validateZones(options);
   if (faults === undefined) return;
   if (seed === undefined) {
     throw new TypeError('faults can be injected only into a simulated cluster: set the option "seed"');

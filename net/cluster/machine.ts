@@ -24,7 +24,7 @@ export class Machine {
   /** The port of the node. Outside a simulation it is 0 until the first start, which takes a free port. */
   port: number;
   moves = 0;
-  /** The settings that the fault `rebalance` has changed. They hold for all later starts. */
+  /** The node's zone and weight for all later starts. The fault `rebalance` changes them, but moves no machine. */
   placement: Pick<NodeOptions, "zone" | "weight"> = {};
   /** Whether the node ended because it is no longer a member. */
   isRemoved = false;

@@ -10,6 +10,9 @@ import { Node } from "../../net/server/node.ts";
 import type { Member } from "../../actors/dynamo/ring/ring.ts";
 import type { ClusterInternals } from "./small_nodes.ts";
 
+/** Options for a cluster in three zones. The zones a and b are near each other. The first node is in the far one. */
+export const DISTANT_ZONES = { zones: ["c", "b", "a"], roundTripMs: { a: { b: 20, c: 140 }, b: { c: 150 } } };
+
 /** A simulated cluster, and tools to control it. */
 export interface Stage {
   /** The cluster. */

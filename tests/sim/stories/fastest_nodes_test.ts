@@ -4,14 +4,9 @@ import type { Client } from "../../../net/client/client.ts";
 import { Channel } from "../../../net/wire/channel.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { indexOf, machine, onStage, others, type Stage } from "../stage.ts";
+import { DISTANT_ZONES, indexOf, machine, onStage, others, type Stage } from "../stage.ts";
 
 const VERBS = ["get", "set", "increment"] as const;
-const ROUND_TRIPS_MS: Record<string, number> = { ab: 20, ac: 140, bc: 150 };
-
-function zoneOf(index: number): string {
-  return "cba"[index % 3]!;
-}
 
 /** Starts `count` calls of each verb at a steady rate, and returns each verb's p90. No call may fail. */
 async function measure({ world, sleep }: Stage, client: Client, count: number) {
@@ -46,20 +41,8 @@ function countCalls(): number[] {
 
 for (const [who, options] of [["with a zone", { zone: "a" }], ["without a zone", {}]] as const) {
   Deno.test(`in three distant zones, the calls of a client ${who} do not wait for the farthest zone`, () =>
-    onStage({ nodes: 1, machines: 6, node: { zone: zoneOf(0) } }, async (stage) => {
-      const seeds = [stage.cluster.node(0).address];
-      for (const index of others(6, 0)) await stage.cluster.start(index, { zone: zoneOf(index), seeds });
-      await stage.sleep(20_000);
-      const machines = [
-        ...others(6).map((index) => ({ name: machine(index), zone: zoneOf(index) })),
-        { name: "app", zone: "a" },
-      ];
-      for (const from of machines) {
-        for (const to of machines.filter(({ zone }) => zone !== from.zone)) {
-          const link = stage.world.network.link(from.name, to.name);
-          link.delayMinMs = link.delayMaxMs = ROUND_TRIPS_MS[[from.zone, to.zone].sort().join("")]! / 2;
-        }
-      }
+    onStage({ nodes: 6, ...DISTANT_ZONES }, async (stage) => {
+      stage.world.network.place("app", "a");
       await stage.sleep(10_000);
       const connect = () =>
         stage.cluster.connect({ ...options, environment: stage.world.environment("app") });
@@ -69,11 +52,8 @@ for (const [who, options] of [["with a zone", { zone: "a" }], ["without a zone",
       assert(p90.get <= 25 && p90.set <= 50 && p90.increment <= 90, JSON.stringify(p90));
       // Each client begins with three nodes at random, perhaps with none in its zone. Bring zone c nearer, because a
       // slow handshake would make the client try a fourth node anyway.
-      for (const { name } of machines.filter(({ zone }) => zone === "c")) {
-        for (const link of [stage.world.network.link("app", name), stage.world.network.link(name, "app")]) {
-          link.delayMinMs = link.delayMaxMs = 20;
-        }
-      }
+      stage.world.network.addZone("near a", (other) => ({ a: 0, b: 20, c: 40 })[other]!);
+      stage.world.network.place("app", "near a");
       await Promise.all(Array.from({ length: 40 }, async (_, index) => {
         const reader = await connect();
         for (let n = 0; n < 40; n++) await reader.get(`k${index}`);

@@ -7,8 +7,7 @@ import { removeSubstitutes, substituteMethod } from "../../../storage/util/testi
 import type { Client } from "../../../net/client/client.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
-import { isAtRest } from "./under_load.ts";
+import { DISTANT_ZONES, machine, onStage, type Stage } from "../stage.ts";
 
 Deno.test.afterEach(removeSubstitutes);
 
@@ -59,22 +58,9 @@ Deno.test("a member that runs only 100 ms of every 600 at most doubles the p90 o
     }
   }));
 
-/** The round trips between the zones a, b and c. Node `i` is in zone `i % 3`. */
-const ROUND_TRIPS_MS = [[0, 20, 140], [20, 0, 150], [140, 150, 0]];
-
 Deno.test("calls from two near zones do not wait for the third, far one", () =>
-  onStage({ nodes: 1, machines: 6, node: { zone: "a" } }, async (stage) => {
-    await using client = await stage.cluster.connect({ to: [0] });
-    for (let index = 1; index < 6; index++) {
-      await stage.cluster.start(index, { zone: "abc"[index % 3]!, seeds: [stage.cluster.node(0).address] });
-      await stage.until(() => isAtRest(client, index + 1));
-    }
-    for (let from = 0; from < 6; from++) {
-      for (let to = 0; to < 6; to++) {
-        const link = stage.world.network.link(machine(from), machine(to));
-        if (from % 3 !== to % 3) link.delayMinMs = link.delayMaxMs = ROUND_TRIPS_MS[from % 3]![to % 3]! / 2;
-      }
-    }
+  onStage({ nodes: 6, ...DISTANT_ZONES }, async (stage) => {
+    await using client = await stage.cluster.connect({ to: [2], zone: "a" });
     await stage.sleep(5_000);
     const p90s = await measure(stage, client);
     const { get, set, increment } = p90s;
