@@ -24,6 +24,7 @@ import { countUndecided } from "./checkers/linearizable.ts";
 import { withOneDown } from "./checkers/one_down.ts";
 import { Resent } from "./checkers/resent.ts";
 import { PARTITIONS, type Plan } from "./plans/plan.ts";
+import { layoutOf, zoneOf } from "./plans/zones.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
 import { type ClusterInternals, smallNodes } from "./small_nodes.ts";
 import { Caller, work } from "./workload.ts";
@@ -89,6 +90,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     nodes: plan.members,
     machines: plan.nodes,
     faults: plan.faults,
+    ...layoutOf(plan),
     node: {
       partitions: plan.partitions ?? PARTITIONS,
       storage: { engine: plan.engine },
@@ -209,7 +211,7 @@ async function workAll(plan: Plan, cluster: Cluster, history: History): Promise<
   await Promise.all(plan.clients.map(async (calls, index) => {
     const name = `c${index}`;
     const to = Array.from({ length: plan.members }, (_, at) => (index + at) % plan.members);
-    const client = await connect(cluster, to);
+    const client = await connect(cluster, to, zoneOf(plan, index));
     const strings = stringsOf(plan, cluster, () => memberAddresses(plan, cluster), index);
     await work(new Caller(name, client, history, plan.quorum, strings), name, calls, plan, sleepUntil);
     strings?.close();
@@ -219,10 +221,10 @@ async function workAll(plan: Plan, cluster: Cluster, history: History): Promise<
 }
 
 /** Connect to the first of these nodes that runs. Try again until one does. */
-async function connect(cluster: Cluster, to: readonly number[]): Promise<Client> {
+async function connect(cluster: Cluster, to: readonly number[], zone?: string): Promise<Client> {
   while (true) {
     try {
-      return await cluster.connect({ to, discover: true });
+      return await cluster.connect({ to, discover: true, ...(zone && { zone }) });
     } catch {
       await cluster.sleep(CONNECT_MS);
     }

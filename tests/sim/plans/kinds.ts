@@ -15,6 +15,7 @@ import { withSessions } from "./sessions.ts";
 import { withBursts, withLargeValues, withManyPages } from "./storage_kinds.ts";
 import { withTwoLosers } from "./two_losers.ts";
 import { withTypes } from "./typed_calls.ts";
+import { withZones } from "./zones.ts";
 
 /** The names of all kinds. */
 export const KIND_NAMES = [
@@ -28,6 +29,7 @@ export const KIND_NAMES = [
   "losers",
   "sessions",
   "atomic",
+  "zones",
 ] as const;
 
 /** One of {@link KIND_NAMES}. */
@@ -69,6 +71,7 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
   losers: { what: "two members lose their stores while others join and leave", adjust: withTwoLosers },
   sessions: { what: "times to live are extended while an owner is away", faults: [], adjust: withSessions },
   atomic: { what: "atomic calls race at several nodes, and must be linearizable", adjust: withAtomicCalls },
+  zones: { what: "three distant zones, each of which is cut off once", adjust: withZones },
 };
 
 /** If no kind is asked for, one of this many histories has atomic calls. */
@@ -79,6 +82,8 @@ const TYPES_EVERY = 6;
 const LOSERS_EVERY = 20;
 /** One of this many of the others has sliding sessions. */
 const SESSIONS_EVERY = 15;
+/** One of this many of the others runs in three zones. */
+const ZONES_EVERY = 10;
 /** Half of the others are of these kinds. */
 const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "operators"];
 
@@ -88,5 +93,6 @@ export function drawKind(random: SimulatedRandom): KindName {
   if (random.fork("types").integer(TYPES_EVERY) === 0) return "types";
   if (random.fork("losers").integer(LOSERS_EVERY) === 0) return "losers";
   if (random.fork("sessions").integer(SESSIONS_EVERY) === 0) return "sessions";
+  if (random.fork("zones").integer(ZONES_EVERY) === 0) return "zones";
   return random.chance(0.5) ? "mixed" : random.pick(USUAL);
 }

@@ -60,6 +60,8 @@ export interface Plan {
   readonly nodes: number;
   /** How many machines are members when the clients begin. Each other machine joins if a `join` fault says so. */
   readonly members: number;
+  /** The round trips between three zones: a and b, a and c, b and c. Default: there are no zones. */
+  readonly roundTripsMs?: readonly number[];
   /** The storage engine. */
   readonly engine: EngineName;
   /** The number of partitions. Default: {@link PARTITIONS}. */

@@ -40,6 +40,7 @@ const plan = exact({
   kind: optional(oneOf(...KIND_NAMES)),
   nodes: integer(1, MAX_NODES),
   members: integer(1, MAX_NODES),
+  roundTripsMs: optional(list(ms, 3)),
   engine: optional(oneOf(...ENGINES)),
   partitions: optional(integer(1, 256)),
   pageKeys: optional(integer(1, 1_000)),

@@ -1,0 +1,40 @@
+/** Histories in three data centres. Messages between them take long, and each is cut off once. */
+
+import type { Fault } from "../../../actors/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import type { ClusterOptions } from "../../../net/cluster/cluster.ts";
+import { withAtomicCalls } from "./atomic_calls.ts";
+import type { Plan } from "./plan.ts";
+
+const ZONES = ["a", "b", "c"];
+/** In the last layout, one zone is so far away that its nodes do not lead. */
+const ROUND_TRIPS_MS = [[2, 2, 2], [20, 30, 40], [20, 140, 150]];
+
+/** Spreads a plan over the zones. Half of these plans have atomic calls. */
+export function withZones(drawn: Plan, random: SimulatedRandom): Plan {
+  const plan = random.chance(0.5) ? withAtomicCalls(drawn, random) : drawn;
+  const cuts = ZONES.slice(0, plan.nodes).map((_, zone): Fault => ({
+    kind: "majority",
+    atMs: random.integer(plan.forMs),
+    lastsMs: 500 + random.integer(5_000),
+    nodes: Array.from({ length: plan.nodes }, (_, index) => index).filter((index) =>
+      index % ZONES.length === zone
+    ),
+    amount: 0,
+    draw: 0,
+  }));
+  const faults = [...plan.faults, ...cuts].sort((a, b) => a.atMs - b.atMs);
+  return { ...plan, faults, roundTripsMs: random.pick(ROUND_TRIPS_MS) };
+}
+
+/** The options that put the cluster of a plan into its zones. */
+export function layoutOf({ roundTripsMs }: Plan): Pick<ClusterOptions, "zones" | "roundTripMs"> {
+  if (roundTripsMs === undefined) return {};
+  const [ab = 0, ac = 0, bc = 0] = roundTripsMs;
+  return { zones: ZONES, roundTripMs: { a: { b: ab, c: ac }, b: { c: bc } } };
+}
+
+/** The zone of the client with this index; undefined if the plan has no zones. */
+export function zoneOf({ roundTripsMs }: Plan, index: number): string | undefined {
+  return roundTripsMs && ZONES[index % ZONES.length];
+}
