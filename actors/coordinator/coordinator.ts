@@ -38,7 +38,7 @@ import { CallAdmission } from "./admission.ts";
 import type { Consistency, PlainConsistency } from "./consistency.ts";
 import { DeliveryOperation } from "./delivery.ts";
 import { GetOperation } from "./get_operation.ts";
-import { Handover } from "./handover.ts";
+import type { Handover } from "./handover.ts";
 import { Leader } from "./leader.ts";
 import { StoreStep } from "./leader_operations.ts";
 import { LeaderRouter } from "./leader_router.ts";
@@ -111,9 +111,10 @@ class Coordinator {
     this.#context = messenger.context;
     this.#operations = new Operations(messenger);
     this.#admission = new CallAdmission(this.#operations, options.largeWriteBytes);
-    const leader = new Leader(options, this.#operations, this.#admission);
+    const announced = isRestart ? null : options.peers.suitabilityOf(messenger.self);
+    const leader = new Leader(options, this.#operations, this.#admission, announced);
     this.#router = new LeaderRouter(leader);
-    this.#handover = new Handover(leader, isRestart ? null : options.peers.suitabilityOf(messenger.self));
+    this.#handover = leader.handover;
     this.#useRing(messenger.ring);
     this.#onBeat();
   }
@@ -141,7 +142,7 @@ class Coordinator {
       expire: async (call) => (await promise(this.#readAtLeader(call))).ok,
       deliver: (delivery) => promise(perform(new DeliveryOperation(delivery, messenger))),
       reaches: ({ node }) => promise(this.#router.reaches(node)),
-      settle: ({ node }) => promise(this.#handover.settle(node)),
+      settle: ({ node, epoch }) => promise(this.#handover.settle(node, epoch)),
 
       replicaRead: ({ correlationId, replica, answer }) =>
         onReply(correlationId, replica, { kind: "read", answer: this.#fresh(answer) }),
@@ -320,6 +321,7 @@ class Coordinator {
     if (ring.clusterId === clusterId && ring.epoch <= epoch) return;
     this.messenger.setRing(ring);
     this.#useRing(ring);
+    this.#handover.onRing();
     this.#operations.onRing();
   }
 

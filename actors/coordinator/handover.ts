@@ -5,14 +5,16 @@
  * majority, and its client cannot know whether it counts. That is safe, but a planned restart would cause it twice:
  * when the node goes, and when it returns.
  *
- * The idea: partitions move only because a node announces another suitability, so that node can put things in order.
+ * The idea: one node always knows that partitions move, so that node can put things in order.
  *
  *  - A node that gets worse first finishes its batches, and only then tells the others. Until then nobody has a reason
  *    to take its terms. Afterwards it declines the changes whose senders have not heard the news.
  *  - A node that gets better first tells the others. Each answers when the changes have ended that it had sent to other
  *    leaders. Only then does the node take terms.
+ *  - A new ring may give any member a better claim. So a node that needs a term just after a new ring asks the others
+ *    in the same way. Each first waits for that ring, because it would go on choosing the old leaders without it.
  *
- * Both waits end after `HANDOVER_MS`. Safety needs neither of them.
+ * All waits end after `HANDOVER_MS`. Safety needs none of them.
  */
 
 import { isEquallySuitable, isWorse, type Suitability } from "../dynamo/gossip/suitability.ts";
@@ -24,6 +26,8 @@ import { type Steps, until } from "./operation.ts";
 
 export class Handover {
   isInFlight = false;
+  /** The handover of the newest ring. `awaited` has the members that were asked, and have not answered yet. */
+  #ofRing: { readonly deadline: number; awaited?: Set<NodeId> } = { deadline: -Infinity };
 
   /** @param announced what the gossiper says about this node; null if that is unknown */
   constructor(readonly leader: Leader, private announced: Suitability | null) {}
@@ -47,9 +51,7 @@ export class Handover {
     peers.onSuitability(self, next);
     operations.recheck();
     const deadline = messenger.now() + HANDOVER_MS;
-    const members = messenger.ring.members.map(({ id }) => id).filter((id) =>
-      id !== self && peers.answers(id)
-    );
+    const members = this.#answering().filter((id) => id !== self);
     this.announced = null;
     context.ref("gossiper").ask("announce", { suitability: next, members }, { timeoutMs: 2 * HANDOVER_MS })
       .then(() => {
@@ -62,14 +64,54 @@ export class Handover {
     operations.recheck();
   }
 
+  #answering(): NodeId[] {
+    const { ring, self, peers } = this.leader.messenger;
+    return ring.members.map(({ id }) => id).filter((id) => id === self || peers.answers(id));
+  }
+
+  onRing(): void {
+    this.#ofRing = { deadline: this.leader.messenger.now() + HANDOVER_MS };
+    this.leader.operations.recheck();
+  }
+
+  /** Waits until this node has the ring of `epoch`, or a later one. */
+  awaitRing(epoch: number): Steps<boolean> {
+    const { messenger } = this.leader;
+    return until(() => messenger.ring.epoch >= epoch, messenger.now() + HANDOVER_MS);
+  }
+
+  /** Waits until the leaders of earlier rings have finished. A sender has chosen this node by the ring of `epoch`. */
+  *awaitOldLeaders(epoch: number): Steps<void> {
+    const { messenger } = this.leader;
+    yield* this.awaitRing(epoch);
+    const { deadline } = this.#ofRing;
+    if (messenger.now() >= deadline) return;
+    const awaited = this.#ofRing.awaited ??= this.#askToSettle();
+    yield* until(() => awaited.size === 0, deadline);
+  }
+
+  #askToSettle(): Set<NodeId> {
+    const { messenger, messenger: { self, ring: { epoch }, context } } = this.leader;
+    const awaited = new Set(this.#answering());
+    for (const id of awaited) {
+      messenger.to(id).coordinator.ask("settle", { node: self, epoch }, { timeoutMs: HANDOVER_MS })
+        .catch(() => false).then(() => {
+          awaited.delete(id);
+          if (awaited.size === 0) context.self.tell("recheck", {});
+        });
+    }
+    return awaited;
+  }
+
   finishBatches(): Steps<boolean> {
     return until(() => this.leader.batchesInFlight === 0, this.leader.messenger.now() + HANDOVER_MS);
   }
 
   /** Waits for the changes that this node has sent to other leaders, although `node` now has the better claim. */
-  settle(node: NodeId): Steps<boolean> {
+  *settle(node: NodeId, epoch = 0): Steps<boolean> {
     const { operations, messenger } = this.leader;
+    yield* this.awaitRing(epoch);
     const haveEnded = operations.watch((one) => one instanceof ChangeAttempt && one.passesOver(node));
-    return until(haveEnded, messenger.now() + HANDOVER_MS);
+    return yield* until(haveEnded, messenger.now() + HANDOVER_MS);
   }
 }

@@ -28,7 +28,7 @@ import {
   type WaitingChange,
 } from "../dynamo/atomic/leader.ts";
 import { majorityOf, type MajorityReading, needsTombstone } from "../dynamo/atomic/reading.ts";
-import { isWorse } from "../dynamo/gossip/suitability.ts";
+import { isWorse, type Suitability } from "../dynamo/gossip/suitability.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -43,6 +43,7 @@ import type { LongTurn } from "../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../runtime/long_turns.ts";
 import { Stalls } from "../runtime/stalls.ts";
 import type { CallAdmission } from "./admission.ts";
+import { Handover } from "./handover.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
 import type { Messenger } from "./messenger.ts";
 import { type Operations, pauseUntil, perform, type Steps, until } from "./operation.ts";
@@ -79,6 +80,7 @@ export class Leader {
   /** What must wait because partitions pass to another leader, or to this one (`handover.ts`). */
   held: "nothing" | "batches" | "terms" = "nothing";
   batchesInFlight = 0;
+  readonly handover: Handover;
   readonly stalls: Stalls;
   readonly types: DataTypes;
   readonly messenger: Messenger;
@@ -92,7 +94,9 @@ export class Leader {
     readonly options: CoordinatorOptions,
     readonly operations: Operations,
     readonly admission: CallAdmission,
+    announced: Suitability | null,
   ) {
+    this.handover = new Handover(this, announced);
     this.messenger = operations.messenger;
     const { clock } = this.messenger.context.environment;
     this.stalls = new Stalls(clock);
@@ -111,7 +115,9 @@ export class Leader {
     const { change } = routed;
     const queuedAt = this.stalls.tick();
     const onOutcome = (outcome: AtomicOutcome) => {
-      if (
+      if (!outcome.ok && outcome.declined === "unable" && routed.epoch < this.messenger.ring.epoch) {
+        done({ ...outcome, declined: "newer-ring" });
+      } else if (
         outcome.ok || outcome.code !== "too-large" || !outcome.definite || needsBytes(outcome) ||
         change.kind !== "commands"
       ) {
@@ -163,8 +169,12 @@ export class Leader {
   }
 
   *#decide(turn: Turn<QueuedChange[]>): Steps<void> {
+    const { messenger } = this, { key, epoch } = turn.value[0]!.routed;
+    if (epoch > messenger.ring.epoch && !messenger.leadersOf(key).includes(messenger.self)) {
+      yield* this.handover.awaitRing(epoch);
+    }
     if (this.held === "batches") yield* until(() => this.held !== "batches", Infinity);
-    const { partition, replicas } = this.messenger.preferenceListOf(turn.value[0]!.routed.key);
+    const { partition, replicas } = messenger.preferenceListOf(key);
     const batch: QueuedChange[] = [];
     for (const queued of turn.value.splice(0)) {
       if (this.hasHandedOver(queued.routed)) queued.done(HANDED_OVER);
@@ -256,7 +266,8 @@ class BatchHost implements LeaderHost {
 
   *claimTerm(least: Term): Steps<StepResult<Replicable & { term: Term }>> {
     const { leader, partition } = this;
-    if (leader.held === "terms" && this.leadership.term === null) {
+    if (this.leadership.term === null) {
+      yield* leader.handover.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
       yield* until(() => leader.held !== "terms", Infinity);
     }
     const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);

@@ -16,7 +16,7 @@
 
 import { needsNoSpace } from "../datatypes/redis_types.ts";
 import { sizeOfChange } from "../dynamo/atomic/change.ts";
-import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
+import type { AtomicOutcome, Setback } from "../dynamo/atomic/leader.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { type ChangeCall, definitely, type RoutedChange } from "../messages/coordinator_protocol.ts";
 import {
@@ -36,7 +36,7 @@ import { ChangeLeases } from "./resend.ts";
 /** How many other members are asked whether they reach an owner. */
 const RELAYS = 3;
 
-type Declined = AtomicOutcome & { readonly ok: false; readonly declined: "unable" | "full" };
+type Declined = AtomicOutcome & { readonly ok: false; readonly declined: NonNullable<Setback["declined"]> };
 
 const UNREACHABLE: Declined = {
   ...definitely("unavailable", "no owner of the key can be reached"),
@@ -120,10 +120,23 @@ export class LeaderRouter {
       }
       if (hop === null) continue;
       const createBy = Math.min(call.createBy, deadline, hop === self ? Infinity : now + leaseMs);
-      const believed = peers.suitabilityOf(leader);
-      const routed = { key, change, deadline, patient, trace, createBy, leader, believed, mayUseReserve };
+      const believed = peers.suitabilityOf(leader), { epoch } = messenger.ring;
+      const routed = {
+        key,
+        change,
+        deadline,
+        patient,
+        trace,
+        createBy,
+        leader,
+        believed,
+        epoch,
+        mayUseReserve,
+      };
       const outcome = yield* this.deliver(hop, routed);
       if (!isDeclined(outcome)) return outcome;
+      // The next owner of the old ring would take the term from the leader of the new one.
+      if (outcome.declined === "newer-ring") yield* this.local.handover.awaitRing(epoch + 1);
       // All disks are full. If each owner tried the value, each would first take the term from the last one.
       if (mayUseReserve && outcome.declined === "full" && !needsNoSpace(change)) return outcome;
       if (
@@ -217,7 +230,7 @@ export class ChangeAttempt implements Operation<AtomicOutcome> {
   /** Whether `owner` now has a better claim to lead than the leader of this attempt. */
   passesOver(owner: NodeId): boolean {
     const owners = this.local.messenger.leadersOf(this.routed.key);
-    return owners.includes(owner) && owners.indexOf(owner) < owners.indexOf(this.routed.leader);
+    return owners.includes(owner) && !owners.slice(0, owners.indexOf(owner) + 1).includes(this.routed.leader);
   }
 
   start(correlationId: number): AtomicOutcome | undefined {

@@ -89,7 +89,8 @@ class Gossiper {
       urgentGossip: async (body, from) => {
         if (from === undefined) return false;
         await this.#onGossip(from.node, body);
-        return this.context.ref("coordinator").ask("settle", { node: from.node }, { timeoutMs: HANDOVER_MS });
+        const claim = { node: from.node, epoch: 0 }; // any ring will do
+        return this.context.ref("coordinator").ask("settle", claim, { timeoutMs: HANDOVER_MS });
       },
       announce: ({ suitability, members }) => this.#announce(suitability, members),
       round: () => this.#onRound(),

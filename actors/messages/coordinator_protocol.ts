@@ -37,7 +37,7 @@ import {
   u8,
   word,
 } from "../../storage/util/binary.ts";
-import { flag as isTrue, hexId, type ProtocolOf, record } from "../../storage/util/schema.ts";
+import { flag as isTrue, hexId, integer, type ProtocolOf, record } from "../../storage/util/schema.ts";
 import { type AtomicChange, timeToLive } from "../dynamo/atomic/change_layout.ts";
 import type { Suitability } from "../dynamo/gossip/suitability.ts";
 import { type Failure, FAILURE_CODES } from "../dynamo/quorum/failure.ts";
@@ -104,6 +104,8 @@ export interface RoutedChange extends ChangeCall {
   readonly leader: NodeId;
   /** What the sender knew of the leader when it chose. */
   readonly believed: Suitability;
+  /** The ring by which the sender chose. */
+  readonly epoch: number;
   /** Whether the leader may take a term although its disk is full or slow, because no other owner is able to lead. */
   readonly mayUseReserve: boolean;
 }
@@ -271,6 +273,8 @@ export type PortProtocol = KvProtocol & {
 export const COORDINATOR_MESSAGES = {
   /** Say whether this node can reach `node`. This takes about a second at most. */
   reaches: { body: record({ node: hexId(16) }), reply: isTrue },
+  /** Reply when `node` may take the partitions that are now its due (`handover.ts`). First wait for ring `epoch`. */
+  settle: { body: record({ node: hexId(16), epoch: integer(0) }), reply: isTrue },
   /** The sender has crashed, and has lost the calls that it had got. */
   restarted: { body: record({}) },
 };
@@ -316,8 +320,6 @@ export type CoordinatorProtocol = OriginProtocol & ProtocolOf<typeof COORDINATOR
   liveness: [{ node: NodeId; liveness: Liveness }, void];
   /** Another member has announced how suitable it is as a leader. Never sent to a peer. */
   suitability: [{ node: NodeId; suitability: Suitability }, void];
-  /** Reply when `node` may take the partitions that are now its due (`handover.ts`). Never sent to a peer. */
-  settle: [{ node: NodeId }, boolean];
   /**
    * The node is stopping: hand over what it leads. Replies at once, with the number of unanswered calls, and whether
    * the other members know. The coordinator still serves every call. Never sent to a peer.

@@ -269,6 +269,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
     fc.record({
       ...{ key: blob(), leader: hex(16), patient: fc.boolean(), mayUseReserve: fc.boolean() },
       ...{ deadline: fc.constant(LIMITS.defaultDeadlineMs), createBy: fc.constant(-Infinity) },
+      epoch: u32,
       believed: fc.record({ handicap: fc.constantFrom(...HANDICAPS), distanceMs: u16.filter(Boolean) }, {
         requiredKeys: [],
       }),
@@ -289,7 +290,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       ),
       fc.record({
         ok: fc.constant(false),
-        declined: fc.constantFrom("unable", "full"),
+        declined: fc.constantFrom("unable", "full", "newer-ring"),
         code: fc.constantFrom(...FAILURE_CODES),
         definite: fc.boolean(),
         message: words,

@@ -159,7 +159,7 @@ export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}
     },
     /** Sends a change, as another node does. */
     apply(correlationId: number, more: Chosen<RoutedChange> = {}) {
-      const routed = { leader: self, believed: {}, mayUseReserve: false, ...callOf(more) };
+      const routed = { leader: self, believed: {}, epoch: RING.epoch, mayUseReserve: false, ...callOf(more) };
       ref.tell("apply", { routed, origin, correlationId });
       return answerTo(correlationId);
     },

@@ -52,8 +52,11 @@ export type Steps<T> = Generator<unknown, T, unknown>;
 export interface Setback extends Failure {
   /** Set if replicas hold other terms than the leader: the highest one. The leader then takes its term again. */
   readonly otherTerm?: Term;
-  /** Set if another owner may be able to lead. `full`: this node declines only because its disk is full or slow. */
-  readonly declined?: "unable" | "full";
+  /**
+   * Set if another owner may be able to lead. `full`: this node declines only because its disk is full or slow.
+   * `newer-ring`: it is unable, and has a newer ring than the one by which it was chosen.
+   */
+  readonly declined?: "unable" | "full" | "newer-ring";
 }
 
 export type AtomicOutcome = ChangeSuccess | Omit<Setback, "otherTerm">;

@@ -58,6 +58,7 @@ const routedChange: Layout<RoutedChange> = struct({
   createBy: instant,
   leader: hex(16),
   believed: struct(suitabilityFields),
+  epoch: u64,
   key: sized(u16),
   change: atomicChange,
 });
@@ -70,7 +71,7 @@ const atomicOutcome = variants(
     writtenMs: optional(32, u64),
     answer: nullable(64, "follows", sized(u32)),
   }),
-  struct({ declined: word(["unable", "full"]), ...failureFields }),
+  struct({ declined: word(["unable", "full", "newer-ring"]), ...failureFields }),
 ) as Layout<AtomicOutcome>;
 
 /** An atomic change on its way to its leader. */

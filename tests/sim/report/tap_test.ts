@@ -91,6 +91,7 @@ const routed = {
   mayUseReserve: false,
   leader: "55".repeat(16),
   believed: {},
+  epoch: 1,
 } as const;
 const failure = {
   ok: false,
