@@ -31,7 +31,11 @@ export const suitabilityFields = {
   distanceMs: noneAs(u16, undefined, 0),
 };
 
-/** An owner is far if its distance is more than twice that of the nearest healthy owner, plus this. */
+/**
+ * An owner is far if its distance is more than twice the median of the owners, plus this. The nearest owner cannot be
+ * the measure: when it restarts, it has no distance yet. That would move a partition between two other owners, which
+ * know of no handover.
+ */
 export const FAR_MS = 30;
 
 /**
@@ -48,8 +52,8 @@ export const FAR_MS = 30;
  */
 export function rankLeaders<T>(owners: readonly T[], suitabilityOf: (owner: T) => Suitability): readonly T[] {
   if (owners.every((owner) => !isWorse(suitabilityOf(owner), SUITABLE))) return owners;
-  const healthy = owners.map(suitabilityOf).filter(({ handicap }) => handicap === undefined);
-  const maxMs = 2 * Math.min(...healthy.map(({ distanceMs = 0 }) => distanceMs)) + FAR_MS;
+  const distancesMs = owners.map((owner) => suitabilityOf(owner).distanceMs ?? 0).sort((a, b) => a - b);
+  const maxMs = 2 * distancesMs[owners.length >> 1]! + FAR_MS;
   const costOf = (one: Suitability) => 2 * weightOf(one) + Number((one.distanceMs ?? 0) > maxMs);
   return owners.toSorted((a, b) => costOf(suitabilityOf(a)) - costOf(suitabilityOf(b)));
 }

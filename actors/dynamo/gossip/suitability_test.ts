@@ -14,8 +14,13 @@ Deno.test("leaders: a far owner comes before every handicapped one, and a stoppi
   assertEquals(rank(...handicapped, { distanceMs: 900 }, {}), [5, 4, 3, 2, 1, 0]);
 });
 
-Deno.test("leaders: an owner is far only beyond twice the distance of the nearest healthy owner, plus 30 ms", () => {
-  assertEquals(rank({ distanceMs: 70 }, { distanceMs: 20 }), [0, 1]);
-  assertEquals(rank({ distanceMs: 71 }, { distanceMs: 20 }), [1, 0]);
-  assertEquals(rank({ distanceMs: 70 }, { distanceMs: 20 }, { handicap: "slow" }), [0, 1, 2]);
+Deno.test("leaders: an owner is far only beyond twice the median distance, plus 30 ms", () => {
+  assertEquals(rank({ distanceMs: 70 }, { distanceMs: 20 }, { distanceMs: 20 }), [0, 1, 2]);
+  assertEquals(rank({ distanceMs: 71 }, { distanceMs: 20 }, { distanceMs: 20 }), [1, 2, 0]);
+});
+
+Deno.test("leaders: the restart of the nearest owner does not reorder the other two", () => {
+  for (const third of [{ distanceMs: 22 }, { distanceMs: 22, handicap: "stopping" }, {}] as const) {
+    assertEquals(rank({ distanceMs: 32 }, { distanceMs: 24 }, third), [0, 1, 2]);
+  }
 });
