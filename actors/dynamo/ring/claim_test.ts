@@ -297,7 +297,9 @@ Deno.test("placement: the checks in this file find all planted bugs", () => {
     "gives the new member nothing": ({ previous }) =>
       previous!.owners.map((list) => list.map((o) => members.findIndex((m) => m.id === before[o]!.id))),
     "swaps two needlessly": (input) => {
-      const owners = claim(input);
+      // The swap is in the first zone, which the join leaves alone.
+      const byZone = (a: number, b: number) => members[a]!.zone.localeCompare(members[b]!.zone);
+      const owners = claim(input).map((list) => list.sort(byZone));
       const clean = owners.findIndex((list) => list.every((o) => o !== owners[0]![0]));
       const far = owners[clean]!.findIndex((o) => members[o]!.zone === members[owners[0]![0]!]!.zone);
       if (owners[0]!.includes(owners[clean]![far]!)) return owners.reverse();

@@ -124,7 +124,7 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
     [{ removed: [id(5), id(4)] }, "removed ids are not sorted"],
     [{ removed: [id(2)] }, "was removed"],
     [{ removed: ["x"] }, "a removed id is not 32 hex digits"],
-    [{ removed: [...former, id(99_999_999)] }, "more than 16384 removed"],
+    [{ removed: [...former, id(99_999_999)] }, "more than 65536 removed"],
   ];
   for (const [change, words] of wrong) {
     const fault = checkRing({ ...two, ...change });
