@@ -38,7 +38,7 @@ import { CallAdmission } from "./admission.ts";
 import type { Consistency, PlainConsistency } from "./consistency.ts";
 import { DeliveryOperation } from "./delivery.ts";
 import { GetOperation } from "./get_operation.ts";
-import type { Handover } from "./handover.ts";
+import { Handover } from "./handover.ts";
 import { Leader } from "./leader.ts";
 import { StoreStep } from "./leader_operations.ts";
 import { LeaderRouter } from "./leader_router.ts";
@@ -111,10 +111,9 @@ class Coordinator {
     this.#context = messenger.context;
     this.#operations = new Operations(messenger);
     this.#admission = new CallAdmission(this.#operations, options.largeWriteBytes);
-    const announced = isRestart ? null : options.peers.suitabilityOf(messenger.self);
-    const leader = new Leader(options, this.#operations, this.#admission, announced);
+    const leader = new Leader(options, this.#operations, this.#admission);
     this.#router = new LeaderRouter(leader);
-    this.#handover = leader.handover;
+    this.#handover = new Handover(leader, isRestart ? null : options.peers.suitabilityOf(messenger.self));
     this.#useRing(messenger.ring);
     this.#onBeat();
   }
@@ -321,7 +320,7 @@ class Coordinator {
     if (ring.clusterId === clusterId && ring.epoch <= epoch) return;
     this.messenger.setRing(ring);
     this.#useRing(ring);
-    this.#handover.onRing();
+    this.#router.local.ringHandover.onRing();
     this.#operations.onRing();
   }
 

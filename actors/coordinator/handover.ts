@@ -26,8 +26,6 @@ import { type Steps, until } from "./operation.ts";
 
 export class Handover {
   isInFlight = false;
-  /** The handover of the newest ring. `awaited` has the members that were asked, and have not answered yet. */
-  #ofRing: { readonly deadline: number; awaited?: Set<NodeId> } = { deadline: -Infinity };
 
   /** @param announced what the gossiper says about this node; null if that is unknown */
   constructor(readonly leader: Leader, private announced: Suitability | null) {}
@@ -51,7 +49,7 @@ export class Handover {
     peers.onSuitability(self, next);
     operations.recheck();
     const deadline = messenger.now() + HANDOVER_MS;
-    const members = this.#answering().filter((id) => id !== self);
+    const members = messenger.answeringPeers();
     this.announced = null;
     context.ref("gossiper").ask("announce", { suitability: next, members }, { timeoutMs: 2 * HANDOVER_MS })
       .then(() => {
@@ -64,45 +62,6 @@ export class Handover {
     operations.recheck();
   }
 
-  #answering(): NodeId[] {
-    const { ring, self, peers } = this.leader.messenger;
-    return ring.members.map(({ id }) => id).filter((id) => id === self || peers.answers(id));
-  }
-
-  onRing(): void {
-    this.#ofRing = { deadline: this.leader.messenger.now() + HANDOVER_MS };
-    this.leader.operations.recheck();
-  }
-
-  /** Waits until this node has the ring of `epoch`, or a later one. */
-  awaitRing(epoch: number): Steps<boolean> {
-    const { messenger } = this.leader;
-    return until(() => messenger.ring.epoch >= epoch, messenger.now() + HANDOVER_MS);
-  }
-
-  /** Waits until the leaders of earlier rings have finished. A sender has chosen this node by the ring of `epoch`. */
-  *awaitOldLeaders(epoch: number): Steps<void> {
-    const { messenger } = this.leader;
-    yield* this.awaitRing(epoch);
-    const { deadline } = this.#ofRing;
-    if (messenger.now() >= deadline) return;
-    const awaited = this.#ofRing.awaited ??= this.#askToSettle();
-    yield* until(() => awaited.size === 0, deadline);
-  }
-
-  #askToSettle(): Set<NodeId> {
-    const { messenger, messenger: { self, ring: { epoch }, context } } = this.leader;
-    const awaited = new Set(this.#answering());
-    for (const id of awaited) {
-      messenger.to(id).coordinator.ask("settle", { node: self, epoch }, { timeoutMs: HANDOVER_MS })
-        .catch(() => false).then(() => {
-          awaited.delete(id);
-          if (awaited.size === 0) context.self.tell("recheck", {});
-        });
-    }
-    return awaited;
-  }
-
   finishBatches(): Steps<boolean> {
     return until(() => this.leader.batchesInFlight === 0, this.leader.messenger.now() + HANDOVER_MS);
   }
@@ -110,7 +69,7 @@ export class Handover {
   /** Waits for the changes that this node has sent to other leaders, although `node` now has the better claim. */
   *settle(node: NodeId, epoch = 0): Steps<boolean> {
     const { operations, messenger } = this.leader;
-    yield* this.awaitRing(epoch);
+    yield* this.leader.ringHandover.awaitRing(epoch);
     const haveEnded = operations.watch((one) => one instanceof ChangeAttempt && one.passesOver(node));
     return yield* until(haveEnded, messenger.now() + HANDOVER_MS);
   }

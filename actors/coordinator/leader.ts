@@ -28,7 +28,7 @@ import {
   type WaitingChange,
 } from "../dynamo/atomic/leader.ts";
 import { majorityOf, type MajorityReading, needsTombstone } from "../dynamo/atomic/reading.ts";
-import { isWorse, type Suitability } from "../dynamo/gossip/suitability.ts";
+import { isWorse } from "../dynamo/gossip/suitability.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -43,11 +43,11 @@ import type { LongTurn } from "../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../runtime/long_turns.ts";
 import { Stalls } from "../runtime/stalls.ts";
 import type { CallAdmission } from "./admission.ts";
-import { Handover } from "./handover.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
 import type { Messenger } from "./messenger.ts";
 import { type Operations, pauseUntil, perform, type Steps, until } from "./operation.ts";
 import type { CoordinatorOptions } from "./options.ts";
+import { RingHandover } from "./ring_handover.ts";
 
 /** The most changes in one batch. A batch is applied without a pause, so it must not take long. */
 const BATCH_CHANGES = 256;
@@ -80,7 +80,7 @@ export class Leader {
   /** What must wait because partitions pass to another leader, or to this one (`handover.ts`). */
   held: "nothing" | "batches" | "terms" = "nothing";
   batchesInFlight = 0;
-  readonly handover: Handover;
+  readonly ringHandover: RingHandover;
   readonly stalls: Stalls;
   readonly types: DataTypes;
   readonly messenger: Messenger;
@@ -94,10 +94,9 @@ export class Leader {
     readonly options: CoordinatorOptions,
     readonly operations: Operations,
     readonly admission: CallAdmission,
-    announced: Suitability | null,
   ) {
-    this.handover = new Handover(this, announced);
     this.messenger = operations.messenger;
+    this.ringHandover = new RingHandover(this.messenger, operations);
     const { clock } = this.messenger.context.environment;
     this.stalls = new Stalls(clock);
     const types = redisTypes(runScript, (change, input) => this.#maxWorkOf(change, input));
@@ -171,7 +170,7 @@ export class Leader {
   *#decide(turn: Turn<QueuedChange[]>): Steps<void> {
     const { messenger } = this, { key, epoch } = turn.value[0]!.routed;
     if (epoch > messenger.ring.epoch && !messenger.leadersOf(key).includes(messenger.self)) {
-      yield* this.handover.awaitRing(epoch);
+      yield* this.ringHandover.awaitRing(epoch);
     }
     if (this.held === "batches") yield* until(() => this.held !== "batches", Infinity);
     const { partition, replicas } = messenger.preferenceListOf(key);
@@ -267,7 +266,7 @@ class BatchHost implements LeaderHost {
   *claimTerm(least: Term): Steps<StepResult<Replicable & { term: Term }>> {
     const { leader, partition } = this;
     if (this.leadership.term === null) {
-      yield* leader.handover.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
+      yield* leader.ringHandover.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
       yield* until(() => leader.held !== "terms", Infinity);
     }
     const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);

@@ -136,7 +136,7 @@ export class LeaderRouter {
       const outcome = yield* this.deliver(hop, routed);
       if (!isDeclined(outcome)) return outcome;
       // The next owner of the old ring would take the term from the leader of the new one.
-      if (outcome.declined === "newer-ring") yield* this.local.handover.awaitRing(epoch + 1);
+      if (outcome.declined === "newer-ring") yield* this.local.ringHandover.awaitRing(epoch + 1);
       // All disks are full. If each owner tried the value, each would first take the term from the last one.
       if (mayUseReserve && outcome.declined === "full" && !needsNoSpace(change)) return outcome;
       if (

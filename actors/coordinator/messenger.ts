@@ -64,6 +64,11 @@ export class Messenger {
     return rankLeaders(this.preferenceListOf(key).replicas, this.peers.suitabilityOf);
   }
 
+  /** The other members from which an answer can be expected. */
+  answeringPeers(): NodeId[] {
+    return this.ring.members.map(({ id }) => id).filter((id) => id !== this.self && this.peers.answers(id));
+  }
+
   isMember(node: NodeId): boolean {
     return this.ring.members.some(({ id }) => id === node);
   }
