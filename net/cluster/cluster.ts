@@ -266,9 +266,8 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Run a task and return its result. In a simulation, time passes only during this call, and faults happen until the
-   * task calls `heal`. The task may wait only for simulated things, and take at most `limitMs` (default: an hour), not
-   * counting sleeps of a minute or longer. If it fails, the error also names the seed and the latest faults.
+   * Run a task. Simulated time passes, and faults happen, only here. The task may wait only for simulated things, and
+   * take `limitMs` (default: an hour) besides sleeps of a minute or more. An error names the seed and the last faults.
    */
   async run<T>(task: () => Promise<T>, { limitMs = RUN_LIMIT_MS }: { limitMs?: number } = {}): Promise<T> {
     if (this.simulation === null) return await task();
@@ -344,10 +343,7 @@ export class Cluster implements AsyncDisposable {
     throw new Error(`${call} must be called within run(), because simulated time passes only there`);
   }
 
-  /**
-   * End all faults, and start the nodes that are down, also after `kill` or `stop`. Call this within `run`. Resolves
-   * when every member serves. If that takes more than a minute, rejects with the state of each node.
-   */
+  /** Within `run`: end all faults, and start all nodes that are down. Rejects unless all serve within a minute. */
   async heal(): Promise<void> {
     this.#mustRun("heal");
     const mustStart = (isUp?: boolean) => {
