@@ -70,7 +70,8 @@ Deno.test("calls from two near zones do not wait for the third, far one", () =>
 /** Restarts node 3 gracefully, several times, while the others take increments. Returns the failures. */
 async function restartUnderIncrements(): Promise<string[]> {
   const failures: string[] = [];
-  await onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+  // With few partitions, one key needs a new term while another key of its partition has a version in flight.
+  await onStage({ nodes: 3, node: { partitions: 3 } }, async ({ cluster, world, sleep }) => {
     let isOver = false;
     const workers = Array.from({ length: 16 }, async (_, n) => {
       await using client = await cluster.connect({ to: [n % 2] });
