@@ -28,6 +28,8 @@ export interface OperatorOptions {
   /** The ring for reports. The ring manager answers nothing while it saves a vote, and the disk may hang. */
   readonly current: () => CurrentRing;
   readonly conflicts: ConflictPolicy;
+  /** The setting `resp.cluster`; null without a Redis port. */
+  readonly respCluster: boolean | null;
   readonly gcRounds: GcRoundsView;
   /** Gives the registrar the GC rounds of the member that has admitted this node. Resolves when they are in force. */
   onAdmitted(report: RoundsReport): Promise<void>;

@@ -122,6 +122,9 @@ function contradiction(ring: Ring, own: MemberSettings, theirs: MemberSettings):
   if (own.conflicts !== theirs.conflicts) {
     return `has conflicts ${theirs.conflicts}, and this node has ${own.conflicts}`;
   }
+  if (own.respCluster !== null && theirs.respCluster === !own.respCluster) {
+    return `has resp.cluster ${theirs.respCluster}, and this node has ${own.respCluster}`;
+  }
   const overlap = (reader: MemberSettings, writer: MemberSettings) => {
     const { n, r, w } = effectiveQuorum(ring, ring.n, reader.r, writer.w);
     return r + w > n;

@@ -185,7 +185,7 @@ class KeyLister {
   }
 
   async list(
-    { place, prefix, database, within, consistency = "plain", most }: NarrowedRequest,
+    { place, prefix, database, within, consistency = "plain", most, share }: NarrowedRequest,
     turn: ListingTurn,
   ): Promise<Listed | Failure> {
     const { ring } = this.options;
@@ -216,7 +216,7 @@ class KeyLister {
       const perRead = Math.min(wanted, Math.ceil(2 * SLICE_KEYS / length));
       const answers = await Promise.all(
         Array.from({ length }, (_, i) => {
-          if (empty?.has(from + i)) return NOTHING;
+          if (empty?.has(from + i) || share?.has(from + i) === false) return NOTHING;
           const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null, database));
           return this.#readAll(
             { partition: from + i, most: perRead, ...turn },
@@ -238,16 +238,21 @@ class KeyLister {
       keys.push(...found.keys);
       next = found.next;
       if (next.after !== null) [least, lastLong] = [4 * perRead, next.partition];
-      if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition, consistency);
+      if (found.keys.length > 0 || parts.every((part) => part === NOTHING)) continue;
+      empty ??= await this.#emptyPartitions(next.partition, consistency, share);
     }
     return { ok: true, keys: keys.map(listed), next: null };
   }
 
   /** Finds the partitions from `from` on that are empty at a quorum. One query per owner covers all its partitions. */
-  async #emptyPartitions(from: number, consistency: ListConsistency): Promise<ReadonlySet<number>> {
+  async #emptyPartitions(
+    from: number,
+    consistency: ListConsistency,
+    share: NarrowedRequest["share"],
+  ): Promise<ReadonlySet<number>> {
     const ring = this.options.ring();
     const partitions = Array.from({ length: ring.partitions }, (_, partition) => partition)
-      .slice(from, from + MAX_PARTITIONS);
+      .slice(from, from + MAX_PARTITIONS).filter((partition) => share?.has(partition) ?? true);
     const owned = Map.groupBy(
       partitions.flatMap((partition) => preferenceList(ring, partition).map(({ id }) => ({ id, partition }))),
       ({ id }) => id,

@@ -43,6 +43,8 @@ export type NarrowedRequest = ListRequest & {
   readonly within?: readonly Uint8Array[];
   /** Default: `plain`. */
   readonly consistency?: ListConsistency;
+  /** Only these partitions are listed. Default: all. */
+  readonly share?: ReadonlySet<number> | undefined;
 };
 
 /** A key in a listing. The key has a value, items, or both. */

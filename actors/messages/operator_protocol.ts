@@ -25,6 +25,7 @@ import { type MemberSecrets, type SecretStep, secretStepSchema } from "./secrets
 import type { Verdict } from "./verdict.ts";
 import { hostAndPort } from "../../storage/env/address.ts";
 import {
+  flag,
   hexId,
   type Infer,
   integer,
@@ -293,6 +294,8 @@ export const settingsSchema = record({
   zone: text(LIMITS.nameBytes),
   weight: real(0, Number.MAX_VALUE),
   conflicts: oneOf(...CONFLICT_POLICIES),
+  /** The setting `resp.cluster`; null without a Redis port. */
+  respCluster: nullable(flag),
   r: integer(1, LIMITS.replicas),
   w: integer(1, LIMITS.replicas),
 });

@@ -57,9 +57,19 @@ const report = record({
 /** The names that a query has found, each with its number of subscribers; null if the query was too costly. */
 export type SubscriptionReport = Infer<typeof report>;
 
+const announcement = record({
+  address: hostAndPort,
+  /** Whether the node can serve requests for keys. */
+  canServe: flag,
+  /** The hash of the port's map of the slots; null without Cluster mode. */
+  mapDigest: nullable(integer(0, 2 ** 32 - 1)),
+});
+/** What a Redis port tells the others about itself. */
+export type PortAnnouncement = Infer<typeof announcement>;
+
 export const REDIS_PORT_MESSAGES = {
-  /** Return the address of this Redis port, `host:port`, and whether this node can serve requests for keys. */
-  address: { body: record({}), reply: record({ address: hostAndPort, canServe: flag }) },
+  /** Take note of the sender's Redis port, and describe this one (`net/redis/port_directory.ts`). */
+  announce: { body: announcement, reply: announcement },
   /** Return the key after which a SCAN continues, if this node has made the cursor for this user (`cursors.ts`). */
   recall: {
     body: record({ cursor: integer(0, Number.MAX_SAFE_INTEGER), user: nullable(text(LIMITS.nameBytes)) }),

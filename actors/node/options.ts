@@ -106,6 +106,8 @@ export interface RespOptions {
   readonly plaintext?: boolean;
   /** Whether all commands of a pipeline take effect in order, not only those of one key or `{tag}`. Default false. */
   readonly ordered?: boolean;
+  /** Whether the port serves Redis Cluster clients, and no others. All members must agree. Default false. */
+  readonly cluster?: boolean;
 }
 
 /** The options of the HTTP port: its address, its certificate, and who may read the metrics. */
@@ -169,6 +171,7 @@ export function resolveSettings(options: NodeOptions, machineBytes: number | nul
     weight,
     partitions,
     conflicts,
+    respCluster: options.resp === undefined ? null : options.resp.cluster ?? false,
     quorum: { n, r, w, sloppy },
     heartbeat: { fanout, intervalMs },
     engine,

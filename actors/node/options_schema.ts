@@ -67,6 +67,7 @@ const OPTIONS = group<NodeOptions>({
     key: string,
     plaintext: flag,
     ordered: flag,
+    cluster: flag,
   }),
   http: group<NodeOptions["http"]>({
     port,

@@ -264,6 +264,7 @@ function operatorOptions(
     member,
     directory,
     flags: settings.flags,
+    respCluster: settings.respCluster,
     conflicts,
     budget,
     requests: () => services.metrics.counts(),

@@ -107,6 +107,11 @@ export const FIELDS = {
     false,
     "Whether a Redis pipeline keeps its order among all keys, not only within a {tag}; this is slower",
   ),
+  "resp.cluster": defaulted(
+    kind.boolean,
+    false,
+    "Whether the Redis port serves Cluster clients, and no others; the same at all members",
+  ),
   "http.port": unset(
     kind.port,
     "off",

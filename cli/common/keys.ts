@@ -102,6 +102,7 @@ export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
     host: config["resp.host"],
     plaintext: config["resp.plaintext"],
     ordered: config["resp.ordered"],
+    cluster: config["resp.cluster"],
     ...files,
   });
   return given({ secrets, http, resp });

@@ -1,82 +1,86 @@
-/**
- * Answers clients that use Redis Cluster. Redis Cluster divides the keys into 16,384 slots, and each master serves some
- * of them. A client sends SCAN, KEYS and DBSIZE to every master, and adds up the replies. Here every node serves every
- * key, so several masters would show each key several times. Therefore one node is named as the master of all slots,
- * and the others as its replicas. A client that has lost the master asks them for the new one.
- *
- * The master has no other meaning. No client is ever sent to another node, so it does no harm if two nodes name
- * different masters for a moment.
- */
+/** Tells Redis Cluster clients the map of the slots (`slot_map.ts`). Every node is a master, and none is a replica. */
 
-import { LIMITS } from "../../storage/util/limits.ts";
-import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
-import type { RedisPort } from "./redis_port.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
-import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
+import { slotOf, SLOTS, slotsOf } from "../../actors/dynamo/ring/slots.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { PortAddress } from "./port_directory.ts";
+import { type Commands, container, keyless, onlyIn } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 
-/** Returns the nodes that can serve, by id, or else only this node. The first is the master. */
-async function shard({ server }: Session): Promise<readonly RedisPort[]> {
-  const ports = await server.findPorts();
-  const serving = ports.filter(({ canServe }) => canServe).sort((a, b) => a.node < b.node ? -1 : 1);
-  return serving.length > 0 ? serving : ports.slice(0, 1);
+const DISABLED =
+  "ERR This instance has cluster support disabled: give all nodes the setting resp.cluster, or use Sentinel";
+
+/** Neighbouring slots that have the same master. */
+interface SlotRange {
+  readonly first: number;
+  last: number;
+  readonly master: PortAddress;
 }
 
-/** Whether a Cluster client has opened this connection to one of the nodes that it takes for replicas. */
-export async function isToReplica(client: Session): Promise<boolean> {
-  return client.saidReadOnly && (await shard(client))[0]!.node !== client.server.own.node;
+async function findRanges({ server: { ports, slots } }: Session): Promise<readonly SlotRange[]> {
+  await ports.refresh();
+  slots!.update();
+  const ranges: SlotRange[] = [];
+  slots!.masters.forEach((master, partition, { length }) => {
+    const { first, last } = slotsOf(partition, length);
+    if (ranges.at(-1)?.master === master) ranges.at(-1)!.last = last;
+    else ranges.push({ first, last, master });
+  });
+  return ranges;
+}
+
+/** Returns each master with its ranges. */
+async function findShards(client: Session): Promise<[PortAddress, SlotRange[]][]> {
+  return [...Map.groupBy(await findRanges(client), ({ master }) => master)];
 }
 
 /** Returns a node's id, padded with zeros from 32 hex digits to the 40 that Redis clients expect. */
-const idOf = ({ node }: Pick<RedisPort, "node">) => node.padEnd(40, "0");
+const idOf = ({ node }: Pick<PortAddress, "node">) => node.padEnd(40, "0");
 
-function describeNode(port: RedisPort, index: number): RedisReply {
+function describeNode(port: PortAddress): RedisReply {
   return fields({
     id: bulk(idOf(port)),
     port: port.port,
     ip: bulk(port.host),
     endpoint: bulk(port.host),
-    role: bulk(index === 0 ? "master" : "replica"),
+    role: bulk("master"),
     "replication-offset": 0,
     health: bulk("online"),
   });
 }
 
 const COMMANDS: Commands = {
-  slots: keyless(
-    2,
-    "Names one living node as the master of all slots, and the others as replicas.",
-    async (client) => {
-      const ports = await shard(client);
-      return [[
-        0,
-        SLOTS - 1,
-        ...ports.map((port) => [bulk(port.host), port.port, bulk(idOf(port)), new Map()]),
-      ]];
-    },
-  ),
+  slots: keyless(2, "Returns the ranges of slots, each with its master.", async (client) => {
+    return (await findRanges(client)).map(({ first, last, master }) => {
+      return [first, last, [bulk(master.host), master.port, bulk(idOf(master)), new Map()]];
+    });
+  }),
   shards: keyless(2, "Like SLOTS, with more details.", async (client) => {
-    return [fields({ slots: [0, SLOTS - 1], nodes: (await shard(client)).map(describeNode) })];
+    return (await findShards(client)).map(([master, ranges]) =>
+      fields({ slots: ranges.flatMap(({ first, last }) => [first, last]), nodes: [describeNode(master)] })
+    );
   }),
   nodes: keyless(2, "Like SLOTS, as text.", async (client) => {
-    const ports = await shard(client);
-    const lines = ports.map((port, index) => {
-      const myself = port.node === client.server.own.node ? "myself," : "";
-      const [role, slots] = index === 0 ? ["master -", ` 0-${SLOTS - 1}`] : [`slave ${idOf(ports[0]!)}`, ""];
-      return `${
-        idOf(port)
-      } ${port.host}:${port.port}@${port.port} ${myself}${role} 0 0 1 connected${slots}\n`;
+    const { own } = client.server;
+    const shards = await findShards(client);
+    // Clients look for the line with `myself`.
+    if (!shards.some(([{ node }]) => node === own.node)) shards.push([own, []]);
+    const lines = shards.map(([{ node, host, port }, ranges]) => {
+      const flags = node === own.node ? "myself,master" : "master";
+      const slots = ranges.map(({ first, last }) => ` ${first}-${last}`).join("");
+      return `${idOf({ node })} ${host}:${port}@${port} ${flags} - 0 0 1 connected${slots}\n`;
     });
     return bulk(lines.join(""));
   }),
   info: keyless(2, "Describes the cluster.", async (client) => {
+    const { length } = await findShards(client);
     const lines = {
       cluster_enabled: 1,
       cluster_state: client.server.canServe ? "ok" : "fail",
       cluster_slots_assigned: SLOTS,
       cluster_slots_ok: SLOTS,
-      cluster_known_nodes: (await shard(client)).length,
-      cluster_size: 1,
+      cluster_known_nodes: length,
+      cluster_size: length,
     };
     return bulk(Object.entries(lines).map(([name, value]) => `${name}:${value}\r\n`).join(""));
   }),
@@ -87,21 +91,13 @@ const COMMANDS: Commands = {
   }),
 };
 
-function marking(isReadOnly: boolean, summary: string): RedisCommand {
-  return {
-    arity: 1,
-    runsAlone: true,
-    summary,
-    run(client) {
-      client.saidReadOnly = isReadOnly;
-      return "OK";
-    },
-  };
-}
-
 export const CLUSTER: Commands = {
-  cluster: container("cluster", "Lets Cluster clients find the living nodes.", COMMANDS),
-  asking: keyless(1, "Does nothing: no slot ever moves.", () => "OK"),
-  readonly: marking(true, "Marks a connection to a replica. Every node still takes every command."),
-  readwrite: marking(false, "Undoes READONLY."),
+  cluster: container(
+    "cluster",
+    "Lets Cluster clients find the masters.",
+    onlyIn("cluster", COMMANDS, DISABLED),
+  ),
+  asking: keyless(1, "Does nothing: no node answers `ASK`.", () => "OK"),
+  readonly: keyless(1, "Does nothing: every node is a master.", () => "OK"),
+  readwrite: keyless(1, "Does nothing, like READONLY.", () => "OK"),
 };

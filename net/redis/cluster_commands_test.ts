@@ -1,67 +1,225 @@
+import type { NodeOptions } from "../../actors/node/options.ts";
+import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import type { Cluster } from "../cluster/cluster.ts";
 import type { RedisClient } from "./testing/redis_client.ts";
-import { simulated } from "./testing/simulated.ts";
+import { PORT, simulated } from "./testing/simulated.ts";
 
-/** Returns the machines that CLUSTER SLOTS names, the master first. Checks that the other subcommands agree. */
-async function machinesAt(client: RedisClient): Promise<string[]> {
+const KEYS = Array.from({ length: 90 }, (_, i) => `key${10 + i}`);
+/** The map is stable after this time. */
+const SETTLE_MS = 6_000;
+
+interface Scene {
+  readonly cluster: Cluster;
+  readonly clients: [RedisClient, RedisClient, RedisClient];
+  /** For each node, the keys of its first share. They all have the value 0. */
+  readonly keys: [string[], string[], string[]];
+  /** Starts a node that is down, and replaces its client. */
+  start(index: number, options?: NodeOptions): Promise<void>;
+}
+
+function inClusterMode(task: (scene: Scene) => Promise<void>): Promise<void> {
+  return simulated(1, async (connect, cluster) => {
+    await cluster.sleep(SETTLE_MS);
+    const clients = await Promise.all([connect(0), connect(1), connect(2)]);
+    const masters = await mastersAt(clients[0]);
+    const keys = clients.map((_, index) =>
+      KEYS.filter((key) => masters[slot(key)] === index)
+    ) as Scene["keys"];
+    assertEquals(await clients[0].ask(`MSET ${KEYS.join(" 0 ")} 0`), "OK");
+    const start: Scene["start"] = async (index, options) => {
+      await cluster.start(index, options);
+      if (!options || options.resp) clients[index] = await connect(index);
+    };
+    await task({ cluster, clients, keys, start });
+  }, { cluster: true });
+}
+
+const slot = (key: string) => slotOf(encodeUtf8(key));
+const indexOf = (host: string) => Number(/^node(\d)/.exec(host)![1]) - 1;
+const moved = ({ addresses }: Cluster, key: string, index: number) =>
+  `-MOVED ${slot(key)} ${addresses[index]!.split(":")[0]}:${PORT}`;
+
+/** Returns the index of each slot's master. Checks that the subcommands of CLUSTER agree. */
+async function mastersAt(client: RedisClient): Promise<number[]> {
   const replies = await client.pipeline(["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES", "CLUSTER INFO"]);
-  const [slots, shards, nodes, info] = replies as [
-    [number, number, ...string[][]][],
+  const [ranges, shards, nodes, info] = replies as [
+    [number, number, [string, number, string]][],
     [string, number[], string, string[][]][],
     string,
     string,
   ];
-  const [first, last, ...ports] = slots[0]!;
-  assertEquals([slots.length, first, last, shards.length, shards[0]![1]], [1, 0, 16_383, 1, [0, 16_383]]);
-  const ids = ports.map(([, , id]) => id!);
-  assertEquals(
-    shards[0]![3].map((node) => [node[1], node[9]]),
-    ids.map((id, at) => [id, at === 0 ? "master" : "replica"]),
-  );
-  assertEquals(
-    nodes.trim().split("\n").map((line) => line.replace(/ \S+ (myself,)?/, " ")),
-    ids.map((id, at) =>
-      at === 0 ? `${id} master - 0 0 1 connected 0-16383` : `${id} slave ${ids[0]} 0 0 1 connected`
-    ),
-  );
-  assertMatch(info, new RegExp(`cluster_known_nodes:${ids.length}\r\ncluster_size:1\r\n`));
-  return ports.map(([host]) => host!.split(".")[0]!);
+  const byId = [...Map.groupBy(ranges, ([, , [, , id]]) => id)]
+    .map(([id, own]) => [id, ...own.flatMap(([first, last]) => [first, last])].join(" "));
+  assertEquals(shards.map(([, slots, , [node]]) => [node![1], ...slots].join(" ")), byId);
+  assertEquals(nodes.trim().replaceAll(/ .*master - 0 0 1 connected |-/g, " ").split("\n"), byId);
+  assertMatch(info, new RegExp(`cluster_size:${byId.length}\r\n`));
+  assertEquals([...ranges.map(([first]) => first), SLOTS], [0, ...ranges.map(([, last]) => last + 1)]);
+  return ranges.flatMap(([first, last, [host]]) => Array(last - first + 1).fill(indexOf(host)));
 }
 
-const indexOf = (machine: string) => Number(machine.at(-1)) - 1;
+async function scan(client: RedisClient): Promise<string[]> {
+  const keys = [];
+  let cursor = "0";
+  do {
+    const page = await client.ask(`SCAN ${cursor} COUNT 7`) as [string, string[]];
+    assert(Array.isArray(page), String(page));
+    cursor = page[0];
+    keys.push(...page[1]);
+  } while (cursor !== "0");
+  return keys.sort();
+}
 
-Deno.test("all nodes name the same master of all slots, and the same new one after it was killed", async () => {
-  await simulated(1, async (connect, cluster) => {
-    const clients = await Promise.all([0, 1, 2].map(connect));
-    const machines = await machinesAt(clients[0]!);
-    assertEquals(machines.length, 3);
-    for (const client of clients) assertEquals(await machinesAt(client), machines);
-    const [master, ...others] = machines;
-    cluster.kill(indexOf(master!));
-    await cluster.sleep(1_500);
-    for (const other of others) assertEquals(await machinesAt(clients[indexOf(other)]!), others);
+const scanAll = async (clients: RedisClient[]) => (await Promise.all(clients.map(scan))).flat().sort();
+
+for (const mode of ["cluster", "standalone"]) {
+  Deno.test(`a port in the mode ${mode} says so, and names the setting to the clients of the other mode`, () => {
+    const cluster = mode === "cluster";
+    return simulated(1, async (connect) => {
+      const client = await connect(0);
+      assertMatch(
+        `${await client.ask("INFO")}`,
+        new RegExp(`redis_mode:${mode}.*cluster_enabled:${+cluster}`, "s"),
+      );
+      assertMatch(`${await client.ask("HELLO 2")}`, new RegExp(`mode,${mode}`));
+      assertMatch(
+        `${await client.ask(cluster ? "SENTINEL MASTERS" : "CLUSTER SLOTS")}`,
+        /^-ERR .*resp\.cluster/,
+      );
+    }, { cluster });
   });
-});
+}
 
-Deno.test("a node that cannot serve is not named as the master", async () => {
-  await simulated(2, async (connect, cluster) => {
-    const [master, ...others] = await machinesAt(await connect(0));
-    for (const other of others) cluster.simulation!.network.partition([master!], [other]);
-    await cluster.sleep(30_000);
-    assertEquals(await machinesAt(await connect(indexOf(others[0]!))), others);
-    const info = await (await connect(indexOf(master!))).ask("CLUSTER INFO") as string;
-    assert(info.includes("cluster_state:fail"));
-  });
-});
+Deno.test("CLUSTER KEYSLOT refuses a text that is too long for a key", () =>
+  inClusterMode(async ({ clients: [client] }) => {
+    assertEquals(await client.ask("CLUSTER KEYSLOT foo"), 12_182);
+    assertMatch(`${await client.ask(`CLUSTER KEYSLOT ${"k".repeat(1_025)}`)}`, /^-ERR the key has/);
+  }));
 
-Deno.test("the replies of all nodes to a Cluster client's PUBSUB NUMSUB add up to the number of subscribers", async () => {
-  await simulated(3, async (connect) => {
-    for (const index of [0, 1]) await (await connect(index)).ask("SUBSCRIBE c");
-    const counts = [];
-    for (const machine of await machinesAt(await connect(0))) {
-      const client = await connect(indexOf(machine));
-      counts.push(await client.pipeline(["READONLY", "PUBSUB NUMSUB c", "READWRITE", "PUBSUB NUMSUB c"]));
+Deno.test("all nodes name the same masters, and only the slots of a killed node move, until it returns", () =>
+  inClusterMode(async ({ cluster, clients, start }) => {
+    const before = await mastersAt(clients[0]);
+    for (const [index, client] of clients.entries()) {
+      assertEquals(await mastersAt(client), before);
+      assert(before.filter((master) => master === index).length > 0.3 * SLOTS);
     }
-    assertEquals(counts, [2, 0, 0].map((count) => ["OK", ["c", count], "OK", ["c", 2]]));
-  });
-});
+    cluster.kill(2);
+    await cluster.sleep(1_500);
+    const after = await mastersAt(clients[0]);
+    assertEquals(await mastersAt(clients[1]), after);
+    assert(after.every((master, slot) => before[slot] === 2 ? master !== 2 : master === before[slot]));
+    await start(2);
+    await cluster.sleep(SETTLE_MS);
+    for (const client of clients) assertEquals(await mastersAt(client), before);
+  }));
+
+Deno.test("a node that cannot serve is not named as a master", () =>
+  inClusterMode(async ({ cluster, clients, start }) => {
+    await cluster.stop(0);
+    cluster.simulation!.network.partition(["node1"], ["node2", "node3"]);
+    await start(0);
+    assertMatch(`${await clients[0].ask("CLUSTER INFO")}`, /cluster_state:fail/);
+    assertEquals(new Set(await mastersAt(clients[1])), new Set([1, 2]));
+  }));
+
+Deno.test("a command for another master gets MOVED and has no effect, but one over several slots is served", () =>
+  inClusterMode(async ({ cluster, clients, keys: [[own], [other, second]] }) => {
+    const away = moved(cluster, other!, 1);
+    assertEquals(
+      await clients[0].pipeline([
+        `INCR ${other}`,
+        `INCR ${own}`,
+        `DEL ${other} {${other}}x`,
+        `WATCH ${other}`,
+      ]),
+      [away, 1, away, away],
+    );
+    assertEquals(await clients[0].ask(`MGET ${other} ${second}`), ["0", "0"]);
+  }));
+
+Deno.test("the first key of a transaction decides whether all of it runs here, or nothing", () =>
+  inClusterMode(async ({ cluster, clients: [client], keys: [[own], [other]] }) => {
+    const away = moved(cluster, other!, 1);
+    const refused = await client.pipeline(["MULTI", "PING", `INCR ${other}`, `INCR ${own}`, "EXEC"]);
+    assertMatch(`${refused.pop()}`, /^-EXECABORT/);
+    assertEquals(refused, ["OK", "QUEUED", away, away]);
+    assertEquals((await client.pipeline(["MULTI", `INCR ${own}`, `INCR ${other}`, "EXEC"])).at(-1), [1, 1]);
+  }));
+
+Deno.test("a node serves the slots of a returning master until the map is stable, and after WATCH until EXEC", () =>
+  inClusterMode(async ({ cluster, clients, keys, start }) => {
+    const [client] = clients;
+    cluster.kill(2);
+    await cluster.sleep(SETTLE_MS);
+    const masters = await mastersAt(client);
+    const key = keys[2].find((key) => masters[slot(key)] === 0)!;
+    await start(2);
+    while ((await mastersAt(client))[slot(key)] !== 2) await cluster.sleep(100);
+    assertEquals(await client.ask(`GET ${keys[1][0]}`), moved(cluster, keys[1][0]!, 1));
+    assertEquals(await client.pipeline([`INCR ${key}`, `WATCH ${key}`]), [1, "OK"]);
+    await cluster.sleep(SETTLE_MS);
+    assertEquals(await client.pipeline(["MULTI", `INCR ${key}`, "EXEC"]), ["OK", "QUEUED", [2]]);
+    assertEquals(await client.ask(`GET ${key}`), moved(cluster, key, 2));
+  }));
+
+Deno.test("if the map changes during a pipeline, no command overtakes an earlier one that got MOVED", () =>
+  inClusterMode(async ({ cluster, clients: [client], keys: [, , [key]] }) => {
+    const away = moved(cluster, key!, 2);
+    cluster.kill(2);
+    const [first, , last] = await client.pipeline([`SET ${key} 1`, "DBSIZE", `SET ${key} 2`]);
+    assertEquals([first, last], [away, away]);
+    assertEquals(await client.ask(`GET ${key}`), "0");
+  }));
+
+Deno.test("SCAN, KEYS, DBSIZE, RANDOMKEY, FLUSHDB and PUBSUB cover the share of their node", () =>
+  inClusterMode(async ({ clients, keys }) => {
+    for (const [index, client] of clients.entries()) {
+      const own = keys[index]!;
+      assertEquals([await scan(client), (await client.ask("KEYS *") as string[]).sort()], [own, own]);
+      assert(own.includes(await client.ask("RANDOMKEY") as string));
+      assertEquals(await client.pipeline(["DBSIZE", "FLUSHDB", "RANDOMKEY"]), [own.length, "OK", null]);
+    }
+    await clients[0].pipeline(["HELLO 3", "SUBSCRIBE c"]);
+    assertEquals(await clients[0].ask("PUBSUB NUMSUB c"), ["c", 1]);
+    assertEquals(await clients[1].pipeline(["PUBSUB NUMSUB c", "PUBLISH c m"]), [["c", 0], 1]);
+  }));
+
+Deno.test("a cursor fails at another node and after a change of the share, and a new scan has each key once", () =>
+  inClusterMode(async ({ cluster, clients: [first, second] }) => {
+    const [cursor] = await first.ask("SCAN 0 COUNT 5") as [string];
+    assertMatch(`${await second.ask(`SCAN ${cursor}`)}`, /^-ERR invalid cursor/);
+    cluster.kill(2);
+    await cluster.sleep(50);
+    assertEquals(await scanAll([first, second]), KEYS);
+    assertMatch(`${await first.ask(`SCAN ${cursor}`)}`, /^-ERR invalid cursor/);
+  }));
+
+Deno.test("while two nodes do not reach each other, listings fail, and one MOVED leads to each key", () =>
+  inClusterMode(async ({ cluster, clients, keys }) => {
+    cluster.simulation!.network.partition(["node1"], ["node2"]);
+    await cluster.sleep(SETTLE_MS);
+    for (const client of clients) {
+      assertMatch(`${await client.ask("DBSIZE")}`, /^-TRYAGAIN the nodes disagree/);
+      for (const [key] of keys) {
+        const reply = await client.ask(`GET ${key}`) as string;
+        if (reply !== "0") assertEquals(await clients[indexOf(reply.split(" ")[2]!)]!.ask(`GET ${key}`), "0");
+      }
+    }
+    cluster.simulation!.network.heal();
+    await cluster.sleep(30_000);
+    assertEquals(await scanAll(clients), KEYS);
+  }));
+
+for (const [lack, resp] of [["a Redis port", undefined], ["Cluster mode", { port: PORT }]] as const) {
+  Deno.test(`other nodes take the slots of a member without ${lack}${resp ? ", and health reports it" : ""}`, () =>
+    inClusterMode(async ({ cluster, clients, start }) => {
+      cluster.kill(2);
+      await start(2, { resp });
+      await cluster.sleep(SETTLE_MS);
+      assertEquals(new Set(await mastersAt(clients[0])), new Set([0, 1]));
+      assertEquals(await scanAll(clients.slice(0, 2)), KEYS);
+      const { problems } = await (await cluster.connect({ to: [0] })).admin("health", {});
+      assertEquals(problems.map(({ code }) => code), resp ? ["settings-differ"] : []);
+    }));
+}

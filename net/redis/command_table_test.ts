@@ -54,7 +54,3 @@ Deno.test("names that every JavaScript object has, such as `constructor`, are no
 Deno.test("the reply to COMMAND counts with its objects, because a transaction may keep thousands of them", () => {
   assert(replyBytesOf(COMMANDS.command!.run(null!, [])) > 1_024 * Object.keys(COMMANDS).length);
 });
-
-Deno.test("CLUSTER KEYSLOT refuses a text that is too long for a key", () => {
-  assert(COMMANDS.cluster!.subcommands!.keyslot!.run(null!, [new Uint8Array(1_025)]) instanceof ReplyError);
-});

@@ -88,7 +88,7 @@ function hello(client: Session, [version, ...options]: Arguments): RedisReply {
     version: bulk(REDIS_VERSION),
     proto: wanted,
     id: client.id,
-    mode: bulk("standalone"),
+    mode: bulk(client.server.mode),
     role: bulk("master"),
     modules: [],
   });
@@ -166,7 +166,6 @@ export const CONNECTION: Commands = {
     client.transaction = client.watched = null;
     client.protocol = 2;
     client.name = "";
-    client.saidReadOnly = false;
     client.database = 0;
     client.setUser(null);
     client.server.subscriptions.removeAll(client);

@@ -8,12 +8,15 @@
  * Behind a load balancer, the next call may reach another node. That node asks the members whose ids begin with the
  * cursor's byte. If none of them remembers the cursor for this user, the listing goes back to the start of the
  * partition. So a key may be returned twice, but is never left out.
+ *
+ * In Cluster mode a cursor belongs to the share that its node had when the scan began, and is valid only with it.
  */
 
 import type { ListPosition } from "../../actors/messages/listing_protocol.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Random } from "../../storage/env/environment.ts";
 import { Recent } from "../../storage/util/recent.ts";
+import type { Share } from "./slot_map.ts";
 
 /** At least this many of the latest cursors are remembered, and at most twice as many. */
 const REMEMBERED = 4_096;
@@ -39,6 +42,7 @@ export class Cursors {
       readonly user: string | null;
       readonly after: ListPosition["after"];
       readonly count: number | undefined;
+      readonly share: Share | undefined;
     }
   >(
     REMEMBERED,
@@ -47,20 +51,25 @@ export class Cursors {
   constructor(readonly options: CursorsOptions) {}
 
   /** Returns the cursor for a position in a user's listing. It is never 0, because 0 stands for the beginning. */
-  cursorOf({ partition, after }: ListPosition, user: string | null, count?: number): number {
+  cursorOf({ partition, after }: ListPosition, user: string | null, count?: number, share?: Share): number {
     const { node, random } = this.options;
     const first = (partition + 1) * RANGE + firstByte(node) * RANDOM_RANGE;
     let cursor: number;
     // A listing that got the position of another listing would leave keys out.
     do cursor = first + random.integer(RANDOM_RANGE); while (this.#known.get(cursor) !== undefined);
     // The key is copied, because it would keep its whole page in memory.
-    this.#known.set(cursor, { user, after: after && after.slice(), count });
+    this.#known.set(cursor, { user, after: after && after.slice(), count, share });
     return cursor;
   }
 
   /** Returns the `count` that was given for a cursor of this node: the size of the next page, unless SCAN names one. */
   countOf(cursor: number): number | undefined {
     return this.#known.get(cursor)?.count;
+  }
+
+  /** Returns the `share` that was given for a cursor of this node. */
+  shareOf(cursor: number): Share | undefined {
+    return this.#known.get(cursor)?.share;
   }
 
   /** Returns the key after which a listing continues, if this node remembers it for the cursor and user; else null. */

@@ -20,7 +20,7 @@ function sections({ server, user }: Session): Readonly<Record<string, InfoSectio
   return {
     server: {
       redis_version: REDIS_VERSION,
-      redis_mode: "standalone",
+      redis_mode: server.mode,
       denamo_version: version,
       run_id: own.node,
       tcp_port: own.port,
@@ -49,7 +49,7 @@ function sections({ server, user }: Session): Readonly<Record<string, InfoSectio
       aof_enabled: 1,
     },
     replication: { role: "master", connected_slaves: 0 },
-    cluster: { cluster_enabled: 1 },
+    cluster: { cluster_enabled: Number(server.mode === "cluster") },
   };
 }
 

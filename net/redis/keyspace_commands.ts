@@ -1,4 +1,4 @@
-/** Commands that look at all keys of a database, in the whole cluster. */
+/** Commands that look at all keys of a database, in the whole cluster. In Cluster mode: in this node's share. */
 
 import {
   ALL_DATABASES,
@@ -36,10 +36,13 @@ const TYPES = ["string", ...Object.keys(COLLECTION_CONTENT_TYPES), "stream"];
 const FEW_KEYS = 10;
 /** KEYS is refused as soon as its reply exceeds this size. */
 const MAX_REPLY_BYTES = 32 * 1024 * 1024;
+/** This is no TRYAGAIN, because clients would repeat the same cursor. */
+const STALE_CURSOR = "ERR invalid cursor: the slots of this node may have changed; scan all masters again";
 
 /** Encodes each page at once: a million keys would take long at the end, and far more memory until then. */
 async function keys(client: Session, [pattern]: Arguments): Promise<RedisReply> {
-  const pages = listPages(client, { pattern: parsePattern(pattern!) });
+  const share = await client.server.slots?.agreedShare();
+  const pages = listPages(client, { pattern: parsePattern(pattern!), share });
   const parts: Uint8Array[] = [];
   let [count, sizeBytes] = [0, 0];
   for await (const page of pages) {
@@ -56,8 +59,9 @@ async function keys(client: Session, [pattern]: Arguments): Promise<RedisReply> 
 }
 
 async function size(client: Session): Promise<RedisReply> {
+  const share = await client.server.slots?.agreedShare();
   let count = 0;
-  for await (const keys of listPages(client)) count += keys.length;
+  for await (const keys of listPages(client, { share })) count += keys.length;
   return count;
 }
 
@@ -69,8 +73,9 @@ async function flush(client: Session, options: Arguments, databases: readonly nu
   if (user !== null && user.role !== "admin") {
     throw new ReplyError(`NOPERM user ${user.name} may not delete all keys; that needs the role admin`);
   }
+  const share = await server.slots?.agreedShare();
   for (const listed of databases) {
-    for await (const keys of listPages({ server, user, database: listed })) {
+    for await (const keys of listPages({ server, user, database: listed }, { share })) {
       await server.flushes.run(() => gather(keys, ({ key, database }) => remove(client, key, database)));
     }
   }
@@ -87,22 +92,25 @@ async function scan(client: Session, parameters: Arguments): Promise<RedisReply>
   const cursor = parseCursor(parameters[0]!);
   const { pattern, count, type } = parseScanOptions(parameters.slice(1), ["match", "count", "type"]);
   if (type !== undefined && !TYPES.includes(type)) throw new ReplyError(`ERR unknown type name '${type}'`);
-  const { cursors } = client.server;
+  const { cursors, slots } = client.server;
+  const share = cursor === 0 ? await slots?.agreedShare() : slots?.share;
+  if (cursor !== 0 && cursors.shareOf(cursor) !== share) throw new ReplyError(STALE_CURSOR);
   const user = client.user?.name ?? null;
   const place = inDatabase(await cursors.placeOf(cursor, user), client.database);
   // Without COUNT, each page is twice as large as the last. So a glance is cheap, and a full scan takes few calls.
   const most = count || (place === null ? FEW_KEYS : cursors.countOf(cursor) ?? SLICE_KEYS);
-  const { keys, next } = await listPage(client, { pattern, place, most });
-  const following = next === null ? 0 : cursors.cursorOf(next, user, Math.min(2 * most, MAX_LISTED));
+  const { keys, next } = await listPage(client, { pattern, place, most, share });
+  const following = next === null ? 0 : cursors.cursorOf(next, user, Math.min(2 * most, MAX_LISTED), share);
   const wanted = keys.filter((found) => type === undefined || redisTypeOf(found) === type);
   return [bulk(String(following)), wanted.map(({ key }) => key)];
 }
 
 /** Returns a random key of the first keys that follow the beginning of a random partition. */
 async function randomKey(client: Session): Promise<RedisReply> {
-  const { environment: { random }, options } = client.server;
+  const { environment: { random }, options, slots } = client.server;
+  const page = { most: FEW_KEYS, share: await slots?.agreedShare() };
   for (const partition of [random.integer(options.ring().partitions), 0]) {
-    for await (const keys of listPages(client, { place: { partition, after: null }, most: FEW_KEYS })) {
+    for await (const keys of listPages(client, { place: { partition, after: null }, ...page })) {
       if (keys.length > 0) return keys[random.integer(keys.length)]!.key;
     }
   }

@@ -11,6 +11,7 @@ import { type ListedKey, type ListPosition, MAX_LISTED } from "../../actors/mess
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
 import type { Session } from "./session.ts";
+import type { Share } from "./slot_map.ts";
 import { unwrap } from "./store.ts";
 
 /** The user for whom keys are listed, and the database. That may also be `OTHER_DATABASES`. */
@@ -28,6 +29,8 @@ export interface PageOptions {
   readonly place?: ListPosition | null;
   /** How many keys to look at, at most. Default {@link MAX_LISTED}. */
   readonly most?: number;
+  /** Only these partitions are listed. Default: all. */
+  readonly share?: Share | undefined;
 }
 
 const NO_PREFIX = new Uint8Array(0);
@@ -35,12 +38,21 @@ const NO_PREFIX = new Uint8Array(0);
 /** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
 export async function listPage(
   { server: { kv, slices }, user, database }: KeyReader,
-  { pattern, place = null, most = MAX_LISTED }: PageOptions,
+  { pattern, place = null, most = MAX_LISTED, share }: PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: ListPosition | null }> {
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
   const listed = unwrap(
-    await kv.ask(user, { kind: "list", consistency: "majority", place, prefix, database, most, timeoutMs }),
+    await kv.ask(user, {
+      kind: "list",
+      consistency: "majority",
+      place,
+      prefix,
+      database,
+      most,
+      timeoutMs,
+      share,
+    }),
   );
   const wanted: ListedKey[] = pattern === undefined ? [...listed.keys] : [];
   if (pattern !== undefined) {

@@ -11,7 +11,6 @@ import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { mayDo, type Role } from "../../actors/messages/users.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { isToReplica } from "./cluster_commands.ts";
 import type { CommandCall } from "./command_table.ts";
 import { replyBytesOf } from "./gather.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
@@ -168,7 +167,7 @@ function unsubscribing(verb: string, kind: SubscriptionKind, summary: string): R
   };
 }
 
-/** Returns the topics of the whole cluster that match a query and that the user may read, by their names in Latin-1. */
+/** Returns the topics that match a query and that the user may read, by their names in Latin-1. */
 async function survey(
   client: Session,
   wanted: Pick<SubscriptionQuery, "kind"> & Partial<SubscriptionQuery>,
@@ -176,9 +175,9 @@ async function survey(
   const { server, user } = client;
   const query = { names: null, pattern: null, ...wanted, prefixes: user?.prefixes ?? [] };
   const topics = new Map<string, { name: Uint8Array; count: number }>();
-  // A Cluster client adds up the replies of all nodes, and the master's reply already covers the whole cluster.
-  if (await isToReplica(client)) return topics;
-  for (const { found } of [await server.subscriptions.report(query), ...await server.relay.survey(query)]) {
+  const own = await server.subscriptions.report(query);
+  // A Cluster client adds up the replies of all nodes.
+  for (const { found } of [own, ...server.mode === "cluster" ? [] : await server.relay.survey(query)]) {
     if (found === null) {
       throw new ReplyError("ERR a node has too many channels for this query; narrow the pattern");
     }

@@ -1,12 +1,12 @@
 /** The actor `redis_port`: accepts the connections of Redis clients. */
 
-import { formatAddress, parseAddress } from "../../storage/env/address.ts";
+import { parseAddress } from "../../storage/env/address.ts";
 import type { Access } from "../../actors/admin/access.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Ring } from "../../actors/dynamo/ring/ring.ts";
 import type { Connection, Endpoint, Network } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { cached, periodic } from "../../actors/runtime/periodic.ts";
+import { periodic } from "../../actors/runtime/periodic.ts";
 import { Semaphore } from "../../actors/runtime/semaphore.ts";
 import { Slices } from "../../actors/runtime/slices.ts";
 import { Stalls } from "../../actors/runtime/stalls.ts";
@@ -22,6 +22,8 @@ import { RequestFailed } from "./store.ts";
 import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { MessageRelay } from "./relay.ts";
 import { ScriptCache } from "./script_cache.ts";
+import { type PortAddress, PortDirectory } from "./port_directory.ts";
+import { SlotMap } from "./slot_map.ts";
 import { Session } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import { SUBSCRIBER_WRITES_PER_TURN } from "./turns.ts";
@@ -32,12 +34,8 @@ import { MessagePool } from "./shared_bytes.ts";
 
 /** How often the port checks its connections. */
 const SWEEP_MS = 250;
-/** How long a member may take to answer with the address of its Redis port. Afterwards, it is treated as down. */
-const ANSWER_MS = 300;
 /** How long a member may take to tell the position of a SCAN cursor. Afterwards, the partition is listed again. */
 const RECALL_MS = 1_000;
-/** How long this node caches the addresses of the members' Redis ports. */
-const FRESH_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
 /** How many steps of matching patterns make a slice. They take about 2 ms. */
@@ -51,6 +49,8 @@ export interface RedisPortOptions {
   readonly tls?: Pick<RedisTls, "secure"> | null;
   /** Whether each command waits for all earlier commands of its connection. Default false. */
   readonly isOrdered?: boolean;
+  /** Whether the port serves Cluster clients. Default false. */
+  readonly isCluster?: boolean;
   readonly node: NodeId;
   readonly version: string;
   readonly ring: () => Ring;
@@ -71,13 +71,6 @@ export interface RedisPortOptions {
   readonly memoryBytes: () => number;
 }
 
-/** The Redis port of a living node. */
-export interface RedisPort extends Endpoint {
-  readonly node: NodeId;
-  /** Whether the node can serve requests for keys. */
-  readonly canServe: boolean;
-}
-
 /** Make the actor that serves Redis clients. Its start rejects if the port is in use. */
 export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtocol> {
   return {
@@ -94,7 +87,11 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
         .catch(context.crash);
       return {
         ...server.kv.handlers(),
-        address: () => ({ address: formatAddress(server.own), canServe: server.canServe }),
+        announce(theirs, from) {
+          if (from) server.ports.onAnnounced(from.node, theirs);
+          server.slots?.update();
+          return server.ports.announcement();
+        },
         recall: (query) => ({ after: server.cursors.recall(query) }),
         published: async (batch, from) => ({
           receivers: await server.relay.receive(
@@ -139,10 +136,12 @@ export class RedisServer {
   readonly flushes: Semaphore = new Semaphore(1);
   readonly sessions = new Set<Session>();
   /** The Redis port of this node. */
-  readonly own: Omit<RedisPort, "canServe">;
+  readonly own: PortAddress;
+  readonly ports: PortDirectory;
+  /** Null without Cluster mode. */
+  readonly slots: SlotMap | null;
   /** When the port was opened, on the monotonic clock. */
   readonly startedAt: number;
-  readonly #findOtherPorts: () => Promise<readonly RedisPort[]>;
   /** Whether this node refused requests for keys at the last sweep. */
   #wasRefusing = true;
   connectionCount = 0;
@@ -199,7 +198,12 @@ export class RedisServer {
     const isEverywhere = host === "0.0.0.0" || host === "::";
     this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };
     this.startedAt = environment.clock.now();
-    this.#findOtherPorts = cached(environment.clock, FRESH_MS, () => this.#askPorts());
+    this.ports = new PortDirectory(context, {
+      peers: options.peers,
+      own: () => ({ ...this.own, canServe: this.canServe, mapDigest: this.slots?.digest ?? null }),
+      others: () => this.#others(),
+    });
+    this.slots = options.isCluster ? new SlotMap(environment.clock, this.ports, options) : null;
   }
 
   /** Whether this node is ready for new clients. */
@@ -207,12 +211,9 @@ export class RedisServer {
     return this.options.isReady();
   }
 
-  /** Returns the Redis ports of all living nodes, this one first. The news of a stop does not wait for the cache. */
-  async findPorts(): Promise<readonly RedisPort[]> {
-    const others = (await this.#findOtherPorts()).filter(({ node }) =>
-      this.options.peers.suitabilityOf(node).handicap !== "stopping"
-    );
-    return [{ ...this.own, canServe: this.canServe }, ...others];
+  /** The mode, as Redis names it. */
+  get mode(): "cluster" | "standalone" {
+    return this.slots === null ? "standalone" : "cluster";
   }
 
   async serve(connection: Connection): Promise<void> {
@@ -259,6 +260,7 @@ export class RedisServer {
     this.stalls.tick();
     this.relay.sweep();
     this.subscriptions.sweep();
+    this.slots?.sweep();
     const isRefusing = this.options.about().refusing !== null;
     if (isRefusing && !this.#wasRefusing) this.drain();
     this.#wasRefusing = isRefusing;
@@ -289,17 +291,5 @@ export class RedisServer {
 
   #others(): NodeId[] {
     return this.options.ring().members.map(({ id }) => id).filter((id) => id !== this.own.node);
-  }
-
-  async #askPorts(): Promise<readonly RedisPort[]> {
-    const found = await Promise.all(
-      this.#others().map(async (node) => {
-        const member = this.context.ref({ node, actor: "redis_port" });
-        const answer = await member.ask("address", {}, { timeoutMs: ANSWER_MS }).catch((): null => null);
-        const endpoint = answer && parseAddress(answer.address);
-        return endpoint && { node, ...endpoint, canServe: answer.canServe };
-      }),
-    );
-    return found.filter((port) => port !== null);
   }
 }

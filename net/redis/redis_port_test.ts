@@ -233,7 +233,7 @@ Deno.test("a Sentinel client finds the living nodes after one was killed", async
     assertEquals((await addresses()).length, 1);
     const [host, port] = await client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME any") as string[];
     assertEquals(port, String(PORT));
-    assert(cluster.addresses[0]!.startsWith(host!));
+    assert(cluster.addresses.some((address) => address.startsWith(host!)));
     assertEquals(await client.ask("SET still here"), "OK");
   });
 });

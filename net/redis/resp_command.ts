@@ -65,6 +65,16 @@ export function container(name: string, summary: string, subcommands: Commands):
   return { arity: -2, summary, subcommands, run: (_, [given]) => unknownSubcommand(name, given!) };
 }
 
+/** Makes commands fail with the error `refusal` unless the port is in this mode. */
+export function onlyIn(mode: Session["server"]["mode"], commands: Commands, refusal: string): Commands {
+  const guarded = (command: RedisCommand): RedisCommand => ({
+    ...command,
+    run: (client, parameters) =>
+      client.server.mode === mode ? command.run(client, parameters) : new ReplyError(refusal),
+  });
+  return Object.fromEntries(Object.entries(commands).map(([name, command]) => [name, guarded(command)]));
+}
+
 export function unknownSubcommand(command: string, given: Uint8Array): ReplyError {
   const name = decodeLatin1(given).slice(0, 128);
   return new ReplyError(`ERR unknown subcommand '${name}'. Try ${command.toUpperCase()} HELP.`);

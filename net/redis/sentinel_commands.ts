@@ -1,17 +1,22 @@
 /**
  * The commands of Redis Sentinel. A client asks a sentinel for the address of the master, and asks another sentinel if
- * the master is gone. In denamo, every node answers as a sentinel, and names itself as the master, because every node
- * takes reads and writes. A node that cannot serve names no master, so the client goes on to a node that can.
+ * the master is gone. In denamo, every node answers as a sentinel, and every node can be a master. A sentinel spreads
+ * its clients over the nodes of its zone by a hash of their IP addresses. It does not take turns, because some clients
+ * drop their connections whenever the answer changes. A node that cannot serve names no master, so the client goes on
+ * to a node that can.
  */
 
+import { isLoopback, parseAddress } from "../../storage/env/address.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
-import { type Commands, container, keyless } from "./resp_command.ts";
-import type { RedisPort } from "./redis_port.ts";
+import { type Commands, container, keyless, onlyIn } from "./resp_command.ts";
+import { type PortAddress, type RedisPort, rendezvous } from "./port_directory.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import type { Session } from "./session.ts";
 
 /** The name of the master in most examples for Sentinel. */
 const COMMON_NAME = "mymaster";
+
+const IN_CLUSTER_MODE = "ERR SENTINEL is not supported with the setting resp.cluster: use a Cluster client";
 
 /** The channels on which Sentinel announces events, without the `+` or `-` with which most of them begin. */
 const EVENTS =
@@ -32,48 +37,73 @@ export function isSentinelEvent(channel: Uint8Array): boolean {
   return EVENT.test(decodeLatin1(channel));
 }
 
-/** Returns the Sentinel reply that describes this node as the master called `name`. */
-async function master({ server }: Session, name: string): Promise<RedisReply> {
-  const ports = await server.findPorts();
+/** Chooses among the serving nodes. A slow node comes last, even after those of other zones. */
+function chooseMaster({ server, connection }: Session): RedisPort | null {
+  if (!server.canServe) return null;
+  const { ring, peers, node: self } = server.options;
+  const members = new Map(ring().members.map((member) => [member.id, member]));
+  const machineOf = (node: string) => parseAddress(members.get(node)?.address ?? "")?.host;
+  const isReachable = ({ node, host }: RedisPort) =>
+    node === self || !isLoopback(host) ||
+    isLoopback(connection.remote.host) && machineOf(node) === machineOf(self);
+  const serving = server.ports.living().filter((port) => port.canServe && isReachable(port));
+  const costOf = ({ node }: RedisPort) => {
+    const { handicap } = peers.suitabilityOf(node);
+    const isSlow = handicap === "slow" || handicap === "slow-disk";
+    return 2 * Number(isSlow) + Number(members.get(node)?.zone !== members.get(self)?.zone);
+  };
+  const minCost = Math.min(...serving.map(costOf));
+  return rendezvous(connection.remote.host, serving.filter((port) => costOf(port) === minCost));
+}
+
+/** Returns the master for a client; null if this node cannot serve. */
+async function findMaster(client: Session): Promise<RedisPort | null> {
+  const { ports, own } = client.server;
+  await ports.refresh();
+  const chosen = chooseMaster(client);
+  if (chosen === null || chosen.node === own.node) return chosen;
+  // The client may be asking because this master has just died.
+  await ports.ask([chosen.node]);
+  return chooseMaster(client);
+}
+
+function describeMaster({ server }: Session, master: PortAddress, name: string): RedisReply {
   return fields({
     name: bulk(name),
-    ...addressOf(server.own),
+    ...addressOf(master),
     flags: bulk("master"),
     "num-slaves": bulk("0"),
-    "num-other-sentinels": bulk(String(ports.length - 1)),
+    "num-other-sentinels": bulk(String(server.ports.living().length - 1)),
     quorum: bulk("1"),
   });
 }
 
-function addressOf({ node, host, port }: Omit<RedisPort, "canServe">) {
+function addressOf({ node, host, port }: PortAddress) {
   return { ip: bulk(host), port: bulk(String(port)), runid: bulk(node) };
 }
 
 const COMMANDS: Commands = {
   "get-master-addr-by-name": keyless(
     3,
-    "Returns the address of this node, whatever the name, or nothing if the node cannot serve.",
-    (client) => {
-      const { host, port } = client.server.own;
-      return client.server.canServe ? [bulk(host), bulk(String(port))] : null;
+    "Returns the address of the client's master, whatever the name, or nothing if this node cannot serve.",
+    async (client) => {
+      const master = await findMaster(client);
+      return master && [bulk(master.host), bulk(String(master.port))];
     },
   ),
-  master: keyless(3, "Describes this node as the master.", (client, [name]) => {
-    if (client.server.canServe) return master(client, decodeLatin1(name!));
+  master: keyless(3, "Describes the client's master.", async (client, [name]) => {
+    const master = await findMaster(client);
+    if (master !== null) return describeMaster(client, master, decodeLatin1(name!));
     throw new ReplyError("ERR No such master with that name"); // the error message of Redis
   }),
-  masters: keyless(
-    2,
-    "Describes this node as the master, under the names that clients look for.",
-    (client) => {
-      const names = client.server.canServe
-        ? [...new Set([COMMON_NAME, client.server.options.ring().cluster])]
-        : [];
-      return Promise.all(names.map((name) => master(client, name)));
-    },
-  ),
+  masters: keyless(2, "Like MASTER, under the names that clients look for.", async (client) => {
+    const master = await findMaster(client);
+    const names = [...new Set([COMMON_NAME, client.server.options.ring().cluster])];
+    return master === null ? [] : names.map((name) => describeMaster(client, master, name));
+  }),
   sentinels: keyless(3, "Returns the Redis ports of the other living nodes.", async ({ server }) => {
-    const [, ...others] = await server.findPorts();
+    await server.ports.refresh();
+    const [, ...others] = server.ports.living();
     return others.map((port) =>
       fields({ name: bulk(port.node), ...addressOf(port), flags: bulk("sentinel") })
     );
@@ -83,5 +113,9 @@ const COMMANDS: Commands = {
 };
 
 export const SENTINEL: Commands = {
-  sentinel: container("sentinel", "Lets Sentinel clients find a living node.", COMMANDS),
+  sentinel: container(
+    "sentinel",
+    "Lets Sentinel clients find a living node.",
+    onlyIn("standalone", COMMANDS, IN_CLUSTER_MODE),
+  ),
 };

@@ -42,6 +42,7 @@ import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { countRefusals } from "./misfits.ts";
 import { ReplyOutput } from "./output.ts";
+import { movedFor, type Redirects } from "./slot_map.ts";
 import type { SharedBytes } from "./shared_bytes.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
@@ -75,8 +76,6 @@ export class Session {
   name = "";
   /** The client's library, as the client has reported it: `lib-name` and `lib-ver`. */
   readonly library = new Map<string, string>();
-  /** Whether the client has sent READONLY, as Cluster clients do on their connections to replicas. */
-  saidReadOnly = false;
   /** The commands since MULTI. */
   transaction: Transaction | null = null;
   /** The key of WATCH, until the next EXEC, DISCARD or UNWATCH. */
@@ -101,6 +100,8 @@ export class Session {
   #isBetweenPipelines = false;
   /** Whether the client sends no more commands. It has left, or only waits for its replies. */
   #hasInputEnded = false;
+  /** In Cluster mode: the redirects when the pipeline began. So no command overtakes one of its key that got MOVED. */
+  #redirects: Redirects | undefined;
   /** Whether the last command was a PUBLISH. */
   #hasPublished = false;
   /** When the client last sent something, or read a part of a reply. */
@@ -198,6 +199,7 @@ export class Session {
           const space = this.#phase === "serving" ? this.#reader.space() : DISCARDED;
           this.account.isReceiving = this.#incoming.sizeBytes > 0;
           const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
+          if (this.#isBetweenPipelines) this.#redirects = this.server.slots?.redirects;
           this.#isBetweenPipelines = this.account.isReceiving = false;
           hasReadAll = count !== space.length;
           this.#hasInputEnded = count === null;
@@ -338,13 +340,23 @@ export class Session {
         return new ReplyError("NOAUTH this user was changed or removed after logging in");
       }
     }
-    const refusal = refusalWhileListening(this, call);
+    const refusal = refusalWhileListening(this, call) ?? this.#redirect(call);
     if (refusal !== null) return refusal;
     if (call.command.isImmediate) return this.#run(call);
     const kept = this.transaction?.copyOf(words) ?? words;
     const meant = call.command.onArrival?.(this, kept) ?? kept;
     if (meant !== words) call = findCommand(meant) as CommandCall;
     return this.transaction === null ? this.#start(call) : this.transaction.add(call, sizeOf(meant));
+  }
+
+  /**
+   * Returns MOVED if the client should send a command to another node. This is decided on arrival, before any effect.
+   * A client stays after WATCH, because it would repeat its transaction at the other node without the WATCH.
+   */
+  #redirect({ keys }: CommandCall): ReplyError | null {
+    if (this.#redirects === undefined || keys.length === 0 || this.watched !== null) return null;
+    const moved = movedFor(this.#redirects, keys);
+    return this.transaction === null ? moved : this.transaction.redirect(moved);
   }
 
   /** Run a command in its turn. If the client has disconnected by then, a command that only reads keys is skipped. */

@@ -66,6 +66,8 @@ export class Transaction {
   wordCount = 0;
   /** Whether a command of the transaction was refused. EXEC then runs none of its commands. */
   isBroken = false;
+  /** The MOVED of the first command with keys, or null if it is served here. Undefined before that command. */
+  #moved: ReplyError | null | undefined;
 
   constructor(client: Session) {
     this.#client = client;
@@ -84,6 +86,13 @@ export class Transaction {
       copy.set(bytes);
       return copy;
     });
+  }
+
+  /** Takes the MOVED that a command alone would get, and returns that of the transaction, which moves as a whole. */
+  redirect(moved: ReplyError | null): ReplyError | null {
+    if (this.#moved === undefined) this.#moved = moved;
+    this.isBroken ||= this.#moved !== null;
+    return this.#moved;
   }
 
   /** Queues a command for EXEC, and returns the reply to it. */

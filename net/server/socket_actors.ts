@@ -184,6 +184,7 @@ function otherPorts(
       tls: redisTls,
       peers,
       isOrdered: resp.ordered ?? false,
+      isCluster: resp.cluster ?? false,
       network: openNetwork,
       ring: () => state.ring,
       hasUsers: settings.keys.secrets.length > 0,

@@ -112,7 +112,8 @@ process.exit();
 /** A cluster whose nodes have Redis ports. */
 async function started() {
   const ports = freePorts(3).map(String);
-  const trio = await Trio.start({ flags: (index) => ["--resp-port", ports[index]!] });
+  // Each node has its own zone, so each sentinel names itself.
+  const trio = await Trio.start({ flags: (index) => ["--resp-port", ports[index]!, "--zone", `z${index}`] });
   return { trio, ports };
 }
 

@@ -26,7 +26,10 @@ function listedAsWorking(registry: "npm" | "PyPI"): string[] {
 /** Runs a program of trials, and kills a node that it is using. Returns the libraries that the program has tried. */
 async function runTrials(program: string, args: readonly string[], cwd: string): Promise<string[]> {
   const ports = freePorts(3);
-  await using trio = await Trio.start({ flags: (index) => ["--resp-port", String(ports[index])] });
+  // Each node has its own zone, so each sentinel names itself.
+  await using trio = await Trio.start({
+    flags: (index) => ["--resp-port", String(ports[index]), "--zone", `z${index}`],
+  });
   await using trials = new Running({ program, args: [...args, ...ports.map(String)], cwd });
   await trials.said(/^ready$/);
   const probe = new Redis({ port: ports[0]! });

@@ -106,7 +106,7 @@ Deno.test("ioredis and node-redis read and write; through Sentinel they go on wh
     ]);
     await until("writes of both clients", () => written.every((count) => count > 0));
     killedAt = performance.now();
-    await trio.servers[0]!.kill(); // both clients use this node
+    await trio.servers[ports.indexOf(io.stream.remotePort!)]!.kill(); // both clients use this node
     await done;
     assert(lastFailureMs <= WINDOW_MS, `an operation failed ${lastFailureMs} ms after the kill`);
     assertEquals([await io.get("io"), await node.get("node")], written.map(String));
@@ -149,14 +149,18 @@ Deno.test({
     await using python = new Running({ program: "python3", args: ["-c", PYTHON, ...ports.map(String)] });
     await python.said(/wrote 10$/);
     assertEquals(python.out.filter((line) => line.includes("failed")), []);
+    const sentinel = new Redis({ port: ports[0]! });
+    const [, port] = await sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster") as string[];
+    sentinel.disconnect();
+    const master = ports.indexOf(Number(port));
     const killedAt = Date.now();
-    await trio.servers[0]!.kill();
+    await trio.servers[master]!.kill();
     const late = () => python.out.filter((line) => parseInt(line) > killedAt + WINDOW_MS);
     await until("later writes", () => late().length > 100);
     assertEquals(late().filter((line) => line.includes("failed")), []);
     await python.kill();
     const count = Number(python.out.findLast((line) => line.includes("wrote"))!.split(" ").at(-1));
-    const redis = new Redis({ port: ports[1]! });
+    const redis = new Redis({ port: ports[(master + 1) % 3]! });
     // The last write may have arrived although its reply was not printed.
     const [value, fields] = [Number(await redis.get("python")), await redis.hlen("fields")];
     assert([count, count + 1].includes(value) && fields >= count, `${count} writes: ${value}, ${fields}`);

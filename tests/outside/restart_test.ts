@@ -101,18 +101,17 @@ function addNative(counters: Counters, client: Client): void {
   });
 }
 
-function addRedis(counters: Counters, sentinel: Redis, cluster: Cluster): void {
+function addRedis(counters: Counters, redis: Redis | Cluster): void {
   const lastOf = (replies: [Error | null, unknown][] | null) => {
     for (const [error] of replies!) if (error) throw error;
     return replies!.at(-1)![1];
   };
-  counters.add("INCR", (key) => sentinel.incr(key));
-  counters.add("MULTI", (key) => sentinel.multi().incrby(key, 2).decr(key).exec().then(lastOf));
+  counters.add("INCR", (key) => redis.incr(key));
+  counters.add("MULTI", (key) => redis.multi().incrby(key, 2).decr(key).exec().then(lastOf));
   counters.add(
     "SET",
-    (key, next) => sentinel.pipeline().set(key, next, "EX", 3_600).get(key).exec().then(lastOf),
+    (key, next) => redis.pipeline().set(key, next, "EX", 3_600).get(key).exec().then(lastOf),
   );
-  counters.add("CLUSTER", (key) => cluster.incr(key));
 }
 
 function addHttp(counters: Counters, balancer: Balancer): void {
@@ -149,29 +148,29 @@ async function secure(directory: string) {
   };
 }
 
-for (const usesTls of [false, true]) {
-  const how = usesTls ? "with TLS" : "without TLS";
+for (const [usesTls, isCluster] of [[false, false], [true, false], [true, true]]) {
+  const how = `${usesTls ? "with" : "without"} TLS${isCluster ? " in Cluster mode" : ""}`;
   Deno.test(`during graceful restarts ${how}, no call at any port fails, and none counts twice`, async () => {
     using scratch = new Scratch();
     const tls = usesTls ? await secure(scratch.path) : null;
     const [redisPorts, httpPorts] = [freePorts(3), freePorts(3)];
     await using trio = await Trio.start({
-      flags: (
-        at,
-      ) => ["--resp-port", `${redisPorts[at]}`, "--http-port", `${httpPorts[at]}`, ...tls?.flags ?? []],
+      flags: (at) => [
+        ...["--resp-port", `${redisPorts[at]}`, "--resp-cluster", `${isCluster}`],
+        ...["--http-port", `${httpPorts[at]}`, ...tls?.flags ?? []],
+      ],
       connect: tls?.connect ?? {},
     });
     await using client = await Client.connect(trio.addresses(), tls?.connect);
     if (tls) await client.admin("changeUser", tls.user, { timeoutMs: 30_000 });
     const sentinels = redisPorts.map((port) => ({ host: "127.0.0.1", port }));
-    const sentinel = new Redis({ sentinels, name: "mymaster", ...tls?.redis });
-    const cluster = new Cluster(sentinels, { redisOptions: tls?.redis ?? {} });
+    const redis = isCluster
+      ? new Cluster(sentinels, { redisOptions: tls?.redis ?? {} })
+      : new Redis({ sentinels, name: "mymaster", ...tls?.redis });
     using clients = new DisposableStack();
     clients.use(tls?.https.client);
-    for (const redis of [sentinel, cluster]) {
-      redis.on("error", () => {}); // the client connects again
-      clients.defer(() => redis.disconnect());
-    }
+    redis.on("error", () => {}); // the client connects again
+    clients.defer(() => redis.disconnect());
     await using counters = new Counters();
     const balancer = new Balancer(tls?.https);
     for (const port of httpPorts) counters.repeat(() => balancer.probe(port));
@@ -179,7 +178,7 @@ for (const usesTls of [false, true]) {
       until("three ready nodes", () => balancer.ready.size === 3).then(() => trio.whole());
     await healthy();
     addNative(counters, client);
-    addRedis(counters, sentinel, cluster);
+    addRedis(counters, redis);
     addHttp(counters, balancer);
 
     await counters.progress();

@@ -26,7 +26,14 @@ export const RING: Ring = {
   owners: [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]],
 };
 
-const SETTINGS: MemberSettings = { zone: "z", weight: 1, conflicts: "siblings", r: 2, w: 2 };
+const SETTINGS: MemberSettings = {
+  zone: "z",
+  weight: 1,
+  conflicts: "siblings",
+  r: 2,
+  w: 2,
+  respCluster: null,
+};
 
 /** The facts that the first member knows when everything is well. */
 export const WELL: HealthFacts = {

@@ -71,9 +71,10 @@ function onScene(partitions: number, task: (scene: Scene) => Promise<void>): Pro
   });
 }
 
+const CLUSTER_LOOKS = ["CLUSTER INFO", "CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"];
 const LOOKS = [
   ...["INFO", "INFO keyspace", "INFO everything", "HELLO 2", "COMMAND", "CLIENT INFO", "CONFIG GET *"],
-  ...["CLUSTER INFO", "CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES", "SENTINEL MASTERS"],
+  "SENTINEL MASTERS",
   ...[
     "/readyz",
     "/metrics",
@@ -89,8 +90,12 @@ const LOOKS = [
 testWithSubstitutes(
   "clients, probes and monitors that look read no record, and move no more bytes with more data",
   () =>
-    onScene(8, async ({ send, redis, fill, costOf }) => {
+    onScene(8, async ({ cluster, send, redis, connect, fill, costOf }) => {
+      await cluster.stop(2);
+      await cluster.start(2, { resp: { port: PORT, cluster: true } });
+      const inClusterMode = await connect(2);
       const look = async () => {
+        for (const one of CLUSTER_LOOKS) assert(!String(await inClusterMode.ask(one)).startsWith("-"), one);
         for (const one of LOOKS) {
           if (one.startsWith("/")) assertEquals((await send(0, "GET", one)).status, 200, one);
           else assert(!String(await redis.ask(one)).startsWith("-"), one);

@@ -81,23 +81,29 @@ Deno.test("a stopping node answers the whole pipeline that it has begun, and run
     assertEquals(await (await connect(1)).ask("GET k"), "2");
   }));
 
-Deno.test("a transaction ends at a stopping node, and meanwhile no node sends Sentinel or Cluster clients there", () =>
-  simulated(3, async (connect, cluster) => {
-    const [client, other] = [await connect(0), await connect(1)];
-    const { id } = cluster.node(0);
-    const isNamed = () =>
-      Promise.all([client, other].map(async (one) => `${await one.ask("CLUSTER SLOTS")}`.includes(id)));
-    await client.ask("WATCH k");
-    assertEquals(await isNamed(), [true, true]);
-    const stopped = cluster.stop(0);
-    await cluster.sleep(200);
-    assertEquals(await isNamed(), [false, false]);
-    assertEquals(await client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"), null);
-    assertEquals(await client.pipeline(["MULTI", "INCR k", "EXEC"]), ["OK", "QUEUED", [1]]);
-    await stopped;
-  }));
+for (const isCluster of [false, true]) {
+  const kind = isCluster ? "Cluster" : "Sentinel";
+  Deno.test(`a transaction ends at a stopping node, and meanwhile no node sends ${kind} clients there`, () =>
+    simulated(3, async (connect, cluster) => {
+      await cluster.sleep(5_000);
+      const clients = await Promise.all([0, 1, 2].map(connect));
+      const ids = clients.map((_, index) => cluster.node(index).id);
+      const askAll = async (command: string) =>
+        (await Promise.all(clients.map((one) => one.ask(command)))).map(String);
+      const question = isCluster ? "CLUSTER SLOTS" : "SENTINEL MASTERS";
+      const [watching, before] = [await askAll("WATCH k"), await askAll(question)];
+      const master = ids.findIndex((id, at) =>
+        watching[at] === "OK" && before.every((one) => one.includes(id))
+      );
+      const stopped = cluster.stop(master);
+      await cluster.sleep(200);
+      assertEquals((await askAll(question)).filter((one) => one.includes(ids[master]!)), []);
+      assertEquals(await clients[master]!.pipeline(["MULTI", "INCR k", "EXEC"]), ["OK", "QUEUED", [1]]);
+      await stopped;
+    }, { cluster: isCluster }));
+}
 
-Deno.test("a returning node names itself to Sentinel clients only when it has heard from its cluster", () =>
+Deno.test("a returning node names a master to Sentinel clients only when it has heard from its cluster", () =>
   simulated(4, async (connect, cluster) => {
     await cluster.stop(0);
     cluster.simulation!.network.partition([machine(0)], [machine(1), machine(2)]);

@@ -1,0 +1,141 @@
+/**
+ * Which node is the master of which slots, in Cluster mode. A partition is a range of slots, and its master is its
+ * leader. So a Cluster client sends each command straight to the node that runs it (Dynamo, section 6.4).
+ *
+ * The problem: nobody elects the leaders. Each node derives the map from the ring and from gossip, so the maps differ
+ * for a moment after each change. Nodes that answered MOVED then would send a client back and forth.
+ *
+ * The naive attempt: never answer MOVED, because any node can serve any key. But most clients fetch a new map only
+ * after MOVED or a lost connection, so a new or restarted node would stay idle.
+ *
+ * The idea: the ports compare digests of their maps. A map is stable when all have agreed on it for a moment. A node
+ * answers MOVED only for a slot whose master is still that of the last stable map, and serves all other slots. A port
+ * whose map changes disagrees with the others, and so tells them. Ports that agree send nothing.
+ *
+ * Clients add up the listings of all masters. So a master lists only its share, and begins only while all maps agree.
+ */
+
+import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { rankLeaders } from "../../actors/dynamo/gossip/suitability.ts";
+import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
+import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { murmur3 } from "../../storage/util/murmur3.ts";
+import { type PortDirectory, type RedisPort, rendezvous } from "./port_directory.ts";
+import type { RedisPortOptions } from "./redis_port.ts";
+import { RequestFailed } from "./store.ts";
+
+/** How long all ports must agree on a map until it is stable. */
+const STABLE_MS = 1_000;
+/** How long a listing waits for the maps to agree. */
+const AGREEMENT_TIMEOUT_MS = 2_000;
+/** The pause between two comparisons of maps that differ. */
+const COMPARE_MS = 200;
+/** How often the members without a known Redis port are asked for one. */
+const SEARCH_MS = 2_000;
+
+/** The partitions whose master is this node. The object stays the same until they change. */
+export type Share = ReadonlySet<number>;
+
+/** For each partition, the port to which its clients are sent; null if this node serves them. */
+export type Redirects = readonly (RedisPort | null)[];
+
+export class SlotMap {
+  /** The master of each partition. */
+  masters: readonly RedisPort[] = [];
+  digest = 0;
+  share: Share = new Set();
+  redirects: Redirects = [];
+  /** The masters of the last stable map. */
+  #stable: readonly RedisPort[] = [];
+  /** Everything from which `masters` was derived, as text. */
+  #inputs = "";
+  /** Since when all ports have this map; null while they differ. */
+  #agreedAt: number | null = null;
+  #searchedAt = -Infinity;
+
+  constructor(
+    readonly clock: Clock,
+    readonly ports: PortDirectory,
+    readonly options: Pick<RedisPortOptions, "node" | "ring" | "peers">,
+  ) {}
+
+  sweep(): void {
+    this.update();
+    const now = this.clock.now();
+    if (this.#agreedAt === null) void this.ports.ask();
+    else if (now - this.#searchedAt >= SEARCH_MS) {
+      this.#searchedAt = now;
+      void this.ports.ask(this.ports.unknown());
+    } else if (now - this.#agreedAt >= STABLE_MS && this.#stable !== this.masters) {
+      this.#stable = this.masters;
+      this.#deriveRedirects();
+    }
+  }
+
+  /** Brings the map up to date with what this node knows. */
+  update(): void {
+    const { ring, peers, node: self } = this.options;
+    const living = this.ports.living();
+    const serving = living.filter(({ canServe }) => canServe);
+    const { clusterId, epoch, members } = ring();
+    const suitabilities = members.map(({ id }) => peers.suitabilityOf(id));
+    const inputs = JSON.stringify([clusterId, epoch, suitabilities, serving.map(nameOf)]);
+    if (inputs !== this.#inputs) this.#derive(serving.length > 0 ? serving : living.slice(0, 1));
+    this.#inputs = inputs;
+    const isAgreed = serving.every(({ node, mapDigest }) => node === self || mapDigest === this.digest);
+    this.#agreedAt = isAgreed ? this.#agreedAt ?? this.clock.now() : null;
+  }
+
+  /** Returns the share for a new listing. @throws {RequestFailed} if the maps differ, because keys could be missed */
+  async agreedShare(): Promise<Share> {
+    const deadline = this.clock.now() + AGREEMENT_TIMEOUT_MS;
+    while (this.clock.now() < deadline) {
+      await this.ports.ask();
+      this.update();
+      if (this.#agreedAt !== null) return this.share;
+      await sleep(this.clock, COMPARE_MS);
+    }
+    throw new RequestFailed(definitely("ring-changing", "the nodes disagree about the masters of the slots"));
+  }
+
+  #derive(serving: readonly RedisPort[]): void {
+    const { peers, node: self } = this.options;
+    const ring = this.options.ring();
+    const byNode = new Map(serving.map((port) => [port.node, port]));
+    const masters = ring.owners.map((_, partition) => {
+      const leaders = rankLeaders(preferenceList(ring, partition), ({ id }) => peers.suitabilityOf(id));
+      const leader = leaders.find(({ id }) => byNode.has(id));
+      return leader ? byNode.get(leader.id)! : rendezvous(String(partition), serving);
+    });
+    const digest = murmur3(encodeUtf8(masters.map(nameOf).join()));
+    if (digest === this.digest) return;
+    [this.masters, this.digest, this.#agreedAt] = [masters, digest, null];
+    const share = new Set(masters.keys().filter((partition) => masters[partition]!.node === self));
+    if (share.symmetricDifference(this.share).size > 0) this.share = share;
+    this.#deriveRedirects();
+  }
+
+  #deriveRedirects(): void {
+    this.redirects = this.masters.map((master, partition) =>
+      master.node !== this.options.node && master.node === this.#stable[partition]?.node ? master : null
+    );
+  }
+}
+
+function nameOf({ node, host, port }: RedisPort): string {
+  return `${node} ${host} ${port}`;
+}
+
+/** Returns the error MOVED for the keys of a command; null if this node serves them. Several slots have no master. */
+export function movedFor(redirects: Redirects, keys: readonly Uint8Array[]): ReplyError | null {
+  if (keys.some(({ length }) => length > LIMITS.keyBytes)) return null;
+  const slot = slotOf(keys[0]!);
+  const master = redirects[Math.floor(slot * redirects.length / SLOTS)];
+  if (!master || keys.some((key) => slotOf(key) !== slot)) return null;
+  return new ReplyError(`MOVED ${slot} ${master.host}:${master.port}`);
+}
