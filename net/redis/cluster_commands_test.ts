@@ -9,6 +9,7 @@ import { PORT, simulated } from "./testing/simulated.ts";
 const KEYS = Array.from({ length: 90 }, (_, i) => `key${10 + i}`);
 /** The map is stable after this time. */
 const SETTLE_MS = 6_000;
+const UNSTABLE = /^-ERR the masters of the slots have just changed, or the nodes disagree/;
 
 interface Scene {
   readonly cluster: Cluster;
@@ -185,14 +186,25 @@ Deno.test("SCAN, KEYS, DBSIZE, RANDOMKEY, FLUSHDB and PUBSUB cover the share of 
     assertEquals(await clients[1].pipeline(["PUBSUB NUMSUB c", "PUBLISH c m"]), [["c", 0], 1]);
   }));
 
-Deno.test("a cursor fails at another node and after a change of the share, and a new scan has each key once", () =>
+Deno.test("a cursor fails at another node, and a change of the map fails a scan even between two masters", () =>
   inClusterMode(async ({ cluster, clients: [first, second] }) => {
     const [cursor] = await first.ask("SCAN 0 COUNT 5") as [string];
     assertMatch(`${await second.ask(`SCAN ${cursor}`)}`, /^-ERR invalid cursor/);
     cluster.kill(2);
     await cluster.sleep(50);
+    assertMatch(`${await second.ask("SCAN 0")}`, UNSTABLE);
+    await cluster.sleep(SETTLE_MS);
     assertEquals(await scanAll([first, second]), KEYS);
     assertMatch(`${await first.ask(`SCAN ${cursor}`)}`, /^-ERR invalid cursor/);
+  }));
+
+Deno.test("a listing fails if the map changes while it runs", () =>
+  inClusterMode(async ({ cluster, clients: [client] }) => {
+    Object.assign(cluster.simulation!.network.faults, { delayMinMs: 80, delayMaxMs: 80 });
+    await cluster.sleep(30_000);
+    assertEquals(typeof await client.ask("DBSIZE"), "number");
+    const [size] = await Promise.all([client.ask("DBSIZE"), cluster.sleep(260).then(() => cluster.stop(2))]);
+    assertMatch(`${size}`, UNSTABLE);
   }));
 
 Deno.test("while two nodes do not reach each other, listings fail, and one MOVED leads to each key", () =>
@@ -200,7 +212,7 @@ Deno.test("while two nodes do not reach each other, listings fail, and one MOVED
     cluster.simulation!.network.partition(["node1"], ["node2"]);
     await cluster.sleep(SETTLE_MS);
     for (const client of clients) {
-      assertMatch(`${await client.ask("DBSIZE")}`, /^-TRYAGAIN the nodes disagree/);
+      assertMatch(`${await client.ask("DBSIZE")}`, UNSTABLE);
       for (const [key] of keys) {
         const reply = await client.ask(`GET ${key}`) as string;
         if (reply !== "0") assertEquals(await clients[indexOf(reply.split(" ")[2]!)]!.ask(`GET ${key}`), "0");

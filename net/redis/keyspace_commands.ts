@@ -36,12 +36,12 @@ const TYPES = ["string", ...Object.keys(COLLECTION_CONTENT_TYPES), "stream"];
 const FEW_KEYS = 10;
 /** KEYS is refused as soon as its reply exceeds this size. */
 const MAX_REPLY_BYTES = 32 * 1024 * 1024;
-/** This is no TRYAGAIN, because clients would repeat the same cursor. */
-const STALE_CURSOR = "ERR invalid cursor: the slots of this node may have changed; scan all masters again";
+const STALE_CURSOR =
+  "ERR invalid cursor: the masters of the slots may have changed; begin again at all masters";
 
 /** Encodes each page at once: a million keys would take long at the end, and far more memory until then. */
 async function keys(client: Session, [pattern]: Arguments): Promise<RedisReply> {
-  const share = await client.server.slots?.agreedShare();
+  const share = await client.server.slots?.beginListing();
   const pages = listPages(client, { pattern: parsePattern(pattern!), share });
   const parts: Uint8Array[] = [];
   let [count, sizeBytes] = [0, 0];
@@ -59,7 +59,7 @@ async function keys(client: Session, [pattern]: Arguments): Promise<RedisReply> 
 }
 
 async function size(client: Session): Promise<RedisReply> {
-  const share = await client.server.slots?.agreedShare();
+  const share = await client.server.slots?.beginListing();
   let count = 0;
   for await (const keys of listPages(client, { share })) count += keys.length;
   return count;
@@ -73,7 +73,7 @@ async function flush(client: Session, options: Arguments, databases: readonly nu
   if (user !== null && user.role !== "admin") {
     throw new ReplyError(`NOPERM user ${user.name} may not delete all keys; that needs the role admin`);
   }
-  const share = await server.slots?.agreedShare();
+  const share = await server.slots?.beginListing();
   for (const listed of databases) {
     for await (const keys of listPages({ server, user, database: listed }, { share })) {
       await server.flushes.run(() => gather(keys, ({ key, database }) => remove(client, key, database)));
@@ -93,7 +93,7 @@ async function scan(client: Session, parameters: Arguments): Promise<RedisReply>
   const { pattern, count, type } = parseScanOptions(parameters.slice(1), ["match", "count", "type"]);
   if (type !== undefined && !TYPES.includes(type)) throw new ReplyError(`ERR unknown type name '${type}'`);
   const { cursors, slots } = client.server;
-  const share = cursor === 0 ? await slots?.agreedShare() : slots?.share;
+  const share = cursor === 0 ? await slots?.beginListing() : slots?.share;
   if (cursor !== 0 && cursors.shareOf(cursor) !== share) throw new ReplyError(STALE_CURSOR);
   const user = client.user?.name ?? null;
   const place = inDatabase(await cursors.placeOf(cursor, user), client.database);
@@ -108,7 +108,7 @@ async function scan(client: Session, parameters: Arguments): Promise<RedisReply>
 /** Returns a random key of the first keys that follow the beginning of a random partition. */
 async function randomKey(client: Session): Promise<RedisReply> {
   const { environment: { random }, options, slots } = client.server;
-  const page = { most: FEW_KEYS, share: await slots?.agreedShare() };
+  const page = { most: FEW_KEYS, share: slots?.share };
   for (const partition of [random.integer(options.ring().partitions), 0]) {
     for await (const keys of listPages(client, { place: { partition, after: null }, ...page })) {
       if (keys.length > 0) return keys[random.integer(keys.length)]!.key;

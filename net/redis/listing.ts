@@ -29,7 +29,7 @@ export interface PageOptions {
   readonly place?: ListPosition | null;
   /** How many keys to look at, at most. Default {@link MAX_LISTED}. */
   readonly most?: number;
-  /** Only these partitions are listed. Default: all. */
+  /** Only these partitions are listed, and the page fails if the map of the slots has changed. Default: all. */
   readonly share?: Share | undefined;
 }
 
@@ -37,7 +37,7 @@ const NO_PREFIX = new Uint8Array(0);
 
 /** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
 export async function listPage(
-  { server: { kv, slices }, user, database }: KeyReader,
+  { server: { kv, slices, slots }, user, database }: KeyReader,
   { pattern, place = null, most = MAX_LISTED, share }: PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: ListPosition | null }> {
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
@@ -72,6 +72,7 @@ export async function listPage(
     const { contentType } = found; // the value is not kept, because it may be large
     keys.push({ key, database, ...contentType && { contentType } });
   });
+  if (share) slots!.checkListing(share);
   return { keys, next: listed.next };
 }
 

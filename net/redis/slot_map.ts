@@ -12,33 +12,30 @@
  * answers MOVED only for a slot whose master is still that of the last stable map, and serves all other slots. A port
  * whose map changes disagrees with the others, and so tells them. Ports that agree send nothing.
  *
- * Clients add up the listings of all masters. So a master lists only its share, and begins only while all maps agree.
+ * Clients add up the listings of all masters, so a master lists only its share. If slots moved between two of these
+ * listings, the client would miss keys. So a listing begins only under a stable map, and fails if the map changes.
  */
 
 import { ReplyError } from "../../actors/datatypes/reply.ts";
 import { rankLeaders } from "../../actors/dynamo/gossip/suitability.ts";
 import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
-import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { Clock } from "../../storage/env/environment.ts";
-import { sleep } from "../../storage/env/sleep.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 import { type PortDirectory, type RedisPort, rendezvous } from "./port_directory.ts";
 import type { RedisPortOptions } from "./redis_port.ts";
-import { RequestFailed } from "./store.ts";
 
 /** How long all ports must agree on a map until it is stable. */
 const STABLE_MS = 1_000;
-/** How long a listing waits for the maps to agree. */
-const AGREEMENT_TIMEOUT_MS = 2_000;
-/** The pause between two comparisons of maps that differ. */
-const COMPARE_MS = 200;
 /** How often the members without a known Redis port are asked for one. */
 const SEARCH_MS = 2_000;
+/** This is no TRYAGAIN, because clients would repeat the command at only this master. */
+const UNSTABLE =
+  "ERR the masters of the slots have just changed, or the nodes disagree; begin again at all masters";
 
-/** The partitions whose master is this node. The object stays the same until they change. */
+/** The partitions whose master is this node. Each change of the map makes a new object. */
 export type Share = ReadonlySet<number>;
 
 /** For each partition, the port to which its clients are sent; null if this node serves them. */
@@ -71,7 +68,7 @@ export class SlotMap {
     else if (now - this.#searchedAt >= SEARCH_MS) {
       this.#searchedAt = now;
       void this.ports.ask(this.ports.unknown());
-    } else if (now - this.#agreedAt >= STABLE_MS && this.#stable !== this.masters) {
+    } else if (this.#isStable && this.#stable !== this.masters) {
       this.#stable = this.masters;
       this.#deriveRedirects();
     }
@@ -91,16 +88,21 @@ export class SlotMap {
     this.#agreedAt = isAgreed ? this.#agreedAt ?? this.clock.now() : null;
   }
 
-  /** Returns the share for a new listing. @throws {RequestFailed} if the maps differ, because keys could be missed */
-  async agreedShare(): Promise<Share> {
-    const deadline = this.clock.now() + AGREEMENT_TIMEOUT_MS;
-    while (this.clock.now() < deadline) {
-      await this.ports.ask();
-      this.update();
-      if (this.#agreedAt !== null) return this.share;
-      await sleep(this.clock, COMPARE_MS);
-    }
-    throw new RequestFailed(definitely("ring-changing", "the nodes disagree about the masters of the slots"));
+  /** Returns the share for a new listing. @throws {ReplyError} unless the map is stable */
+  async beginListing(): Promise<Share> {
+    await this.ports.ask();
+    this.update();
+    if (!this.#isStable) throw new ReplyError(UNSTABLE);
+    return this.share;
+  }
+
+  /** @throws {ReplyError} if the map has changed since a listing got this share */
+  checkListing(share: Share): void {
+    if (share !== this.share) throw new ReplyError(UNSTABLE);
+  }
+
+  get #isStable(): boolean {
+    return this.#agreedAt !== null && this.clock.now() - this.#agreedAt >= STABLE_MS;
   }
 
   #derive(serving: readonly RedisPort[]): void {
@@ -115,8 +117,7 @@ export class SlotMap {
     const digest = murmur3(encodeUtf8(masters.map(nameOf).join()));
     if (digest === this.digest) return;
     [this.masters, this.digest, this.#agreedAt] = [masters, digest, null];
-    const share = new Set(masters.keys().filter((partition) => masters[partition]!.node === self));
-    if (share.symmetricDifference(this.share).size > 0) this.share = share;
+    this.share = new Set(masters.keys().filter((partition) => masters[partition]!.node === self));
     this.#deriveRedirects();
   }
 
