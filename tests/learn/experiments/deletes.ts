@@ -9,6 +9,12 @@ const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 /** Tombstones are removed after some time, even if an owner has not seen them. */
 function collectByAge(): void {
   substituteMethod(Collector.prototype, "requireAll", () => () => {});
+  // Without numbered rounds, a node that returns cannot notice that it has missed one.
+  substituteMethod(Collector.prototype, "step", () => () => Promise.resolve({ ok: true }));
+  substituteMethod(Collector.prototype, "collect", (honest) =>
+    function (this: Collector, step) {
+      return honest.call(this, { ...step, round: 0 });
+    });
   substituteMethod(Collector.prototype, "askOwners", (honest) =>
     async function (this: Collector, ...asked) {
       return (await honest.apply(this, asked)).filter(({ ok }) => ok);
