@@ -1,4 +1,4 @@
-import { isSlower, Latency } from "../../actors/messages/latency.ts";
+import { Latency } from "../../actors/messages/latency.ts";
 import { PEER_TIMEOUT_MS, PROBE_MS } from "../../actors/messages/timeouts.ts";
 import { type Clock, NetworkError } from "../../storage/env/environment.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -57,8 +57,6 @@ export class Link {
   hasMoved = false;
   /** The node's rank in {@link FITNESS} while it serves calls: `fit`, `far` or `slow`. The chooser writes this. */
   speed: number = FITNESS.fit;
-  /** Whether the node is so far away that another one may be clearly faster. */
-  isDistant = false;
   /** The number of the probe whose pong the client awaits; null if there is none. */
   probeNumber: number | null = null;
   probedAt = -Infinity;
@@ -151,7 +149,6 @@ export class Link {
   /** Record how long the probe has taken. `nowMs` is null if the client itself was held up meanwhile. */
   endProbe(nowMs: number | null): void {
     if (nowMs !== null) this.latency.add(this.probedAt, nowMs);
-    this.isDistant = isSlower(this.latency.minMs, 0);
     this.probeNumber = null;
     this.#probeBeats = 0;
   }

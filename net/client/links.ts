@@ -1,8 +1,8 @@
 /**
  * The connections of a client. It connects to a few members, which it chooses at random, so that many clients spread
- * over all nodes. A client that knows its zone prefers members there. If none of these members owns a key that
- * the client uses, it also connects to an owner of that key (Dynamo, section 6.4). If the owner is slow or distant,
- * the client connects to the other owners too, because one of them may be faster.
+ * over all nodes. A client that knows its zone prefers members there. It also connects to the owners of the keys that
+ * it uses (Dynamo, section 6.4), except those in other zones. One owner for each key would not be enough: another one
+ * may be faster, and a busy client would leave a part of the cluster without calls.
  *
  * Several nodes are tried at the same time ("happy eyeballs", RFC 8305). Each has a short head start before the next
  * one is tried. So a node that hangs delays the client only by that time.
@@ -47,7 +47,7 @@ export class Links {
   readonly #trying = new Map<string, Channel | null>();
   /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
-  /** The owners of the last key whose call went to a non-owner or far away. The client will try to connect to one. */
+  /** The owners of the last key whose call could not choose among all near ones. The client will connect to them. */
   missedOwners: readonly string[] = [];
   /** Maps each address whose node the client could not use at the last attempt to the reason. */
   readonly #rejections = new Map<string, Rejection>();
@@ -180,13 +180,9 @@ export class Links {
 
   /** Whether the client should open an additional connection to this node, to reach one of the `missedOwners`. */
   #isWantedOwner(address: string): boolean {
-    const owners = this.missedOwners;
-    if (!owners.includes(address) || this.isFar(address)) return false;
+    if (!this.missedOwners.includes(address) || this.isFar(address)) return false;
     if (this.#members.length <= MAX_LINKS || this.#isConnected(address) || this.#isShort("all")) return false;
-    return this.open.length + this.#trying.size < MAX_LINKS_WITH_OWNERS &&
-      !this.open.some((link) =>
-        owners.includes(link.node.address) && this.calls.fitnessOf(link) === FITNESS.fit && !link.isDistant
-      );
+    return this.open.length + this.#trying.size < MAX_LINKS_WITH_OWNERS;
   }
 
   #isConnected(address: string): boolean {

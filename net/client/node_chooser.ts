@@ -84,6 +84,7 @@ export class NodeChooser {
     const owners = key === null ? undefined : this.#ownersOf?.(key);
     let best: Link | null = null;
     let least = Infinity;
+    let nearOwners = 0;
     const first = this.#chosen + 1;
     for (let turn = 0; turn < open.length; turn++) {
       const at = (first + turn) % open.length;
@@ -92,6 +93,7 @@ export class NodeChooser {
       const fitness = this.fitnessOf(link);
       if (fitness === FITNESS.refusing && pending.call.key !== null) continue;
       const place = owners?.indexOf(link.node.address) ?? 0;
+      if (place >= 0 && !this.#links.isFar(link.node.address)) nearOwners++;
       const distance = place < 0 ? LIMITS.replicas : kind === "change" ? place : 0;
       const drawbacks = (2 * fitness + Number(link.isFull)) * (LIMITS.replicas + 1) + distance;
       const burden = drawbacks * LIMITS.requestsInFlight + link.inFlight;
@@ -101,9 +103,9 @@ export class NodeChooser {
       this.#chosen = at;
     }
     if (best === null || owners === undefined) return best;
-    const place = owners.indexOf(best.node.address);
-    if (best.isDistant || place < 0 && kind !== "change") this.#links.missedOwners = owners;
-    else if (place !== 0 && kind === "change") this.#links.missedOwners = owners.slice(0, 1);
+    let wanted = 0;
+    for (const address of owners) if (!this.#links.isFar(address)) wanted++;
+    if (nearOwners < wanted) this.#links.missedOwners = owners;
     return best;
   }
 
