@@ -11,6 +11,11 @@ export class LatencyHistogram {
     return this.#counts.count;
   }
 
+  /** The mean latency; NaN if there is none. */
+  get meanMs(): number {
+    return this.count === 0 ? NaN : this.#counts.mean / 1000;
+  }
+
   add(ms: number): void {
     this.#counts.record(Math.min(MAX_US, Math.max(1, Math.round(ms * 1000))));
   }

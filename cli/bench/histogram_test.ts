@@ -30,3 +30,10 @@ Deno.test("histogram: without latencies every quantile is 0; latencies above hal
   histogram.add(1e12);
   assertEquals(histogram.quantile(1), (2 ** 31 - 1) / 1000);
 });
+
+Deno.test("histogram: the mean is in milliseconds, and is NaN without latencies", () => {
+  const histogram = new LatencyHistogram();
+  assertEquals(histogram.meanMs, NaN);
+  for (const ms of [0.25, 0.25, 1]) histogram.add(ms);
+  assertEquals(histogram.meanMs, 0.5);
+});

@@ -104,19 +104,28 @@ export class BenchCluster implements AsyncDisposable {
   /** Starts one more node, which joins the cluster. Resolves when its port is open. */
   async add(): Promise<void> {
     const [port, redisPort] = freePorts(2, 4001);
-    const name = `n${this.nodes.length + 1}`;
+    this.redisPorts.push(redisPort!);
+    await this.#launch(this.nodes.length, port!);
+  }
+
+  /** Starts a node that has ended, with its data and its ports. Resolves when its port is open. */
+  async startAgain(number: number): Promise<void> {
+    await this.#launch(number, Number(this.nodes[number]!.address.split(":")[1]));
+  }
+
+  async #launch(number: number, port: number): Promise<void> {
+    const [name, redisPort] = [`n${number + 1}`, this.redisPorts[number]];
     const seed = this.nodes[0]?.address ?? `127.0.0.1:${port}`;
     const node = new LocalNode({
       name,
-      port: port!,
+      port,
       directory: `${this.directory}/${name}`,
       flags: ["--log-level", "error", "--seeds", seed, "--resp-port", `${redisPort}`, ...this.flags],
       onLine: (line) => line.startsWith("denamo: ") || line.includes(" INFO ") || say(`${name} │ ${line}`),
     });
-    this.nodes.push(node);
-    this.redisPorts.push(redisPort!);
+    this.nodes[number] = node;
     await node.ready();
-    this.#watchers.push(await this.connect(this.nodes.length - 1));
+    this.#watchers[number] = await this.connect(number);
   }
 
   /** Resolves when every node knows all members, and no partition moves. @throws {Error} after half an hour */

@@ -23,7 +23,7 @@ import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts
 import { large } from "./large.ts";
 import { largeValues } from "./large_values.ts";
 import type { LoadPlan, Scenario, ScenarioResult, Target } from "./load.ts";
-import { straightToOwners } from "./owners.ts";
+import { benchPaper } from "./paper/paper.ts";
 import { hottest } from "./profile.ts";
 import { besideEtcd, besideRedis } from "./rivals.ts";
 import { scanCosts } from "./scans.ts";
@@ -115,7 +115,7 @@ const OTHER_FLAGS = {
   rounds: defaulted(
     kind.integer(1, 100),
     3,
-    "redis-server, etcd, owners, increment: how often each side is measured",
+    "redis-server, etcd, increment: how often each side is measured",
   ),
   seconds: optional(
     kind.integer(1, 1e6),
@@ -134,7 +134,6 @@ const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Pro
   redis: ({ profile }) => collectionCosts(profile),
   "redis-server": ({ rounds }) => besideRedis(rounds),
   etcd: ({ rounds, seconds }) => besideEtcd(rounds, seconds),
-  owners: ({ rounds }) => straightToOwners(rounds),
   increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),
   scans: (flags) => scanCosts(flags.case),
   values: ({ seconds = 60 }) => largeValues(seconds),
@@ -161,6 +160,7 @@ if (import.meta.main) {
   const [what, ...args] = Deno.args;
   if (what === "storage") Deno.exit(await benchStorage(args, terminal));
   if (what === "trees") Deno.exit(await benchTrees(args, terminal));
+  if (what === "paper") Deno.exit(await benchPaper(args));
   if (what === "floor") Deno.exit(await main(flagsIn(args, FLOOR_FLAGS)));
   if (what === "large") Deno.exit(await benchLarge(flagsIn(args, LARGE_FLAGS)));
   if (what === "join") Deno.exit(await benchJoin(flagsIn(args, JOIN_FLAGS)));

@@ -133,7 +133,11 @@ interface LoadOptions {
 }
 
 /** Runs a task for each number, with at most `width` tasks under way. */
-async function forEach(numbers: Iterable<number>, width: number, task: (number: number) => Promise<void>) {
+export async function forEach(
+  numbers: Iterable<number>,
+  width: number,
+  task: (number: number) => Promise<void>,
+) {
   const shared = Iterator.from(numbers);
   await Promise.all(Array.from({ length: width }, async () => {
     for (const number of shared) await task(number);

@@ -1,0 +1,172 @@
+/** The experiments with real processes. Each sends calls at a fixed rate, and checks every value that it reads. */
+
+import { sleep } from "../../../cli/common/local_node.ts";
+import { RealClock } from "../../../storage/env/real/clock.ts";
+import { BenchCluster, progress, sum } from "../bench_cluster.ts";
+import { Dataset } from "../dataset.ts";
+import { median } from "../floor.ts";
+import { nativePort, VerifiedLoad } from "../verified_load.ts";
+import type { ChartPanel } from "./chart.ts";
+import { type ExperimentResult, formatFigure, markdownTable } from "./page.ts";
+import {
+  type CallFigures,
+  curvesOf,
+  type LoadWindows,
+  mapValues,
+  record,
+  takeFigures,
+  totalsOf,
+  WINDOW_S,
+} from "./recording.ts";
+
+const KEYS = 10_000;
+const VALUE_BYTES = 100;
+const MIXES = { get: "get, uniform", set: "set, uniform" } as const;
+const WARM_UP_MS = 3_000;
+/** The calm time before and after each event. */
+const CALM_MS = 8_000;
+const BUFFERING_S = 16;
+const SYNC_INTERVAL_MS = 100;
+/** The two ways of coordination take turns, so that a disturbance of the machine does not hit only one. */
+const ROUNDS = 3, ROUND_MS = 3_000;
+
+const MACHINE = `one machine with ${navigator.hardwareConcurrency} cores (${Deno.build.os})`;
+
+/** Dynamo, figure 4: latency over time. */
+export async function latency(perSecond: number): Promise<ExperimentResult> {
+  await using cluster = await BenchCluster.start(3);
+  const load = await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
+  const loads = mapValues(MIXES, (mix) => load.start(mix, { perSecond: perSecond / 2 }));
+  const steps = {
+    restart: () => cluster.nodes[1]!.stop().then(() => cluster.startAgain(1)),
+    kill: () => cluster.nodes[2]!.kill(),
+    start: () => cluster.startAgain(2),
+    join: () => cluster.add(),
+  };
+  await sleep(WARM_UP_MS);
+  const { xs, events, windows } = await record(new RealClock(), loads, 60, async (mark) => {
+    for (const [name, step] of Object.entries(steps)) {
+      await sleep(CALM_MS);
+      mark(name);
+      await step();
+    }
+    await cluster.awaitJoin();
+    mark("joined");
+    await sleep(CALM_MS);
+  });
+  await load.verify();
+  const title = "Latency through a restart, a kill and a join";
+  const setup = `3 nodes, then 4, on ${MACHINE}; ${formatFigure(perSecond)} calls/s, half of them writes`;
+  return {
+    chart: {
+      title,
+      source: "Real processes",
+      setup,
+      kind: "time",
+      xs,
+      events,
+      panels: latencyPanels(windows),
+    },
+    findings: [latencyTable("call", windows)],
+  };
+}
+
+/** Dynamo, figure 5: synced against buffered writes. */
+export async function buffering(perSecond: number): Promise<ExperimentResult> {
+  const measure = async (sync: string) => {
+    await using cluster = await BenchCluster.start(3, ["--storage-sync", sync]);
+    const load = await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
+    const set = load.start(MIXES.set, { perSecond });
+    await sleep(WARM_UP_MS);
+    const untilLastWindow = () => sleep(1000 * (BUFFERING_S - WINDOW_S / 2));
+    const recording = await record(new RealClock(), { set }, BUFFERING_S, untilLastWindow);
+    await load.verify();
+    return recording;
+  };
+  const [synced, buffered] = [await measure("always"), await measure(`${SYNC_INTERVAL_MS}`)];
+  const windows = {
+    synced: synced.windows.set!,
+    [`buffered for ${SYNC_INTERVAL_MS} ms`]: buffered.windows.set!,
+  };
+  const title = "Synced against buffered writes";
+  const setup = `3 nodes on ${MACHINE}; ${formatFigure(perSecond)} calls/s, all of them writes`;
+  return {
+    chart: {
+      title,
+      source: "Real processes",
+      setup,
+      kind: "time",
+      xs: synced.xs,
+      panels: latencyPanels(windows),
+    },
+    findings: [latencyTable("writes", windows)],
+  };
+}
+
+function latencyPanels(windows: LoadWindows): ChartPanel[] {
+  return [
+    { title: "99.9th percentile, ms", isLogarithmic: true, series: curvesOf(windows, "p999Ms") },
+    { title: "mean, ms", series: curvesOf(windows, "meanMs") },
+  ];
+}
+
+function latencyTable(heading: string, windows: LoadWindows): string {
+  return markdownTable(
+    Object.entries(windows).map(([name, all]) => ({
+      [heading]: name,
+      ...totalsOf(all),
+      "99.9th percentile of the median point, ms": median(all.map(({ p999Ms }) => p999Ms || Infinity)),
+    })),
+  );
+}
+
+/** Dynamo, table 2: coordination by the client against coordination by any node. */
+export async function coordination(perSecond: number): Promise<ExperimentResult> {
+  await using cluster = await BenchCluster.start(6);
+  const load = await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
+  const sides = {
+    "any node coordinates": await Promise.all(cluster.nodes.map((_, number) => cluster.connect(number))),
+    "the client chooses an owner": [load.client],
+  };
+  const cpuMs = async () => sum(await cluster.usage(), "cpuMs");
+  const results = mapValues(sides, (): (CallFigures & { call: string; cpuUs: number })[] => []);
+  for (let round = 0; round <= ROUNDS; round++) { // round 0 is the warm-up
+    for (const [call, mix] of Object.entries(MIXES)) {
+      for (const [side, clients] of Object.entries(sides)) {
+        progress.show(round / (ROUNDS + 1), `round ${round} of ${ROUNDS}: ${call}, ${side}`);
+        const beforeMs = await cpuMs();
+        const streams = load.start(mix, { ports: clients.map(nativePort), perSecond });
+        await sleep(ROUND_MS);
+        await streams.stop();
+        const figures = takeFigures(streams);
+        const cpuUs = 1000 * (await cpuMs() - beforeMs) / figures.succeeded;
+        if (round > 0) results[side]!.push({ ...figures, call, cpuUs });
+      }
+    }
+  }
+  await load.verify();
+  const xs = Object.keys(MIXES);
+  const medians = (figure: "meanMs" | "p999Ms" | "cpuUs") =>
+    mapValues(
+      results,
+      (all) => xs.map((x) => median(all.filter(({ call }) => call === x).map((one) => one[figure]))),
+    );
+  const panels = [
+    { title: "mean, ms", series: medians("meanMs") },
+    { title: "99.9th percentile, ms", series: medians("p999Ms") },
+    { title: "CPU time of all nodes per call, µs", series: medians("cpuUs") },
+  ];
+  const { calls, failed } = totalsOf(Object.values(results).flat());
+  const setup = `6 nodes on ${MACHINE}; ${formatFigure(perSecond)} calls/s; medians of ${ROUNDS} rounds`;
+  return {
+    chart: {
+      title: "Who chooses the coordinator",
+      source: "Real processes",
+      setup,
+      kind: "bars",
+      xs,
+      panels,
+    },
+    findings: [`${formatFigure(failed)} of ${formatFigure(calls)} calls failed.`],
+  };
+}
