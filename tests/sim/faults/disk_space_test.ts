@@ -1,5 +1,7 @@
 /** The space of deleted and expired values comes back, and a node with a full disk recovers by itself. */
 
+import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { compactDirectory } from "../../../actors/node/offline/inspect.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -236,7 +238,8 @@ for (const partitions of [8, 128]) {
       const before = await spentAfter(5_000);
       const spentBytes = await spentAfter(5_000) - before;
       // Each second, the new member may try to finish the one partition that it has begun.
-      const maxBytes = 5 * 2 * keys.length * value.length / partitions;
+      const groups = Map.groupBy(keys, (key) => partitionOf(encodeUtf8(key), partitions));
+      const maxBytes = 5 * 1.1 * Math.max(...groups.values().map(({ length }) => length)) * value.length;
       assert(spentBytes < maxBytes, `${spentBytes} bytes were fetched for nothing`);
       disk.faults.capacityBytes = Infinity;
       await stage.until(() => isAtRest(client, 4));
