@@ -10,6 +10,9 @@ import type { Session } from "./session.ts";
 const DISABLED =
   "ERR This instance has cluster support disabled: give all nodes the setting resp.cluster, or use Sentinel";
 
+/** A client forgets the nodes that a map lacks. After this error it asks another node instead. */
+const NO_MASTERS = "CLUSTERDOWN this node reaches no node that can serve; ask another one";
+
 /** Neighbouring slots that have the same master. */
 interface SlotRange {
   readonly first: number;
@@ -17,11 +20,17 @@ interface SlotRange {
   readonly master: PortAddress;
 }
 
-async function findRanges({ server: { ports, slots } }: Session): Promise<readonly SlotRange[]> {
+async function findMasters({ server: { ports, slots } }: Session): Promise<readonly PortAddress[]> {
   await ports.refresh();
   slots!.update();
+  return slots!.masters;
+}
+
+async function findRanges(client: Session): Promise<readonly SlotRange[]> {
+  const masters = await findMasters(client);
+  if (masters.length === 0) throw new ReplyError(NO_MASTERS);
   const ranges: SlotRange[] = [];
-  slots!.masters.forEach((master, partition, { length }) => {
+  masters.forEach((master, partition, { length }) => {
     const { first, last } = slotsOf(partition, length);
     if (ranges.at(-1)?.master === master) ranges.at(-1)!.last = last;
     else ranges.push({ first, last, master });
@@ -73,14 +82,14 @@ const COMMANDS: Commands = {
     return bulk(lines.join(""));
   }),
   info: keyless(2, "Describes the cluster.", async (client) => {
-    const { length } = await findShards(client);
+    const { size } = new Set(await findMasters(client));
     const lines = {
       cluster_enabled: 1,
       cluster_state: client.server.canServe ? "ok" : "fail",
       cluster_slots_assigned: SLOTS,
       cluster_slots_ok: SLOTS,
-      cluster_known_nodes: length,
-      cluster_size: length,
+      cluster_known_nodes: size,
+      cluster_size: size,
     };
     return bulk(Object.entries(lines).map(([name, value]) => `${name}:${value}\r\n`).join(""));
   }),

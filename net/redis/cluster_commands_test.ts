@@ -121,6 +121,7 @@ Deno.test("a node that cannot serve is not named as a master", () =>
     cluster.simulation!.network.partition(["node1"], ["node2", "node3"]);
     await start(0);
     assertMatch(`${await clients[0].ask("CLUSTER INFO")}`, /cluster_state:fail/);
+    assertMatch(`${await clients[0].ask("CLUSTER SLOTS")}`, /^-CLUSTERDOWN/);
     assertEquals(new Set(await mastersAt(clients[1])), new Set([1, 2]));
   }));
 
@@ -196,6 +197,18 @@ Deno.test("a cursor fails at another node, and a change of the map fails a scan 
     await cluster.sleep(SETTLE_MS);
     assertEquals(await scanAll([first, second]), KEYS);
     assertMatch(`${await first.ask(`SCAN ${cursor}`)}`, /^-ERR invalid cursor/);
+  }));
+
+Deno.test("after a master has returned, listings fail until MOVED has had time to tell the clients of it", () =>
+  inClusterMode(async ({ cluster, clients: [client], keys, start }) => {
+    cluster.kill(2);
+    await cluster.sleep(SETTLE_MS);
+    await start(2);
+    while (await client.ask(`GET ${keys[2][0]}`) !== moved(cluster, keys[2][0]!, 2)) await cluster.sleep(50);
+    await cluster.sleep(500);
+    assertMatch(`${await client.ask("DBSIZE")}`, UNSTABLE);
+    await cluster.sleep(1_000);
+    assertEquals(await client.ask("DBSIZE"), keys[0].length);
   }));
 
 Deno.test("a listing fails if the map changes while it runs", () =>

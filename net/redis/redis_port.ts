@@ -3,7 +3,8 @@
 import { parseAddress } from "../../storage/env/address.ts";
 import type { Access } from "../../actors/admin/access.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
-import type { Ring } from "../../actors/dynamo/ring/ring.ts";
+import { majorityOf } from "../../actors/dynamo/atomic/reading.ts";
+import { preferenceList, type Ring } from "../../actors/dynamo/ring/ring.ts";
 import type { Connection, Endpoint, Network } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
@@ -38,6 +39,8 @@ const SWEEP_MS = 250;
 const RECALL_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
+/** How long a node keeps its clients while it reaches no majority. */
+const CUT_OFF_MS = 15_000;
 /** How many steps of matching patterns make a slice. They take about 2 ms. */
 const SLICE_STEPS = 250_000;
 
@@ -144,6 +147,8 @@ export class RedisServer {
   readonly startedAt: number;
   /** Whether this node refused requests for keys at the last sweep. */
   #wasRefusing = true;
+  /** Since when this node reaches no majority; infinite while it reaches one. */
+  #cutOffAt = Infinity;
   connectionCount = 0;
   commandCount = 0;
   /** How often a command that reads has found its key, and how often not. */
@@ -208,7 +213,17 @@ export class RedisServer {
 
   /** Whether this node is ready for new clients. */
   get canServe(): boolean {
-    return this.options.isReady();
+    return this.options.isReady() && this.#reachesMajority();
+  }
+
+  /** Whether a majority of some partition's owners answers. A zone that is cut off is ready only for plain calls. */
+  #reachesMajority(): boolean {
+    const { peers, node: self } = this.options;
+    const ring = this.options.ring();
+    return ring.owners.some((_, partition) => {
+      const owners = preferenceList(ring, partition);
+      return owners.filter(({ id }) => id === self || peers.answers(id)).length >= majorityOf(owners.length);
+    });
   }
 
   /** The mode, as Redis names it. */
@@ -261,7 +276,9 @@ export class RedisServer {
     this.relay.sweep();
     this.subscriptions.sweep();
     this.slots?.sweep();
-    const isRefusing = this.options.about().refusing !== null;
+    const now = this.environment.clock.now();
+    this.#cutOffAt = this.#reachesMajority() ? Infinity : Math.min(this.#cutOffAt, now);
+    const isRefusing = this.options.about().refusing !== null || now - this.#cutOffAt >= CUT_OFF_MS;
     if (isRefusing && !this.#wasRefusing) this.drain();
     this.#wasRefusing = isRefusing;
     for (const session of this.sessions) {

@@ -29,6 +29,8 @@ import type { RedisPortOptions } from "./redis_port.ts";
 
 /** How long all ports must agree on a map until it is stable. */
 const STABLE_MS = 1_000;
+/** Listings wait longer than MOVED, which tells a busy client of a new master. It would miss that master's keys. */
+const LISTABLE_MS = STABLE_MS + 1_000;
 /** How often the members without a known Redis port are asked for one. */
 const SEARCH_MS = 2_000;
 /** This is no TRYAGAIN, because clients would repeat the command at only this master. */
@@ -42,7 +44,7 @@ export type Share = ReadonlySet<number>;
 export type Redirects = readonly (RedisPort | null)[];
 
 export class SlotMap {
-  /** The master of each partition. */
+  /** The master of each partition. Empty if this node knows no port that can serve. */
   masters: readonly RedisPort[] = [];
   digest = 0;
   share: Share = new Set();
@@ -68,7 +70,8 @@ export class SlotMap {
     else if (now - this.#searchedAt >= SEARCH_MS) {
       this.#searchedAt = now;
       void this.ports.ask(this.ports.unknown());
-    } else if (this.#isStable && this.#stable !== this.masters) {
+    }
+    if (this.#isAgreedFor(STABLE_MS) && this.#stable !== this.masters) {
       this.#stable = this.masters;
       this.#deriveRedirects();
     }
@@ -77,14 +80,14 @@ export class SlotMap {
   /** Brings the map up to date with what this node knows. */
   update(): void {
     const { ring, peers, node: self } = this.options;
-    const living = this.ports.living();
-    const serving = living.filter(({ canServe }) => canServe);
+    const serving = this.ports.living().filter(({ canServe }) => canServe);
     const { clusterId, epoch, members } = ring();
     const suitabilities = members.map(({ id }) => peers.suitabilityOf(id));
     const inputs = JSON.stringify([clusterId, epoch, suitabilities, serving.map(nameOf)]);
-    if (inputs !== this.#inputs) this.#derive(serving.length > 0 ? serving : living.slice(0, 1));
+    if (inputs !== this.#inputs) this.#derive(serving);
     this.#inputs = inputs;
-    const isAgreed = serving.every(({ node, mapDigest }) => node === self || mapDigest === this.digest);
+    const isAgreed = serving.length > 0 &&
+      serving.every(({ node, mapDigest }) => node === self || mapDigest === this.digest);
     this.#agreedAt = isAgreed ? this.#agreedAt ?? this.clock.now() : null;
   }
 
@@ -92,7 +95,7 @@ export class SlotMap {
   async beginListing(): Promise<Share> {
     await this.ports.ask();
     this.update();
-    if (!this.#isStable) throw new ReplyError(UNSTABLE);
+    if (!this.#isAgreedFor(LISTABLE_MS)) throw new ReplyError(UNSTABLE);
     return this.share;
   }
 
@@ -101,15 +104,15 @@ export class SlotMap {
     if (share !== this.share) throw new ReplyError(UNSTABLE);
   }
 
-  get #isStable(): boolean {
-    return this.#agreedAt !== null && this.clock.now() - this.#agreedAt >= STABLE_MS;
+  #isAgreedFor(durationMs: number): boolean {
+    return this.#agreedAt !== null && this.clock.now() - this.#agreedAt >= durationMs;
   }
 
   #derive(serving: readonly RedisPort[]): void {
     const { peers, node: self } = this.options;
     const ring = this.options.ring();
     const byNode = new Map(serving.map((port) => [port.node, port]));
-    const masters = ring.owners.map((_, partition) => {
+    const masters = serving.length === 0 ? [] : ring.owners.map((_, partition) => {
       const leaders = rankLeaders(preferenceList(ring, partition), ({ id }) => peers.suitabilityOf(id));
       const leader = leaders.find(({ id }) => byNode.has(id));
       return leader ? byNode.get(leader.id)! : rendezvous(String(partition), serving);
