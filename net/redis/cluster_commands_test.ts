@@ -115,6 +115,21 @@ Deno.test("all nodes name the same masters, and only the slots of a killed node 
     for (const client of clients) assertEquals(await mastersAt(client), before);
   }));
 
+Deno.test("the map names two masters, even if one node leads all partitions", () =>
+  inClusterMode(async ({ cluster, clients }) => {
+    for (let round = 0; round < 20; round++) {
+      cluster.simulation!.pauseNode("node1");
+      await cluster.sleep(450);
+      cluster.simulation!.resumeNode("node1");
+      await cluster.sleep(50);
+    }
+    assertEquals(new Set(await mastersAt(clients[2])), new Set([1, 2]));
+    await cluster.stop(1);
+    const masters = await mastersAt(clients[2]);
+    assertEquals(new Set(masters), new Set([0, 2]));
+    assertEquals(await mastersAt(clients[0]), masters);
+  }));
+
 Deno.test("a node that cannot serve is not named as a master", () =>
   inClusterMode(async ({ cluster, clients, start }) => {
     await cluster.stop(0);

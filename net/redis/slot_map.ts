@@ -117,6 +117,12 @@ export class SlotMap {
       const leader = leaders.find(({ id }) => byNode.has(id));
       return leader ? byNode.get(leader.id)! : rendezvous(String(partition), serving);
     });
+    // A client knows only the masters. If its only one stopped, it could ask nobody for the next map.
+    if (masters.length > 1 && masters.every((master) => master === masters[0])) {
+      const others = ring.members.filter(({ id }) => byNode.has(id) && id !== masters[0]!.node);
+      const [second] = rankLeaders(others, ({ id }) => peers.suitabilityOf(id));
+      if (second) masters[0] = byNode.get(second.id)!;
+    }
     const digest = murmur3(encodeUtf8(masters.map(nameOf).join()));
     if (digest === this.digest) return;
     [this.masters, this.digest, this.#agreedAt] = [masters, digest, null];

@@ -107,7 +107,6 @@ function addRedis(counters: Counters, redis: Redis | Cluster): void {
     return replies!.at(-1)![1];
   };
   counters.add("INCR", (key) => redis.incr(key));
-  if (redis instanceof Cluster) return; // its pipelines may fail when a node closes the connection
   counters.add("MULTI", (key) => redis.multi().incrby(key, 2).decr(key).exec().then(lastOf));
   counters.add(
     "SET",
