@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import { RedisClient } from "./testing/redis_client.ts";
 import { PORT } from "./testing/simulated.ts";
@@ -37,13 +37,13 @@ Deno.test("a zone that is cut off gives Cluster clients no map, so they do not f
     assertMatch(`${await (await connect()).ask("CLUSTER INFO")}`, /cluster_state:ok.*cluster_size:6/s);
   }));
 
-Deno.test("a zone that is cut off names no master to Sentinel clients, and sends its clients away", () =>
+Deno.test("a zone that is cut off names no master to Sentinel clients, but keeps its connections", () =>
   inLostZone(false, async (connect, cluster) => {
     const question = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
     const client = await connect();
     assertEquals(await client.ask(question), null);
     await cluster.sleep(20_000);
-    await assertRejects(() => client.ask("PING"));
+    assertEquals(await client.ask("PING"), "PONG");
     cluster.reconnect("a");
     await cluster.sleep(20_000);
     assert(Array.isArray(await (await connect()).ask(question)));

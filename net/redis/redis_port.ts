@@ -39,8 +39,6 @@ const SWEEP_MS = 250;
 const RECALL_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
-/** How long a node keeps its clients while it reaches no majority. */
-const CUT_OFF_MS = 15_000;
 /** How many steps of matching patterns make a slice. They take about 2 ms. */
 const SLICE_STEPS = 250_000;
 
@@ -147,8 +145,6 @@ export class RedisServer {
   readonly startedAt: number;
   /** Whether this node refused requests for keys at the last sweep. */
   #wasRefusing = true;
-  /** Since when this node reaches no majority; infinite while it reaches one. */
-  #cutOffAt = Infinity;
   connectionCount = 0;
   commandCount = 0;
   /** How often a command that reads has found its key, and how often not. */
@@ -276,9 +272,7 @@ export class RedisServer {
     this.relay.sweep();
     this.subscriptions.sweep();
     this.slots?.sweep();
-    const now = this.environment.clock.now();
-    this.#cutOffAt = this.#reachesMajority() ? Infinity : Math.min(this.#cutOffAt, now);
-    const isRefusing = this.options.about().refusing !== null || now - this.#cutOffAt >= CUT_OFF_MS;
+    const isRefusing = this.options.about().refusing !== null;
     if (isRefusing && !this.#wasRefusing) this.drain();
     this.#wasRefusing = isRefusing;
     for (const session of this.sessions) {
