@@ -236,7 +236,7 @@ for (const isShared of [false, true]) {
     onStage({ nodes: 3 }, async (stage) => {
       const clients = await Promise.all(others(3).map(() => stage.cluster.connect()));
       if (isShared) clients.fill(clients[0]!);
-      for (const [holdMs, forMs] of [[500, 25_000], [10, 8_000], [100, 10_000], [2_000, 80_000]] as const) {
+      for (const [holdMs, forMs] of [[500, 25_000], [10, 8_000], [100, 40_000], [2_000, 80_000]] as const) {
         const turns = await loop(stage, clients, holdMs, forMs);
         const all = turns.reduce((sum, count) => sum + count);
         assert(Math.min(...turns) >= all / 5, `${turns} turns of ${holdMs} ms`);
