@@ -6,20 +6,22 @@
 
 import { globSync } from "node:fs";
 import denoJson from "../deno.json" with { type: "json" };
-import { PERMISSIONS } from "../cli/common/local_node.ts";
 
-/** The pages whose examples have their types checked. `deno check` does not find them in a folder. */
-const PAGES = ["*.md", "{actors,storage,net,cli,tests}/**/*.md"];
+/** Adds the pages in these folders, whose examples `deno check` does not find by itself. */
+function withPages(paths: readonly string[]): string[] {
+  return ["--doc", ...paths, ...globSync(paths.map((path) => `${path}/**/*.md`))];
+}
 
 /** The steps. Each has a name for people, and the arguments of `deno`. */
 function steps(options: readonly string[]): [name: string, args: string[]][] {
   return [
     ["format", ["fmt", "--check"]],
     ["lint", ["lint"]],
-    ["types", ["check", ...options, "--doc", ".", ...globSync(PAGES)]],
+    ["types", ["check", ...options, ...withPages(denoJson.test.include)]],
+    ["types in tests/", ["check", ...options, "--config=tests/deno.json", ...withPages(["tests"])]],
     ["documentation", ["doc", "--lint", ...Object.values(denoJson.exports)]],
     ["publishable", ["publish", "--dry-run", "--allow-dirty"]],
-    ["layering, banned calls, tidiness", ["test", ...options, ...PERMISSIONS, "tests/tidy_test.ts"]],
+    ["layering, banned calls, tidiness", ["test", ...options, "-P", "tests/tidy_test.ts"]],
   ];
 }
 

@@ -1,7 +1,8 @@
 /**
- * `deno task night`: plays new histories and judges mutants in turn for a given time, and keeps what it finds in a
- * folder: the plans of failed histories in `histories/`, the mutants that survived in `mutants/`, and the output of
- * both commands in `histories.txt` and `mutants.txt`. If it is started again with the same folder, it continues.
+ * `deno task night`: runs the tests that `deno task test --all` leaves out: planted bugs, and the tests of the test
+ * tools. Then it plays new histories and judges mutants in turn for a given time. It keeps what it finds in a folder:
+ * the plans of failed histories in `histories/`, the mutants that survived in `mutants/`, and the output in
+ * `tests.txt`, `histories.txt` and `mutants.txt`. If it is started again with the same folder, it continues.
  */
 
 import { defaulted, describeFlags, parseFlags } from "../cli/common/flags.ts";
@@ -10,7 +11,7 @@ import { PERMISSIONS } from "../cli/common/local_node.ts";
 import { RealTerminal, type Terminal } from "../cli/common/terminal.ts";
 
 const FLAGS = {
-  hours: defaulted(kind.number(0.001, 1e6), 8, "How long"),
+  hours: defaulted(kind.number(0.001, 1e6), 8, "How long histories and mutants run, after the tests"),
   out: defaulted(kind.name("DIR"), "dist/night", "Where everything is kept that it finds"),
 };
 
@@ -21,7 +22,7 @@ const TURN_MINUTES = 30;
 /** Run a command line. Returns the exit code: 0 when nothing was found, 1 when something was, 2 for wrong usage. */
 export async function main(line: readonly string[], terminal: Terminal): Promise<number> {
   if (line.includes("--help") || line.includes("-h")) {
-    terminal.out(`deno task night: histories and mutants for a whole night\n\n${describeFlags(FLAGS)}\n`);
+    terminal.out(`deno task night: planted bugs, histories and mutants\n\n${describeFlags(FLAGS)}\n`);
     return 0;
   }
   const parsed = parseFlags(line, FLAGS);
@@ -32,7 +33,6 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
   }
   const { hours, out } = parsed.values;
   Deno.mkdirSync(out, { recursive: true });
-  const endMs = performance.now() + hours * 3_600_000;
   const turnMinutes = Math.min(TURN_MINUTES, hours * 60 / 2);
   const commands = [
     ["histories", "tests/sim/main.ts", "--time", (turnMinutes * 60).toFixed()],
@@ -40,19 +40,23 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
   ] as const;
   let isStopped = false;
   const unhook = terminal.onStop(() => isStopped = true); // the commands get the signal, too
-  let found = 0;
+  terminal.err("planted bugs, and the tests of the test tools\n");
+  const testsCode = await run(["tests/run.ts", "--night", "--reporter=pretty"], `${out}/tests.txt`);
+  const failed = new Set(testsCode !== 0 && !isStopped ? ["tests"] : []);
+  const endMs = performance.now() + hours * 3_600_000;
   while (!isStopped && performance.now() < endMs) {
     for (const [name, program, ...flags] of commands) {
       if (isStopped) break;
       terminal.err(`${name}\n`);
       const code = await run([program, ...flags, "--out", `${out}/${name}`], `${out}/${name}.txt`);
       if (code === USAGE) return USAGE; // the command has printed the problem
-      if (code !== 0 && !isStopped) found++;
+      if (code !== 0 && !isStopped) failed.add(name);
     }
   }
   unhook();
-  terminal.out(found > 0 ? `something was found: see ${out}\n` : "nothing was found\n");
-  return found > 0 ? 1 : 0;
+  for (const name of failed) terminal.out(`something was found: see ${out}/${name}.txt\n`);
+  if (failed.size === 0) terminal.out("nothing was found\n");
+  return failed.size > 0 ? 1 : 0;
 }
 
 /** Run a program of the project, and append its output to a file. Returns the exit code. */

@@ -1,52 +1,37 @@
-import { assertEquals } from "../storage/util/testing/assert.ts";
-import { countsLine, readSummary } from "./run.ts";
-import { planRun, PRODUCT, readSelection } from "./run_plan.ts";
+import { existsSync } from "node:fs";
+import denoJson from "../deno.json" with { type: "json" };
+import { assert, assertEquals } from "../storage/util/testing/assert.ts";
+import toolsJson from "./deno.json" with { type: "json" };
+import { argumentsOf, joinDots, NIGHT_TESTS } from "./run.ts";
 
-Deno.test("run: the numbers of passed and failed tests are read from the output of `deno test`, coloured or not", () => {
-  const cases: [summary: string, counts: string | undefined][] = [
-    ["ok | 3 passed | 0 failed (12ms)\n", "3 passed, 0 failed"],
-    [
-      "\n\x1b[0m\x1b[32mok\x1b[0m | 36 passed (2 steps) | 0 failed \x1b[38;5;245m(8ms)\x1b[0m\n",
-      "36 passed, 0 failed",
-    ],
-    ["FAILED | 1 passed (1 step) | 2 failed (1 step) | 4 ignored (7ms)", "1 passed, 2 failed, 4 skipped"],
-    ["ok | 5 passed | 0 failed | 1 ignored (1 step) | 3 filtered out (1s)", "5 passed, 0 failed, 1 skipped"],
-    ["ok | 1 passed | 0 failed (1ms)\nok | 2 passed | 0 failed (1ms)", "2 passed, 0 failed"],
-    ["error: Type checking failed.", undefined],
-    ["x ok | 9 passed | 0 failed", undefined],
-  ];
-  for (const [summary, counts] of cases) {
-    const found = readSummary(summary);
-    assertEquals(found && countsLine(found), counts);
-  }
+Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
+  const fetchesTools = (line: string) => argumentsOf(line.split(" ")).includes("--config=tests/deno.json");
+  const lines = ["--frozen", "net/redis", "--all", "--night", "./tests/sim"];
+  assertEquals(lines.map(fetchesTools), [false, false, true, true, true]);
 });
 
-Deno.test("test runner: by default it runs only the product's tests; --all selects all tests, and a path selects the tests in it", () => {
-  const pathsOf = (...given: string[]) => readSelection(given).paths;
-  assertEquals([pathsOf(), pathsOf("--reporter", "dot")], [PRODUCT, PRODUCT]);
-  assertEquals([pathsOf("--all"), pathsOf("--frozen", "--all")], [[...PRODUCT, "tests"], [
-    ...PRODUCT,
-    "tests",
-  ]]);
-  const options = ["--fail-fast", "tests/sim"];
-  assertEquals(readSelection(options), { paths: null, options, checksTypes: true });
-  const { options: passed, checksTypes } = readSelection(["--all", "--frozen", "--no-check"]);
-  assertEquals([passed, checksTypes], [["--frozen"], false]);
+Deno.test("--night runs the tests that --all leaves out, and they exist", () => {
+  const ignored = (...line: string[]) =>
+    argumentsOf(line).flatMap((one) => /^--ignore=(.*)/.exec(one)?.[1]!.split(",") ?? []);
+  assertEquals(argumentsOf(["--night"]).filter((one) => one.startsWith("tests")), ignored("--all"));
+  assertEquals(ignored("--all", "--night"), []);
+  for (const path of NIGHT_TESTS) assert(existsSync(new URL(`../${path}`, import.meta.url)), path);
 });
 
-Deno.test("test runner: every file runs exactly once; real nodes and snapshots are in no group", () => {
-  const many = Array.from({ length: 30 }, (_, n) => `net/redis/${n}_test.ts`);
-  const paths = [
-    ...many,
-    "net/redis/deep/a_test.ts",
-    "cli/a_test.ts",
-    "cli/shot_test.ts",
-    "tests/outside/a_test.ts",
-  ];
-  const { real, alone, groups } = planRun(
-    paths.map((path) => ({ path, hasSnapshots: path.includes("shot") })),
-  );
-  assertEquals([real, alone], [["tests/outside/a_test.ts"], ["cli/shot_test.ts"]]);
-  assertEquals([...groups.keys()], ["cli.1", "net.redis.1", "net.redis.2", "net.redis.3"]);
-  assertEquals([...real, ...alone, ...[...groups.values()].flat()].sort(), paths.sort());
+Deno.test("a reporter on the command line replaces the dots", () => {
+  assert(argumentsOf([]).includes("--reporter=dot"));
+  assert(!argumentsOf(["--reporter", "pretty"]).includes("--reporter=dot"));
+});
+
+Deno.test("a log has a hundred dots on a line, and all other lines as they are", async () => {
+  const output = ReadableStream.from([".\n".repeat(101), "!", "\nerror: a.b\n\nFAI", "LED"]);
+  const text = (await Array.fromAsync(joinDots(output))).join("");
+  assertEquals(text, `${".".repeat(100)}\n.!\nerror: a.b\n\nFAILED`);
+});
+
+Deno.test("the tests' manifest has the product's compiler options, and locks the same versions of its packages", () => {
+  assertEquals(toolsJson.compilerOptions, denoJson.compilerOptions);
+  const locked = (path: string) => JSON.parse(Deno.readTextFileSync(new URL(path, import.meta.url))).npm;
+  const tools = locked("deno.lock");
+  assertEquals(Object.keys(locked("../deno.lock")).filter((name) => !(name in tools)), []);
 });

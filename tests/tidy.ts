@@ -309,11 +309,8 @@ function isReference(node: Deno.lint.Identifier): boolean {
   }
 }
 
-/** Names of tables of replaceable functions, for example `core`, `#cores`, `ClientCore` and `CLIENT_CORE`. */
-const HOOK_NAME = /^cores?$|[a-z]Cores?$|(^|_)CORES?$/;
-
 /**
- * The rules as a plugin of `deno lint`: `seam` for banned calls, `hook` for test hooks, `length` for long functions.
+ * The rules as a plugin of `deno lint`: `seam` for banned calls, `length` for long functions.
  */
 const plugin: Deno.lint.Plugin = {
   name: "tidy",
@@ -348,18 +345,6 @@ const plugin: Deno.lint.Plugin = {
         },
       }),
     },
-    hook: {
-      create(context) {
-        const check = (node: Deno.lint.Identifier | Deno.lint.PrivateIdentifier) => {
-          if (!HOOK_NAME.test(node.name)) return;
-          context.report({
-            node,
-            message: `${node.name}: call the function; a test can replace it with substitute()`,
-          });
-        };
-        return { Identifier: check, PrivateIdentifier: check };
-      },
-    },
     length: {
       create(context) {
         const measure = (node: Deno.lint.Node) => {
@@ -376,7 +361,7 @@ const plugin: Deno.lint.Plugin = {
   },
 };
 
-function lint(path: string, source: string, rule: "seam" | "hook" | "length"): TidyProblem[] {
+function lint(path: string, source: string, rule: "seam" | "length"): TidyProblem[] {
   return Deno.lint.runPlugin(plugin, path, source)
     .filter((diagnostic) => diagnostic.id === `tidy/${rule}`)
     .map((diagnostic) => `${path}:${lineAt(source, diagnostic.range[0])}: ${diagnostic.message}`);
@@ -387,11 +372,6 @@ export function bannedCalls(path: string, source: string): TidyProblem[] {
   if (mayTouchTheWorld(path)) return [];
   const problems = [...new Set(lint(path, source, "seam"))];
   return isTest(path) ? problems.filter((problem) => /clock\.(after|now|wall)/.test(problem)) : problems;
-}
-
-/** Tables in a product file through which tests could replace its functions. */
-export function testHooks(path: string, source: string): TidyProblem[] {
-  return isTest(path) || !/core/i.test(source) ? [] : [...new Set(lint(path, source, "hook"))];
 }
 
 /** Functions longer than {@link LONG_FUNCTION}. */

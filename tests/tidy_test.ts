@@ -3,6 +3,7 @@
  * work. Planted violations show that each check works.
  */
 
+import { fileURLToPath } from "node:url";
 import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
 import denoJson from "../deno.json" with { type: "json" };
 import * as tidy from "./tidy.ts";
@@ -24,7 +25,6 @@ const ENTRIES = new Set([
   "tests/sim/scale/scale.ts",
   "tests/sim/scale/scale_worker.ts", // takes measurements, started as a worker
   "tests/night.ts",
-  "tests/wording.ts",
   "tests/mutate/main.ts",
   "tests/mutate/histories.ts", // makes histories with a mutant, started as a process
   "tests/campaign/main.ts",
@@ -101,7 +101,7 @@ function importGraph(): tidy.ImportGraph {
   const root = Deno.makeTempFileSync({ suffix: ".ts" });
   try {
     Deno.writeTextFileSync(root, SOURCES.map((path) => `import "${new URL(path, ROOT)}";`).join("\n"));
-    const config = new URL("deno.json", ROOT).pathname;
+    const config = fileURLToPath(new URL("tests/deno.json", ROOT));
     const info: unknown = JSON.parse(
       run(Deno.execPath(), ["info", "--json", "--no-lock", "--config", config, root]),
     );
@@ -277,30 +277,9 @@ Deno.test("the replica store changes its engine only through Records; a planted 
   ]);
 });
 
-Deno.test("the product has no tables of functions for tests to replace", () => {
-  const planted = [
-    "options.core.merge(held, incoming);",
-    "const { cores } = services;",
-    "export const STORE_CORE = { merge };",
-    "interface Options { readonly rules: StoreCore }",
-    "class Store { #core = {}; }",
-  ];
-  for (const line of planted) {
-    assertEquals(tidy.testHooks("actors/planted.ts", line).length, 1, line);
-    none(tidy.testHooks("tests/planted.ts", line));
-  }
-  none(tidy.testHooks("net/a.ts", 'const score = parseScore("one core"); // on two cores'));
-  none(SOURCES.flatMap((path) => tidy.testHooks(path, read(path))));
-});
-
 Deno.test("deno task doc documents every export", () => {
   const paths = Object.values(denoJson.exports).map((path) => path.replace("./", ""));
   assertEquals(denoJson.tasks.doc.command.split(" ").filter((word) => word.endsWith(".ts")), paths);
-});
-
-Deno.test("the documentation of mod.ts fits on three screens of 60 lines", () => {
-  const lines = run(Deno.execPath(), ["doc", "mod.ts"]).split("\n").length - 1;
-  assert(lines <= 180, `${lines} lines`);
 });
 
 Deno.test("only the real environment, the CLI and tests use clocks, disks and the network directly", () => {

@@ -314,12 +314,10 @@ Deno.test("config: the manual's table of settings is generated from the code; UP
 });
 
 Deno.test("permissions: the tasks in deno.json grant exactly the permissions that denamo needs", () => {
-  for (const task of ["denamo", "install", "cluster", "demo", "bench"] as const) {
-    const granted = denoJson.tasks[task].command.split(" ").filter((word) =>
-      /^--(allow|no-prompt)/.test(word)
-    );
-    assertEquals(granted, [...PERMISSIONS]);
-  }
+  const inSet = Object.entries(denoJson.permissions.default)
+    .map(([name, value]) => `--allow-${name}${Array.isArray(value) ? `=${value}` : ""}`);
+  assertEquals(["--no-prompt", ...inSet], [...PERMISSIONS]);
+  assertEquals(denoJson.tasks.install.command.match(/--(allow|no-prompt)\S*/g)?.slice(), [...PERMISSIONS]);
   for (const task of ["denamo", "install"] as const) {
     assert(denoJson.tasks[task].command.split(" ").includes(V8_FLAGS), "a node runs without its V8 flags");
   }

@@ -111,11 +111,11 @@ async function crashesAnywhere(
   subject: EngineSubject,
   newWorld: (seed: number) => FaultyWorld,
 ): Promise<void> {
-  await fc.assert(stories(subject, newWorld, mortalOperation), { numRuns: 80 });
+  await fc.assert(stories(subject, newWorld, mortalOperation), { numRuns: 150 });
 }
 
 async function anythingAtAll(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
-  await fc.assert(stories(subject, newWorld, anyOperation), { numRuns: 150 });
+  await fc.assert(stories(subject, newWorld, anyOperation), { numRuns: 300 });
 }
 
 async function batchesAreAtomic(
@@ -158,7 +158,7 @@ async function failedSync(subject: EngineSubject, newWorld: (seed: number) => Fa
       isPowerCut ? { kind: "power", change: 0 } : { kind: "kill" },
     ]);
   });
-  await fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 100 });
 }
 
 async function poisonedForGood(
@@ -238,7 +238,7 @@ async function noDescriptor(subject: EngineSubject, newWorld: (seed: number) => 
       ...operations.slice(0, 5),
     ]);
   });
-  await fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 100 });
 }
 
 async function failedWrite(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
@@ -251,7 +251,7 @@ async function failedWrite(subject: EngineSubject, newWorld: (seed: number) => F
       { kind: "power", change: 0 },
     ]);
   });
-  await fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 100 });
 }
 
 async function failedOpen(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {

@@ -1,5 +1,6 @@
 /** Measures many clients that increment one key of three nodes, and checks that no number is given out twice. */
 
+import { fileURLToPath } from "node:url";
 import { PERMISSIONS, V8_FLAGS } from "../../cli/common/local_node.ts";
 import { Client } from "../../net/client/client.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
@@ -24,8 +25,8 @@ type Incrementer = (key: string) => Promise<number | null>;
  */
 export async function increments(rounds: number, seconds: number, checkout?: string): Promise<void> {
   const sides = [
-    { name: "INCR", root: ROOT.pathname, isNative: false, isOurs: true },
-    { name: "client.increment", root: ROOT.pathname, isNative: true, isOurs: true },
+    { name: "INCR", root: fileURLToPath(ROOT), isNative: false, isOurs: true },
+    { name: "client.increment", root: fileURLToPath(ROOT), isNative: true, isOurs: true },
   ];
   if (checkout !== undefined) {
     sides.push({

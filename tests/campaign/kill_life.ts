@@ -1,5 +1,6 @@
 /** Runs one victim of a kill campaign. */
 
+import { fileURLToPath } from "node:url";
 import type { Orders } from "./kill_victim.ts";
 import { counting, killing, type SystemCall } from "./strace.ts";
 
@@ -16,8 +17,8 @@ export interface RunResult {
   readonly done: readonly number[];
 }
 
-const VICTIM = new URL("./kill_victim.ts", import.meta.url).pathname;
-const CONFIG = new URL("../../deno.json", import.meta.url).pathname;
+const VICTIM = fileURLToPath(new URL("./kill_victim.ts", import.meta.url));
+const CONFIG = fileURLToPath(new URL("../../deno.json", import.meta.url));
 
 /** Run a victim to its end. If it fails by itself, throw its error output. */
 export async function runVictim(orders: Orders, fate: KillPoint): Promise<RunResult> {

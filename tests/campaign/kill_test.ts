@@ -6,7 +6,7 @@ import { killCampaign, killsOf } from "./kill_campaign.ts";
 import type { VictimBug } from "./kill_victim.ts";
 import { type SystemCall, whyNotTraced } from "./strace.ts";
 
-const KILLS = 28;
+const KILLS = 60;
 const LANES = 4;
 
 const obstacle = await whyNotTraced();

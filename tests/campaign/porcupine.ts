@@ -3,6 +3,7 @@
  * checker, so it does not share our mistakes. `porcupine/commands.go` tells it what the commands mean.
  */
 
+import { fileURLToPath } from "node:url";
 import { runs, Scratch } from "../outside/harness.ts";
 import type { RecordedCommand } from "./linearizable_commands.ts";
 
@@ -35,7 +36,7 @@ export interface KeyVerdicts {
   readonly undecided: readonly string[];
 }
 
-const SOURCE = new URL("porcupine", import.meta.url).pathname;
+const SOURCE = fileURLToPath(new URL("porcupine", import.meta.url));
 /** How long Porcupine may search for an order of the calls of one key. */
 const KEY_LIMIT_MS = 60_000;
 

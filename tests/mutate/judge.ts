@@ -47,7 +47,7 @@ export async function judgeMutant(
     const { names, ms } = await reach.testsOf(number, which, TESTS_MS);
     if (names.length === 0) continue;
     count += names.length;
-    const args = ["test", "--no-check", "--allow-all", "--fail-fast", ...names];
+    const args = ["test", "--no-check", "--allow-all", "--config=tests/deno.json", "--fail-fast", ...names];
     const { isGood, isLate, output } = await runDeno(args, { ...options, limitMs: limitMs(ms) });
     if (!isGood) return { verdict: "caught", by: isLate ? "a test that does not end" : failedTest(output) };
   }

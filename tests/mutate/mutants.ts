@@ -1,5 +1,6 @@
 /** All mutants of the project: every change that `mutators.ts` knows, in every file that decides about data. */
 
+import { pathToFileURL } from "node:url";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 import { runDeno } from "./processes.ts";
@@ -48,7 +49,7 @@ export async function findMutants(root: string, files: readonly string[]): Promi
   if (!found || found.errors.length > 0) {
     throw new Error(`no mutants were found: ${errors}${output.slice(0, 2_000)}`);
   }
-  const prefix = new URL(`file://${root}/`).href;
+  const prefix = pathToFileURL(`${root}/`).href;
   return found.diagnostics.map(({ filename, range, message }) => ({
     ...JSON.parse(message) as Mutation,
     file: filename.replace(prefix, ""),

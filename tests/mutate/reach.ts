@@ -134,11 +134,14 @@ export class Coverage {
     const output = join(switched, "dist", `${file.replaceAll("/", "-")}.json`);
     Deno.mkdirSync(dirname(output), { recursive: true });
     const start = performance.now();
-    const { isGood } = await runDeno(["test", "--no-check", "--allow-all", file], {
-      cwd: switched,
-      env: { [REACHED]: output },
-      limitMs: LIMIT_MS,
-    });
+    const { isGood } = await runDeno(
+      ["test", "--no-check", "--allow-all", "--config=tests/deno.json", file],
+      {
+        cwd: switched,
+        env: { [REACHED]: output },
+        limitMs: LIMIT_MS,
+      },
+    );
     const ms = performance.now() - start;
     this.#keep(file, { version: this.#copy.versionOf(file), ms, isGood }, readJson(output) ?? []);
   }

@@ -5,6 +5,7 @@
  * standard input is closed when the process that runs the tests ends.
  */
 
+import { fileURLToPath } from "node:url";
 import { Client } from "../../mod.ts";
 import type { ConnectOptions } from "../../net/api/client_mod.ts";
 import { PERMISSIONS, V8_FLAGS } from "../../cli/common/local_node.ts";
@@ -58,8 +59,16 @@ export class Scratch implements Disposable {
 
 /** The arguments of `deno` that run a program of the repository as `deno task denamo` runs the CLI. */
 export function denoRun(program = "cli/main.ts"): string[] {
-  const config = new URL("deno.json", ROOT).pathname;
-  return ["run", "--quiet", "--config", config, V8_FLAGS, ...PERMISSIONS, new URL(program, ROOT).pathname];
+  const config = fileURLToPath(new URL("deno.json", ROOT));
+  return [
+    "run",
+    "--quiet",
+    "--config",
+    config,
+    V8_FLAGS,
+    ...PERMISSIONS,
+    fileURLToPath(new URL(program, ROOT)),
+  ];
 }
 
 /** The environment variables of every process that is started. */

@@ -1,7 +1,7 @@
 /**
  * Sends random requests to an HTTP port, valid ones and damaged ones.
  *
- * `HTTP_FUZZ_RUNS=100000 deno test -A tests/outside/http_fuzz_test.ts` runs for about an hour. If a run fails, the
+ * `HTTP_FUZZ_RUNS=100000 deno task test tests/outside/http_fuzz_test.ts` runs for about an hour. If a run fails, the
  * message contains the smallest input that fails.
  */
 

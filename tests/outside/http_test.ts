@@ -1,5 +1,6 @@
 /** Tests of a node's HTTP port with real requests. */
 
+import { fileURLToPath } from "node:url";
 import Ajv from "ajv/2020";
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -121,7 +122,7 @@ Deno.test({
       code: 0,
       text: "",
     });
-    const configuration = new URL("cli/conf/prometheus.yaml", ROOT).pathname;
+    const configuration = fileURLToPath(new URL("cli/conf/prometheus.yaml", ROOT));
     const { code, text } = await promtool(["check", "config", configuration]);
     assertEquals(code, 0, text);
     assertMatch(text, /15 rules found/);

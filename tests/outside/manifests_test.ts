@@ -1,3 +1,4 @@
+import { fileURLToPath } from "node:url";
 import { parseAll } from "@std/yaml";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { ROOT } from "./harness.ts";
@@ -9,7 +10,14 @@ function check(program: string): void {
   const path = Deno.makeTempFileSync({ suffix: ".ts" });
   try {
     Deno.writeTextFileSync(path, program);
-    const args = ["check", "--quiet", "--no-lock", "--config", new URL("deno.json", ROOT).pathname, path];
+    const args = [
+      "check",
+      "--quiet",
+      "--no-lock",
+      "--config",
+      fileURLToPath(new URL("tests/deno.json", ROOT)),
+      path,
+    ];
     const { code, stderr } = new Deno.Command(Deno.execPath(), { args }).outputSync();
     assertEquals(code, 0, new TextDecoder().decode(stderr));
   } finally {

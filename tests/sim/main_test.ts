@@ -1,5 +1,6 @@
 /** The command line of the simulator. */
 
+import { fileURLToPath } from "node:url";
 import { CliWorld } from "../../cli/testing/world.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { type Fault, FAULT_KINDS } from "../../actors/simulated/faults.ts";
@@ -135,7 +136,7 @@ Deno.test("with --time, the simulator starts at a random seed and prints the see
 
 for (const signal of ["SIGINT", "SIGTERM"] as const) {
   Deno.test(`after ${signal} to its process group, the simulator finishes and counts the current runs`, async () => {
-    const main = new URL("main.ts", import.meta.url).pathname;
+    const main = fileURLToPath(new URL("main.ts", import.meta.url));
     const task = new Deno.Command(Deno.execPath(), {
       args: ["run", "--quiet", "--allow-all", main, "--seeds", "100000", "--workers", "1"],
       detached: true, // a new process group, so that the signal below reaches the workers, too

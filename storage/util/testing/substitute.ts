@@ -5,8 +5,8 @@
  * of the product there by a copy with one more export, which assigns to the module's functions and classes. Imports are
  * live bindings, so {@link substitute} changes a function for all its callers, also for those in its own module.
  *
- * All such tests of one file share one child process, because a process takes a second to load the product. To run
- * only some of them, set the environment variable `ONLY` to a part of their titles.
+ * All such tests of one file share one child process, because a process takes a second to load the product. It
+ * runs a test when `deno test` asks for it, so `--filter` works as usual.
  *
  * @example
  * ```ts ignore
@@ -21,7 +21,10 @@
  * @module
  */
 
+import { type ChildProcess, fork } from "node:child_process";
 import { createHash } from "node:crypto";
+import process from "node:process";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import * as assertModule from "../assert.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
 
@@ -30,27 +33,26 @@ const ROOT = new URL("../../../", import.meta.url);
 const REPLACED = ["actors/", "net/", "storage/"];
 /** The export that a replaced module has in addition. */
 const ASSIGN = "assignForTest";
-/** Only the tests whose title contains this text run. The child process does not know the `--filter` of `deno test`. */
-const ONLY = Deno.env.get("ONLY") ?? "";
+/** Deno reports a test at the place that this property of its function names. */
+const LOCATION = Symbol.for("Deno.test.location");
+/** Matches the URL of a module's copy in a stack. The group is the module's path, with dots for slashes. */
+const COPY = /file:\S*\/dist\/substitutes\/\w+\.(\S+)(?=\.ts:)/g;
 
 /** Some exports of a module. An export `valueOf` is left out, because every object has a method of that name. */
 type Substitutes<M> = Partial<Omit<M, "valueOf">>;
 type Assign = (name: string, value: unknown) => void;
-/** The stack of the error for each failed test, and null for each test that has passed. */
-type Results = Record<string, string | null>;
 
 const bodies = new Map<string, () => unknown>();
 const undos: (() => void)[] = [];
-let results: Promise<Results> | undefined;
+let child: ChildProcess | undefined;
 
 /** Declares a test in which {@link substitute} works. The substitutes end with the test. */
 export function testWithSubstitutes(title: string, body: () => unknown): void {
   if (bodies.has(title)) throw new Error(`two tests have the title "${title}"`);
+  if (bodies.size === 0) Deno.test.afterAll(() => void child?.kill("SIGKILL"));
   bodies.set(title, body);
-  Deno.test(title, { ignore: !title.includes(ONLY) }, async () => {
-    const error = (await (results ??= runChild()))[title];
-    if (error !== null) throw new Error(error ?? "the child process did not run this test");
-  });
+  const caller = /file:.*:\d+:\d+/.exec(new Error().stack!.split("\n")[2]!)?.[0];
+  Deno.test(title, Object.assign(() => runInChild(title), { [LOCATION]: caller }));
 }
 
 /**
@@ -125,37 +127,35 @@ export function substituteIn<M extends object>(caller: string, module: M, functi
   }
 }
 
-/** In the child process: runs the tests of a file, and writes their results to the file `output`. */
-async function runTests(testFile: string, output: string): Promise<never> {
-  await import(testFile); // `Deno.test` does nothing in `deno run`
-  const found: Results = {};
-  for (const [title, body] of bodies) {
-    if (!title.includes(ONLY)) continue;
+/** In the child process: runs the test of each title that arrives, and replies with the stack of its error, if any. */
+function serveTests(testFile: string): void {
+  process.on("disconnect", () => Deno.exit(0));
+  process.on("message", async (title: string) => {
+    let stack: string | undefined;
     try {
-      await body();
-      found[title] = null;
+      await import(testFile); // `Deno.test` does nothing in `deno run`
+      await bodies.get(title)!();
     } catch (error) {
-      found[title] = error instanceof Error ? error.stack ?? error.message : String(error);
+      stack = error instanceof Error ? error.stack ?? error.message : String(error);
     }
     removeSubstitutes();
-  }
-  Deno.writeTextFileSync(output, JSON.stringify(found));
-  Deno.exit(0);
+    process.send!({ stack });
+  });
 }
 
-async function runChild(): Promise<Results> {
-  const output = Deno.makeTempFileSync();
-  try {
-    const flags = ["--quiet", "--allow-all", "--no-lock", "--import-map", writeImportMap()];
-    const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-      args: ["run", ...flags, import.meta.url, Deno.mainModule, output],
-    }).output();
-    if (stdout.length > 0) await Deno.stdout.write(stdout);
-    if (!success) throw new Error(`the child process failed: ${new TextDecoder().decode(stderr)}`);
-    return JSON.parse(Deno.readTextFileSync(output));
-  } finally {
-    Deno.removeSync(output);
-  }
+function runInChild(title: string): Promise<void> {
+  const running = child ??= fork(fileURLToPath(import.meta.url), [Deno.mainModule], {
+    execArgv: ["run", "--quiet", "--allow-all", "--no-lock", "--import-map", writeImportMap()],
+  }).on("exit", () => child = undefined);
+  return new Promise((resolve, reject) => {
+    const onExit = (code: number | null) =>
+      reject(new Error(`the child process ended with the code ${code}`));
+    running.once("exit", onExit).once("message", ({ stack }: { readonly stack?: string }) => {
+      running.off("exit", onExit);
+      if (stack === undefined) resolve();
+      else reject(new Error(stack.replaceAll(COPY, (_, path) => ROOT.href + path.replaceAll(".", "/"))));
+    }).send(title);
+  });
 }
 
 /** Writes the copies of the modules, and the import map that leads to them. Returns the path of the map. */
@@ -178,7 +178,8 @@ function writeImportMap(): string {
       new URL(path, url).href) +
       `export function ${ASSIGN}(_name, _value) { ${cases.join(" ")} ` +
       `throw new Error(_name + " is not an exported function or class"); }\n`;
-    imports[url.href] = `file://${writeOnce(url.href.slice(ROOT.href.length).replaceAll("/", "."), copy)}`;
+    imports[url.href] =
+      pathToFileURL(writeOnce(url.href.slice(ROOT.href.length).replaceAll("/", "."), copy)).href;
   }
   return writeOnce("import_map.json", JSON.stringify({ imports }));
 }
@@ -192,7 +193,7 @@ function modulesBelow(folder: URL): URL[] {
 
 /** Writes a file whose name depends on its text, so that Deno compiles it once, and parallel tests can share it. */
 function writeOnce(name: string, text: string): string {
-  const folder = new URL("dist/substitutes", ROOT).pathname;
+  const folder = fileURLToPath(new URL("dist/substitutes", ROOT));
   const path = `${folder}/${createHash("sha256").update(text).digest("hex").slice(0, 16)}.${name}`;
   try {
     Deno.statSync(path);
@@ -205,5 +206,4 @@ function writeOnce(name: string, text: string): string {
   return path;
 }
 
-// Without `await`: the test file imports this module, so this module must finish loading first.
-if (import.meta.main) void runTests(Deno.args[0]!, Deno.args[1]!);
+if (import.meta.main) serveTests(Deno.args[0]!);
