@@ -17,8 +17,14 @@ function steps(options: readonly string[]): [name: string, args: string[]][] {
   return [
     ["format", ["fmt", "--check"]],
     ["lint", ["lint"]],
-    ["types", ["check", ...options, ...withPages(denoJson.test.include)]],
-    ["types in tests/", ["check", ...options, "--config=tests/deno.json", ...withPages(["tests"])]],
+    ["types", ["check", "--quiet", ...options, ...withPages(denoJson.test.include)]],
+    ["types in tests/", [
+      "check",
+      "--quiet",
+      ...options,
+      "--config=tests/deno.json",
+      ...withPages(["tests"]),
+    ]],
     ["documentation", ["doc", "--lint", ...Object.values(denoJson.exports)]],
     ["publishable", ["publish", "--dry-run", "--allow-dirty"]],
     ["layering, banned calls, tidiness", ["test", ...options, "-P", "tests/tidy_test.ts"]],

@@ -1,6 +1,7 @@
 /** Checks that the links and paths in the Markdown files lead somewhere, and that their lists are complete. */
 
 import { posix } from "node:path";
+import denoJson from "../deno.json" with { type: "json" };
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
 import { LAYERS } from "./tidy.ts";
 
@@ -109,4 +110,11 @@ Deno.test("ARCHITECTURE.md draws the actors of the directory, in the same order"
   const actors = Array.from(source.matchAll(/^ {2}(\w+): \w+Protocol;$/gm), ([, name]) => name);
   const [, ...children] = readArchitecture("The supervision tree").picture;
   assertEquals(children.map((line) => line.split(" ")[1]), actors);
+});
+
+Deno.test("the README gives a reason for every package that deno.json imports", () => {
+  const table = FILES.get("README.md")!.split("\n## Dependencies\n")[1]!;
+  const packages = Object.entries(denoJson.imports)
+    .map(([name, target]) => /^@std\/[\w-]+/.exec(name)?.[0] ?? /^\w+:\/?(.+?)@/.exec(target)![1]);
+  assertEquals(packages.filter((name) => !table.includes(`\`${name}\``)), []);
 });

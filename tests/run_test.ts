@@ -12,7 +12,7 @@ Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
 
 Deno.test("--night runs the tests that --all leaves out, and they exist", () => {
   const ignored = (...line: string[]) =>
-    argumentsOf(line).flatMap((one) => /^--ignore=(.*)/.exec(one)?.[1]!.split(",") ?? []);
+    argumentsOf(line).flatMap((one) => /^--ignore=(.*)/.exec(one)?.[1]?.split(",") ?? []);
   assertEquals(argumentsOf(["--night"]).filter((one) => one.startsWith("tests")), ignored("--all"));
   assertEquals(ignored("--all", "--night"), []);
   for (const path of NIGHT_TESTS) assert(existsSync(new URL(`../${path}`, import.meta.url)), path);

@@ -252,7 +252,7 @@ async function lines(stream: ReadableStream<Uint8Array>, onLine: (line: string) 
 }
 
 function spawn(args: string[]): Deno.ChildProcess {
-  const program = fileURLToPath(import.meta.url);
+  const program = import.meta.filename!;
   return new Deno.Command(Deno.execPath(), { args: ["run", "-q", "-A", program, ...args], stdout: "piped" })
     .spawn();
 }
