@@ -6,6 +6,7 @@ import { bench } from "./commands/bench.ts";
 import { cluster } from "./commands/cluster.ts";
 import { demo } from "./commands/demo.ts";
 import { health } from "./commands/health.ts";
+import { learn } from "./commands/learn.ts";
 import {
   cancel,
   forceRemove,
@@ -45,17 +46,18 @@ const completions = command({
   examples: ["completions bash", "completions fish > ~/.config/fish/completions/denamo.fish"],
   flags: {},
   words: [SHELLS.join("|")],
-  run(_flags, { terminal }, [shell]) {
+  async run(_flags, { terminal }, [shell]) {
     if (!SHELLS.includes(shell as Shell)) {
       throw new CommandError(`expected one of ${SHELLS.join(", ")}, not "${shell}"`, EXIT.usage);
     }
-    terminal.out(completionScript(shell as Shell, COMMANDS));
+    const commands = await Promise.all(COMMANDS.map((one) => one.loadSubcommands?.() ?? [one]));
+    terminal.out(completionScript(shell as Shell, commands.flat()));
   },
 });
 
 /** All commands, as help lists them. */
 export const SECTIONS: readonly HelpSection[] = [
-  { title: "Run nodes", commands: [cluster, demo, server] },
+  { title: "Run nodes", commands: [cluster, demo, learn, server] },
   { title: "Read and write", commands: [get, put, del, keys] },
   { title: "Monitor", commands: [status, watch, clusterState, health, ping, ring, explain] },
   {

@@ -30,12 +30,30 @@ const SYNONYMS: ReadonlyMap<string, string> = new Map([
 export async function run(line: readonly string[], context: Context): Promise<number> {
   const isVersion = line[0] === "version" || line[0] === "--version" || line[0] === "-V";
   if (isVersion) return await runCommand(version, line.slice(1), context); // does not load the other commands
-  const { COMMANDS, SECTIONS } = await import("./commands.ts");
+  const { SECTIONS } = await import("./commands.ts");
+  return await runOneOf(SECTIONS, line, context);
+}
+
+async function runOneOf(
+  sections: readonly HelpSection[],
+  line: readonly string[],
+  context: Context,
+): Promise<number> {
+  const commands = sections.flatMap(({ commands }) => commands);
   for (const words of [2, 1]) {
-    const command = COMMANDS.find(({ name }) => name === line.slice(0, words).join(" "));
-    if (command) return await runCommand(command, line.slice(words), context);
+    const command = commands.find(({ name }) => name === line.slice(0, words).join(" "));
+    if (command === undefined) continue;
+    const rest = line.slice(words);
+    if (command.loadSubcommands === undefined || rest.length === 0 || isHelp(rest[0]!)) {
+      return await runCommand(command, rest, context);
+    }
+    return await runOneOf(
+      [{ title: command.name, commands: await command.loadSubcommands() }],
+      line,
+      context,
+    );
   }
-  return runNone(line, SECTIONS, context);
+  return runNone(line, sections, context);
 }
 
 async function runCommand(command: Command, rest: readonly string[], context: Context): Promise<number> {
@@ -118,12 +136,13 @@ function runNone(line: readonly string[], sections: readonly HelpSection[], { te
   if (first !== undefined && (group.length === 0 || second !== undefined)) {
     const name = group.length === 0 ? first : `${first} ${second}`;
     const synonym = SYNONYMS.get(name.toLowerCase());
-    const hint = name.startsWith("-")
+    const hint = /(^| )-/.test(name)
       ? "; write the command first, and then its flags"
       : synonym === undefined
       ? didYouMean(name, commands.map((command) => command.name))
       : `; did you mean ${synonym}?`;
-    terminal.err(`denamo: unknown command ${name}${hint}\ndenamo help lists the commands\n`);
+    const lister = group.length === 0 ? "help" : first;
+    terminal.err(`denamo: unknown command ${name}${hint}\ndenamo ${lister} lists the commands\n`);
     return EXIT.usage;
   }
   const text = overview(sections, group, paint(terminal.coloured));

@@ -204,6 +204,11 @@ Deno.test("`denamo help` and `denamo version` load no client, no node and no lar
     "node:util",
   ]);
   assert(help.includes("cli/commands/server.ts"), "the modules of the commands are listed");
+  assertEquals(
+    help.filter((path) => /^(cli\/learn|net\/cluster)\//.test(path)),
+    [],
+    "nor does a server load experiments",
+  );
   assert(!loadedBy("cli/program.ts").includes("cli/commands.ts"), "the version needs no other command");
 });
 

@@ -1,7 +1,7 @@
 import { testTrust } from "../node/testing/trust.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
-import { withChanges } from "../../storage/testing/with_changes.ts";
+import { withChanges } from "../../net/cluster/instruments/with_changes.ts";
 import { GcRounds, type GcRoundsOptions, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
 import type { Keep, ReplicaRead } from "../messages/key_requests.ts";

@@ -1,6 +1,6 @@
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
-import { withChanges } from "../../storage/testing/with_changes.ts";
+import { withChanges } from "../../net/cluster/instruments/with_changes.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";

@@ -52,6 +52,8 @@ export interface Command<F extends Flags = Flags> {
   readonly wordFlags?: readonly string[];
   /** Groups of flags that cannot be used together. */
   readonly rivals?: readonly (readonly string[])[];
+  /** Loads the commands that begin with this name, if they are too large to load with all others. */
+  loadSubcommands?(): Promise<readonly Command[]>;
   /** Run the command. Returns the exit code; undefined means {@link EXIT}.done. */
   run(values: Values<F>, context: Context, words: readonly string[]): Promise<number | void> | number | void;
 }

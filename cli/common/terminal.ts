@@ -104,6 +104,11 @@ export class RealTerminal {
     }
   }
 
+  /** Shows a message, and returns the line that the user types. Returns null at once if the input is no terminal. */
+  ask(message: string): string | null {
+    return prompt(message);
+  }
+
   readInput(): Promise<Uint8Array> {
     return new Response(Deno.stdin.readable).bytes();
   }

@@ -103,6 +103,10 @@ export class CliWorld implements Context, Terminal {
   err(text: string): void {
     this.stderr += text;
   }
+  ask(): string | null {
+    return null;
+  }
+
   readInput(): Promise<Uint8Array> {
     return Promise.resolve(this.#options.input ?? new Uint8Array());
   }

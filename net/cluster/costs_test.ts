@@ -19,7 +19,7 @@ import type { Engine } from "../../storage/engine/engine.ts";
 import { openEngine, type OpenEngineOptions } from "../../storage/open.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
-import { type Spoken, spokenIn } from "../../tests/sim/report/tap.ts";
+import { type Spoken, spokenIn } from "./instruments/tap.ts";
 import type { Client } from "../client/client.ts";
 import { Cluster } from "./cluster.ts";
 

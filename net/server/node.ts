@@ -36,7 +36,7 @@ import type { Tuning } from "../../actors/node/tuning.ts";
 export { LEFT, REMOVED, VERSION };
 export type { EngineName, NodeOptions };
 
-/** Options of a node that only denamo's own tests and its simulator set. */
+/** Options of a node that only denamo's own tests, experiments and simulator set. */
 export interface NodeInternals {
   /** Makes the node speak an older protocol. */
   readonly version?: ProtocolVersion;

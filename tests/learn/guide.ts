@@ -1,8 +1,8 @@
 /** Writes the part of `LEARN.md` that leads through the experiments: `deno run -A tests/learn/guide.ts`. */
 
 import { wrap } from "../../cli/common/paint.ts";
-import { defaultSettings, type Experiment, letteredChoices } from "./experiment.ts";
-import { EXPERIMENTS } from "./experiments/all.ts";
+import { defaultSettings, type Experiment, letteredChoices } from "../../cli/learn/lab/experiment.ts";
+import { EXPERIMENTS } from "../../cli/learn/experiments/all.ts";
 
 /** The width of the text in `LEARN.md`. */
 const COLUMNS = 110;
@@ -30,7 +30,7 @@ function partOf(experiment: Experiment): string {
     ...choices.map((choice) => `- ${choice}`),
     "",
     "```sh",
-    `deno task learn ${name}`,
+    `denamo learn ${name}`,
     "```",
     "",
     "<details><summary>The answer</summary>",

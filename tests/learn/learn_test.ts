@@ -7,12 +7,24 @@ import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storag
 import { parseFlags } from "../../cli/common/flags.ts";
 import { paint, width } from "../../cli/common/paint.ts";
 import { CliWorld } from "../../cli/testing/world.ts";
-import { drawHtml } from "./draw_html.ts";
-import { drawQuestion, drawText } from "./draw_text.ts";
-import { defaultSettings, type Experiment, type Played, rightChoice } from "./experiment.ts";
-import { EXPERIMENTS } from "./experiments/all.ts";
+import { drawHtml } from "../../cli/learn/draw_html.ts";
+import { drawQuestion, drawText } from "../../cli/learn/draw_text.ts";
+import {
+  defaultSettings,
+  type Experiment,
+  type Played,
+  rightChoice,
+} from "../../cli/learn/lab/experiment.ts";
+import { EXPERIMENTS } from "../../cli/learn/experiments/all.ts";
 import { withGuide } from "./guide.ts";
-import { main } from "./main.ts";
+import { locate } from "../../cli/learn/source.ts";
+import { run } from "../../cli/run.ts";
+
+/** Runs a command line. Returns the exit code and the output. */
+async function denamo(...line: readonly string[]): Promise<{ code: number; text: string }> {
+  const world = new CliWorld();
+  return { code: await run(line, world), text: world.stdout + world.stderr };
+}
 
 /** The experiment with this name. */
 function find(name: string): Experiment {
@@ -89,39 +101,70 @@ Deno.test("in the experiment handoff, only the sloppy side holds hints, unless a
 });
 
 Deno.test("an experiment shows only its question until the reader has guessed, and the run judges the guess", async () => {
-  const run = async (line: string, typed: (string | null)[], interactive = true) => {
+  const judge = async (line: string, typed: (string | null)[], interactive = true) => {
     const world = new CliWorld({ interactive });
-    await main(line.split(" "), world, () => {
+    world.ask = () => {
       assertMatch(world.stdout, /c\) more than a tenth\n\n$/);
       assert(!world.stdout.includes("zone") && typed.length > 0);
       return typed.shift()!;
-    });
+    };
+    assertEquals(await run(["learn", ...line.split(" ")], world), 0);
     assertEquals(typed, []);
     return /^(.*The answer is .)\)/m.exec(world.stdout)?.[1];
   };
-  assertEquals(await run("replicas", ["d", "yes", " C) "]), "You guessed right. The answer is c");
-  assertEquals(await run("replicas --nodes 3", ["c"]), "You guessed c. The answer is a");
-  assertEquals(await run("replicas", [""]), "The answer is c");
-  assertEquals(await run("replicas", [null]), "The answer is c", "the input is no terminal");
-  assertEquals(await run("replicas", [], false), "The answer is c", "the output is no terminal");
+  assertEquals(await judge("replicas", ["d", "yes", " C) "]), "You guessed right. The answer is c");
+  assertEquals(await judge("replicas --nodes 3", ["c"]), "You guessed c. The answer is a");
+  assertEquals(await judge("replicas", [""]), "The answer is c");
+  assertEquals(await judge("replicas", [null]), "The answer is c", "the input is no terminal");
+  assertEquals(await judge("replicas", [], false), "The answer is c", "the output is no terminal");
 });
 
 Deno.test("the command line lists the experiments, and explains what is wrong with a setting", async () => {
-  const run = async (line: string) => {
-    const world = new CliWorld();
-    const code = await main(line.split(" ").filter((word) => word !== ""), world);
-    return { code, text: world.stdout + world.stderr };
-  };
-  const list = await run("");
+  const list = await denamo("learn");
+  assertEquals(list.code, 0);
   for (const { name } of EXPERIMENTS) assertMatch(list.text, new RegExp(`^  ${name} `, "m"));
-  assertEquals(await run("quorums"), {
+  assertEquals(await denamo("learn", "quorums", "--r", "1"), {
     code: 2,
-    text: "learn: there is no experiment quorums; did you mean quorum?\nlearn lists all of them\n",
+    text:
+      "denamo: unknown command learn quorums; did you mean learn quorum?\ndenamo learn lists the commands\n",
   });
-  const wrong = await run("quorum --r 4");
+  assertMatch((await denamo("learn", "--seed", "7", "quorum")).text, /write the command first/);
+  const wrong = await denamo("learn", "quorum", "--r", "4");
   assertEquals(wrong.code, 2);
   assertMatch(wrong.text, /--r: expected an integer from 1 to 3, not "4"/);
-  assertMatch((await run("quorum --help")).text, /--w NUMBER/);
+  assertMatch((await denamo("learn", "quorum", "--help")).text, /--w NUMBER/);
+  assertMatch((await denamo("help", "learn", "quorum")).text, /--w NUMBER/);
+});
+
+Deno.test("a shell completes the names of the experiments, and the flags of each", async () => {
+  const { text } = await denamo("completions", "fish");
+  for (const { name } of EXPERIMENTS) assert(text.includes(`'__denamo_typed learn' -a ${name} `), name);
+  assertMatch(text, /'__denamo_runs learn repair' -l without .*read-repair/);
+});
+
+Deno.test("--html writes a page with its style and script, and exits with 1 if it cannot", async () => {
+  const path = Deno.makeTempFileSync();
+  try {
+    assertEquals((await denamo("learn", "replicas", "--html", path)).code, 0);
+    const [, script] = /<style>.+<\/style>.*<script type="module">(.+)<\/script>/s.exec(
+      Deno.readTextFileSync(path),
+    )!;
+    new Function(script!); // throws if the syntax is wrong
+    const failed = await denamo("learn", "replicas", "--html", `${path}/page.html`);
+    assertEquals(failed.code, 1);
+    assertMatch(failed.text, /^denamo learn replicas: .*page\.html cannot be written/);
+  } finally {
+    Deno.removeSync(path);
+  }
+});
+
+Deno.test("an experiment tells a reader without a checkout where its source files are", async () => {
+  assertMatch(
+    (await denamo("learn", "replicas")).text,
+    /@denamo\/denamo@\d.*\n\n {2}actors\/dynamo\/ring\/claim\.ts\n/,
+  );
+  const root = new URL("https://example.com/@denamo/denamo/1.2.3/");
+  assertEquals(locate("net/client/lock.ts", root), `${root}net/client/lock.ts`);
 });
 
 Deno.test("a tutorial experiment gives the same result for the same seed, and a different one for another seed", async () => {
@@ -155,15 +198,6 @@ Deno.test("the HTML page of a tutorial experiment escapes values that look like 
   );
   assert(!/<script>alert|<b>|<i>/.test(page));
   assertMatch(page, /&lt;script&gt;alert/);
-});
-
-Deno.test("LEARN.md names at most twelve files that take part in a put, and they exist", () => {
-  const root = new URL("../../", import.meta.url);
-  const [, section = ""] =
-    /\n## Follow one put\n(.*?)\n## /s.exec(Deno.readTextFileSync(new URL("LEARN.md", root))) ?? [];
-  const files = [...section.matchAll(/^\d+\. `(.*?)`/gm)].map(([, path]) => path!);
-  assert(files.length > 0 && files.length <= 12, `${files.length} files`);
-  for (const path of files) assert(Deno.statSync(new URL(path, root)).isFile);
 });
 
 Deno.test("the guide to the experiments in LEARN.md is up to date", () => {

@@ -9,6 +9,9 @@ import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
 import { Node } from "../../net/server/node.ts";
 import type { Member } from "../../actors/dynamo/ring/ring.ts";
 import type { ClusterInternals } from "./small_nodes.ts";
+import { indexOf, machine, replicasOf } from "../../net/cluster/instruments/indexes.ts";
+
+export { indexOf, machine, replicasOf };
 
 /** Options for a cluster in three zones. The zones a and b are near each other. The first node is in the far one. */
 export const DISTANT_ZONES = { zones: ["c", "b", "a"], roundTripMs: { a: { b: 20, c: 140 }, b: { c: 150 } } };
@@ -62,22 +65,6 @@ export async function failureOf(call: Promise<unknown>): Promise<DenamoError> {
   const error = await call.then(() => fail("the call was expected to fail"), (error: unknown) => error);
   assertInstanceOf(error, DenamoError);
   return error;
-}
-
-/** The indexes of the nodes that hold replicas of a key, in order of preference. */
-export async function replicasOf(client: Client, key: string): Promise<number[]> {
-  const { replicas } = await client.admin("explain", { key: encodeUtf8(key), timeoutMs: 1_000 });
-  return replicas.map(({ address }) => indexOf(address));
-}
-
-/** The index of the node with this address, in a simulated cluster. */
-export function indexOf(address: string): number {
-  return Number(address.split(":")[1]) - 3001;
-}
-
-/** The name of a node's machine. */
-export function machine(index: number): string {
-  return `node${index + 1}`;
 }
 
 /** The indexes of `count` nodes, without `these`. */

@@ -25,6 +25,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { createHash } from "node:crypto";
 import process from "node:process";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import { replaceMethod, restoreMethods } from "../../../net/cluster/instruments/methods.ts";
 import * as assertModule from "../assert.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
 
@@ -93,9 +94,7 @@ export function substituteMethod<O, N extends keyof O>(
   make: (honest: O[N]) => O[N],
 ): void {
   turnAssertionsOff();
-  const honest = owner[name];
-  owner[name] = make(honest);
-  undos.push(() => owner[name] = honest);
+  replaceMethod(owner, name, make);
 }
 
 /** Turns the product's assertions off, like a substitute. Does nothing outside of {@link testWithSubstitutes}. */
@@ -106,6 +105,7 @@ export function turnAssertionsOff(): void {
 /** Puts all original functions back. */
 export function removeSubstitutes(): void {
   while (undos.length > 0) undos.pop()!();
+  restoreMethods();
 }
 
 /**

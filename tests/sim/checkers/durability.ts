@@ -16,7 +16,7 @@
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { SimulatedDisk } from "../../../actors/simulated/disk.ts";
 import type { Change, Engine } from "../../../storage/engine/engine.ts";
-import { withChanges } from "../../../storage/testing/with_changes.ts";
+import { withChanges } from "../../../net/cluster/instruments/with_changes.ts";
 import type { Violation } from "./checkers.ts";
 import { type ClientOperation, describe } from "./history.ts";
 

@@ -7,7 +7,7 @@ import { explainRun } from "../checkers/conviction.ts";
 import { type Plan, type PlannedCall, planOf } from "../plans/plan.ts";
 import { simulate } from "../scenario.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../engines.ts";
+import { opening } from "../../../net/cluster/instruments/engines.ts";
 
 const SMALL = {
   nodes: 3,

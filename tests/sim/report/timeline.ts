@@ -10,7 +10,7 @@ import type { Violation } from "../checkers/checkers.ts";
 import { convictionOf } from "../checkers/conviction.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import type { Report } from "../scenario.ts";
-import { READINGS, type Spoken, spokenIn } from "./tap.ts";
+import { READINGS, type Spoken, spokenIn } from "../../../net/cluster/instruments/tap.ts";
 import type {
   CallMade,
   FaultBegun,

@@ -2,7 +2,7 @@
 
 import type { LogLine } from "../../../actors/simulated/simulation.ts";
 import type { ClientOperation } from "../checkers/history.ts";
-import type { Spoken } from "./tap.ts";
+import type { Spoken } from "../../../net/cluster/instruments/tap.ts";
 
 /** The groups of messages. Each has a colour, a count, and a button that hides it. */
 export type Group =

@@ -7,6 +7,7 @@
  * can be linted and tested. Here they are joined to one script, without their imports and exports.
  */
 
+import { escape } from "../../../cli/common/html.ts";
 import type { Report } from "../scenario.ts";
 import type { TimelineEvent } from "./timeline_events.ts";
 import { describeMessage } from "./timeline_text.ts";
@@ -131,14 +132,6 @@ function wordsOf(
     case "violation":
       return { label: "", long: event.text, tip: `${at}  VIOLATION ${event.checker}\n${event.text}` };
   }
-}
-
-/** Escape a text for HTML. */
-export function escape(text: string): string {
-  return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;").replaceAll(
-    '"',
-    "&quot;",
-  );
 }
 
 // --- around the canvas -----------------------------------------------------------------------------------------

@@ -3,7 +3,11 @@
  * reaches all nodes, and the other watches a cluster for a while.
  */
 
-import { GossipCluster, type GossipClusterOptions, INTERVAL_MS } from "./scale_cluster.ts";
+import {
+  GossipCluster,
+  type GossipClusterOptions,
+  INTERVAL_MS,
+} from "../../../net/cluster/instruments/gossip_cluster.ts";
 
 /** One measurement, as a worker receives it. */
 export interface ScaleJob extends Pick<GossipClusterOptions, "nodes" | "seed" | "loss"> {

@@ -8,10 +8,10 @@ import { restore } from "../../../actors/node/offline/restore.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
-import { withChanges } from "../../../storage/testing/with_changes.ts";
+import { withChanges } from "../../../net/cluster/instruments/with_changes.ts";
 import { answerOf, failureOf, machine, onStage, type Stage } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../engines.ts";
+import { opening } from "../../../net/cluster/instruments/engines.ts";
 
 const BACKUP = "/backup";
 

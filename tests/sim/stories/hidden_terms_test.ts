@@ -23,9 +23,9 @@ import { openEngine } from "../../../storage/open.ts";
 import { encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { opening } from "../engines.ts";
+import { opening } from "../../../net/cluster/instruments/engines.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
-import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
 
 const PARTITIONS = Array.from({ length: 4 }, (_, partition) => partition);
 const REDIS_PORT = 6380;

@@ -15,7 +15,7 @@ import {
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
 import { machine } from "../stage.ts";
-import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
 
 interface Scene {
   readonly cluster: Cluster;

@@ -11,7 +11,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { changeOwners, readWith } from "../planted/quorums.ts";
-import { stopAntiEntropy } from "../stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** The read quorum of RLDB: it waits until enough replies are identical. */

@@ -5,7 +5,7 @@ import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../../storage/util/protocol_version.ts";
 import { onStage } from "../stage.ts";
-import { spokenIn } from "../report/tap.ts";
+import { spokenIn } from "../../../net/cluster/instruments/tap.ts";
 
 const OLD = PROTOCOL_VERSION;
 /** A future minor version. It adds nothing to the messages. */

@@ -1,0 +1,87 @@
+/**
+ * Makes a command of each experiment, such as `denamo learn quorum`. It asks the reader for a guess, and then shows a
+ * naive solution beside denamo.
+ */
+
+import { type Command, command, CommandError, reasonOf } from "../common/command.ts";
+import { defaulted, optional } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { paint, wrap } from "../common/paint.ts";
+import type { Terminal } from "../common/terminal.ts";
+import { drawHtml } from "./draw_html.ts";
+import { drawQuestion, drawText } from "./draw_text.ts";
+import { type Experiment, type Guess, letterOf } from "./lab/experiment.ts";
+import { EXPERIMENTS } from "./experiments/all.ts";
+
+/** The settings of every experiment. */
+const COMMON = {
+  seed: defaulted(kind.integer(0, 1_000_000), 1, "Decides about delays and all random choices"),
+  html: optional(kind.name("FILE"), "Write the experiment as a page for a browser, and print nothing else"),
+};
+
+export const EXPERIMENT_COMMANDS: readonly Command[] = EXPERIMENTS.map(commandOf);
+
+/** The exit code is also 0 if a solution fails, because the experiment is meant to show that. */
+function commandOf(experiment: Experiment): Command {
+  const name = `learn ${experiment.name}`;
+  return command({
+    name,
+    summary: experiment.question,
+    examples: [name, `${name} --seed 7 --html ${experiment.name}.html`],
+    flags: { ...experiment.flags, ...COMMON },
+    async run({ seed, html, ...settings }, { terminal }) {
+      const [colours, room] = [paint(terminal.coloured), Math.min(terminal.columns, 130)];
+      if (html === undefined) terminal.out(drawQuestion(experiment, settings, colours, room));
+      const guessed = html === undefined && terminal.interactive
+        ? readGuess(experiment.guess, terminal)
+        : undefined;
+      if (terminal.watched) terminal.err("This takes some seconds …\r");
+      const played = await experiment.play(settings, seed);
+      if (terminal.watched) terminal.err("\x1b[K");
+      if (html === undefined) return terminal.out(drawText(played, experiment, colours, room, guessed));
+      const page = drawHtml(played, experiment, settings);
+      try {
+        Deno.writeTextFileSync(html, page);
+      } catch (error) {
+        throw new CommandError(`${html} cannot be written: ${reasonOf(error)}`);
+      }
+      terminal.out(`${html} is ready: open it in a browser\n`);
+    },
+  });
+}
+
+/** Ask until the reader types the letter of a choice, and return its index. Undefined if the reader does not guess. */
+function readGuess({ choices }: Guess, terminal: Terminal): number | undefined {
+  const letters = choices.map((_, index) => letterOf(index));
+  while (true) {
+    const typed = terminal.ask(`Your guess (${letters.join(", ")}), or Enter to go on:`)?.trim()
+      .toLowerCase();
+    if (!typed) return undefined;
+    const index = letters.indexOf(typed.replace(/\)$/, ""));
+    if (index >= 0) return index;
+  }
+}
+
+/** The list of experiments. */
+export function overview(terminal: Terminal): string {
+  const { bold, dim } = paint(terminal.coloured);
+  const width = Math.max(...EXPERIMENTS.map(({ name }) => name.length)) + 2;
+  const rows = EXPERIMENTS.flatMap(({ name, section, question }: Experiment) => {
+    const [first, ...more] = wrap(question, terminal.columns - width - 2);
+    const indent = " ".repeat(width + 2);
+    return [
+      `  ${bold(name)}${" ".repeat(width - name.length)}${first}`,
+      ...more.map((line) => indent + line),
+      dim(`${indent}${section}`),
+    ];
+  });
+  return [
+    bold("Experiments about the Dynamo paper, in its order"),
+    "",
+    ...rows,
+    "",
+    "denamo learn quorum          runs one of them",
+    "denamo learn quorum --help   shows what you can change",
+    "",
+  ].join("\n");
+}

@@ -1,0 +1,83 @@
+import { experiment } from "../lab/experiment.ts";
+import { compare } from "../lab/lab.ts";
+import { Collector } from "../../../actors/repair/collector.ts";
+import { replaceMethod } from "../../../net/cluster/instruments/methods.ts";
+
+/** Both clusters look for old tombstones often, so that the experiment is short. */
+const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
+
+/** Tombstones are removed after some time, even if an owner has not seen them. */
+function collectByAge(): void {
+  replaceMethod(Collector.prototype, "requireAll", () => () => {});
+  // Without numbered rounds, a node that returns cannot notice that it has missed one.
+  replaceMethod(Collector.prototype, "step", () => () => Promise.resolve({ ok: true }));
+  replaceMethod(Collector.prototype, "collect", (honest) =>
+    function (this: Collector, step) {
+      return honest.call(this, { ...step, round: 0 });
+    });
+  replaceMethod(Collector.prototype, "askOwners", (honest) =>
+    async function (this: Collector, ...asked) {
+      return (await honest.apply(this, asked)).filter(({ ok }) => ok);
+    });
+}
+
+export const deletes = experiment({
+  name: "deletes",
+  section: "Beyond the paper",
+  question: "A key was deleted. When may the store forget that it ever existed?",
+  flags: {},
+  guess: {
+    ask: () =>
+      "A store notes each delete with a mark, a tombstone. It removes the mark after some seconds, to " +
+      "free the space. A cart holds milk. Ann deletes it while one of its three owners is down for a " +
+      "minute. What does she read when that owner is back?",
+    choices: ["nothing", "milk", "an error"],
+    column: 0,
+    byDefault: 1,
+  },
+  idea: "A delete is a write like any other. It leaves a tombstone, because otherwise a replica with the " +
+    "old value would bring it back. Tombstones cost space, so they have to go some day. Several stores " +
+    "remove them after a fixed time. denamo removes them when every owner has them.",
+  see: "The store that forgets too early gets the deleted cart back.",
+  files: [
+    ["actors/dynamo/recovery/gc_rules.ts", "when a tombstone may be removed"],
+    ["actors/repair/collector.ts", "how the members agree on it"],
+  ],
+  exercise:
+    "The paper does not say how Dynamo removes tombstones. Cassandra removes them after ten days by " +
+    "default. What must be true of every machine during these ten days?",
+  play: (_settings, seed) =>
+    compare(
+      seed,
+      [{ title: "after some time", internals: SOON, substitute: collectByAge }, {
+        title: "when all owners have them",
+        internals: SOON,
+      }],
+      async (lab) => {
+        // The others must be able to collect without the node that is away. So it neither leads nor lists the key.
+        const [first, ...others] = await lab.ownersOf("cart") as [number, ...number[]];
+        const leader = lab.cluster.nodes.map(({ id }) => id).sort()[0];
+        const away = others.find((index) => lab.cluster.node(index).id !== leader)!;
+        const name = `node${away + 1}`;
+        const ann = await lab.person("Ann", first);
+        await lab.step("Ann writes milk.", async () => void await ann.put("cart", "milk"));
+        await lab.step(`${name} is down. Ann deletes the cart.`, async () => {
+          lab.kill(away);
+          await ann.delete("cart");
+        });
+        await lab.step("A minute passes.", () => lab.cluster.sleep(60_000));
+        let choice = 2;
+        await lab.step(`${name} is back. Ten seconds later, Ann reads the cart.`, async () => {
+          await lab.restart(away);
+          await lab.cluster.sleep(10_000);
+          choice = ["", "milk", "null"].indexOf(String(await ann.get("cart", { r: 3 })));
+        });
+        const values = await lab.valuesAt(first, "cart");
+        return values.length === 0 ? { isKept: true, choice, text: "The cart stays deleted." } : {
+          isKept: false,
+          choice,
+          text: `The deleted cart is back: ${name} has told the others about it.`,
+        };
+      },
+    ),
+});

@@ -1,0 +1,119 @@
+/** Naive solutions that several experiments use: nodes that repair nothing, and nodes that trust their clocks. */
+
+import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
+import { compareDots } from "../../../actors/dynamo/object/version_vector.ts";
+import { decodeObject, encodeObject } from "../../../actors/dynamo/object/codec.ts";
+import type { StoredObject } from "../../../actors/dynamo/object/object.ts";
+import { choice } from "../../common/kinds.ts";
+import { type Flag, optional } from "../../common/flags.ts";
+import { VersionCreator } from "../../../actors/replica_store/version_creator.ts";
+import type { Change } from "../../../storage/engine/engine.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { withChanges } from "../../../net/cluster/instruments/with_changes.ts";
+import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { replaceMethod } from "../../../net/cluster/instruments/methods.ts";
+import type { Solution } from "./lab.ts";
+import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+
+/** How the nodes of a solution differ from denamo. */
+type Changes = Pick<Solution, "internals" | "substitute">;
+
+/** Reads find old copies, but do not repair them. */
+function skipReadRepair(): void {
+  replaceMethod(ReadQuorum.prototype, "repairs", () => () => []);
+}
+
+/** Nothing repairs old copies. */
+export const NO_REPAIR: Changes = {
+  substitute() {
+    skipReadRepair();
+    stopAntiEntropy();
+  },
+};
+
+const SWITCHES = {
+  "read-repair": { substitute: skipReadRepair },
+  "anti-entropy": { substitute: stopAntiEntropy },
+  repair: NO_REPAIR,
+} as const;
+
+/** A mechanism that can be switched off. */
+export type Mechanism = keyof typeof SWITCHES;
+
+/** The setting `--without`. */
+export const WITHOUT: Flag<Mechanism | undefined> = optional(
+  choice("read-repair", "anti-entropy", "repair"),
+  "Switch off read repair, anti-entropy, or both (repair)",
+);
+
+/** The changes that switch this mechanism off. */
+export function without(mechanism: Mechanism | undefined): Changes {
+  return mechanism === undefined ? {} : SWITCHES[mechanism];
+}
+
+/** The time at which an object was written, by the clock of the node that took the write. */
+function timeOf({ siblings }: StoredObject): number {
+  return Math.max(...siblings.map(({ wallMs }) => wallMs));
+}
+
+/** The object with the later time. If both have the same time, their dots decide, so that all nodes choose alike. */
+function latest(a: StoredObject, b: StoredObject): StoredObject {
+  const order = timeOf(b) - timeOf(a) || compareDots(b.siblings[0]!.dot, a.siblings[0]!.dot);
+  return order > 0 ? b : a;
+}
+
+/** Reads return the answer with the latest time. */
+function readLatestReply(): void {
+  const replies = new WeakMap<ReadQuorum, StoredObject>();
+  replaceMethod(ReadQuorum.prototype, "add", (add) =>
+    function (this: ReadQuorum, replica, answer) {
+      add.call(this, replica, answer);
+      if (!answer.ok || answer.object === null) return;
+      const object = decodeObject(answer.object);
+      replies.set(this, latest(replies.get(this) ?? object, object));
+    });
+  replaceMethod(ReadQuorum.prototype, "response", () =>
+    function (this: ReadQuorum) {
+      return replies.get(this) ?? null;
+    });
+}
+
+/**
+ * Stores create each version as if its key were new, whatever the writer has seen. So the version gets the time on the
+ * node's clock. (denamo uses the cluster's clock, and makes this time later than the times of older versions.)
+ */
+function ignoreOlderVersions(): void {
+  replaceMethod(
+    VersionCreator.prototype,
+    "create",
+    (create) =>
+      function (this: VersionCreator, body, storage) {
+        Object.assign(this.options, { wallMs: () => this.options.clock.wall() });
+        return create.call(this, { ...body, context: null }, { ...storage, read: () => null });
+      },
+  );
+}
+
+/** Opens an engine that keeps only the value with the latest time, of the values that it holds and that it is given. */
+const openKeepingLatest: typeof openEngine = async (name, options) => {
+  const engine = await openEngine(name, options);
+  const keepLatest = (change: Change): Change => {
+    if (change.record === null) return change;
+    const held = engine.get(change.partition, change.key) ?? change.record;
+    const values = [held, change.record].flatMap((record) => decodeObject(record).siblings);
+    const objects = values.map((one): StoredObject => ({ vector: [one.dot], siblings: [one] }));
+    return { ...change, record: encodeObject(objects.reduce(latest)) };
+  };
+  return withChanges(engine, { write: (changes) => engine.write(changes.map(keepLatest)) });
+};
+
+/** Replicas keep only the value with the latest time. Nothing is repaired. */
+export const LATEST_TIME: Changes = {
+  internals: opening("data", openKeepingLatest),
+  substitute() {
+    skipReadRepair();
+    stopAntiEntropy();
+    readLatestReply();
+    ignoreOlderVersions();
+  },
+};

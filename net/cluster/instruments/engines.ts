@@ -1,0 +1,40 @@
+/** Changes and watches the engines of nodes, through the option `openEngine`. */
+
+import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
+import type { Sibling } from "../../../actors/dynamo/object/object.ts";
+import type { EngineOpener, StoreKind } from "../../../actors/node/stores.ts";
+import { decodeHint } from "../../../actors/replica_store/hint_record.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { withChanges } from "./with_changes.ts";
+
+/** Returns the option with which a node opens one of its stores with `open`, and the other one as usual. */
+export function opening(store: StoreKind, open: typeof openEngine): { readonly openEngine: EngineOpener } {
+  return { openEngine: (name, options, kind) => (kind === store ? open : openEngine)(name, options) };
+}
+
+/**
+ * Returns an engine that reports the versions in each record before it writes the record. A store writes a new version
+ * before it sends it to anybody. So the first report of a version in a cluster comes from the store that created it.
+ */
+export function watchVersions(
+  engine: Engine,
+  store: StoreKind,
+  onVersion: (version: Sibling) => void,
+): Engine {
+  return withChanges(engine, {
+    write(changes) {
+      for (const { record } of changes) if (record !== null) readVersions(record, store).forEach(onVersion);
+      return engine.write(changes);
+    },
+  });
+}
+
+/** Returns no versions for a damaged record. */
+function readVersions(record: Uint8Array, store: StoreKind): readonly Sibling[] {
+  try {
+    return decodeObject(store === "hints" ? decodeHint(record)!.object : record).siblings;
+  } catch {
+    return [];
+  }
+}
