@@ -14,6 +14,8 @@ const OFFERED: readonly (readonly [line: string, words: readonly string[]])[] = 
   ["denamo stat", ["status"]],
   ["denamo storage ", ["compact", "dump", "stats", "verify"]],
   ["denamo storage v", ["verify"]],
+  ["denamo learn rep", ["repair", "replicas"]],
+  ["denamo learn repair --without a", ["anti-entropy"]],
   ["denamo status --js", ["--json"]],
   ["denamo put status --tt", ["--ttl"]],
   ["denamo ke", ["keys"]],
