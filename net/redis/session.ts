@@ -19,20 +19,17 @@
  * direction. `actors/node/drain.ts` says why.
  */
 
-import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../actors/kv/slow_log.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { PIPELINE_MS, REDIS_HANG_UP_MS } from "../../actors/messages/timeouts.ts";
 import { MAX_KEYS, replyBytesOf } from "./gather.ts";
-import { TaskOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
-import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
-import { refusalWhileListening } from "./pubsub_commands.ts";
+import { CommandReader, ProtocolError } from "./command_reader.ts";
+import { CommandRunner, type OnReplySent, sizeOf } from "./command_runner.ts";
 import type { RedisServer } from "./redis_port.ts";
 import { type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
 import { type CommandCall, findCommand } from "./command_table.ts";
-import { runTogether, sharedKeyOf } from "./data_commands.ts";
 import type { Transaction, WatchedKey } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
 import { namedScriptBytes } from "./script_commands.ts";
@@ -40,9 +37,7 @@ import { beginInTurn, inSubscribersTurn, writeInTurn } from "./turns.ts";
 import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
-import { countRefusals } from "./misfits.ts";
 import { ReplyOutput } from "./output.ts";
-import { movedFor, type Redirects } from "./slot_map.ts";
 import type { SharedBytes } from "./shared_bytes.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
@@ -53,7 +48,7 @@ interface ReplySlot {
   readonly keys: readonly Uint8Array[] | null;
   /** The number of keys that the command uses. All commands under way may use at most {@link MAX_KEYS} together. */
   readonly keyCount: number;
-  readonly onSent: (reply: RedisReply, replyBytes: number) => void;
+  readonly onSent: OnReplySent;
 }
 
 /** What a client may still use before it has to be logged in. */
@@ -84,6 +79,7 @@ export class Session {
   isQuitting = false;
   /** How often commands of this connection may have changed a key. */
   writes = 0;
+  readonly runner: CommandRunner = new CommandRunner(this);
   readonly #reader = new CommandReader();
   readonly #output = new ReplyOutput();
   readonly account: MemoryAccount;
@@ -100,8 +96,6 @@ export class Session {
   #isBetweenPipelines = false;
   /** Whether the client sends no more commands. It has left, or only waits for its replies. */
   #hasInputEnded = false;
-  /** In Cluster mode: the redirects when the pipeline began. So no command overtakes one of its key that got MOVED. */
-  #redirects: Redirects | undefined;
   /** Whether the last command was a PUBLISH. */
   #hasPublished = false;
   /** When the client last sent something, or read a part of a reply. */
@@ -110,7 +104,6 @@ export class Session {
   #inputAt = 0;
   /** Null if the client has logged in, or need not log in. */
   #allowance: Allowance | null = null;
-  readonly #order = new TaskOrder<CommandCall, RedisReply>();
   /** The replies that cannot be sent yet, in order. */
   readonly #replies: ReplySlot[] = [];
   readonly #inFlight = new InFlight();
@@ -199,7 +192,7 @@ export class Session {
           const space = this.#phase === "serving" ? this.#reader.space() : DISCARDED;
           this.account.isReceiving = this.#incoming.sizeBytes > 0;
           const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
-          if (this.#isBetweenPipelines) this.#redirects = this.server.slots?.redirects;
+          if (this.#isBetweenPipelines) this.runner.redirects = this.server.slots?.redirects;
           this.#isBetweenPipelines = this.account.isReceiving = false;
           hasReadAll = count !== space.length;
           this.#hasInputEnded = count === null;
@@ -275,18 +268,6 @@ export class Session {
   }
 
   /**
-   * Run `work` after the earlier commands that use the same keys. If the client does not read its replies, `work` waits
-   * for that too, so that replies do not fill the memory.
-   */
-  inTurn(
-    keys: readonly Uint8Array[],
-    work: () => RedisReply | Promise<RedisReply>,
-  ): RedisReply | Promise<RedisReply> {
-    // A command with so many keys runs alone, and needs no place in the order of each.
-    return this.#order.run(keys.length < MAX_KEYS ? keys : [], () => this.#whenRead(work));
-  }
-
-  /**
    * Returns the memory of the running command that uses a key, or that runs alone. The commands of a key run in their
    * order, so it is the first of them without a reply. A command that is just beginning has no slot yet.
    */
@@ -321,101 +302,16 @@ export class Session {
     const begin = () =>
       beginInTurn(this, words.length + (ended?.wordCount ?? 0), () => {
         if (this.#isClosed || this.#closeIfStale() || this.#phase !== "serving") return;
-        const onSent = this.#observe(call, words, ended);
-        this.#answer(this.#take(call, words), keyCount < MAX_KEYS ? keys : null, keyCount, onSent);
+        const onSent = this.runner.observe(call, words, ended);
+        this.#answer(this.runner.take(call, words), keyCount < MAX_KEYS ? keys : null, keyCount, onSent);
       });
     return this.#hasRoom(room) ? begin() : this.#until(() => this.#hasRoom(room)).then(begin);
   }
 
-  #take(call: CommandCall | ReplyError, words: readonly Uint8Array[]): RedisReply | Promise<RedisReply> {
-    this.server.commandCount++;
-    if (call instanceof ReplyError) {
-      if (this.transaction !== null) this.transaction.isBroken = true;
-      return call;
-    }
-    if (!call.command.isOpen) {
-      if (!this.isLoggedIn) return new ReplyError("NOAUTH Authentication required.");
-      if (this.user !== null && !this.server.options.access.isCurrent(this.user)) {
-        this.isQuitting = true;
-        return new ReplyError("NOAUTH this user was changed or removed after logging in");
-      }
-    }
-    const refusal = refusalWhileListening(this, call) ?? this.#redirect(call);
-    if (refusal !== null) return refusal;
-    if (call.command.isImmediate) return this.#run(call);
-    const kept = this.transaction?.copyOf(words) ?? words;
-    const meant = call.command.onArrival?.(this, kept) ?? kept;
-    if (meant !== words) call = findCommand(meant) as CommandCall;
-    return this.transaction === null ? this.#start(call) : this.transaction.add(call, sizeOf(meant));
-  }
-
-  /**
-   * Returns MOVED if the client should send a command to another node. This is decided on arrival, before any effect.
-   * A client stays after WATCH, because it would repeat its transaction at the other node without the WATCH.
-   */
-  #redirect({ keys }: CommandCall): ReplyError | null {
-    if (this.#redirects === undefined || keys.length === 0 || this.watched !== null) return null;
-    const moved = movedFor(this.#redirects, keys);
-    return this.transaction === null ? moved : this.transaction.redirect(moved);
-  }
-
-  /** Run a command in its turn. If the client has disconnected by then, a command that only reads keys is skipped. */
-  #start(call: CommandCall): RedisReply | Promise<RedisReply> {
-    if (call.command.publishes) return this.#run(call);
-    const key = sharedKeyOf(call);
-    if (key !== null) return this.#order.share(key, call, this.#runTogether);
-    return this.inTurn(call.keys, () => this.#isClosed && !call.command.isWrite ? null : this.#run(call));
-  }
-
-  readonly #runTogether = async (calls: readonly CommandCall[]): Promise<readonly RedisReply[]> =>
-    await this.#whenRead(() =>
-      this.#isClosed && !calls.some(({ command }) => command.isWrite)
-        ? calls.map(() => null)
-        : runTogether(this, calls)
-    );
-
-  #whenRead<T>(work: () => T | Promise<T>): T | Promise<T> {
+  /** Runs `work` as soon as the client has read enough of its replies. */
+  whenRead<T>(work: () => T | Promise<T>): T | Promise<T> {
     if (this.account.isReading) return work();
     return this.#until(() => this.account.isReading).then(work);
-  }
-
-  /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */
-  #run({ command, parameters }: CommandCall): RedisReply | Promise<RedisReply> {
-    try {
-      this.refuseIfStale();
-      return command.run(this, parameters);
-    } catch (error) {
-      return this.#errorReplyOf(error);
-    }
-  }
-
-  /** Begins to time a command. The result records the command if it was slow or refused. */
-  #observe(
-    call: CommandCall | ReplyError,
-    words: Uint8Array[],
-    ended: Transaction | null,
-  ): ReplySlot["onSent"] {
-    const { environment, options: { metrics } } = this.server;
-    // The clock of the actors stands still while a command begins.
-    const { clock } = metrics.slow?.environment ?? environment;
-    const startedAt = clock.now();
-    return (reply, replyBytes) => {
-      if (this.isLoggedIn) countRefusals(metrics.misfits, words, reply, ended);
-      const elapsedMs = clock.now() - startedAt;
-      if (elapsedMs < SLOW_REQUEST_MS || call instanceof ReplyError) return;
-      const sizeBytes = sizeOf(words) + (ended?.sizeBytes ?? 0) + replyBytes;
-      metrics.slow?.add(causeBySize(sizeBytes), elapsedMs, () => ({
-        command: commandNames([words]),
-        key: (ended?.keys() ?? call.keys)[0],
-        user: this.user?.name,
-      }));
-    };
-  }
-
-  #errorReplyOf(error: unknown): ReplyError {
-    if (error instanceof ReplyError) return error;
-    this.server.log.error("a Redis command failed because of a bug", { error });
-    return new ReplyError("ERR internal error; the log of the node has the details");
   }
 
   // --- replies ----------------------------------------------------------------------------------------------
@@ -425,7 +321,7 @@ export class Session {
     reply: RedisReply | Promise<RedisReply>,
     keys: ReplySlot["keys"],
     keyCount: number,
-    onSent: ReplySlot["onSent"] = () => {},
+    onSent: OnReplySent = () => {},
   ): void {
     if (!(reply instanceof Promise) && this.#replies.length === 0) {
       onSent(reply, this.#send(reply));
@@ -451,7 +347,7 @@ export class Session {
       }
       this.#wake();
     };
-    if (reply instanceof Promise) reply.then(fill, (error) => fill(this.#errorReplyOf(error)));
+    if (reply instanceof Promise) reply.then(fill, (error) => fill(this.runner.errorReplyOf(error)));
     else fill(reply);
   }
 
@@ -542,10 +438,4 @@ function keysOf(call: CommandCall | ReplyError): ReplySlot["keys"] {
   const { command: { runsAlone, isData, toData }, keys } = call;
   // A script without keys may need memory for its reply, and `holdOf` finds a command only by a key or if it is alone.
   return runsAlone || keys.length === 0 && (isData || toData) ? null : keys;
-}
-
-function sizeOf(words: readonly Uint8Array[]): number {
-  let sizeBytes = words.length * ARGUMENT_OVERHEAD_BYTES;
-  for (const { length } of words) sizeBytes += length;
-  return sizeBytes;
 }

@@ -134,7 +134,7 @@ export class Transaction {
   /** Runs the commands after the earlier commands of their keys, and returns the reply to EXEC. */
   execute(): Promise<RedisReply> {
     if (this.isBroken) throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
-    return Promise.resolve(this.#client.inTurn(this.keys() ?? [], () => this.#run()));
+    return Promise.resolve(this.#client.runner.inTurn(this.keys() ?? [], () => this.#run()));
   }
 
   async #run(): Promise<RedisReply> {

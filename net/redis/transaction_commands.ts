@@ -24,7 +24,7 @@ function beginWatch(client: Session, keys: Arguments): RedisReply | Promise<Redi
     throw new ReplyError(`ERR ${SECOND_KEY}`);
   }
   if (earlier !== null) return "OK";
-  return client.inTurn([key], async () => {
+  return client.runner.inTurn([key], async () => {
     const atMs = client.server.environment.clock.now();
     try {
       watched.seen = { version: (await watch(client, key)).watched, atMs };

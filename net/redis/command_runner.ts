@@ -1,0 +1,141 @@
+/**
+ * Runs the commands of one connection. The session (`session.ts`) reads each command, decides when it may begin, and
+ * sends its reply. In between, this module checks the login, redirects the command or adds it to a transaction, and
+ * keeps the commands of each key in their order.
+ */
+
+import { type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../actors/kv/slow_log.ts";
+import { TaskOrder } from "./task_order.ts";
+import { refusalWhileListening } from "./pubsub_commands.ts";
+import { runTogether, sharedKeyOf } from "./data_commands.ts";
+import { countRefusals } from "./misfits.ts";
+import { movedFor, type Redirects } from "./slot_map.ts";
+import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
+import { type CommandCall, findCommand } from "./command_table.ts";
+import { MAX_KEYS } from "./gather.ts";
+import type { Session } from "./session.ts";
+import type { Transaction } from "./transaction.ts";
+
+export type OnReplySent = (reply: RedisReply, replyBytes: number) => void;
+
+export class CommandRunner {
+  /** In Cluster mode: the redirects when the pipeline began. So no command overtakes one of its key that got MOVED. */
+  redirects: Redirects | undefined;
+  readonly #order = new TaskOrder<CommandCall, RedisReply>();
+  readonly #session: Session;
+
+  constructor(session: Session) {
+    this.#session = session;
+  }
+
+  /** Refuses a command, adds it to the open transaction, or starts it. Returns its reply. */
+  take(call: CommandCall | ReplyError, words: readonly Uint8Array[]): RedisReply | Promise<RedisReply> {
+    const session = this.#session;
+    session.server.commandCount++;
+    if (call instanceof ReplyError) {
+      if (session.transaction !== null) session.transaction.isBroken = true;
+      return call;
+    }
+    if (!call.command.isOpen) {
+      if (!session.isLoggedIn) return new ReplyError("NOAUTH Authentication required.");
+      if (session.user !== null && !session.server.options.access.isCurrent(session.user)) {
+        session.isQuitting = true;
+        return new ReplyError("NOAUTH this user was changed or removed after logging in");
+      }
+    }
+    const refusal = refusalWhileListening(session, call) ?? this.#redirect(call);
+    if (refusal !== null) return refusal;
+    if (call.command.isImmediate) return this.#run(call);
+    const kept = session.transaction?.copyOf(words) ?? words;
+    const meant = call.command.onArrival?.(session, kept) ?? kept;
+    if (meant !== words) call = findCommand(meant) as CommandCall;
+    return session.transaction === null ? this.#start(call) : session.transaction.add(call, sizeOf(meant));
+  }
+
+  /**
+   * Run `work` after the earlier commands that use the same keys. If the client does not read its replies, `work` waits
+   * for that too, so that replies do not fill the memory.
+   */
+  inTurn(
+    keys: readonly Uint8Array[],
+    work: () => RedisReply | Promise<RedisReply>,
+  ): RedisReply | Promise<RedisReply> {
+    // A command with so many keys runs alone, and needs no place in the order of each.
+    return this.#order.run(keys.length < MAX_KEYS ? keys : [], () => this.#session.whenRead(work));
+  }
+
+  /** Begins to time a command. The result records the command if it was slow or refused. */
+  observe(
+    call: CommandCall | ReplyError,
+    words: Uint8Array[],
+    ended: Transaction | null,
+  ): OnReplySent {
+    const { environment, options: { metrics } } = this.#session.server;
+    // The clock of the actors stands still while a command begins.
+    const { clock } = metrics.slow?.environment ?? environment;
+    const startedAt = clock.now();
+    return (reply, replyBytes) => {
+      if (this.#session.isLoggedIn) countRefusals(metrics.misfits, words, reply, ended);
+      const elapsedMs = clock.now() - startedAt;
+      if (elapsedMs < SLOW_REQUEST_MS || call instanceof ReplyError) return;
+      const sizeBytes = sizeOf(words) + (ended?.sizeBytes ?? 0) + replyBytes;
+      metrics.slow?.add(causeBySize(sizeBytes), elapsedMs, () => ({
+        command: commandNames([words]),
+        key: (ended?.keys() ?? call.keys)[0],
+        user: this.#session.user?.name,
+      }));
+    };
+  }
+
+  errorReplyOf(error: unknown): ReplyError {
+    if (error instanceof ReplyError) return error;
+    this.#session.server.log.error("a Redis command failed because of a bug", { error });
+    return new ReplyError("ERR internal error; the log of the node has the details");
+  }
+
+  /**
+   * Returns MOVED if the client should send a command to another node. This is decided on arrival, before any effect.
+   * A client stays after WATCH, because it would repeat its transaction at the other node without the WATCH.
+   */
+  #redirect({ keys }: CommandCall): ReplyError | null {
+    if (this.redirects === undefined || keys.length === 0 || this.#session.watched !== null) return null;
+    const moved = movedFor(this.redirects, keys);
+    return this.#session.transaction === null ? moved : this.#session.transaction.redirect(moved);
+  }
+
+  /** Run a command in its turn. If the client has disconnected by then, a command that only reads keys is skipped. */
+  #start(call: CommandCall): RedisReply | Promise<RedisReply> {
+    if (call.command.publishes) return this.#run(call);
+    const key = sharedKeyOf(call);
+    if (key !== null) return this.#order.share(key, call, this.#runTogether);
+    return this.inTurn(
+      call.keys,
+      () => this.#session.isClosed && !call.command.isWrite ? null : this.#run(call),
+    );
+  }
+
+  readonly #runTogether = async (calls: readonly CommandCall[]): Promise<readonly RedisReply[]> =>
+    await this.#session.whenRead(() =>
+      this.#session.isClosed && !calls.some(({ command }) => command.isWrite)
+        ? calls.map(() => null)
+        : runTogether(this.#session, calls)
+    );
+
+  /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */
+  #run({ command, parameters }: CommandCall): RedisReply | Promise<RedisReply> {
+    try {
+      this.#session.refuseIfStale();
+      return command.run(this.#session, parameters);
+    } catch (error) {
+      return this.errorReplyOf(error);
+    }
+  }
+}
+
+/** The memory that the words of a command take, in bytes. */
+export function sizeOf(words: readonly Uint8Array[]): number {
+  let sizeBytes = words.length * ARGUMENT_OVERHEAD_BYTES;
+  for (const { length } of words) sizeBytes += length;
+  return sizeBytes;
+}
