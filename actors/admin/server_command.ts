@@ -81,7 +81,7 @@ function emptyNodeCommand(
   const path = flags["storage-path"];
   // Another machine is probably set up like this one. On the same machine, each port needs a directory of its own.
   const directory = port === split(own).port ? path : path && `${path.replace(/\/+$/, "")}-${port}`;
-  const place = host === "127.0.0.1"
+  const place: ServerFlags = host === "127.0.0.1"
     ? {}
     : { host: isWildcard(flags.host ?? host) ? flags.host! : host, advertise: address };
   return serverCommand({

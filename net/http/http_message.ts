@@ -79,7 +79,7 @@ export function shownFailure({ code, message, definite, answered, needed }: Show
 
 export function failed(failure: ShownFailure, headers: HttpAnswer["headers"] = {}): HttpAnswer {
   const status = STATUSES[failure.code] ?? 409;
-  const again = status === 503 ? { "retry-after": "1" } : {};
+  const again: HttpAnswer["headers"] = status === 503 ? { "retry-after": "1" } : {};
   return json(shownFailure(failure), status, { ...again, ...headers });
 }
 

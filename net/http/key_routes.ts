@@ -247,7 +247,7 @@ async function write(
       : { kind: "put" as const, context: parseContext(given) };
     const outcome = await kv.ask(user, { key, value, ...options, ...replaced, ...trace });
     if (!outcome.ok) return failed(outcome);
-    const sloppy = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};
+    const sloppy: HttpAnswer["headers"] = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};
     return { status: 204, headers: { ...versionHeaders(outcome.context), ...sloppy } };
   }
   refuseQuorum("a conditional write", "w", options.w, options.sloppy);

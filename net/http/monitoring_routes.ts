@@ -21,6 +21,7 @@ interface MonitoringOptions {
 export function monitoringRoutes(
   { whyNotReady, onlyCertified, metrics }: MonitoringOptions,
 ): readonly Route[] {
+  const shown = { description: "The metrics.", content: TEXT };
   const needed: BodyDescription = {
     description: "A certificate by `http.authority` is needed.",
     content: TEXT,
@@ -56,10 +57,7 @@ export function monitoringRoutes(
       summary: "Return the metrics of the node for Prometheus",
       description:
         "All requests are counted. The metrics about the state of the node may be 2.5 seconds old.",
-      answers: {
-        200: { description: "The metrics.", content: TEXT },
-        ...(onlyCertified && { 403: needed }),
-      },
+      answers: onlyCertified ? { 200: shown, 403: needed } : { 200: shown },
       async answer({ request }) {
         if (onlyCertified && !request.isCertified) {
           return plain("a client certificate by this node's http.authority is needed\n", 403);
