@@ -1,15 +1,17 @@
 /**
  * `deno task npm` makes `dist/npm`, the client for Node and Bun, with `node_network.ts` in place of Deno's sockets.
  *
- * The package is CommonJS, which both `require` and `import` can load, also in Jest. A second copy as an ES module
- * would give a program two classes `DenamoError`.
+ * A program must get only one copy of the client, or it would have two classes `DenamoError`. So Node and Jest load
+ * CommonJS, for both `import` and `require`. Bundlers take an ES module for both, by the condition `module`, because a
+ * bundle in that format cannot `require` the modules of Node.
  */
 
 import { appendFileSync, copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
 import denoJson from "../deno.json" with { type: "json" };
 import * as client from "../net/api/client_mod.ts";
 
-const ROOT = new URL("../", import.meta.url).pathname;
+const ROOT = fileURLToPath(new URL("../", import.meta.url));
 const ENTRY = "net/api/client_mod.ts";
 const X509 = "@peculiar/x509";
 
@@ -17,8 +19,8 @@ const X509 = "@peculiar/x509";
 export function buildPackage(output: string): void {
   const copy = Deno.makeTempDirSync({ prefix: "denamo-npm-" });
   try {
-    for (const folder of ["actors", "net", "storage"]) {
-      cpSync(`${ROOT}${folder}`, `${copy}/${folder}`, { recursive: true });
+    for (const path of ["actors", "net", "storage", "deno.lock"]) {
+      cpSync(`${ROOT}${path}`, `${copy}/${path}`, { recursive: true });
     }
     const { version, license, imports } = denoJson;
     const about = { name: "@denamo/client", version, license };
@@ -38,18 +40,22 @@ export function buildPackage(output: string): void {
       copyFileSync(`${real}/node_network.ts`, `${real}/${name}.ts`);
     }
     const main = `${output}/client.js`;
-    run(copy, Deno.execPath(), "bundle", "--external", X509, "--format", "cjs", "--output", main, ENTRY);
+    const bundle = ["bundle", `--external=${X509}`];
+    run(copy, Deno.execPath(), ...bundle, "--format=esm", "--output", `${output}/client.mjs`, ENTRY);
+    run(copy, Deno.execPath(), ...bundle, "--format=cjs", "--output", main, ENTRY);
     // Node finds the names for `import { … }` in the text of the file. This line never runs.
     appendFileSync(main, `0 && (module.exports = { ${Object.keys(client).join(", ")} });\n`);
 
     copyFileSync(`${ROOT}LICENSE`, `${output}/LICENSE`);
     copyFileSync(`${ROOT}net/api/NPM.md`, `${output}/README.md`);
+    const types = `./types/${ENTRY.replace(/ts$/, "d.ts")}`;
     write(`${output}/package.json`, {
       ...about,
       description: "The client of denamo, a key-value store that goes on taking writes when machines fail",
       type: "commonjs",
       main: "./client.js",
-      types: `./types/${ENTRY.replace(/ts$/, "d.ts")}`,
+      types,
+      exports: { types, module: "./client.mjs", default: "./client.js" },
       engines: { node: ">=20" },
       dependencies: { [X509]: imports[X509].replace(/.*@/, "^") },
     });

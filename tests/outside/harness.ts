@@ -104,6 +104,16 @@ export async function denamo(args: readonly string[], input = ""): Promise<Comma
   return { code, out: new TextDecoder().decode(stdout), err: new TextDecoder().decode(stderr) };
 }
 
+/** Run a program in a folder to its end, and return its standard output. Throws with all its output if it fails. */
+export async function outputOf(cwd: string, ...command: string[]): Promise<string> {
+  const [program, ...args] = command;
+  const { success, stdout, stderr } = await new Deno.Command(program!, { args, cwd, env: VARIABLES })
+    .output();
+  const [out, err] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
+  if (!success) throw new Error(`${command.join(" ")}: ${out}${err}`);
+  return out!;
+}
+
 /** Options of {@link Running}. */
 export interface RunOptions {
   /** The executable; by default the Deno that runs the tests. */

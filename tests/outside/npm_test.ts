@@ -3,7 +3,7 @@
 import { buildPackage } from "../../cli/npm.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import type { ConnectOptions } from "../../net/api/client_mod.ts";
-import { isInstalled, newSecret, ROOT, Running, Scratch, Trio } from "./harness.ts";
+import { isInstalled, newSecret, outputOf, ROOT, Running, Scratch, Trio } from "./harness.ts";
 
 const SECRET = newSecret().slice(0, 40);
 
@@ -118,35 +118,48 @@ test("a refused connection is an error of denamo", async () => {
 }, 90_000);
 `;
 
-/** Run a program to its end, and return its output. */
-async function run(cwd: string, program: string, ...args: string[]): Promise<string> {
-  const { success, stdout, stderr } = await new Deno.Command(program, { args, cwd }).output();
-  const [out, err] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
-  if (!success) throw new Error(`${program} ${args.join(" ")}: ${out}${err}`);
-  return out!;
-}
+/** Runs with and without a bundler. It both imports and requires the package, and must get the same classes. */
+const MIXED = `
+import { Client } from "@denamo/client";
+import required from "./required.cjs";
+
+Client.connect(...JSON.parse(process.argv[2])).then(async (client) => {
+  console.log((await client.get("cart", { timeoutMs: 30_000 })).text(), client instanceof required.Client);
+  await client.close();
+});
+`;
 
 Deno.test({
-  name: "npm: a program in Node installs the client, uses a cluster, and goes on when a node is killed",
+  name:
+    "npm: a program in Node uses the client as ESM and as CommonJS, bundled or not, and goes on when a node is killed",
   ignore: !isInstalled("node") || !isInstalled("npm"),
   async fn(t) {
     using scratch = new Scratch();
     const folder = scratch.path;
     buildPackage(`${folder}/package`);
-    const packed = (await run(folder, "npm", "pack", "--silent", "./package")).trim();
+    const packed = (await outputOf(folder, "npm", "pack", "--silent", "./package")).trim();
     Deno.writeTextFileSync(`${folder}/package.json`, '{ "type": "module" }');
-    const tools = ["typescript@5.9.3", "@types/node@20.19.0", "jest@30.5.2"];
-    await run(folder, "npm", "install", "--no-audit", "--no-fund", `./${packed}`, ...tools);
+    const tools = ["typescript@5.9.3", "@types/node@20.19.0", "jest@30.5.2", "esbuild@0.25.5"];
+    await outputOf(folder, "npm", "install", "--no-audit", "--no-fund", `./${packed}`, ...tools);
     Deno.writeTextFileSync(`${folder}/program.ts`, PROGRAM);
     const options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node"];
     // This leaves out only TypeScript's own declarations, whose check takes half of the time.
     const tsc = [`${folder}/node_modules/typescript/bin/tsc`, "--skipDefaultLibCheck"];
-    await run(folder, "node", ...tsc, ...options, "program.ts");
+    await outputOf(folder, "node", ...tsc, ...options, "program.ts");
     const common = `${folder}/common`;
     Deno.mkdirSync(common);
     const files = { "package.json": "{}", "main.ts": COMMON_JS, "client.test.js": JEST };
     for (const [name, text] of Object.entries(files)) Deno.writeTextFileSync(`${common}/${name}`, text);
-    await run(common, "node", ...tsc, "--module", "commonjs", "main.ts");
+    await outputOf(common, "node", ...tsc, "--module", "commonjs", "main.ts");
+
+    using bundles = new Scratch(); // has no node_modules
+    Deno.writeTextFileSync(`${folder}/mixed.js`, MIXED);
+    Deno.writeTextFileSync(`${folder}/required.cjs`, 'exports.Client = require("@denamo/client").Client;');
+    const bundled = { esm: `${bundles.path}/mixed.mjs`, cjs: `${bundles.path}/mixed.cjs` };
+    for (const [format, path] of Object.entries(bundled)) {
+      const flags = ["--bundle", "--platform=node", `--format=${format}`, `--outfile=${path}`];
+      await outputOf(folder, `${folder}/node_modules/.bin/esbuild`, "mixed.js", ...flags);
+    }
 
     const secretPath = `${folder}/secret`;
     Deno.writeTextFileSync(secretPath, SECRET, { mode: 0o600 });
@@ -163,10 +176,13 @@ Deno.test({
         await trio.servers[0]!.kill();
         await program.type("a node was killed");
         assertEquals([await program.ended, program.out, program.err], [0, ["ready", "closed"], []]);
+        for (const path of ["mixed.js", ...Object.values(bundled)]) {
+          assertEquals(await outputOf(folder, "node", path, input), "book, pen true\n");
+        }
 
         if (connect.secrets) {
           Deno.writeTextFileSync(`${common}/input.json`, input);
-          return void await run(common, "node", "../node_modules/jest/bin/jest.js");
+          return void await outputOf(common, "node", "../node_modules/jest/bin/jest.js");
         }
         await using compiled = new Running({
           program: "node",
@@ -178,7 +194,7 @@ Deno.test({
         const [, example] = /```js ignore\n([^]*?)```/.exec(readme)!;
         assertMatch(example!, /localhost/);
         Deno.writeTextFileSync(`${folder}/example.js`, example!.replace("localhost", trio.address(1)));
-        assertEquals(await run(folder, "node", "example.js"), "{ user: 'ann' }\n");
+        assertEquals(await outputOf(folder, "node", "example.js"), "{ user: 'ann' }\n");
       });
     }
   },
