@@ -156,7 +156,8 @@ export class RealTerminal {
   /** Read a file that only its owner can read. Throws when other users can read it, or when reading fails. */
   readSecret(path: string): string {
     const { mode } = Deno.statSync(path);
-    if (mode !== null && (mode & FOR_OTHERS) !== 0) {
+    // On Windows, the mode says that everybody can read, whatever the rights of the file are.
+    if (Deno.build.os !== "windows" && mode !== null && (mode & FOR_OTHERS) !== 0) {
       throw new Error(`${path}: other users can read this secret; run "chmod 600 ${path}"`);
     }
     return this.readFile(path);
