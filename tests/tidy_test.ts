@@ -84,16 +84,12 @@ function loadedBy(entry: string): string[] {
   const modules = new Map(info.modules.map((module) => [module.specifier, module.dependencies ?? []]));
   const loaded = new Set([new URL(entry, ROOT).href]);
   for (const specifier of loaded) { // the loop also visits what is added meanwhile
-    for (const { code, isDynamic } of modules.get(specifier) ?? []) {
-      if (code?.specifier && !isDynamic) loaded.add(code.specifier);
+    for (const { specifier: name, code, isDynamic } of modules.get(specifier) ?? []) {
+      // The standard library keeps its name, because a release takes it from another registry.
+      if (code?.specifier && !isDynamic) loaded.add(name.startsWith("@std/") ? name : code.specifier);
     }
   }
   return [...loaded].map((specifier) => specifier.replace(ROOT.href, ""));
-}
-
-/** Removes `npm:` and the version from the specifier of a module. */
-function shorten(specifier: string): string {
-  return specifier.replace(/^npm:\/?(.+?)@[\d.]+/, "$1");
 }
 
 /** The imports of all sources, from one run of `deno info` over a file that imports them all. */
@@ -116,6 +112,7 @@ interface DenoInfo {
   readonly modules: readonly {
     readonly specifier: string;
     readonly dependencies?: readonly {
+      readonly specifier: string;
       readonly isDynamic?: boolean;
       readonly code?: { readonly specifier?: string };
       readonly type?: { readonly specifier?: string };
@@ -178,28 +175,28 @@ Deno.test("a program that imports the client alone loads no node, no storage eng
   const loaded = loadedBy(denoJson.exports["./client"]);
   assert(loaded.includes("net/client/router.ts"), "the modules of the client are listed");
   const small = [
-    "deno-std/assert/assert.js",
-    "deno-std/msgpack/encode.js",
-    "deno-std/text/levenshtein_distance.js",
+    "@std/assert/assert",
+    "@std/msgpack/encode",
+    "@std/text/levenshtein-distance",
   ];
   const isForeign = (path: string) =>
     /^(storage\/(?!util|env)|actors\/(simulated|node|replica_store)\/|net\/(server|cluster|native|http))/
       .test(path) ||
-    path.startsWith("npm:") && !small.includes(shorten(path));
+    /^(npm:|@std)/.test(path) && !small.includes(path);
   assertEquals(loaded.filter(isForeign), []);
   assert(!loaded.includes("actors/datatypes/command.ts"), "it shows collections without the Redis commands");
   assert(loadedBy("mod.ts").some(isForeign), "the whole package loads them");
 });
 
 Deno.test("`denamo help` and `denamo version` load no client, no node and no large package", () => {
-  const isPackage = (path: string) => /^(node|npm):/.test(path);
+  const isPackage = (path: string) => /^(node:|npm:|@std)/.test(path);
   const help = loadedBy("cli/commands.ts"); // has the flags of all commands
-  assertEquals(help.filter(isPackage).map(shorten).sort(), [
-    "deno-std/assert/assert.js",
-    "deno-std/cli/parse_args.js",
-    "deno-std/fmt/bytes.js",
-    "deno-std/msgpack/encode.js",
-    "deno-std/text/levenshtein_distance.js",
+  assertEquals(help.filter(isPackage).sort(), [
+    "@std/assert/assert",
+    "@std/cli/parse-args",
+    "@std/fmt/bytes",
+    "@std/msgpack/encode",
+    "@std/text/levenshtein-distance",
     "node:buffer",
     "node:util",
   ]);
@@ -214,18 +211,16 @@ Deno.test("`denamo help` and `denamo version` load no client, no node and no lar
 
 /** The packages of the standard library that do a job in the product: the file that does it, and the call it makes. */
 const STANDARD_JOBS = [
-  ["assert/assert.js", "storage/util/assert.ts", "stdAssert"],
-  ["cli/parse_args.js", "cli/common/flags.ts", "parseArgs"],
-  ["msgpack/encode.js", "storage/util/msgpack.ts", "encode"],
-  ["crypto/timing_safe_equal.js", "actors/kv/context_seal.ts", "timingSafeEqual"],
-  ["crypto/timing_safe_equal.js", "net/sockets/secure_listener.ts", "timingSafeEqual"],
-  ["crypto/timing_safe_equal.js", "storage/env/real/passwords.ts", "timingSafeEqual"],
+  ["@std/assert/assert", "storage/util/assert.ts", "stdAssert"],
+  ["@std/cli/parse-args", "cli/common/flags.ts", "parseArgs"],
+  ["@std/msgpack/encode", "storage/util/msgpack.ts", "encode"],
+  ["@std/crypto/timing-safe-equal", "actors/kv/context_seal.ts", "timingSafeEqual"],
+  ["@std/crypto/timing-safe-equal", "net/sockets/secure_listener.ts", "timingSafeEqual"],
+  ["@std/crypto/timing-safe-equal", "storage/env/real/passwords.ts", "timingSafeEqual"],
 ] as const;
 
 Deno.test("the standard library asserts, splits command lines, encodes control messages and compares secrets", () => {
-  for (const [module, path, call] of STANDARD_JOBS) {
-    const [name] = Object.entries(denoJson.imports).find(([, to]) => to.endsWith(`/${module}`)) ?? [];
-    assert(name?.startsWith("@std/"), `the import map lacks ${module}`);
+  for (const [name, path, call] of STANDARD_JOBS) {
     assertMatch(
       read(path),
       new RegExp(`^import \\{ (\\w+ as )?${call} \\} from "${name}";$`, "m"),

@@ -6,6 +6,11 @@ on:
     branches: [main]
   pull_request:
   workflow_call: # release.yml calls it
+    inputs:
+      manifests:
+        description: An artifact whose files replace deno.json and the lock files
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -20,6 +25,10 @@ jobs:
       options: --init
     steps:
       - uses: actions/checkout@v4
+      - if: inputs.manifests
+        uses: actions/download-artifact@v4
+        with:
+          name: ${{ inputs.manifests }}
       - name: Let git read a checkout that belongs to another user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Install micromamba, with which .ci/run installs actionlint

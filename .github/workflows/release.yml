@@ -1,8 +1,8 @@
 # Publishes a release when a tag such as v0.1.0 is pushed. If you start it by hand, it builds and tries everything, but
-# publishes nothing. CONTRIBUTING.md, "Release", lists the variables and secrets that it needs.
+# publishes nothing. CONTRIBUTING.md, "Release", says what to set up once.
 #
 # This workflow has only been checked by actionlint: it has never run. The compiled program has never run either, so
-# the jobs `build` and `demo` will be its first test.
+# the jobs `build` and `smoke` will be its first test.
 name: Release
 
 on:
@@ -17,17 +17,42 @@ env:
   DENO_VERSION: 2.9.6 # the version in .ci/run
 
 jobs:
-  test:
-    uses: ./.github/workflows/ci.yml
-
-  build:
+  # The versions of jsr:@std are chosen once, so that the other jobs test, build and publish the same code.
+  manifests:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 10
     steps:
       - uses: actions/checkout@v4
       - name: Compare the tag with the version in deno.json
         if: github.event_name == 'push'
         run: test "$GITHUB_REF_NAME" = "v$(jq --raw-output .version deno.json)"
+      - uses: denoland/setup-deno@v2
+        with:
+          deno-version: ${{ env.DENO_VERSION }}
+      - run: deno task jsr-std
+      - uses: actions/upload-artifact@v4
+        with:
+          name: manifests
+          path: |
+            deno.json
+            deno.lock
+            tests/deno.lock
+
+  test:
+    needs: manifests
+    uses: ./.github/workflows/ci.yml
+    with:
+      manifests: manifests
+
+  build:
+    needs: manifests
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: manifests
       - uses: denoland/setup-deno@v2
         with:
           deno-version: ${{ env.DENO_VERSION }}
@@ -43,7 +68,7 @@ jobs:
             dist/npm
           if-no-files-found: error
 
-  demo:
+  smoke:
     needs: build
     strategy:
       fail-fast: false
@@ -58,22 +83,30 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 10
     steps:
-      # The job has no checkout and no Deno, so the file must contain all that it needs.
+      - name: Keep the line ends on Windows, because the test compares the files of the dashboard
+        run: git config --global core.autocrlf false
+      - uses: actions/checkout@v4
+      - uses: denoland/setup-deno@v2
+        with:
+          deno-version: ${{ env.DENO_VERSION }}
       - uses: actions/download-artifact@v4
         with:
           name: dist
-      - name: Run the demo, which exits 1 if a result is wrong
+      - name: Run the smoke test
         shell: bash
         env:
           FILE: ${{ matrix.file }}
         run: |
           chmod +x "$FILE"
-          "./$FILE" demo
+          deno run -A --config deno.json tests/outside/smoke.ts "./$FILE"
 
   image:
-    needs: [test, demo]
+    needs: [test, smoke]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
+    permissions:
+      contents: read
+      packages: write
     steps:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
@@ -88,11 +121,10 @@ jobs:
       - name: Publish the image
         if: github.event_name == 'push'
         env:
-          IMAGE: ${{ vars.IMAGE }}
-          IMAGE_USER: ${{ vars.IMAGE_USER }}
-          IMAGE_TOKEN: ${{ secrets.IMAGE_TOKEN }}
+          TOKEN: ${{ github.token }}
         run: |
-          docker login --username "$IMAGE_USER" --password-stdin <<<"$IMAGE_TOKEN"
+          IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           for tag in "${GITHUB_REF_NAME#v}" latest; do
             docker tag denamo "$IMAGE:$tag"
             docker push "$IMAGE:$tag"
@@ -108,6 +140,9 @@ jobs:
       id-token: write # JSR recognises the repository by this token
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: manifests
       - uses: denoland/setup-deno@v2
         with:
           deno-version: ${{ env.DENO_VERSION }}

@@ -27,7 +27,7 @@ export const demo = command({
       if (flags.logs) terminal.out(line);
       else if (recent.push(line) > 200) recent.shift();
     };
-    const ports = freePorts(3, 3001);
+    const ports = freePorts(3, 3101); // `denamo cluster` may start meanwhile, and takes the ports from 3001
     const start = (index: number) => startNumbered(index, ports, directory, colours, print);
     const nodes = ports.map((_, index) => start(index));
     const story = new DemoStory(context, colours);

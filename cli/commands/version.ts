@@ -8,6 +8,7 @@ export const LICENCES: Readonly<Record<string, string>> = {
   "denamo": configuration.license,
   "deno": "MIT",
   "v8": "BSD-3-Clause",
+  "@std": "MIT",
   "@ioredis/commands@2.4.0": "MIT",
   "@logtape/logtape@1.3.11": "MIT",
   "@peculiar/asn1-cms@2.11.1": "MIT",
@@ -25,7 +26,6 @@ export const LICENCES: Readonly<Record<string, string>> = {
   "@types/emscripten@1.41.6": "MIT",
   "asn1js@3.1.0": "BSD-3-Clause",
   "debug@4.4.3": "MIT",
-  "deno-std@1.4.0": "MIT",
   "denque@2.1.0": "Apache-2.0",
   "htm@3.1.1": "Apache-2.0",
   "preact": "MIT", // the package htm contains it

@@ -20,7 +20,8 @@ Deno.test("version --verbose: the list of licences names every package in the pr
   for (const name of inside) { // the loop also visits what is added meanwhile
     npmPackages[name]!.dependencies.forEach((dependency) => inside.add(dependency));
   }
-  const licences = [...inside].map((name) => {
+  // The list calls the standard library `@std`, whether it comes from npm or from JSR.
+  const licences = [...inside].filter((name) => !name.startsWith("deno-std@")).map((name) => {
     const { license } = JSON.parse(Deno.readTextFileSync(`${npmPackages[name]!.localPath}/package.json`));
     return [name, license];
   });

@@ -52,7 +52,8 @@ export function parseFlags<F extends Flags>(line: readonly string[], flags: F): 
   const joined = joinValues(line, flags);
   if (typeof joined === "string") return { ok: false, problem: joined };
   const keys = Object.keys(flags).map(keyOf);
-  const given = parseArgs(joined, { string: ["_", ...keys], collect: keys }) as Record<string, string[]>;
+  const parsed: unknown = parseArgs(joined, { string: ["_", ...keys], collect: keys });
+  const given = parsed as Record<string, string[]>;
   for (const [name, flag] of Object.entries(flags)) {
     if (given[keyOf(name)]!.length > 1 && !takesNoValue(flag)) {
       return { ok: false, problem: `${spelled(name, flag)} is given twice` };

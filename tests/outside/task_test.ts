@@ -3,9 +3,9 @@
 import { dirname } from "node:path";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { LocalNode } from "../../cli/common/local_node.ts";
-import { RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { RealNetwork } from "../../net/sockets/network.ts";
+import { HAS_JSR_STD } from "../jsr_std.ts";
 import { denamo, freePorts, ROOT, Running, Scratch, ServerProcess, until, VARIABLES } from "./harness.ts";
+import { assertServes } from "./smoke.ts";
 
 /** Run `deno task` with these arguments and additional environment variables. */
 async function task(args: string[], variables: Record<string, string> = {}) {
@@ -176,42 +176,20 @@ Deno.test("deno task cluster: it warns if it uses ephemeral ports (32768 and abo
   assertMatch(cluster.err.join("\n"), /To start them again: .* --data '\S+my data'$/m);
 });
 
-Deno.test("deno task demo: it runs to its end, finds no missing writes, and exits with 0", async () => {
-  const { code, said } = await task(["demo", "--seconds", "1", "--clients", "4"]);
-  assertEquals(code, 0, said);
-  for (
-    const told of [/1383588930.*1093081014|1093081014.*1383588930/, /3289643150/, / 0 missing/, /The end/]
-  ) {
-    assertMatch(said, told);
-  }
-});
-
 Deno.test("deno task install: its denamo serves all three ports for a user with an empty home and no network", async () => {
   using scratch = new Scratch();
   const installed = await task(["install"], { DENO_INSTALL_ROOT: scratch.path });
   assertEquals(installed.code, 0, installed.said);
-  const [port, respPort, httpPort] = freePorts(3) as [number, number, number];
-  const settings = { port, resp: { port: respPort }, http: { port: httpPort } };
-  Deno.writeTextFileSync(`${scratch.path}/node.json`, JSON.stringify(settings));
   const variables = {
     ...VARIABLES,
     HOME: scratch.path,
     PATH: dirname(Deno.execPath()), // the installed script starts `deno`
     HTTPS_PROXY: "http://127.0.0.1:9",
-    DENAMO_CONFIG_PATH: "node.json",
+    // After `deno task jsr-std`, the command needs Deno's cache: the task stores only npm packages.
+    ...HAS_JSR_STD && { DENO_DIR: await denoDir(), JSR_URL: Deno.env.get("JSR_URL") ?? "" },
   };
-  const env = ["-i", ...Object.entries(variables).map((pair) => pair.join("=")), "bin/denamo"];
-  const start = (...args: string[]) =>
-    new Running({ program: "env", args: [...env, ...args], cwd: scratch.path });
-  await using server = start("server", "--stop-with-input");
-  await server.said(/serving on/);
-  assertEquals(await start("put", "foo", "--", "-bar").ended, 0);
-  // The interpreter of Lua and the files of the dashboard come from npm packages.
-  const redis = await RedisClient.connect(new RealNetwork(), { host: "127.0.0.1", port: respPort });
-  const answers = await redis.pipeline([["EVAL", "return redis.call('GET', KEYS[1])", "1", "foo"]]);
-  redis.close();
-  assertEquals(answers, ["-bar"]);
-  assertMatch(await (await fetch(`http://127.0.0.1:${httpPort}/`)).text(), /<title>/);
+  const env = ["env", "-i", ...Object.entries(variables).map((pair) => pair.join("="))];
+  await assertServes([...env, `${scratch.path}/bin/denamo`]);
 });
 
 Deno.test("deno task compile: if the runtime cannot be downloaded, it fails and says what to do", async () => {

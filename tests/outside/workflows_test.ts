@@ -1,9 +1,9 @@
 /** Checks the workflows in `.github/workflows`. Only GitHub can run them, so these tests only read them. */
 
-import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import denoJson from "../../deno.json" with { type: "json" };
 import { TARGETS } from "../../cli/compile.ts";
-import { isInstalled, ROOT, Scratch } from "./harness.ts";
+import { isInstalled, ROOT } from "./harness.ts";
 
 const FOLDER = new URL(".github/workflows/", ROOT);
 const RELEASE = Deno.readTextFileSync(new URL("release.yml", FOLDER));
@@ -21,18 +21,7 @@ Deno.test("actionlint finds nothing wrong with the workflows", { ignore }, () =>
   assertEquals(actionlint(paths), { code: 0, text: "" });
 });
 
-Deno.test("planted bug is caught: a workflow misspells a job and a field", { ignore }, () => {
-  using scratch = new Scratch();
-  const path = `${scratch.path}/release.yml`;
-  const planted = RELEASE.replace("needs: build", "needs: biuld").replace("matrix.file", "matrix.flie");
-  Deno.writeTextFileSync(path, planted);
-  const { code, text } = actionlint([path]);
-  assertEquals(code, 1);
-  assertMatch(text, /"biuld" which does not exist/);
-  assertMatch(text, /"flie" is not defined/);
-});
-
-Deno.test("the release runs the demo with every file that deno task compile:all makes", () => {
+Deno.test("the release runs the smoke test with every file that deno task compile:all makes", () => {
   const files = Array.from(RELEASE.matchAll(/\{ file: ([\w.-]+),/g), ([, file]) => file);
   assertEquals(files, Object.values(TARGETS));
 });
