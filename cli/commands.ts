@@ -16,7 +16,7 @@ import {
   replace,
   restoreVotes,
 } from "./commands/member_commands.ts";
-import { del, get, keys, ping, put } from "./commands/key_commands.ts";
+import { del, get, keys, ping, put, watch } from "./commands/key_commands.ts";
 import { restore } from "./commands/restore.ts";
 import { certificateNew, secretAdd, secretFinish, secretNew, secretUse } from "./commands/secrets.ts";
 import { server } from "./commands/server.ts";
@@ -26,7 +26,6 @@ import { userAdd, userList, userPassword, userRemove, userRights } from "./comma
 import { exportKeys, importKeys } from "./commands/transfer.ts";
 import { version } from "./commands/version.ts";
 import { clusterState, explain, ring } from "./commands/view_commands.ts";
-import { watch } from "./watch/watch.ts";
 import { completionScript, type Shell, SHELLS } from "./completions.ts";
 import { run } from "./run.ts";
 
@@ -58,8 +57,8 @@ const completions = command({
 /** All commands, as help lists them. */
 export const SECTIONS: readonly HelpSection[] = [
   { title: "Run nodes", commands: [cluster, demo, learn, server] },
-  { title: "Read and write", commands: [get, put, del, keys] },
-  { title: "Monitor", commands: [status, watch, clusterState, health, ping, ring, explain] },
+  { title: "Read and write", commands: [get, put, del, keys, watch] },
+  { title: "Monitor", commands: [status, clusterState, health, ping, ring, explain] },
   {
     title: "Change the members",
     commands: [joinCluster, leave, replace, forceRemove, rebalance, cancel, restoreVotes],

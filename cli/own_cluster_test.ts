@@ -3,6 +3,7 @@
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
 import { Simulation } from "../actors/simulated/simulation.ts";
 import { realEnvironment } from "../net/sockets/real_environment.ts";
+import type { NodeChoice } from "./common/command.ts";
 import { run } from "./run.ts";
 import { MEMBERS } from "./testing/states.ts";
 import { CliWorld, FakeRequestError } from "./testing/world.ts";
@@ -16,7 +17,7 @@ for (const line of [["backup", "--all", "/backup"], ["bench"], ["get", "-k", "k"
     const connect = world.connect.bind(world);
     const named: (string | undefined)[] = [];
     Object.assign(world, {
-      async connect(addresses: string | string[], _zone?: string, clusterId?: string) {
+      async connect(addresses: string | string[], { clusterId }: NodeChoice = {}) {
         if (world.addresses.length === 0) return { ...await connect(addresses), clusterId: "trial" };
         named.push(clusterId);
         throw new FakeRequestError("wrong-cluster", true);

@@ -8,14 +8,11 @@ export async function main(): Promise<void> {
   const terminal = new RealTerminal();
   const context: Context = {
     terminal,
-    async connect(addresses, zone, clusterId) {
+    async connect(addresses, choice = {}) {
       const { Client } = await import("../net/client/client.ts");
       const { connectOptionsFrom } = await import("./common/keys.ts");
       const options = connectOptionsFrom(terminal, addresses);
-      return await Client.connect(
-        addresses,
-        given({ ...options, discover: zone !== undefined, zone, clusterId }),
-      );
+      return await Client.connect(addresses, { ...options, discover: false, ...given(choice) });
     },
     async startNode(options) {
       Deno.permissions.revokeSync({ name: "run" }); // a node never starts another program

@@ -19,7 +19,7 @@ export function startAgain(address: string, name = "it"): Help {
 }
 
 export function follow(address: string): Help {
-  return run("watch", address, "nothing to do; to see when it ends");
+  return run("status", address, "nothing to do; to see whether it has ended");
 }
 
 /** Returns the advice to run `restore-votes`, and says when that is safe. `condition` is put before the text. */

@@ -74,7 +74,7 @@ Deno.test("problems: while a lost member is replaced, the advice is to wait, and
   const found = findProblems({ ...WELL, ring: { ...RING, change }, reach: new Map([[id, "down"]]) });
   const [replaced] = found.filter(({ code }) => code === "member-down");
   assert(replaced?.message.includes("is being replaced"));
-  assertEquals(replaced?.help.map(({ command }) => command), ["denamo watch -p 3001"]);
+  assertEquals(replaced?.help.map(({ command }) => command), ["denamo status -p 3001"]);
 });
 
 Deno.test("problems: copies that share a zone although another zone has none are reported", () => {

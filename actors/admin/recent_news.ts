@@ -1,4 +1,4 @@
-/** Remembers a cluster's recent measurements and events, for the dashboard and `denamo watch`. */
+/** Remembers a cluster's recent measurements and events, for the dashboard. */
 
 import { messageOf, type Overview, type ReportedProblem, type Sample } from "../messages/overview.ts";
 

@@ -80,14 +80,14 @@ export class Benchmark {
     const addresses = [...new Set([formatAddress(this.options), ...members.map(({ address }) => address)])];
     const each = await Promise.all(
       addresses.map((address) =>
-        this.context.connect(address, undefined, first.clusterId).catch((error) => {
+        this.context.connect(address, { clusterId: first.clusterId }).catch((error) => {
           if (!isRequestFailure(error)) throw error;
           return null; // the member is down, or a node of another cluster has its address
         })
       ),
     );
     return {
-      client: connections.use(await this.context.connect(addresses, undefined, first.clusterId)),
+      client: connections.use(await this.context.connect(addresses, { clusterId: first.clusterId })),
       members: each.filter((client) => client !== null).map((client) => connections.use(client)),
       partitions: owners.length,
       records: this.#records,

@@ -145,7 +145,7 @@ async function backUpAll(
   );
   const download: Download = {
     disk,
-    connect: (address) => context.connect(address, undefined, client.clusterId),
+    connect: (address) => context.connect(address, { clusterId: client.clusterId }),
     advance(doneBytes, expectedBytes) {
       if (isStopped) throw refusal("interrupted", "the command was interrupted");
       [done, expected] = [done + doneBytes, expected + expectedBytes];

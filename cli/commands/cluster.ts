@@ -144,7 +144,7 @@ function welcome(
     `  redis-cli -p ${redisPorts[0]}`,
     `  curl http://127.0.0.1:${httpPorts[0]}/v1/keys/foo`,
     `  ${denamo} ring -p ${port}`,
-    `  ${denamo} watch -p ${port}`,
+    `  ${denamo} watch -p ${port} foo`,
     "",
     `If you kill ${name}, start it again with:`,
     `  ${denamo} server -p ${last} ${seeds && `--seeds ${seeds} `}` +

@@ -8,7 +8,7 @@ import { defaulted, toggled } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { typed } from "../common/local_node.ts";
 import { connectTo, isRequestFailure, NOT_ASKED } from "../common/node_client.ts";
-import { counted, duration, type Paint, width, wrap } from "../common/paint.ts";
+import { counted, duration, type Paint } from "../common/paint.ts";
 
 export const VERDICT_EXIT =
   "Exits 0 while requests are served, 5 when requests fail, 6 when the node does not answer.";
@@ -69,26 +69,18 @@ export function exitCodeOf({ severity }: Verdict): number {
   return severity === "failing" ? EXIT.quorum : EXIT.done;
 }
 
-/** Describe all problems, and the commands that help. Long commands are split into lines that a shell accepts. */
-export function showVerdict({ problems }: Verdict, paint: Paint, columns = Infinity): string {
+/** Describe all problems, and the commands that help. */
+export function showVerdict({ problems }: Verdict, paint: Paint): string {
   if (problems.length === 0) return paint.green("● healthy") + "\n";
   const shown = new Set<string>();
   const lines = problems.flatMap((problem) => {
     const { help, severity } = problem;
-    const [first, ...more] = wrap(`● ${severity}  ${inWords(problem)}`, columns);
+    const colour = severity === "degraded" ? paint.yellow : paint.red;
     // Two problems may need the same command. Show it only once.
     const fresh = help.filter(({ command }) => !shown.has(command) && shown.add(command));
     return [
-      first!.replace(`● ${severity}`, severity === "degraded" ? paint.yellow : paint.red),
-      ...more.map((line) => `  ${line}`),
-      ...fresh.flatMap(({ purpose, command }) => {
-        const line = `    ${paint.dim(`${purpose}:`)} ${typed(command)}`;
-        if (width(line) <= columns) return [line];
-        const lines = wrap(`${purpose}:`, columns - 4).map((line) => `    ${paint.dim(line)}`);
-        // A shell does not join lines within quotes.
-        const parts = command.includes("'") ? [typed(command)] : wrap(typed(command), columns - 8);
-        return [...lines, ...parts.map((part, at) => `      ${part}${at < parts.length - 1 ? " \\" : ""}`)];
-      }),
+      `${colour(`● ${severity}`)}  ${inWords(problem)}`,
+      ...fresh.map(({ purpose, command }) => `    ${paint.dim(`${purpose}:`)} ${typed(command)}`),
     ];
   });
   return lines.join("\n") + "\n";

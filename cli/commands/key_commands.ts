@@ -64,8 +64,8 @@ async function request<T>(
   return await traced(flags, context, client, name, (trace) => send(client, { ...options, ...trace }));
 }
 
-/** Whether `put`, `get` or `del` prints JSON. */
-function printsJson({ key, json }: RequestFlags): boolean {
+/** Whether the command prints JSON. */
+function printsJson({ key, json }: Pick<RequestFlags, "key" | "json">): boolean {
   return json || key !== undefined;
 }
 
@@ -176,9 +176,9 @@ export const get = command({
 /** The list of siblings shows at most this many characters of each one. */
 const SIBLING_COLUMNS = 100;
 
-/** Print the key's one value. Throws if it has none, or several that differ. */
-function printValue(found: GetResult, { terminal }: Context): void {
-  if (found.value === undefined) throw new CommandError("the key has no value", EXIT.notFound);
+/** Returns the key's one value, or an error if it has none, or several that differ. */
+function onlyValue(found: GetResult): Uint8Array | CommandError {
+  if (found.value === undefined) return new CommandError("the key has no value", EXIT.notFound);
   const values = found.values.map((bytes, at) => {
     const collection = showCollection(bytes, found.contentTypes[at]);
     return collection === null ? bytes : new TextEncoder().encode(JSON.stringify(collection));
@@ -191,8 +191,14 @@ function printValue(found: GetResult, { terminal }: Context): void {
       ...values.map((bytes) => `  ${clip(asLine(bytes), SIBLING_COLUMNS)}`),
       "get KEY --json shows them whole, and put KEY VALUE replaces them all",
     ];
-    throw new CommandError(lines.join("\n"), EXIT.siblings);
+    return new CommandError(lines.join("\n"), EXIT.siblings);
   }
+  return value;
+}
+
+function printValue(found: GetResult, { terminal }: Context): void {
+  const value = onlyValue(found);
+  if (value instanceof CommandError) throw value;
   if (!terminal.interactive) return terminal.outBytes(value);
   const text = decodeUtf8Strict(value);
   const isText = text !== null && !/(?![\t\n]|\r\n)\p{Cc}/u.test(text);
@@ -219,6 +225,40 @@ export function shownFound({ values, checksums, contentTypes, context }: GetResu
     crc32c: checksums[at]!,
   }));
   return { values: shown, context: context.toHex() };
+}
+
+export const watch = command({
+  name: "watch",
+  summary: "Print a key's value, and again after each change; Ctrl-C ends it",
+  details:
+    "Each value is one line, in quotes if it is not plain text. If the key has no value, or several (siblings), it\n" +
+    "says so on standard error, and a pipe or a file gets an empty line. It may skip values, but never goes back.\n" +
+    "If the node at -p dies, it asks other members. While most owners of the key are down, it waits.",
+  examples: ["watch foo", "watch foo --json"],
+  words: ["KEY"],
+  wordFlags: ["key"],
+  flags: {
+    ...WHERE,
+    key: optional(kind.text("KEY"), "The key; this form prints JSON, as get -k does", "k"),
+    zone: REQUEST.zone,
+    json: toggled("Print a line of JSON each time, with all values and their context"),
+  },
+  async run(flags, context, [key = flags.key!]) {
+    // No handler listens for Ctrl-C: it could not run while a full pipe blocks the output.
+    await using client = await connectTo({ ...flags, discover: true }, context);
+    for await (const found of client.watch(key)) {
+      if (printsJson(flags)) answer(context, shownFound(found));
+      else printLine(found, context);
+      if (context.terminal.abandoned) break;
+    }
+  },
+});
+
+function printLine(found: GetResult, { terminal }: Context): void {
+  const value = onlyValue(found);
+  if (value instanceof Uint8Array) return terminal.out(`${asLine(value)}\n`);
+  terminal.err(value.message.replace(/^/gm, "denamo watch: ") + "\n");
+  if (!terminal.interactive) terminal.out("\n"); // otherwise the reader would keep the old value
 }
 
 export const del = command({

@@ -72,3 +72,31 @@ Deno.test("the atomic flags cannot be combined with each other, or with the flag
     assertEquals([code, err.includes("cannot be used together")], [2, true], line);
   }
 });
+
+Deno.test("watch prints one line for each state, goes on after siblings and a delete, and ends when its reader has left", async () => {
+  await using cluster = await Cluster.inProcess({ seed: 1, node: { partitions: 8 } });
+  const watch = (line: string, interactive = false) => {
+    const world = Object.assign(new CliWorld({ interactive }), { connect: () => cluster.connect() });
+    return Object.assign(world, { ended: run(line.split(" "), world) });
+  };
+  await import("../commands.ts"); // loading takes real time
+  await cluster.run(async () => {
+    await using client = await cluster.connect();
+    const [pipe, screen, json] = [watch("watch k"), watch("watch k", true), watch("watch k --json")];
+    const changes = [
+      ...["", "a\nb", "one"].map((value) => () => client.set("k", value)),
+      () => client.put("k", "two"),
+      () => client.delete("k"),
+    ];
+    await cluster.sleep(1_000);
+    for (const change of changes) await change().then(() => cluster.sleep(1_000));
+    assertEquals([pipe.stdout, screen.stdout], ['\n""\n"a\\nb"\none\n\n\n', '""\n"a\\nb"\none\n']);
+    assertMatch(pipe.stderr, /^denamo watch: the key has no value\n.* 2 values .* {2}two\n.* no value\n$/s);
+    const counts = json.stdout.trimEnd().split("\n").map((line) => JSON.parse(line).values.length);
+    assertEquals([counts, json.stderr, screen.stderr], [[0, 1, 1, 1, 2, 0], "", pipe.stderr]);
+
+    for (const world of [pipe, screen, json]) world.abandoned = true;
+    await client.set("k", "last");
+    await Promise.all([pipe.ended, screen.ended, json.ended]);
+  });
+});

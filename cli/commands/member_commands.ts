@@ -82,19 +82,19 @@ async function untilMoved(client: NodeClient, { terminal }: Context, isLeaving: 
   progress.clear();
 }
 
-/** Describe the progress of a membership change. `nameOf` returns the name of a member for people. */
-export function movesInWords(moves: MovesView, nameOf: (id: string) => string = brief): string {
+/** Describe the progress of a membership change. */
+export function movesInWords(moves: MovesView): string {
   const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, away, updates } = moves;
   const who = [
-    ...joining === null ? [] : [`${nameOf(joining)} joins`],
-    ...leaving === null ? [] : [`${nameOf(leaving)} ${isGone ? "is removed" : "leaves"}`],
+    ...joining === null ? [] : [`${brief(joining)} joins`],
+    ...leaving === null ? [] : [`${brief(leaving)} ${isGone ? "is removed" : "leaves"}`],
     ...joining === null && leaving === null && (copying > 0 || updates !== undefined) ? ["rebalancing"] : [],
   ];
   const left = copying + settling === 0
     ? "everything has moved"
     : `${counted(copying, "partition")} to copy, about ${size(bytesLeft)}, ${settling} being completed`;
   const hints = hintsLeft === null || hintsLeft === 0 ? "" : `, ${counted(hintsLeft, "hint")} to hand over`;
-  const waiting = away.length === 0 ? "" : `, waiting for ${away.map(nameOf).join(", ")}`;
+  const waiting = away.length === 0 ? "" : `, waiting for ${away.map(brief).join(", ")}`;
   return `${who.length === 0 ? "the rest of a cancelled change" : who.join(", ")}: ${left}${hints}${waiting}`;
 }
 

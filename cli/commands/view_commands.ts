@@ -37,7 +37,7 @@ export function showClusterState(state: ClusterState & { readonly verdict: Verdi
   return `${verdict}\n${clusterInWords(state, paint)}\n\n${table(paint, headings, rows)}`;
 }
 
-export function clusterInWords({ cluster, members, quorum, ring }: ClusterState, paint: Paint): string {
+function clusterInWords({ cluster, members, quorum, ring }: ClusterState, paint: Paint): string {
   const alive = members.filter((member) => member.liveness === "alive").length;
   const colour = alive === members.length ? paint.green : paint.yellow;
   const { n, r, w, sloppy } = quorum;
@@ -45,7 +45,7 @@ export function clusterInWords({ cluster, members, quorum, ring }: ClusterState,
     `N ${n} R ${r} W ${w}${sloppy ? "" : " strict"}  ring epoch ${ring.epoch}`;
 }
 
-export function liveness(liveness: MemberState["liveness"], paint: Paint): string {
+function liveness(liveness: MemberState["liveness"], paint: Paint): string {
   if (liveness === "alive") return paint.green("● alive");
   return liveness === "suspect" ? paint.yellow("◐ suspect") : paint.red("○ down");
 }

@@ -1,4 +1,5 @@
 import type { Environment } from "../../storage/env/environment.ts";
+import type { ConnectOptions } from "../../net/client/client_options.ts";
 import type { Node, NodeOptions } from "../../net/server/node.ts";
 import { defaulted, type Flags, optional, toggled, type Values } from "./flags.ts";
 import * as kind from "./kinds.ts";
@@ -26,13 +27,18 @@ export const EXIT = {
 
 export type RunningNode = Pick<Node, "endpoint" | "terminated" | "stop" | "renew">;
 
+/** The options of a client that decide which nodes it asks. */
+export type NodeChoice = {
+  readonly [K in "discover" | "zone" | "clusterId"]?: ConnectOptions[K] | undefined;
+};
+
 export interface Context {
   readonly terminal: Terminal;
   /**
-   * Connect to a node at one of these addresses (`host:port`). If `zone` is given, prefer a member in this zone. Give
+   * Connect to a node at one of these addresses (`host:port`). Only `discover` lets the client use other members. Give
    * the `clusterId` with addresses that a node has reported, because nodes of another cluster may answer there.
    */
-  connect(addresses: string | string[], zone?: string, clusterId?: string): Promise<NodeClient>;
+  connect(addresses: string | string[], choice?: NodeChoice): Promise<NodeClient>;
   startNode(options: NodeOptions): Promise<RunningNode>;
   /** The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node. */
   environment(): Promise<Environment>;

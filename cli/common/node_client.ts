@@ -2,13 +2,13 @@ import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
 import type { Client } from "../../net/client/client.ts";
 import { formatAddress } from "../../storage/env/address.ts";
-import type { Context } from "./command.ts";
+import type { Context, NodeChoice } from "./command.ts";
 
 export type NodeClient =
   & Pick<
     Client,
     | ("get" | "put" | "set" | "delete" | "items" | "listed" | "ping" | "admin" | typeof Symbol.asyncDispose)
-    | ("compareAndSet" | "submitGet" | "submitPut")
+    | ("compareAndSet" | "submitGet" | "submitPut" | "watch")
   >
   & Partial<Pick<Client, "clusterId">>;
 
@@ -16,12 +16,13 @@ export type NodeClient =
 export const NOT_ASKED = "was not contacted";
 
 export async function connectTo(
-  where: { readonly host: string; readonly port: number; readonly zone?: string | undefined },
+  where: { readonly host: string; readonly port: number } & NodeChoice,
   context: Context,
 ): Promise<NodeClient> {
   const address = formatAddress(where);
+  const { zone, discover = zone !== undefined } = where;
   try {
-    return await context.connect(address, where.zone);
+    return await context.connect(address, { zone, discover });
   } catch (error) {
     if (isRequestFailure(error) && !error.message.includes(address)) {
       error.message += ` (no node answers at ${address})`;

@@ -50,13 +50,6 @@ export function bar(share: number, columns: number): string {
   return "█".repeat(Math.floor(eighths / 8)) + (rest > 0 ? "▏▎▍▌▋▊▉"[rest - 1] : "");
 }
 
-/** A small chart of the last values, with one character for each. The highest value gets the tallest character. */
-export function chart(values: readonly number[], columns: number): string {
-  const last = columns > 0 ? values.slice(-columns) : [];
-  const most = Math.max(...last);
-  return last.map((value) => "▁▂▃▄▅▆▇█"[most > 0 ? Math.round(value / most * 7) : 0]).join("");
-}
-
 /** Cut a text that is wider than `columns`. Colour codes are kept, and have no width. */
 export function clip(text: string, columns: number): string {
   if (width(text) <= columns) return text;

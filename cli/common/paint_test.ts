@@ -1,5 +1,5 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { chart, duration, paint, size, table } from "./paint.ts";
+import { duration, paint, size, table } from "./paint.ts";
 
 Deno.test("duration: 999.7 ms are shown as 1.0 s, and not as 1000 ms", () => {
   const shown = [999.4, 999.7, 59_940, 59_970, 60_000, 119_999].map(duration);
@@ -23,8 +23,4 @@ Deno.test("a size or a duration that is not finite is shown, and causes no error
 Deno.test("table: a column is aligned to the right if its heading begins with >", () => {
   const rows = [["a", "9"], ["bb", "10"]];
   assertEquals(table(paint(false), ["node", ">owns"], rows), "node  owns\na        9\nbb      10\n");
-});
-
-Deno.test("chart: a sparkline shows the most recent values, scaled to the highest value shown", () => {
-  assertEquals(chart([9, 0, 1, 4, 8], 4), "▁▂▅█");
 });

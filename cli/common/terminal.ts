@@ -9,10 +9,6 @@ import { Lines, NewFile } from "./text_files.ts";
 /** The bits of a file's mode that give rights to users other than the owner. */
 const FOR_OTHERS = 0o077;
 
-/** Escape codes of xterm that switch to the alternate screen, hide the cursor, and turn off line wrapping. */
-const TAKE_WINDOW = "\x1b[?1049h\x1b[?25l\x1b[?7l";
-const GIVE_WINDOW = "\x1b[?7h\x1b[?25h\x1b[?1049l";
-
 /** Two stop signals within this time count as one Ctrl-C, because `deno task` delivers each Ctrl-C twice. */
 const ONE_PRESS_MS = 300;
 
@@ -31,8 +27,6 @@ export class RealTerminal {
   readonly #stderr: SyncWriter;
   readonly #program: string;
   #neverWaits = false;
-  /** Called when the size of the window changes. Null while this process does not use the whole window. */
-  #onResize: (() => void) | null = null;
 
   /** @param program the program's name in error messages */
   constructor(
@@ -47,10 +41,6 @@ export class RealTerminal {
 
   get columns(): number {
     return this.interactive && Deno.consoleSize().columns || 80; // some terminals do not tell their size
-  }
-
-  get rows(): number {
-    return this.interactive && Deno.consoleSize().rows || 24;
   }
 
   /** Write text to standard output. If writing fails, report the error and end the process. */
@@ -71,37 +61,8 @@ export class RealTerminal {
 
   /** Write text to standard error. Errors are ignored: they cannot be reported anywhere. */
   err(text: string): void {
-    this.giveWindow(); // leave full-screen mode first, because leaving it later would erase the text
     if (this.#neverWaits) standardError.write(text);
     else writeAll(this.#stderr, new TextEncoder().encode(text));
-  }
-
-  /** Enter full-screen mode until `giveWindow` is called. `onKey` gets the raw input of each key, even Ctrl-C. */
-  takeWindow(onKey: (key: string) => void, onResize: () => void): void {
-    this.#onResize = onResize;
-    if (Deno.build.os !== "windows") Deno.addSignalListener("SIGWINCH", onResize);
-    this.out(TAKE_WINDOW);
-    if (!Deno.stdin.isTerminal()) return;
-    Deno.stdin.setRaw(true);
-    void this.#readKeys(onKey);
-  }
-
-  /** Leave full-screen mode, and restore what the terminal showed before {@link RealTerminal.takeWindow}. */
-  giveWindow(): void {
-    if (this.#onResize === null) return;
-    if (Deno.build.os !== "windows") Deno.removeSignalListener("SIGWINCH", this.#onResize);
-    this.#onResize = null;
-    if (Deno.stdin.isTerminal()) Deno.stdin.setRaw(false);
-    this.out(GIVE_WINDOW);
-  }
-
-  async #readKeys(onKey: (key: string) => void): Promise<void> {
-    const buffer = new Uint8Array(64);
-    while (true) {
-      const length = await Deno.stdin.read(buffer).catch(() => null); // the terminal may be gone
-      if (length === null || this.#onResize === null) return;
-      onKey(new TextDecoder().decode(buffer.subarray(0, length)));
-    }
   }
 
   /** Shows a message, and returns the line that the user types. Returns null at once if the input is no terminal. */
@@ -222,7 +183,6 @@ export class RealTerminal {
    * reader of standard output left before it had everything, the exit code is 1 instead of 0.
    */
   exit(code: number): void {
-    this.giveWindow();
     if (!this.#neverWaits) Deno.exit(this.abandoned && code === EXIT.done ? EXIT.failed : code);
     void Promise.all([standardOutput.flushed(), standardError.flushed()]).then(() => Deno.exit(code));
   }

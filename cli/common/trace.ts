@@ -53,7 +53,7 @@ async function spansFrom(context: Context, client: NodeClient, id: string) {
   const late = sleep(clock, COLLECT_MS).then(() => null);
   const ask = async (address: string) => {
     try {
-      await using member = await context.connect(address, undefined, client.clusterId);
+      await using member = await context.connect(address, { clusterId: client.clusterId });
       return await member.admin("trace", { id });
     } catch (error) {
       if (!isRequestFailure(error)) throw error;

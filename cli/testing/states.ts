@@ -1,6 +1,5 @@
 /** The state of a small cluster, for tests of the commands that show it. */
 
-import type { Overview } from "../../actors/messages/overview.ts";
 import type { ClusterState, NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import type { Verdict } from "../../actors/messages/verdict.ts";
 
@@ -137,37 +136,4 @@ export const STATUS: NodeStatus = {
   messages: { deadLetters: 0, lostToPeers: 0 },
   connections: { clients: 1, peers: 2 },
   actors: [{ name: "coordinator", restarts: 1, waiting: 0, handled: 12345, refused: 0 }],
-};
-
-/** The cluster, as its first member sees it. Only this member has reported. */
-export const OVERVIEW: Overview = {
-  ...STATE,
-  node: STATUS.node,
-  severity: "healthy",
-  problems: [],
-  change: null,
-  emptyNode: {
-    address: "127.0.0.1:3009",
-    help: { purpose: "start an empty node", command: "denamo server -p 3009" },
-  },
-  sample: { atMs: 0, reads: 0, writes: 0, failures: 0, p99Ms: 2.5, hints: 2, repairs: 0 },
-  members: STATE.members.map((member) => ({
-    ...member,
-    rates: null,
-    summary: member.id !== STATUS.node ? null : {
-      misfits: [],
-      ...{ uptimeMs: STATUS.uptimeMs, reads: 0, writes: 0, failures: 0, p99Ms: 2.5, repairs: 0, equalMs: 0 },
-      ...{
-        dashboard: null,
-        keys: 5,
-        diskBytes: 100,
-        freeBytes: 900,
-        totalBytes: 1_000,
-        version: STATUS.version,
-        hints: STATUS.hints.targets,
-        cpuMs: 1,
-        residentBytes: null,
-      },
-    },
-  })),
 };

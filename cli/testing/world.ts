@@ -7,7 +7,7 @@ import type { Bytes } from "../../net/client/client_options.ts";
 import { encodeValue } from "../../net/client/values.ts";
 import { GetResult } from "../../net/client/found.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
-import type { Context, RunningNode } from "../common/command.ts";
+import type { Context, NodeChoice, RunningNode } from "../common/command.ts";
 import type { NodeClient } from "../common/node_client.ts";
 import type { Terminal } from "../common/terminal.ts";
 import { Lines, type NewFile } from "../common/text_files.ts";
@@ -56,8 +56,7 @@ export class CliWorld implements Context, Terminal {
   readonly watched = false;
   readonly coloured = false;
   readonly columns = 80;
-  readonly rows = 24;
-  readonly abandoned = false;
+  abandoned = false;
   stdout = "";
   /** The bytes last written to standard output. */
   bytes: Uint8Array = new Uint8Array();
@@ -80,8 +79,6 @@ export class CliWorld implements Context, Terminal {
   stopped = false;
   /** End the node that was started, as its root supervisor would. */
   giveUp: (reason: string) => void = () => {};
-  /** Act as if the user had pressed a key. Null while no command uses the whole window. */
-  press: ((key: string) => void) | null = null;
   /** How many connections are open. */
   open = 0;
   readonly #options: WorldOptions;
@@ -146,12 +143,6 @@ export class CliWorld implements Context, Terminal {
     return () => this.#stops.delete(task);
   }
   neverWait(): void {}
-  takeWindow(onKey: (key: string) => void, _onResize: () => void): void {
-    this.press = onKey;
-  }
-  giveWindow(): void {
-    this.press = null;
-  }
   exit(code: number): never {
     throw new Exited(code);
   }
@@ -179,7 +170,7 @@ export class CliWorld implements Context, Terminal {
     return this.#options.environment ?? realEnvironment({ node: "denamo" });
   }
 
-  connect(addresses: string | string[], zone?: string): Promise<NodeClient> {
+  connect(addresses: string | string[], { zone }: NodeChoice = {}): Promise<NodeClient> {
     this.addresses.push(...[addresses].flat());
     if (zone !== undefined) this.zones.push(zone);
     if (this.#options.unreachable) return Promise.reject(this.#options.unreachable);
@@ -222,6 +213,9 @@ export class CliWorld implements Context, Terminal {
       },
       items: () => {
         throw new Error("the keys of this test have no items");
+      },
+      watch: () => {
+        throw new Error("the keys of this test cannot be watched");
       },
       async *listed({ prefix = "", database = 0 }) {
         if (database !== 0) return;
