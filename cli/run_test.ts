@@ -1,3 +1,4 @@
+import { resolveSettings } from "../actors/node/settings.ts";
 import { Simulation } from "../actors/simulated/simulation.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../storage/util/testing/assert.ts";
 import { type Disk, DiskError, type Environment } from "../storage/env/environment.ts";
@@ -437,23 +438,7 @@ Deno.test("server: without configuration it starts a single node, and a signal s
   const world = new CliWorld({ environment: machine({}) });
   const ended = run(["server"], world);
   await world.nodeStarts.promise;
-  assertEquals(world.started, {
-    host: "127.0.0.1",
-    port: 3001,
-    cluster: "denamo",
-    seeds: [],
-    zone: "default",
-    weight: 1,
-    partitions: 256,
-    quorum: { n: 3, r: 2, w: 2, sloppy: true },
-    conflicts: "siblings",
-    heartbeat: { fanout: 2, interval: 500 },
-    storage: { path: "./denamo-data/3001", sync: "always", persist: true, reserveBytes: 72 * 1024 * 1024 },
-    flags: {},
-    logLevel: "info",
-    logFormat: "text",
-    secrets: [],
-  });
+  assertEquals([resolveSettings(world.started!), world.started!.logFormat], [resolveSettings({}), "text"]);
   while (world.stdout === "") await Promise.resolve(); // the node serves
   world.signal();
   assertEquals([await ended, world.stopped], [0, true]);

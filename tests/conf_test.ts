@@ -11,7 +11,7 @@ import type { NodeOptions } from "../net/server/node.ts";
 import { Cluster } from "../net/cluster/cluster.ts";
 import { nodeMetrics, portMetrics } from "../net/http/metrics.ts";
 import { Histogram, RequestMetrics } from "../actors/kv/request_metrics.ts";
-import { FIELDS } from "../cli/common/config.ts";
+import { SETTINGS } from "../actors/node/settings_table.ts";
 import { parseFlags } from "../cli/common/flags.ts";
 import { COMMANDS } from "../cli/commands.ts";
 import { run } from "../cli/run.ts";
@@ -142,7 +142,7 @@ Deno.test("each pod of the StatefulSet starts a node that the others and its pro
     ]);
     for (const { path, port } of [readinessProbe!.httpGet!, livenessProbe!.httpGet!]) {
       assertEquals(node.http, { host: "0.0.0.0", port: Number(port) });
-      assert(FIELDS["http.port"].help.includes(path!), `there is ${path}`);
+      assert(SETTINGS["http.port"].help.includes(path!), `there is ${path}`);
     }
   }
 });

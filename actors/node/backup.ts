@@ -26,7 +26,7 @@ import { type BackupManifest, MANIFEST, type NewManifest, writeManifest } from "
 import { claimEmpty, copyFiles, filesBelow, isEmpty, removeTree } from "./directories.ts";
 import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
 import { nestingProblem } from "./occupied.ts";
-import type { Settings } from "./options.ts";
+import type { Settings } from "./settings.ts";
 import { savedTrust } from "./trust_record.ts";
 
 export interface BackupSource {
@@ -54,7 +54,7 @@ export function backupFiles(source: BackupSource): BackupFiles {
   return {
     async make(directory, onProgress) {
       if (directory !== null) return await backUp(source, directory, onProgress);
-      if (!settings.persist) return VOLATILE;
+      if (!settings["storage.persist"]) return VOLATILE;
       try {
         removeTree(disk, snapshot);
         const manifest = await fill(source, snapshot, onProgress);
@@ -153,7 +153,11 @@ export function clearSnapshot(
   }
 }
 
-function checkDestination({ path, persist }: Settings, disk: Disk, directory: string): BackupOutcome | null {
+function checkDestination(
+  { path, "storage.persist": persist }: Settings,
+  disk: Disk,
+  directory: string,
+): BackupOutcome | null {
   const refusal = (code: string, message: string) => ({ ok: false, code, message }) as const;
   const badPath = (why: string) => refusal("bad-path", `${directory}${why}`);
   if (!persist) return VOLATILE;

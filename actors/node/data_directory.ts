@@ -9,7 +9,7 @@ import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../../storage/util
 import type { Environment } from "../../storage/env/environment.ts";
 import { type Fact, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./starts.ts";
-import type { Settings } from "./options.ts";
+import type { Settings } from "./settings.ts";
 import { inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
 import { savedTrust, trustRecord } from "./trust_record.ts";
 

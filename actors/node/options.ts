@@ -1,218 +1,178 @@
-import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
-import { isGuessable } from "../../storage/util/guessable.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
-import type { SyncPolicy } from "../../storage/engine/engine.ts";
-import { DEFAULT_ENGINE, type EngineName } from "../../storage/engine/engines.ts";
-import { DEFAULT_PORT, isLoopback, isWildcard, parseAddress } from "../../storage/env/address.ts";
-import { defaultMemoryBytes } from "./memory.ts";
-import { validateOptions } from "./options_schema.ts";
+// Generated from settings_table.ts by: UPDATE_MANUAL=1 deno test -A cli/common/options_type_test.ts
 
-/** The options of a node. Each of them has a default; see `cli/README.md`. */
+/** The options of a node. */
 export interface NodeOptions {
-  /** The address to listen on. Without `secrets`, it must be a loopback address. Default `127.0.0.1`. */
+  /** Port of the node; 0 takes a free one. Expects an integer from 0 to 65535. Default: 3001. */
+  readonly port?: number;
+  /**
+   * Address to listen on; any address but loopback needs a secret. Expects a host name or address without a
+   * port. Default: 127.0.0.1.
+   */
   readonly host?: string;
   /**
-   * The cluster's secret: at least 32 random characters. With a secret, every connection is encrypted, and only
-   * processes that know it and users with a password can connect. To change the secret, list the new one and then the
-   * old one for a while: the node accepts both, and uses the first one to connect to other nodes. Default none.
-   */
-  readonly secrets?: readonly string[];
-  /**
-   * The file from which `secrets` were read. `denamo secret add`, `use` and `finish` replace it, and wait until the
-   * program passes its new contents to `Node.renew`, as `denamo server` does. Default none: the node refuses them.
+   * The file from which `secrets` were read. `denamo secret add`, `use` and `finish` need it. They replace it,
+   * and wait until the program passes its new contents to `Node.renew`. Expects text that is not empty. Default:
+   * none.
    */
   readonly secretPath?: string;
-  /** The port of the native protocol; 0 takes a free port. Default 3001. */
-  readonly port?: number;
-  /** The address at which clients and other nodes reach this node, `host:port`. Default: `host` and `port`. */
+  /**
+   * Address at which clients and other nodes reach this one; by default `host` and `port`. Expects host:port of
+   * one host, no wildcard like 0.0.0.0 or [::].
+   */
   readonly advertise?: string;
-  /** The name of the cluster. Nodes of a cluster with another name are refused. Default `denamo`. */
+  /**
+   * Cluster name; a node refuses nodes with another name. Expects text of 1 to 256 bytes without control
+   * characters. Default: denamo.
+   */
   readonly cluster?: string;
-  /** The addresses of members. A new node joins the cluster of the first one that admits it. Default none. */
+  /**
+   * Nodes of the cluster to join; the first in the list founds it, the others refuse writes until they have
+   * joined. Expects a list of host:port. Default: none.
+   */
   readonly seeds?: readonly string[];
-  /** The failure zone. The replicas of a key are in different zones if there are enough zones. Default `default`. */
+  /**
+   * Failure zone; replicas of a key go to different zones; a change needs denamo rebalance. Expects text of 1 to
+   * 256 bytes without control characters. Default: default.
+   */
   readonly zone?: string;
   /**
-   * How many partitions the node gets, relative to other nodes. Default 1. If a member is started with another zone or
-   * weight, it reports a problem until `denamo rebalance` has moved the data.
+   * Share of the partitions relative to other nodes; a change needs denamo rebalance. Expects a number from
+   * 0.001 to 1000. Default: 1.
    */
   readonly weight?: number;
-  /** The number of partitions Q, which is fixed when the cluster is created. Default 256. */
+  /** Partitions, fixed when the cluster is created. Expects an integer from 1 to 16384. Default: 256. */
   readonly partitions?: number;
-  /** The policy for concurrent writes, which is fixed when the cluster is created. Default `siblings`. */
-  readonly conflicts?: ConflictPolicy;
-  /**
-   * `n`: the number of replicas N, which is fixed when the cluster is created. `r` and `w`: the default R and W of
-   * requests. `sloppy`: whether stand-ins for unreachable replicas count for R and W. Default 3, 2, 2 and true.
-   */
+  /** The number of replicas N, and the default R and W of requests. */
   readonly quorum?: {
+    /** Replicas of a key, fixed when the cluster is created. Expects an integer from 1 to 16. Default: 3. */
     readonly n?: number;
+    /** Replicas that must answer a read. Expects an integer from 1 to 16. Default: 2. */
     readonly r?: number;
+    /** Replicas that must acknowledge a write. Expects an integer from 1 to 16. Default: 2. */
     readonly w?: number;
+    /** Whether other nodes stand in for replicas that are down; a request can say otherwise. Default: true. */
     readonly sloppy?: boolean;
   };
-  /** The node gossips to `fanout` members every `interval` milliseconds. Default 2 and 500. */
-  readonly heartbeat?: { readonly fanout?: number; readonly interval?: number };
+  /**
+   * Whether concurrent writes are all kept, or only the last one; fixed when the cluster is created. Default:
+   * siblings.
+   */
+  readonly conflicts?: "siblings" | "last-write-wins";
+  /** The pace of gossip. */
+  readonly heartbeat?: {
+    /** Number of nodes that get gossip at each heartbeat. Expects an integer from 1 to 16. Default: 2. */
+    readonly fanout?: number;
+    /** Milliseconds between heartbeats. Expects an integer from 10 to 60000. Default: 500. */
+    readonly interval?: number;
+  };
   /** The storage engine, and the data directory. */
   readonly storage?: {
-    /** The engine. Default `lsm`. */
-    readonly engine?: EngineName;
-    /** The data directory, which no other node may use. Default `./denamo-data/PORT`. */
+    /** Storage engine; it cannot change later. Default: lsm. */
+    readonly engine?: "memory" | "bitcask" | "lsm";
+    /** Data directory. Expects a path that does not begin with ~. Default: ./denamo-data/PORT. */
     readonly path?: string;
-    /** When writes are synced to disk. Default `always`: before they are acknowledged. */
-    readonly sync?: SyncPolicy;
-    /** Whether records survive a restart of the node. Only the engine `memory` allows false. Default true. */
+    /**
+     * When a write is synced to disk: before it is acknowledged, never, or within MS after it. Expects "always",
+     * "never", or milliseconds from 1 to 60000 as { intervalMs }. Default: always.
+     */
+    readonly sync?: "always" | "never" | { readonly intervalMs: number };
+    /** False keeps nothing on disk (memory engine only): after a restart the node is empty. Default: true. */
     readonly persist?: boolean;
-    /** Disk space to reserve for restarts and membership changes on a full disk. Default 72 MiB; 0 reserves none. */
+    /**
+     * Disk space in reserve for restarts and votes on a full disk; 0 for none. Expects a number of bytes from 0 to
+     * 1048576 MiB. Default: 75497472.
+     */
     readonly reserveBytes?: number;
   };
   /**
-   * The memory of the whole node, from 320 MiB to 64 GiB. It sizes all caches and buffers. Default: half of the memory
-   * of the machine or its container, but at most 1 GiB; 1 GiB without `--allow-sys=systemMemoryInfo`.
+   * The memory of the whole node, which sizes all caches and buffers. By default half of the machine's or
+   * container's memory, at most 1 GiB; 1 GiB without `--allow-sys=systemMemoryInfo`. Expects a number of bytes
+   * from 320 to 65536 MiB.
    */
   readonly memoryBytes?: number;
-  /** A port for Redis clients. Default none. */
+  /** A port for Redis clients. Default: none. */
   readonly resp?: RespOptions | undefined;
-  /** A port for HTTP, with a dashboard, an API, and `/healthz`, `/readyz` and `/metrics`. Default none. */
-  readonly http?: HttpOptions;
-  /**
-   * The collector to which the node sends traces of requests. `endpoint` is its address for OTLP over HTTP or HTTPS;
-   * for Jaeger this is `http://localhost:4318/v1/traces`. `sample` is the share of requests that are traced, from 0 to
-   * 1. By default all are traced, but at most 100 a second.
-   */
-  readonly tracing?: { readonly endpoint: string; readonly sample?: number } | undefined;
-  /** The lowest level that is logged. Default `info`. */
+  /** A port for HTTP. Default: none. */
+  readonly http?: HttpOptions | undefined;
+  /** The collector to which the node sends traces of requests. Default: none. */
+  readonly tracing?: {
+    /**
+     * Where traces are sent (OTLP over HTTP); for Jaeger: `http://localhost:4318/v1/traces`. Expects
+     * http[s]://HOST:PORT/PATH.
+     */
+    readonly endpoint: string;
+    /** Share of requests traced, at most 100 a second. Expects a number from 0 to 1. Default: 1. */
+    readonly sample?: number;
+  } | undefined;
+  /** What is logged. Default: info. */
   readonly logLevel?: "debug" | "info" | "warn" | "error" | "silent";
-  /** The format of the log on standard error. If absent, the application's own LogTape configuration decides. */
+  /** How log lines look on standard error. By default the application's LogTape configuration decides. */
   readonly logFormat?: "text" | "json";
   /**
-   * These options as flags of `denamo server`, such as `{ "secret-path": "/etc/denamo/cluster.secret" }`. They change
-   * nothing: the node only repeats them in the commands that it advises, which every user can read. Default none.
+   * The cluster's secret: at least 32 random characters. With a secret, every connection is encrypted, and only
+   * processes that know it and users with a password can connect. To change the secret, list the new one and
+   * then the old one for a while: the node accepts both, and uses the first one to connect to other nodes.
+   * Expects a list of text. Default: none.
+   */
+  readonly secrets?: readonly string[];
+  /**
+   * These options as flags of `denamo server`, named without the leading dashes. They change nothing: the node
+   * only repeats them in the commands that it advises, which every user can read. Default: none.
    */
   readonly flags?: Readonly<Record<string, string>>;
 }
 
-/** The options of the Redis port. Other machines can use it only if the cluster has a secret and users. */
+/** A port for Redis clients. */
 export interface RespOptions {
-  /** The port to listen on. */
+  /** Port for Redis clients. Expects an integer from 1 to 65535. */
   readonly port: number;
-  /** The address to listen on. Any address but loopback needs a certificate, or `plaintext`. Default `127.0.0.1`. */
-  readonly host?: string;
-  /** The certificate for clients that use TLS, as the text of a PEM file. Default: that of the HTTP port. */
-  readonly certificate?: string;
-  /** The private key of the certificate, as the text of a PEM file. */
-  readonly key?: string;
-  /** Whether other machines may connect without TLS, so that the network sees their passwords. Default false. */
-  readonly plaintext?: boolean;
-  /** Whether all commands of a pipeline take effect in order, not only those of one key or `{tag}`. Default false. */
-  readonly ordered?: boolean;
-  /** Whether the port serves Redis Cluster clients, and no others. All members must agree. Default false. */
-  readonly cluster?: boolean;
-}
-
-/** The options of the HTTP port: its address, its certificate, and who may read the metrics. */
-export interface HttpOptions {
-  /** The port to listen on. */
-  readonly port: number;
-  /** The address to listen on. Default `127.0.0.1`. */
+  /**
+   * Address to listen on for Redis clients; any address but loopback needs a secret, users and a certificate.
+   * Expects a host name or address without a port. Default: 127.0.0.1.
+   */
   readonly host?: string;
   /**
-   * The address at which browsers reach this port through a proxy, such as `https://example.com/denamo/`. The port
-   * accepts this host name, this origin and this path in addition to its own. Default none.
+   * Whether Redis clients on other machines may connect without TLS, which exposes their passwords. Default:
+   * false.
+   */
+  readonly plaintext?: boolean;
+  /**
+   * Whether a Redis pipeline keeps its order among all keys, not only within a {tag}; this is slower. Default:
+   * false.
+   */
+  readonly ordered?: boolean;
+  /** Whether the Redis port serves Cluster clients, and no others; the same at all members. Default: false. */
+  readonly cluster?: boolean;
+  /** Certificate for TLS; by default that of the HTTP port. Expects the text of a PEM file. */
+  readonly certificate?: string;
+  /** Private key of the certificate. Expects the text of a PEM file. Default: none. */
+  readonly key?: string;
+}
+
+/** A port for HTTP. */
+export interface HttpOptions {
+  /**
+   * Port for HTTP: the dashboard, the API, and /healthz, /readyz and /metrics for monitoring. Expects an integer
+   * from 1 to 65535.
+   */
+  readonly port: number;
+  /**
+   * Address to listen on for HTTP; everybody who can reach it can read the metrics. Expects a host name or
+   * address without a port. Default: 127.0.0.1.
+   */
+  readonly host?: string;
+  /**
+   * Address at which browsers reach the HTTP port through a proxy. Expects text that is not empty. Default:
+   * none.
    */
   readonly url?: string;
-  /** The certificate of the port, as the text of a PEM file. With a certificate and a key, the port speaks HTTPS. */
+  /** Certificate for HTTPS, and for TLS at the Redis port (PEM). Expects the text of a PEM file. Default: none. */
   readonly certificate?: string;
-  /** The private key of the certificate, as the text of a PEM file. */
+  /** Private key of the certificate (PEM). Expects the text of a PEM file. Default: none. */
   readonly key?: string;
   /**
-   * The certificate of an authority, as the text of a PEM file. Only clients with a certificate from this authority can
-   * then read `/metrics`. Requires `certificate` and `key`. Default: everyone can read the metrics.
+   * Clients need a certificate by this authority to read the metrics (PEM). Expects the text of a PEM file.
+   * Default: none.
    */
   readonly authority?: string;
-}
-
-/** The options of a node (`NodeOptions`), with defaults for those that are absent. */
-export type Settings = Readonly<ReturnType<typeof resolveSettings>>;
-
-/**
- * Fill in the defaults. `machineBytes` is the memory of the machine, or null if it is unknown. Throws a `RangeError` if
- * an option is not valid.
- */
-export function resolveSettings(options: NodeOptions, machineBytes: number | null = null) {
-  validateOptions(options);
-  const { host = "127.0.0.1", port = DEFAULT_PORT, secrets = [], advertise, seeds = [], cluster = "denamo" } =
-    options;
-  const { zone = "default", weight = 1, partitions = 256, conflicts = "siblings" } = options;
-  const { quorum = {}, heartbeat = {}, storage = {} } = options;
-  const { n = 3, r = 2, w = 2, sloppy = true } = quorum;
-  const { fanout = 2, interval: intervalMs = 500 } = heartbeat;
-  const { path = `./denamo-data/${port}`, sync = "always", persist = true } = storage;
-  const { engine = persist ? DEFAULT_ENGINE : "memory", reserveBytes = LIMITS.reserveBytes } = storage;
-  if (r > n || w > n) throw new RangeError(`quorum: R = ${r} and W = ${w} must be at most N = ${n}`);
-  if (!persist && engine !== "memory") {
-    throw new RangeError(`storage: persist: false needs the memory engine, not ${engine}`);
-  }
-  if (advertise !== undefined && parseAddress(advertise) === null) {
-    throw new RangeError(`advertise: ${advertise} is not host:port`);
-  }
-  const problem = secretProblem(secrets) ?? hostProblem(host, advertise, secrets.length > 0) ??
-    respProblem(options);
-  if (problem !== null) throw new RangeError(problem);
-  return {
-    host,
-    keys: { secrets },
-    secretPath: options.secretPath,
-    port,
-    advertise,
-    cluster,
-    seeds,
-    zone,
-    weight,
-    partitions,
-    conflicts,
-    respCluster: options.resp === undefined ? null : options.resp.cluster ?? false,
-    quorum: { n, r, w, sloppy },
-    heartbeat: { fanout, intervalMs },
-    engine,
-    path,
-    sync,
-    persist,
-    reserveBytes,
-    memoryBytes: options.memoryBytes ?? defaultMemoryBytes(machineBytes),
-    flags: options.flags ?? {},
-  };
-}
-
-/** Returns why a node may not listen on this host; null if it may. */
-export function hostProblem(host: string, advertise: string | undefined, hasSecret: boolean): string | null {
-  if (!isLoopback(host) && !hasSecret) {
-    return `host: other machines reach ${host}, so the node needs the cluster's secret: make one with ` +
-      `"denamo secret new FILE" and start every node with --secret-path FILE`;
-  }
-  const shown = advertise === undefined ? host : parseAddress(advertise)?.host ?? "";
-  if (isWildcard(shown)) {
-    return `advertise: ${shown} means every address of this machine; give the one at which other nodes reach this node`;
-  }
-  return null;
-}
-
-/** Returns why a node may not use these secrets; null if it may. The text does not show a secret. */
-export function secretProblem(secrets: readonly string[]): string | null {
-  if (!secrets.some((secret) => isGuessable(secret, LIMITS.secretChars))) return null;
-  return `the cluster's secret is easy to guess: it needs at least ${LIMITS.secretChars} characters, and they must ` +
-    `be random; make one with "denamo secret new FILE"`;
-}
-
-/** Returns why a node may not open its Redis port; null if it may. */
-export function respProblem({ resp, http, secrets = [] }: NodeOptions): string | null {
-  if (resp?.host === undefined || isLoopback(resp.host)) return null;
-  const reason = `resp.host: other machines can reach ${resp.host}, so`;
-  if (secrets.length === 0) {
-    return `${reason} clients must log in. This needs a cluster secret: ` +
-      `make one with "denamo secret new FILE", start every node with --secret-path FILE, and add users`;
-  }
-  if (resp.plaintext === true || (resp.certificate ?? http?.certificate) !== undefined) return null;
-  return `${reason} their passwords need TLS: set http.certificate and http.key ("denamo certificate new" makes ` +
-    "them). If nobody can listen in on your network, you may set resp.plaintext instead";
 }

@@ -9,7 +9,7 @@ import { divideMemory, largeWriteBytes } from "./memory.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { expiryBudget, type Reclaimer } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
-import type { Settings } from "./options.ts";
+import type { Settings } from "./settings.ts";
 import { type EngineOpener, openHintStore, openStore } from "./stores.ts";
 import { SyncMeter } from "./sync_meter.ts";
 import { lockOf } from "../../storage/journal/journal.ts";
@@ -219,7 +219,8 @@ function storeOptions(
 }
 
 function gossiperOptions(services: NodeServices): NodeParts["gossiper"] {
-  const { settings: { heartbeat }, journal, clocks, state, system } = services;
+  const { settings, journal, clocks, state, system } = services;
+  const heartbeat = { fanout: settings["heartbeat.fanout"], intervalMs: settings["heartbeat.interval"] };
   const { register: { addresses, gcRounds, trust }, facts: { nodeId: node, bootId } } = state;
   return {
     node,
@@ -264,7 +265,7 @@ function operatorOptions(
     member,
     directory,
     flags: settings.flags,
-    respCluster: settings.respCluster,
+    respCluster: settings["resp.port"] === undefined ? null : settings["resp.cluster"],
     conflicts,
     budget,
     requests: () => services.metrics.counts(),

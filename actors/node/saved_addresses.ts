@@ -9,7 +9,7 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import { encodeWhole, sentence, struct, u32 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import type { Settings } from "./options.ts";
+import type { Settings } from "./settings.ts";
 import type { Facts } from "../dynamo/gossip/facts.ts";
 
 const savedAddress = struct({ startNumber: u32, address: sentence });

@@ -6,7 +6,7 @@ import { writeAll } from "../../storage/engine/files.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { afterStep, hasTaken, MAX_SECRETS, type SecretStep, stepBefore } from "../messages/secrets.ts";
 import { writeFile } from "./directories.ts";
-import { secretProblem } from "./options.ts";
+import { secretProblem } from "./settings.ts";
 
 const NO_FILE = "this node has no secret file, so change its secret in the place from which it is started";
 

@@ -10,7 +10,7 @@ import type { NodeJournal } from "./node_journal.ts";
 import type { About, NodeFacts } from "../dynamo/gossip/facts.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { savedTrust } from "./trust_record.ts";
-import type { Settings } from "./options.ts";
+import type { Settings } from "./settings.ts";
 import type { NodeSystem, PortName } from "../messages/directory.ts";
 import type { Register } from "./registrar.ts";
 

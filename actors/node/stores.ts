@@ -117,7 +117,7 @@ async function openAndReport<T>(
   sizes: Readonly<Record<string, number>>,
   note: (engine: Engine) => Promise<T>,
 ): Promise<T & { readonly engine: Engine; readonly reclaimer: Reclaimer }> {
-  const { engine: name, sync, persist } = settings;
+  const { engine: name, "storage.sync": sync, "storage.persist": persist } = settings;
   const path = store === "data" ? settings.path : hintsDirectory(settings.path);
   const directory = storeDirectory(path, name);
   const environment = { ...env, disk: reserveDisk(syncs.disk, reserve, directory) };

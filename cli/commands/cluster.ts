@@ -1,6 +1,6 @@
 import { command, CommandError, type Context, EXIT } from "../common/command.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
-import { FIELDS } from "../common/config.ts";
+import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { defaulted, optional } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import {
@@ -38,7 +38,7 @@ export const cluster = command({
       "p",
     ),
     data: optional(kind.directory, "Keep data here, one directory per node"),
-    "log-level": defaulted(FIELDS["log.level"].kind, "info", "How much is logged"),
+    "log-level": defaulted(SETTINGS["log.level"].kind, "info", "How much is logged"),
   },
   async run(flags, context) {
     const { terminal } = context;

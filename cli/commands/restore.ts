@@ -2,7 +2,7 @@ import type { Restoration } from "../../actors/node/offline/restore.ts";
 import { describeMachine, replaceAt, restoreVotes, split } from "../../actors/admin/advice.ts";
 import { serverCommand, trialFlags } from "../../actors/admin/server_command.ts";
 import { command, CommandError, EXIT, JSON_FLAG, show } from "../common/command.ts";
-import { FIELDS } from "../common/config.ts";
+import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { toggled } from "../common/flags.ts";
 import { typed } from "../common/local_node.ts";
 import { counted, type Paint } from "../common/paint.ts";
@@ -85,7 +85,7 @@ function showRestoration({ manifest, damage, path, ring }: Restored, isTrial: bo
   const what = counted(keys, "key");
   const before = {
     port: split(address).port,
-    ...cluster !== FIELDS.cluster.absent!.value && { cluster },
+    ...cluster !== SETTINGS.cluster.byDefault && { cluster },
     "storage-engine": engine,
     ...Object.fromEntries(flags.map(({ name, value }) => [name, value])),
     "storage-path": path,

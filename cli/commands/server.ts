@@ -1,12 +1,12 @@
 import { JAEGER } from "../../net/http/trace_export.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
-import { hostProblem, respProblem, secretProblem } from "../../actors/node/options.ts";
+import { hostProblem, respProblem, secretProblem } from "../../actors/node/settings.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { formatAddress } from "../../storage/env/address.ts";
-import { command, CommandError, type Context, EXIT, given, type RunningNode } from "../common/command.ts";
+import { command, CommandError, type Context, EXIT, type RunningNode } from "../common/command.ts";
 import * as settings from "../common/config.ts";
 import { optional, toggled } from "../common/flags.ts";
-import { followKeys, type NodeKeys, nodeKeysFrom } from "../common/keys.ts";
+import { followKeys, secretsFrom } from "../common/keys.ts";
 import * as kind from "../common/kinds.ts";
 import { typed } from "../common/local_node.ts";
 
@@ -33,16 +33,20 @@ export const server = command({
     const say = (line: string) => terminal.err(`denamo server: ${line}\n`);
     const { config, warnings } = configure(flags, context);
     warnings.forEach(say);
-    const readKeys = () => nodeKeysFrom(terminal, config);
-    let keys: NodeKeys;
+    const readOptions = () => ({
+      secrets: secretsFrom(terminal, config["secret.path"]),
+      ...settings.nodeOptions(config, terminal),
+    });
+    let options: NodeOptions;
     try {
-      keys = readKeys();
+      options = readOptions();
     } catch (error) {
       throw new CommandError(error, EXIT.usage);
     }
-    const hasSecret = keys.secrets!.length > 0;
-    const problem = secretProblem(keys.secrets!) ?? hostProblem(config.host, config.advertise, hasSecret) ??
-      respProblem(keys) ??
+    const hasSecret = options.secrets!.length > 0;
+    const problem = secretProblem(options.secrets!) ??
+      hostProblem(config.host, config.advertise, hasSecret) ??
+      respProblem(options) ??
       await wrongDirectory(flags, config, context);
     if (problem !== null) throw new CommandError(problem, EXIT.usage);
     const others = otherAuthorities(terminal.variables());
@@ -55,10 +59,10 @@ export const server = command({
     };
 
     const { absolutePath } = await import("../../storage/env/real/process.ts");
-    const options = { ...nodeOptions(config), ...keys, flags: settings.changedFlags(config, absolutePath) };
+    const changed = settings.changedFlags(config, absolutePath);
     const input = flags["stop-with-input"] === true ? [terminal.readInput()] : [];
     const stopped = Promise.race([signalled, ...input]).then(() => {});
-    const started = context.startNode(options).catch(async (error) => {
+    const started = context.startNode({ ...options, flags: changed }).catch(async (error) => {
       await warnIfFounded();
       const { asRefusal } = await import("../../actors/node/offline/directory.ts");
       throw new CommandError(asRefusal(settings.dataDirectory(config), error));
@@ -68,7 +72,7 @@ export const server = command({
     if (!node) return await warnIfFounded();
     if (founds) say(FOUNDS);
     terminal.out(`denamo: serving on ${formatAddress(node.endpoint)}\n`);
-    const unfollow = followKeys(node, keys, readKeys, (await context.environment()).log);
+    const unfollow = followKeys(node, options, readOptions, (await context.environment()).log);
     const end = await Promise.race([stopped, node.terminated]);
     unfollow();
     if (!end) return await stopInTime(node, context);
@@ -165,31 +169,6 @@ async function wrongDirectory(
     `to start ${stopped.length === 1 ? "that node" : "the first of them"} at this port: ${start(first)}`,
     `to start a new, empty node: ${start(directory)}`,
   ].join("\n");
-}
-
-/** The configuration as `Node.start` expects it, without the secrets and the ports that have certificates. */
-function nodeOptions(config: settings.Config): NodeOptions {
-  const { host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts, memory } = config;
-  const { "quorum.n": n, "quorum.r": r, "quorum.w": w, "quorum.sloppy": sloppy } = config;
-  const sync = config["storage.sync"];
-  const endpoint = config["tracing.endpoint"];
-  return given({
-    ...{ host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts },
-    secretPath: config["secret.path"],
-    quorum: { n, r, w, sloppy },
-    heartbeat: { fanout: config["heartbeat.fanout"], interval: config["heartbeat.interval"] },
-    storage: given({
-      engine: config["storage.engine"],
-      path: settings.dataDirectory(config),
-      sync: typeof sync === "number" ? { intervalMs: sync } : sync,
-      persist: config["storage.persist"],
-      reserveBytes: config["storage.reserve"] * settings.MIB,
-    }),
-    memoryBytes: memory === undefined ? undefined : memory * settings.MIB,
-    tracing: endpoint === undefined ? undefined : { endpoint, sample: config["tracing.sample"] },
-    logLevel: config["log.level"],
-    logFormat: config["log.format"],
-  });
 }
 
 /** Resolves at the first signal to stop. A second signal ends the process at once. */

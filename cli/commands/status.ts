@@ -5,7 +5,7 @@ import type { BudgetStatus } from "../../actors/runtime/budget.ts";
 import { GC_EVERY_MS, GC_WAIT_MS } from "../../actors/dynamo/recovery/gc_rules.ts";
 import type { EngineStats } from "../../storage/engine/engine.ts";
 import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
-import { MIB } from "../common/config.ts";
+import { MIB } from "../../actors/node/settings_table.ts";
 import { optional, toggled } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo } from "../common/node_client.ts";

@@ -1,161 +1,34 @@
 /**
- * The configuration of a node, as one table.
+ * Reads the settings of a node (`actors/node/settings_table.ts`) from flags, variables and a file.
  *
- * Each row describes one field: its path in the file, the values that it accepts, its default and a line of help. The
- * field's command-line flag, environment variable and entry in the manual are derived from the row. For example,
- * `quorum.n` is also `--quorum-n` and `DENAMO_QUORUM_N`. Flags take precedence over variables, variables over the file,
- * and the file over the defaults. The configuration files of RLDB, another key-value store, are accepted, too.
+ * Flags take precedence over variables, variables over the file, and the file over the defaults. The configuration
+ * files of RLDB, another key-value store, are accepted, too.
  */
 
-import { CONFLICT_POLICIES } from "../../actors/dynamo/object/conflicts.ts";
+import type { NodeOptions } from "../../actors/node/options.ts";
+import { contradictions, defaultDirectory } from "../../actors/node/settings.ts";
+import {
+  nest,
+  type Setting,
+  type SettingPath,
+  SETTINGS,
+  switchOf,
+} from "../../actors/node/settings_table.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
-import { DEFAULT_ENGINE, ENGINES } from "../../storage/engine/engines.ts";
-import { reasonOf } from "./command.ts";
-import { defaulted, type Flag, type Flags, optional } from "./flags.ts";
+import { given, reasonOf } from "./command.ts";
+import type { Flags } from "./flags.ts";
 import * as kind from "./kinds.ts";
 import type { Terminal } from "./terminal.ts";
 import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 
-export const MIB = 1024 * 1024;
-
-/** Declares a setting that has no default value. The help text prints `shown` in place of a default. */
-function unset<T>(kind: kind.ValueKind<T>, shown: string, help: string): Flag<T | undefined> {
-  return { ...optional(kind, help), shown };
-}
-
-export const FIELDS = {
-  "port": defaulted(kind.integer(0, 65535, "PORT"), 3001, "Port of the node; 0 takes a free one", "p"),
-  "host": defaulted(kind.host, "127.0.0.1", "Address to listen on; any address but loopback needs a secret"),
-  "secret.path": unset(
-    kind.name("FILE"),
-    "none",
-    "File with the cluster's secret, made by denamo secret new (or the secret itself in DENAMO_SECRET)",
-  ),
-  "advertise": unset(kind.reachable, "host:port", "Address at which other nodes reach this one"),
-  "cluster": defaulted(kind.label(), "denamo", "Cluster name; a node refuses nodes with another name"),
-  "seeds": {
-    ...defaulted(
-      kind.list(kind.address),
-      [],
-      "Nodes of the cluster to join; the first in the list founds it, the others refuse writes until they have joined",
-    ),
-    shown: "none",
-  },
-  "zone": defaulted(
-    kind.label("ZONE"),
-    "default",
-    "Failure zone; replicas of a key go to different zones; a change needs denamo rebalance",
-  ),
-  "weight": defaulted(
-    kind.number(0.001, 1000),
-    1,
-    "Share of the partitions relative to other nodes; a change needs denamo rebalance",
-  ),
-  "partitions": defaulted(kind.integer(1, 16384), 256, "Partitions, fixed when the cluster is created"),
-  "quorum.n": defaulted(kind.integer(1, 16), 3, "Replicas of a key, fixed when the cluster is created"),
-  "quorum.r": defaulted(kind.integer(1, 16), 2, "Replicas that must answer a read"),
-  "quorum.w": defaulted(kind.integer(1, 16), 2, "Replicas that must acknowledge a write"),
-  "quorum.sloppy": defaulted(
-    kind.boolean,
-    true,
-    "Whether other nodes stand in for replicas that are down; a request can say otherwise",
-  ),
-  "conflicts": defaulted(
-    kind.choice(...CONFLICT_POLICIES),
-    "siblings",
-    "Whether concurrent writes are all kept, or only the last one; fixed when the cluster is created",
-  ),
-  "heartbeat.fanout": defaulted(kind.integer(1, 16), 2, "Number of nodes that get gossip at each heartbeat"),
-  "heartbeat.interval": defaulted(kind.integer(10, 60_000, "MS"), 500, "Milliseconds between heartbeats"),
-  "storage.engine": unset(kind.choice(...ENGINES), DEFAULT_ENGINE, "Storage engine; it cannot change later"),
-  "storage.path": unset(kind.directory, "./denamo-data/PORT", "Data directory"),
-  "storage.sync": defaulted(
-    kind.sync,
-    "always",
-    "When a write is synced to disk: before it is acknowledged, never, or within MS after it",
-  ),
-  "storage.persist": defaulted(
-    kind.boolean,
-    true,
-    "False keeps nothing on disk (memory engine only): after a restart the node is empty",
-  ),
-  "storage.reserve": defaulted(
-    kind.integer(0, 1_048_576, "MIB"),
-    LIMITS.reserveBytes / MIB,
-    "Mebibytes of disk space in reserve, so that the node can restart and vote when the disk is full; 0 for none",
-  ),
-  "memory": unset(
-    kind.integer(LIMITS.minMemoryBytes / MIB, LIMITS.maxMemoryBytes / MIB, "MIB"),
-    "by the machine",
-    "Mebibytes for the whole node; by default half of the machine's memory, at most 1024",
-  ),
-  "resp.port": unset(kind.port, "off", "Port for Redis clients"),
-  "resp.host": defaulted(
-    kind.host,
-    "127.0.0.1",
-    "Address to listen on for Redis clients; any address but loopback needs a secret, users and a certificate",
-  ),
-  "resp.plaintext": defaulted(
-    kind.boolean,
-    false,
-    "Whether Redis clients on other machines may connect without TLS, which exposes their passwords",
-  ),
-  "resp.ordered": defaulted(
-    kind.boolean,
-    false,
-    "Whether a Redis pipeline keeps its order among all keys, not only within a {tag}; this is slower",
-  ),
-  "resp.cluster": defaulted(
-    kind.boolean,
-    false,
-    "Whether the Redis port serves Cluster clients, and no others; the same at all members",
-  ),
-  "http.port": unset(
-    kind.port,
-    "off",
-    "Port for HTTP: the dashboard, the API, and /healthz, /readyz and /metrics for monitoring",
-  ),
-  "http.host": defaulted(
-    kind.host,
-    "127.0.0.1",
-    "Address to listen on for HTTP; everybody who can reach it can read the metrics",
-  ),
-  "http.url": unset(
-    kind.name("URL"),
-    "none",
-    "Address at which browsers reach the HTTP port through a proxy",
-  ),
-  "http.certificate": unset(
-    kind.name("FILE"),
-    "none",
-    "Certificate for HTTPS, and for TLS at the Redis port (PEM)",
-  ),
-  "http.key": unset(kind.name("FILE"), "none", "Its private key (PEM)"),
-  "http.authority": unset(
-    kind.name("FILE"),
-    "none",
-    "Clients need a certificate by this authority to read the metrics (PEM)",
-  ),
-  "tracing.endpoint": unset(
-    kind.http,
-    "none",
-    "Where traces of requests are sent (OTLP over HTTP); for Jaeger on this machine: --tracing-jaeger",
-  ),
-  "tracing.sample": defaulted(kind.number(0, 1), 1, "Share of requests traced, at most 100 a second"),
-  "log.level": defaulted(kind.choice("debug", "info", "warn", "error", "silent"), "info", "What is logged"),
-  "log.format": defaulted(kind.choice("text", "json"), "text", "How log lines look on standard error"),
-} satisfies Flags;
-
-export type FieldPath = keyof typeof FIELDS;
-
 export type Config = {
-  readonly [P in FieldPath]: (typeof FIELDS)[P] extends Flag<infer T> ? T : never;
+  readonly [P in SettingPath]: (typeof SETTINGS)[P] extends Setting<infer T, unknown, infer D> ? T | D
+    : never;
 };
 
 /** The settings from a single source: flags, environment variables or the config file. Any field may be missing. */
-export type PartialConfig = { readonly [P in FieldPath]?: Config[P] | undefined };
+export type PartialConfig = { readonly [P in SettingPath]?: Config[P] | undefined };
 
 /** Fields that are accepted but ignored, so that config files of RLDB (another key-value store) also work here. */
 const RLDB_ONLY = new Map<string, kind.ValueKind<unknown>>([
@@ -163,30 +36,30 @@ const RLDB_ONLY = new Map<string, kind.ValueKind<unknown>>([
   ["partitioning_scheme", kind.choice("consistent_hashing")],
 ]);
 
-const PATHS = Object.keys(FIELDS) as FieldPath[];
+const PATHS = Object.keys(SETTINGS) as SettingPath[];
 const GROUPS = new Set(PATHS.filter((path) => path.includes(".")).map((path) => path.split(".")[0]!));
 /** The known names of fields and groups. If a name is unknown, the error message suggests one of these. */
 const KNOWN = [...PATHS, ...GROUPS];
 
 /** The name of a field's flag: `heartbeat-interval` for `heartbeat.interval`. */
-export function flagName(path: FieldPath): string {
+export function flagName(path: SettingPath): string {
   return path.replace(".", "-");
 }
 
 /** The name of a field's variable: `DENAMO_HEARTBEAT_INTERVAL` for `heartbeat.interval`. */
-export function variableName(path: FieldPath): string {
+export function variableName(path: SettingPath): string {
   return `DENAMO_${path.replace(".", "_").toUpperCase()}`;
 }
 
 /** The flags of `denamo server`. A default value would override the environment and config file, so none has one. */
 export function configFlags(): Flags {
   const absent = { value: undefined };
-  return Object.fromEntries(PATHS.map((path) => [flagName(path), { ...FIELDS[path], absent }]));
+  return Object.fromEntries(PATHS.map((path) => [flagName(path), { ...SETTINGS[path], absent }]));
 }
 
 export function readFlags(values: Readonly<Record<string, unknown>>): PartialConfig {
-  const given = PATHS.filter((path) => values[flagName(path)] !== undefined);
-  return Object.fromEntries(given.map((path) => [path, values[flagName(path)]])) as PartialConfig;
+  const paths = PATHS.filter((path) => values[flagName(path)] !== undefined);
+  return Object.fromEntries(paths.map((path) => [path, values[flagName(path)]])) as PartialConfig;
 }
 
 /** Returns the given flags of `denamo server` as text for a shell. There is a space before each flag. */
@@ -207,11 +80,11 @@ export function asTyped(values: Readonly<Record<string, unknown>>): string {
  */
 export function changedFlags(config: Config, absolute: (path: string) => string): Record<string, string> {
   const changed = PATHS.filter((path) =>
-    !path.startsWith("tracing.") && String(config[path]) !== String(FIELDS[path].absent!.value)
+    !path.startsWith("tracing.") && String(config[path]) !== String(SETTINGS[path].byDefault)
   );
   return Object.fromEntries(changed.map((path) => {
     const text = String(config[path]);
-    const isPath = ["FILE", kind.directory.placeholder].includes(FIELDS[path].kind.placeholder);
+    const isPath = ["FILE", kind.directory.placeholder].includes(SETTINGS[path].kind.placeholder);
     return [flagName(path), isPath ? absolute(text) : text];
   }));
 }
@@ -258,7 +131,7 @@ export function readVariables(variables: Readonly<Record<string, string>>) {
     } else if (path === undefined) {
       if (!VARIABLES.includes(name)) problems.push(`${name}: unknown variable${didYouMean(name, VARIABLES)}`);
     } else if (text !== "") {
-      const { kind } = FIELDS[path];
+      const { kind } = SETTINGS[path];
       values[path] = kind.fromText(text);
       if (values[path] === undefined) problems.push(`${name}: expected ${kind.expected}, not "${text}"`);
     }
@@ -281,8 +154,8 @@ export function readFile(source: string): { values: PartialConfig; problems: rea
   const problems = repeated === null ? [] : [`${repeated}: given twice`];
   const read = (path: string, value: unknown) => {
     if (Object.hasOwn(values, path)) return void problems.push(`${path}: given twice`);
-    const isField = Object.hasOwn(FIELDS, path);
-    const kind = isField ? FIELDS[path as FieldPath].kind : RLDB_ONLY.get(path);
+    const isField = Object.hasOwn(SETTINGS, path);
+    const kind = isField ? SETTINGS[path as SettingPath].kind : RLDB_ONLY.get(path);
     if (kind === undefined) return void problems.push(`${path}: unknown field${didYouMean(path, KNOWN)}`);
     const parsed = kind.fromJson(value);
     if (parsed === undefined) problems.push(`${path}: expected ${kind.expected}, not ${shown(value)}`);
@@ -330,46 +203,46 @@ export function resolve(...sources: readonly PartialConfig[]) {
   const merged: Record<string, unknown> = {};
   for (const path of PATHS) {
     const source = sources.find((source) => source[path] !== undefined);
-    merged[path] = source ? source[path] : FIELDS[path].absent!.value;
+    merged[path] = source ? source[path] : SETTINGS[path].byDefault;
   }
   const config = merged as Config;
-  const problems: string[] = [];
-  for (const part of ["r", "w"] as const) {
-    const count = config[`quorum.${part}`];
-    if (count > config["quorum.n"]) {
-      problems.push(`quorum.${part}: expected at most quorum.n, ${config["quorum.n"]}, not ${count}`);
-    }
-  }
-  const engine = config["storage.engine"];
-  if (!config["storage.persist"] && engine !== undefined && engine !== "memory") {
-    problems.push(`storage.persist: persist: false needs the engine memory, not ${engine}`);
-  }
-  return { config, problems };
+  return { config, problems: contradictions(config) };
 }
 
-/** The field that switches a group of fields on. */
-const SWITCHES: Readonly<Record<string, FieldPath>> = {
-  http: "http.port",
-  resp: "resp.port",
-  tracing: "tracing.endpoint",
-};
+/** Whether the group of this path is switched on, or has no switch. */
+function isOn(config: Config, path: string): boolean {
+  const needed = switchOf(path);
+  return needed === undefined || config[needed] !== undefined;
+}
 
 /** Returns a problem for each field that has no effect, because its group is not switched on. */
 export function idleFields(config: Config): string[] {
   return PATHS.flatMap((path) => {
-    const needed = SWITCHES[path.split(".")[0]!];
-    if (needed === undefined || config[needed] !== undefined) return [];
+    if (isOn(config, path)) return [];
     // The Redis port uses the certificate of the HTTP port.
     const isShared = (path === "http.certificate" || path === "http.key") &&
       config["resp.port"] !== undefined;
-    const isDefault = config[path] === FIELDS[path].absent!.value;
-    return isShared || isDefault ? [] : [`${path}: has no effect without ${needed}`];
+    const isDefault = config[path] === SETTINGS[path].byDefault;
+    return isShared || isDefault ? [] : [`${path}: has no effect without ${switchOf(path)}`];
   });
 }
 
-/** Returns the node's data directory. By default it is named after the port, so each node on a machine has its own. */
 export function dataDirectory(config: Config): string {
-  return config["storage.path"] ?? `./denamo-data/${config.port}`;
+  return config["storage.path"] ?? defaultDirectory(config.port);
+}
+
+/** The configuration as `Node.start` expects it. Throws if a file is unreadable, or other users can read a key. */
+export function nodeOptions(config: Config, terminal: Terminal): NodeOptions {
+  const values = { ...config, "storage.path": dataDirectory(config) };
+  const entries = PATHS.filter((path) => values[path] !== undefined).map((path): [string, unknown] => {
+    const { option = path, file, toOption }: Setting = SETTINGS[path];
+    if (file === undefined) return [option, toOption(values[path])];
+    return [option, terminal[file === "secret" ? "readSecret" : "readFile"](String(values[path]))];
+  });
+  const all = nest(entries, (members) => members) as Required<NodeOptions>;
+  const { certificate, key } = all.http!; // the Redis port uses them even without an HTTP port
+  const options = Object.entries({ ...all, resp: given({ ...all.resp, certificate, key }) });
+  return Object.fromEntries(options.filter(([name]) => isOn(config, name)));
 }
 
 function isRecord(value: unknown): value is Record<string, unknown> {

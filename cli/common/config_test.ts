@@ -1,23 +1,15 @@
 import fc from "fast-check";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import denoJson from "../../deno.json" with { type: "json" };
-import {
-  type FieldPath,
-  FIELDS,
-  flagName,
-  readFile,
-  readVariables,
-  resolve,
-  variableName,
-} from "./config.ts";
+import { type SettingPath, SETTINGS } from "../../actors/node/settings_table.ts";
+import { CliWorld } from "../testing/world.ts";
+import { flagName, readFile, readVariables, resolve, variableName } from "./config.ts";
 import { checkMember, type Member } from "../../actors/dynamo/ring/ring.ts";
 import { VERSION } from "../../net/server/node.ts";
 import * as config from "./config.ts";
 import { parseFlags } from "./flags.ts";
 import { PERMISSIONS, V8_FLAGS } from "./local_node.ts";
 import { decodeText } from "./terminal.ts";
-
-const KEY_FILES = ["secret.path", "http.certificate", "http.key", "http.authority"];
 
 const RLDB = `{"port":3001,"quorum":{"n":3,"r":2,"w":2},"heartbeat":{"fanout":2,"interval":500}}`;
 
@@ -41,16 +33,14 @@ Deno.test("config: the configuration files of RLDB, denamo's predecessor, are ac
   }
 });
 
-Deno.test("config: the sample files are valid, and full.json has all settings except key and certificate paths", () => {
-  for (const name of ["node_1", "node_2", "node_3", "member_1", "member_2", "member_3", "full"]) {
+Deno.test("config: the sample files are valid", () => {
+  for (const name of ["node_1", "node_2", "node_3", "member_1", "member_2", "member_3"]) {
     const source = Deno.readTextFileSync(new URL(`../conf/${name}.json`, import.meta.url));
     const { values, problems } = readFile(source);
     assertEquals(problems, []);
     assertEquals(resolve(values).problems, []);
     // RLDB's files have no seeds. Our own have three, so that a node finds its cluster.
     assertEquals(values.seeds?.length, name.startsWith("node_") ? undefined : 3);
-    if (name !== "full") continue;
-    assertEquals(Object.keys(values), Object.keys(FIELDS).filter((path) => !KEY_FILES.includes(path)));
   }
 });
 
@@ -67,7 +57,7 @@ Deno.test("config: every problem in a file is reported with the path of its fiel
     [`{"quorom":{"n":3}}`, ["quorom: unknown field; did you mean quorum?"]],
     [`{"storage":{"engin":"memory"}}`, ["storage.engin: unknown field; did you mean storage.engine?"]],
     [`{"storage":{"engine":"rocks"}}`, [
-      `storage.engine: expected ${FIELDS["storage.engine"].kind.expected}, not "rocks"`,
+      `storage.engine: expected ${SETTINGS["storage.engine"].kind.expected}, not "rocks"`,
     ]],
     [`{"seeds":["127.0.0.1"]}`, [`seeds: expected a list of host:port, not ["127.0.0.1"]`]],
     [`{"storage_engine":"on_disk"}`, [`storage_engine: expected "in_memory", not "on_disk"`]],
@@ -88,7 +78,7 @@ Deno.test("config: every problem in a file is reported with the path of its fiel
 Deno.test("config: no JSON text makes the reader throw, or changes a prototype", () => {
   fc.assert(fc.property(fc.json({ maxDepth: 3 }), (source) => {
     const { problems, values } = readFile(source);
-    assert(problems.length > 0 || Object.keys(values).every((path) => path in FIELDS));
+    assert(problems.length > 0 || Object.keys(values).every((path) => path in SETTINGS));
   }));
   assertEquals(({} as Record<string, unknown>)["port"], undefined);
 });
@@ -109,8 +99,8 @@ Deno.test("config: flags beat variables, which beat the file, which beats defaul
   }));
 });
 
-Deno.test("config: a setting has the same value whether it is given as a flag, as a variable or in a file", () => {
-  const samples: { [P in FieldPath]: [json: unknown, text: string] } = {
+Deno.test("config: a setting has the same value whether it is given as a flag, as a variable or in a file, and it reaches the node", () => {
+  const samples: { [P in SettingPath]?: [json: unknown, text: string] } = {
     "port": [4001, "4001"],
     "host": ["localhost", "localhost"],
     "advertise": ["db1:3001", "db1:3001"],
@@ -156,20 +146,42 @@ Deno.test("config: a setting has the same value whether it is given as a flag, a
     else file[group!] = { ...(file[group!] as Record<string, unknown> | undefined), [name]: json };
   }
   const fromFile = readFile(JSON.stringify(file));
-  const paths = Object.keys(samples) as FieldPath[];
-  const byVariable = Object.fromEntries(paths.map((path) => [variableName(path), samples[path][1]]));
+  const paths = Object.keys(samples) as SettingPath[];
+  const byVariable = Object.fromEntries(paths.map((path) => [variableName(path), samples[path]![1]]));
   const fromVariables = readVariables(byVariable);
-  const line = paths.flatMap((path) => [`--${flagName(path)}`, samples[path][1]]);
+  const line = paths.flatMap((path) => [`--${flagName(path)}`, samples[path]![1]]);
   const parsed = parseFlags(line, config.configFlags());
   assert(parsed.ok);
   assertEquals([...fromFile.problems, ...fromVariables.problems], []);
   assertEquals(fromVariables.values, fromFile.values);
   assertEquals(config.readFlags(parsed.values), fromFile.values);
   assertEquals(resolve(fromFile.values).problems, []);
+
+  const world = new CliWorld({ files: { "node.pem": "C", "node.key": "K", "tools.pem": "A" } });
+  const { secret: _secret, log: _log, memory: _memory, ...same } = file;
+  const options = config.nodeOptions(fromFile.values as config.Config, world);
+  assertEquals<unknown>(options, {
+    ...same,
+    ...{ secretPath: "/run/secret", logLevel: "debug", logFormat: "json", memoryBytes: 400 << 20 },
+    storage: {
+      engine: "memory",
+      path: "/data",
+      sync: { intervalMs: 50 },
+      persist: false,
+      reserveBytes: 8 << 20,
+    },
+    resp: { ...same["resp"]!, certificate: "C", key: "K" },
+    http: { ...same["http"]!, certificate: "C", key: "K", authority: "A" },
+  });
+  const { http, resp } = config.nodeOptions(
+    { ...fromFile.values as config.Config, "http.port": undefined },
+    world,
+  );
+  assertEquals([http, resp], [undefined, options.resp]);
 });
 
 Deno.test("config: invalid zones, cluster names, weights and addresses are refused, wherever they are given", () => {
-  const cases: [path: FieldPath, good: unknown[], bad: unknown[]][] = [
+  const cases: [path: SettingPath, good: unknown[], bad: unknown[]][] = [
     ["zone", ["a", "é".repeat(128), "a b"], ["", "é".repeat(128) + "x", "a\nb", "a\x00", "\x9b", "\ud800"]],
     ["cluster", ["a".repeat(256)], ["a".repeat(257), "\t", ""]],
     ["weight", [0.001, 1, 2.5, 1000], [0, 0.0009, 1000.5, 1001, -1, "x"]],
@@ -295,7 +307,7 @@ Deno.test("config: R and W cannot be larger than N", () => {
 /** The manual's table of settings, laid out as `deno fmt` does it. */
 function settingsTable(): string {
   const head = ["field", "value", "default", "what it is"];
-  const rows = Object.entries(FIELDS).map(([path, { kind, shown, help }]) =>
+  const rows = Object.entries(SETTINGS).map(([path, { kind, shown, help }]) =>
     [`\`${path}\``, kind.expected, `${shown}`, help].map((cell) => cell.replaceAll("|", "\\|"))
   );
   const widths = head.map((_, column) => Math.max(...[head, ...rows].map((row) => row[column]!.length)));

@@ -11,8 +11,8 @@ import type { ConnectOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
-import { CommandError, EXIT, given, reasonOf, type RunningNode } from "./command.ts";
-import { bareText, commandSettings, type Config, SECRET_VARIABLE, USER_VARIABLE } from "./config.ts";
+import { CommandError, EXIT, reasonOf, type RunningNode } from "./command.ts";
+import { bareText, commandSettings, SECRET_VARIABLE, USER_VARIABLE } from "./config.ts";
 import { NOT_ASKED } from "./node_client.ts";
 import type { Terminal } from "./terminal.ts";
 
@@ -78,34 +78,6 @@ function readUser(content: string, source: string): ConnectOptions {
     // Do not include the parser's error message: it may show a part of the password.
     throw new Error(`${source}: expected a file that "denamo user add" has written`);
   }
-}
-
-/** Read the node's secrets and certificates. Throws if a file is unreadable, or other users can read a secret. */
-export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
-  const secrets = secretsFrom(terminal, config["secret.path"]);
-  const { "http.port": httpPort, "resp.port": respPort } = config;
-  if (httpPort === undefined && respPort === undefined) return { secrets };
-  const { "http.certificate": certificate, "http.key": key, "http.authority": authority } = config;
-  const files = {
-    certificate: certificate && terminal.readFile(certificate),
-    key: key && terminal.readSecret(key),
-  };
-  const http = httpPort === undefined ? undefined : given({
-    port: httpPort,
-    host: config["http.host"],
-    url: config["http.url"],
-    ...files,
-    authority: authority && terminal.readFile(authority),
-  });
-  const resp = respPort === undefined ? undefined : given({
-    port: respPort,
-    host: config["resp.host"],
-    plaintext: config["resp.plaintext"],
-    ordered: config["resp.ordered"],
-    cluster: config["resp.cluster"],
-    ...files,
-  });
-  return given({ secrets, http, resp });
 }
 
 /**

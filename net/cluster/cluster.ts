@@ -19,7 +19,7 @@ import { LEFT, Node, type NodeOptions, REMOVED } from "../server/node.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import { Machine, SIMULATED_PATH } from "./machine.ts";
 import { Nemesis, type Trouble } from "./nemesis.ts";
-import { resolveSettings } from "../../actors/node/options.ts";
+import { resolveSettings } from "../../actors/node/settings.ts";
 import { storeDirectory } from "../../storage/engine/engines.ts";
 import { Recovery } from "./recovery.ts";
 

@@ -1,10 +1,14 @@
 import { formatAddress, isLoopback, parseAddress } from "../../storage/env/address.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
+import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { readPublicUrl } from "./proxy.ts";
 
 /** Returns the address of the HTTP port if other machines can use it without encryption; otherwise null. */
 export function openHttpOf(http: HttpOptions | undefined): string | null {
-  if (http === undefined || http.certificate !== undefined || isLoopback(http.host ?? "127.0.0.1")) {
+  if (
+    http === undefined || http.certificate !== undefined ||
+    isLoopback(http.host ?? SETTINGS["http.host"].byDefault)
+  ) {
     return null;
   }
   return formatAddress({ host: http.host!, port: http.port });
@@ -12,7 +16,7 @@ export function openHttpOf(http: HttpOptions | undefined): string | null {
 
 /** Returns the address of the dashboard. `own` is the address at which others reach this node. */
 export function dashboardOf(
-  { host = "127.0.0.1", port, certificate, url }: HttpOptions,
+  { host = SETTINGS["http.host"].byDefault, port, certificate, url }: HttpOptions,
   own: string,
 ): string {
   if (url !== undefined) return readPublicUrl(url).href;

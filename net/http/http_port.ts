@@ -33,6 +33,7 @@ import type { CertificateStatus } from "../../actors/messages/operator_protocol.
 import { secureOptions } from "./http_options.ts";
 import { listCertificates, validateCertificate } from "../sockets/certificates.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
+import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest } from "./http_message.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
 import { Stranger } from "./strangers.ts";
@@ -141,7 +142,7 @@ export class HttpPort {
 
   static async open(options: HttpOptions, log: Log, limits = REQUEST_LIMITS): Promise<HttpPort> {
     validateCertificate(options);
-    const { port, host = "127.0.0.1" } = options;
+    const { port, host = SETTINGS["http.host"].byDefault } = options;
     const opened = new HttpPort(options, log, limits);
     const server = opened.#server.listen(port, host);
     await once(server, "listening").catch((error) => {

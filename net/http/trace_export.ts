@@ -36,11 +36,7 @@ export class TraceExport {
   #dropped = 0;
 
   constructor(readonly options: TraceExportOptions) {
-    const url = URL.parse(options.endpoint);
-    if (url?.protocol !== "http:" && url?.protocol !== "https:") {
-      throw new RangeError(`tracing.endpoint: expected http[s]://HOST:PORT/PATH, got ${options.endpoint}`);
-    }
-    this.#url = url;
+    this.#url = new URL(options.endpoint);
     options.tracer.onSpan = (span) => this.#take(span);
   }
 

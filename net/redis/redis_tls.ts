@@ -2,6 +2,7 @@
 
 import { createSecureContext, type SecureContext } from "node:tls";
 import type { NodeOptions, RespOptions } from "../../actors/node/options.ts";
+import { SETTINGS } from "../../actors/node/settings_table.ts";
 import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
 import { isLoopback } from "../../storage/env/address.ts";
 import type { Connection } from "../../storage/env/environment.ts";
@@ -26,7 +27,9 @@ export class RedisTls {
   /** Returns null if the node has no Redis port, or no certificate. Throws a `RangeError` if a file is invalid. */
   static of(options: Pick<NodeOptions, "resp" | "http">): RedisTls | null {
     const files = filesOf(options);
-    return options.resp && files ? new RedisTls(files, options.resp.plaintext ?? false) : null;
+    return options.resp && files
+      ? new RedisTls(files, options.resp.plaintext ?? SETTINGS["resp.plaintext"].byDefault)
+      : null;
   }
 
   /** Use another certificate for new connections. Does nothing if `options` has none. */

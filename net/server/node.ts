@@ -9,7 +9,6 @@ import { nodeTree } from "../../actors/node/tree.ts";
 import { CountedLog } from "../../storage/env/counted_log.ts";
 import type { Endpoint, Environment } from "../../storage/env/environment.ts";
 import { absolutePath, machineMemoryBytes, realEnvironment } from "../sockets/real_environment.ts";
-import type { Tracer } from "../../actors/runtime/tracing.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
 import { refuseSecondProcess } from "../../actors/node/saved_addresses.ts";
 import { openHttpOf } from "../http/http_options.ts";
@@ -25,7 +24,8 @@ import { DRAIN_MS } from "../../actors/messages/timeouts.ts";
 import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { drain } from "../../actors/node/drain.ts";
 import { LEFT, type NodeState, REMOVED } from "../../actors/node/state.ts";
-import { type NodeOptions, resolveSettings, secretProblem } from "../../actors/node/options.ts";
+import type { NodeOptions } from "../../actors/node/options.ts";
+import { resolveSettings, secretProblem } from "../../actors/node/settings.ts";
 import { createParts, createServices, type NodeServices, VERSION } from "../../actors/node/parts.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { renew, secured, secureNetworkOf } from "../wire/secured.ts";
@@ -104,7 +104,7 @@ export class Node implements AsyncDisposable {
       secretPath: given.secretPath && absolutePath(given.secretPath),
     };
     const node = options.advertise ?? `${settings.host}:${settings.port}`;
-    const world = environment ?? realEnvironment({ ...options, node });
+    const world = environment ?? realEnvironment({ ...options, logLevel: settings["log.level"], node });
     const problem = backupProblem(world.disk, settings.path);
     if (problem !== null) throw new Error(problem);
     const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
@@ -113,7 +113,7 @@ export class Node implements AsyncDisposable {
     const taken = advertise === undefined ? null : await whyAddressIsTaken(env, advertise);
     const socket = await listen(env.network, { host: settings.host, port: settings.port });
     let journal: NodeJournal | null = null;
-    const reserve = new Reserve(env, settings.path, settings.reserveBytes);
+    const reserve = new Reserve(env, settings.path, settings["storage.reserve"]);
     try {
       // A port that is in use is reported first. This check comes before the data directory is created.
       if (taken !== null) throw new Error(taken);
@@ -203,7 +203,10 @@ async function serve(
 ): Promise<Ports> {
   const { settings, env, budget, state, tracer, system } = services;
   const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
-  const traces = tracing === undefined ? null : createTraceExport(tracing, env, tracer);
+  const traces = tracing === undefined
+    ? null
+    : new TraceExport({ endpoint: tracing.endpoint, tracer, environment: env });
+  if (traces !== null) tracer.sample = settings["tracing.sample"];
   const openHttp = openHttpOf(httpOptions);
   const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
   if (http !== null) {
@@ -224,14 +227,4 @@ async function serve(
     memoryMiB: Math.round(settings.memoryBytes / 2 ** 20),
   });
   return ports;
-}
-
-function createTraceExport(
-  { endpoint, sample = 1 }: NonNullable<NodeOptions["tracing"]>,
-  environment: Environment,
-  tracer: Tracer,
-): TraceExport {
-  if (!(sample >= 0 && sample <= 1)) throw new RangeError(`tracing.sample: ${sample} is not between 0 and 1`);
-  tracer.sample = sample;
-  return new TraceExport({ endpoint, tracer, environment });
 }

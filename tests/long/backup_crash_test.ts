@@ -22,7 +22,7 @@ import { missingFrom, readManifest } from "../../actors/node/backup_manifest.ts"
 import { copyFiles, filesBelow, removeTree } from "../../actors/node/directories.ts";
 import { loadOrCreateRing, loadVote, openJournal } from "../../actors/node/data_directory.ts";
 import { backupProblem } from "../../actors/node/occupied.ts";
-import { resolveSettings, type Settings } from "../../actors/node/options.ts";
+import { resolveSettings, type Settings } from "../../actors/node/settings.ts";
 import { DirectoryError } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";
 import { verifyDirectory } from "../../actors/node/offline/inspect.ts";

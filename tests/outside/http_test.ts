@@ -134,7 +134,12 @@ Deno.test("HTTP: a node does not start if its TLS certificate, its key or the ce
   const authority = await newAuthority();
   const [one, other] = [await signedBy(authority, ["a"], 1), await signedBy(authority, ["b"], 1)];
   const start = (http: Omit<HttpOptions, "port">) =>
-    Node.start({ port: 0, http: { port: 0, ...http }, logLevel: "silent", storage: { path: scratch.path } });
+    Node.start({
+      port: 0,
+      http: { port: freePorts(1)[0]!, ...http },
+      logLevel: "silent",
+      storage: { path: scratch.path },
+    });
   for (
     const [http, problem] of [
       [{ ...one, certificate: "hello" }, "http.certificate is not a valid certificate in PEM format"],

@@ -207,8 +207,8 @@ export function checkMember(member: Member): string | null {
 }
 
 /** The limits of a member's weight. A weight outside them is probably a typing error. */
-const MIN_WEIGHT = 0.001;
-const MAX_WEIGHT = 1000;
+export const MIN_WEIGHT = 0.001;
+export const MAX_WEIGHT = 1000;
 
 function checkMembers({ members, removed }: Ring): string | null {
   for (const member of members) {

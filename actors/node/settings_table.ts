@@ -1,0 +1,316 @@
+/**
+ * The settings of a node, as one table.
+ *
+ * A row gives the values that a setting accepts, its default and its help. `quorum.n` is the flag `--quorum-n`, the
+ * variable `DENAMO_QUORUM_N`, a field of the configuration file (`cli/common/config.ts`), and an option of `Node.start`
+ * (`settings.ts`). A published type must be written out, so a test generates `options.ts` from the rows. Another test
+ * generates the manual's table.
+ */
+
+import type { SyncPolicy } from "../../storage/engine/engine.ts";
+import { DEFAULT_ENGINE, ENGINES } from "../../storage/engine/engines.ts";
+import { DEFAULT_PORT } from "../../storage/env/address.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import * as kind from "../../storage/util/value_kinds.ts";
+import { CONFLICT_POLICIES } from "../dynamo/object/conflicts.ts";
+import { MAX_WEIGHT, MIN_WEIGHT } from "../dynamo/ring/ring.ts";
+
+export const MIB = 1024 * 1024;
+
+/** The values that a program may pass as an option. */
+export type OptionKind<T> = Pick<kind.ValueKind<T>, "expected" | "type" | "fromJson">;
+
+/** A row of the table. People type a `T`, and programs pass an `O`. `D` is undefined if there is no default. */
+export interface Setting<T = unknown, O = unknown, D = unknown> {
+  readonly kind: kind.ValueKind<T>;
+  readonly optionKind: OptionKind<O>;
+  toOption(value: T): O;
+  readonly byDefault: D;
+  /** The text that help shows as the default. */
+  readonly shown: string;
+  readonly help: string;
+  /** The letter of the short flag. */
+  readonly short?: string;
+  /** The path in `NodeOptions`, if it is not the path of the row. */
+  readonly option?: string;
+  /** The comment in `NodeOptions`, if `help` does not suit programs. */
+  readonly doc?: string;
+  /** People name a file, and programs pass its text. A secret file is refused if other users can read it. */
+  readonly file?: "public" | "secret";
+}
+
+/** A kind of value. It has the further fields if programs pass the value in another form than people type it. */
+type SettingKind<T, O> = kind.ValueKind<T> & Partial<Pick<Setting<T, O>, "optionKind" | "toOption">>;
+type Extras = Partial<Pick<Setting, "shown" | "short" | "option" | "doc" | "file">>;
+
+function defaulted<T, O = T>(
+  kind: SettingKind<T, O>,
+  byDefault: NoInfer<T>,
+  help: string,
+  extras?: Extras,
+): Setting<T, O, T> {
+  return { ...unset(kind, String(byDefault), help, extras), byDefault };
+}
+
+function unset<T, O = T>(
+  kind: SettingKind<T, O>,
+  shown: string,
+  help: string,
+  extras?: Extras,
+): Setting<T, O, undefined> {
+  const { optionKind = kind as OptionKind<O>, toOption = (value: unknown) => value as O } = kind;
+  return { kind, optionKind, toOption, byDefault: undefined, shown, help, ...extras };
+}
+
+/** A size, which people type in mebibytes and programs pass in bytes. */
+function size(minBytes: number, maxBytes: number): SettingKind<number, number> {
+  return {
+    ...kind.integer(minBytes / MIB, maxBytes / MIB, "MIB"),
+    optionKind: {
+      ...kind.integer(minBytes, maxBytes),
+      expected: `a number of bytes from ${minBytes / MIB} to ${maxBytes / MIB} MiB`,
+    },
+    toOption: (mebibytes) => mebibytes * MIB,
+  };
+}
+
+const sync: SettingKind<"always" | "never" | number, SyncPolicy> = {
+  ...kind.sync,
+  optionKind: {
+    expected: `${kind.sync.expected} as { intervalMs }`,
+    type: '"always" | "never" | { readonly intervalMs: number }',
+    fromJson(value) {
+      if (value === "always" || value === "never") return value;
+      const { intervalMs, ...others } = Object(value);
+      const isValid = typeof kind.sync.fromJson(intervalMs) === "number" && Object.keys(others).length === 0;
+      return isValid ? { intervalMs } : undefined;
+    },
+  },
+  toOption: (value) => typeof value === "number" ? { intervalMs: value } : value,
+};
+
+const pem = { ...kind.name("FILE"), optionKind: { ...kind.text(), expected: "the text of a PEM file" } };
+const replicas = kind.integer(1, LIMITS.replicas);
+
+export const SETTINGS = {
+  "port": defaulted(kind.integer(0, 65535, "PORT"), DEFAULT_PORT, "Port of the node; 0 takes a free one", {
+    short: "p",
+  }),
+  "host": defaulted(kind.host, "127.0.0.1", "Address to listen on; any address but loopback needs a secret"),
+  "secret.path": unset(
+    kind.name("FILE"),
+    "none",
+    "File with the cluster's secret, made by denamo secret new (or the secret itself in DENAMO_SECRET)",
+    {
+      option: "secretPath",
+      doc: "The file from which `secrets` were read. `denamo secret add`, `use` and `finish` need it. They " +
+        "replace it, and wait until the program passes its new contents to `Node.renew`",
+    },
+  ),
+  "advertise": unset(kind.reachable, "host:port", "Address at which other nodes reach this one", {
+    doc: "Address at which clients and other nodes reach this one; by default `host` and `port`",
+  }),
+  "cluster": defaulted(kind.label(), "denamo", "Cluster name; a node refuses nodes with another name"),
+  "seeds": defaulted(
+    kind.list(kind.address),
+    [],
+    "Nodes of the cluster to join; the first in the list founds it, the others refuse writes until they have joined",
+    { shown: "none" },
+  ),
+  "zone": defaulted(
+    kind.label("ZONE"),
+    "default",
+    "Failure zone; replicas of a key go to different zones; a change needs denamo rebalance",
+  ),
+  "weight": defaulted(
+    kind.number(MIN_WEIGHT, MAX_WEIGHT),
+    1,
+    "Share of the partitions relative to other nodes; a change needs denamo rebalance",
+  ),
+  "partitions": defaulted(
+    kind.integer(1, LIMITS.partitions),
+    256,
+    "Partitions, fixed when the cluster is created",
+  ),
+  "quorum.n": defaulted(replicas, 3, "Replicas of a key, fixed when the cluster is created"),
+  "quorum.r": defaulted(replicas, 2, "Replicas that must answer a read"),
+  "quorum.w": defaulted(replicas, 2, "Replicas that must acknowledge a write"),
+  "quorum.sloppy": defaulted(
+    kind.boolean,
+    true,
+    "Whether other nodes stand in for replicas that are down; a request can say otherwise",
+  ),
+  "conflicts": defaulted(
+    kind.choice(...CONFLICT_POLICIES),
+    "siblings",
+    "Whether concurrent writes are all kept, or only the last one; fixed when the cluster is created",
+  ),
+  "heartbeat.fanout": defaulted(kind.integer(1, 16), 2, "Number of nodes that get gossip at each heartbeat"),
+  "heartbeat.interval": defaulted(kind.integer(10, 60_000, "MS"), 500, "Milliseconds between heartbeats"),
+  "storage.engine": unset(kind.choice(...ENGINES), DEFAULT_ENGINE, "Storage engine; it cannot change later"),
+  "storage.path": unset(kind.directory, "./denamo-data/PORT", "Data directory"),
+  "storage.sync": defaulted(
+    sync,
+    "always",
+    "When a write is synced to disk: before it is acknowledged, never, or within MS after it",
+  ),
+  "storage.persist": defaulted(
+    kind.boolean,
+    true,
+    "False keeps nothing on disk (memory engine only): after a restart the node is empty",
+  ),
+  "storage.reserve": defaulted(
+    size(0, 1_048_576 * MIB),
+    LIMITS.reserveBytes / MIB,
+    "Mebibytes of disk space in reserve, so that the node can restart and vote when the disk is full; 0 for none",
+    {
+      option: "storage.reserveBytes",
+      doc: "Disk space in reserve for restarts and votes on a full disk; 0 for none",
+    },
+  ),
+  "memory": unset(
+    size(LIMITS.minMemoryBytes, LIMITS.maxMemoryBytes),
+    "by the machine",
+    "Mebibytes for the whole node; by default half of the machine's memory, at most 1024",
+    {
+      option: "memoryBytes",
+      doc:
+        "The memory of the whole node, which sizes all caches and buffers. By default half of the machine's " +
+        "or container's memory, at most 1 GiB; 1 GiB without `--allow-sys=systemMemoryInfo`",
+    },
+  ),
+  "resp.port": unset(kind.port, "off", "Port for Redis clients"),
+  "resp.host": defaulted(
+    kind.host,
+    "127.0.0.1",
+    "Address to listen on for Redis clients; any address but loopback needs a secret, users and a certificate",
+  ),
+  "resp.plaintext": defaulted(
+    kind.boolean,
+    false,
+    "Whether Redis clients on other machines may connect without TLS, which exposes their passwords",
+  ),
+  "resp.ordered": defaulted(
+    kind.boolean,
+    false,
+    "Whether a Redis pipeline keeps its order among all keys, not only within a {tag}; this is slower",
+  ),
+  "resp.cluster": defaulted(
+    kind.boolean,
+    false,
+    "Whether the Redis port serves Cluster clients, and no others; the same at all members",
+  ),
+  "http.port": unset(
+    kind.port,
+    "off",
+    "Port for HTTP: the dashboard, the API, and /healthz, /readyz and /metrics for monitoring",
+  ),
+  "http.host": defaulted(
+    kind.host,
+    "127.0.0.1",
+    "Address to listen on for HTTP; everybody who can reach it can read the metrics",
+  ),
+  "http.url": unset(
+    kind.name("URL"),
+    "none",
+    "Address at which browsers reach the HTTP port through a proxy",
+  ),
+  "http.certificate": unset(
+    pem,
+    "none",
+    "Certificate for HTTPS, and for TLS at the Redis port (PEM)",
+    { file: "public" },
+  ),
+  "http.key": unset(pem, "none", "Private key of the certificate (PEM)", { file: "secret" }),
+  "http.authority": unset(
+    pem,
+    "none",
+    "Clients need a certificate by this authority to read the metrics (PEM)",
+    { file: "public" },
+  ),
+  "tracing.endpoint": unset(
+    kind.http,
+    "none",
+    "Where traces of requests are sent (OTLP over HTTP); for Jaeger on this machine: --tracing-jaeger",
+    { doc: "Where traces are sent (OTLP over HTTP); for Jaeger: `http://localhost:4318/v1/traces`" },
+  ),
+  "tracing.sample": defaulted(kind.number(0, 1), 1, "Share of requests traced, at most 100 a second"),
+  "log.level": defaulted(kind.choice("debug", "info", "warn", "error", "silent"), "info", "What is logged", {
+    option: "logLevel",
+  }),
+  "log.format": defaulted(kind.choice("text", "json"), "text", "How log lines look on standard error", {
+    option: "logFormat",
+    doc: "How log lines look on standard error. By default the application's LogTape configuration decides",
+  }),
+};
+
+export type SettingPath = keyof typeof SETTINGS;
+
+/** The settings whose paths have the same word before the dot. */
+interface Group {
+  readonly doc: string;
+  /** The setting that switches the group on. The others have no effect without it. */
+  readonly needs?: SettingPath;
+  /** The name of the group's published type, if it has one. */
+  readonly type?: string;
+}
+
+export const GROUPS: Readonly<Record<string, Group>> = {
+  quorum: { doc: "The number of replicas N, and the default R and W of requests" },
+  heartbeat: { doc: "The pace of gossip" },
+  storage: { doc: "The storage engine, and the data directory" },
+  resp: { doc: "A port for Redis clients", needs: "resp.port", type: "RespOptions" },
+  http: { doc: "A port for HTTP", needs: "http.port", type: "HttpOptions" },
+  tracing: { doc: "The collector to which the node sends traces of requests", needs: "tracing.endpoint" },
+};
+
+/** An option of `Node.start`. */
+export type OptionRow = Pick<Setting, "optionKind" | "help"> & Partial<Setting>;
+
+/** The options of `Node.start` by their paths: the settings, and the options that only programs have. */
+export const OPTIONS: Readonly<Record<string, OptionRow>> = {
+  ...Object.fromEntries(Object.entries<Setting>(SETTINGS).map(([path, row]) => [row.option ?? path, row])),
+  "secrets": {
+    optionKind: kind.list(kind.text()),
+    help:
+      "The cluster's secret: at least 32 random characters. With a secret, every connection is encrypted, " +
+      "and only processes that know it and users with a password can connect. To change the secret, list " +
+      "the new one and then the old one for a while: the node accepts both, and uses the first one to " +
+      "connect to other nodes",
+  },
+  "resp.certificate": {
+    optionKind: pem.optionKind,
+    help: "Certificate for TLS; by default that of the HTTP port",
+  },
+  "resp.key": { optionKind: pem.optionKind, help: "Private key of the certificate" },
+  "flags": {
+    optionKind: {
+      expected: "a record",
+      type: "Readonly<Record<string, string>>",
+      fromJson: (value) => value,
+    },
+    help:
+      "These options as flags of `denamo server`, named without the leading dashes. They change nothing: " +
+      "the node only repeats them in the commands that it advises, which every user can read",
+  },
+};
+
+/** Turns `[["quorum.n", 3]]` into `{ quorum: { n: 3 } }`. `finish` makes the value of a group from its members. */
+export function nest<T>(
+  entries: readonly (readonly [path: string, value: T])[],
+  finish: (members: Record<string, T>, group: string) => T,
+): Record<string, T> {
+  const groups = Map.groupBy(entries, ([path]) => path.split(".")[0]!);
+  return Object.fromEntries([...groups].map(([name, members]) => {
+    if (members[0]![0] === name) return members[0]!;
+    return [
+      name,
+      finish(Object.fromEntries(members.map(([path, value]) => [path.split(".")[1], value])), name),
+    ];
+  }));
+}
+
+/** Returns the setting without which this one has no effect, if there is one. It may be the setting itself. */
+export function switchOf(path: string): SettingPath | undefined {
+  return GROUPS[path.split(".")[0]!]?.needs;
+}

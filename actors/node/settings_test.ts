@@ -1,0 +1,46 @@
+import { assertThrows } from "../../storage/util/testing/assert.ts";
+import type { NodeOptions } from "./options.ts";
+import { resolveSettings } from "./settings.ts";
+
+Deno.test("a node refuses an option that is unknown, misplaced or of the wrong kind, and names it", () => {
+  for (
+    const [options, name] of [
+      [{ zones: "a" }, "zones"],
+      [{ secret: "s" }, "secret"],
+      [{ path: "data" }, "path"],
+      [{ quorum: { W: 3 } }, "quorum.W"],
+      [{ quorum: { w: 0 } }, "quorum.w"],
+      [{ quorum: { sloppy: "false" } }, "quorum.sloppy"],
+      [{ conflicts: "lww" }, "conflicts"],
+      [{ logLevel: "INFO" }, "logLevel"],
+      [{ storage: { sync: { intervalMs: "always" } } }, "storage.sync"],
+      [{ seeds: "a:3001" }, "seeds"],
+      [{ storage: { sync: 100 } }, "storage.sync"],
+      [{ storage: { reserve: 0 } }, "storage.reserve"],
+      [{ memoryBytes: 512 }, "memoryBytes"],
+      [{ http: { port: 80, cert: "" } }, "http.cert"],
+    ] as const
+  ) assertThrows(() => resolveSettings(options as NodeOptions), RangeError, `${name}: expected`);
+});
+
+Deno.test("a program cannot pass a value that the command line refuses", () => {
+  for (
+    const [options, name] of [
+      [{ heartbeat: { interval: 1 } }, "heartbeat.interval"],
+      [{ heartbeat: { fanout: 17 } }, "heartbeat.fanout"],
+      [{ weight: 0 }, "weight"],
+      [{ partitions: "8" }, "partitions"],
+      [{ zone: "" }, "zone"],
+      [{ cluster: "a\nb" }, "cluster"],
+      [{ seeds: ["db1"] }, "seeds"],
+      [{ advertise: "db1:0" }, "advertise"],
+      [{ storage: { path: "~/data" } }, "storage.path"],
+      [{ storage: { sync: { intervalMs: 60_001 } } }, "storage.sync"],
+      [{ storage: { reserveBytes: 2 ** 41 } }, "storage.reserveBytes"],
+      [{ resp: { port: 0 } }, "resp.port"],
+      [{ http: { host: "::1" } }, "http.port"],
+      [{ tracing: { endpoint: "ftp://a/b" } }, "tracing.endpoint"],
+      [{ tracing: { endpoint: "http://a/b", sample: 2 } }, "tracing.sample"],
+    ] as const
+  ) assertThrows(() => resolveSettings(options as NodeOptions), RangeError, `${name}: expected`);
+});
