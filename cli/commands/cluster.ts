@@ -21,6 +21,8 @@ const HTTP_PORT = 8080;
 const HIGHEST_PORT = 60_000;
 /** The system uses the ports from this number on for outgoing connections. */
 const FIRST_OUTGOING_PORT = 32768;
+/** Matches the lines that a node prints even at the level `warn`: its address, and audited actions such as joins. */
+const ROUTINE = /│\S* (denamo: serving on |\S+ INFO )/;
 
 export const cluster = command({
   name: "cluster",
@@ -38,7 +40,7 @@ export const cluster = command({
       "p",
     ),
     data: optional(kind.directory, "Keep data here, one directory per node"),
-    "log-level": defaulted(SETTINGS["log.level"].kind, "info", "How much is logged"),
+    "log-level": defaulted(SETTINGS["log.level"].kind, "warn", "How much is logged"),
   },
   async run(flags, context) {
     const { terminal } = context;
@@ -47,7 +49,13 @@ export const cluster = command({
     let isTemporary = flags.data === undefined;
     const colours = paint(terminal.coloured);
     const stopped = new Promise<"stopped">((resolve) => terminal.onStop(() => resolve("stopped")));
-    const print = (line: string) => terminal.out(line);
+    const isVerbose = flags["log-level"] === "info" || flags["log-level"] === "debug";
+    // Warnings wait for the welcome, or for the end of a start that fails.
+    const welcomed = Promise.withResolvers<void>();
+    const print = (line: string) => {
+      if (isVerbose) terminal.out(line);
+      else if (!ROUTINE.test(line)) void welcomed.promise.then(() => terminal.out(line));
+    };
     const level = ["--log-level", flags["log-level"]];
     const memory = await memoryFlags(flags.nodes, terminal.variables());
     const inUse: number[] = [];
@@ -80,6 +88,7 @@ export const cluster = command({
           `The system also uses ports from ${FIRST_OUTGOING_PORT} on, so a restarted node may find them taken.`;
         terminal.out(colours.yellow(`${risk} A lower --port avoids this.`) + "\n\n");
       }
+      welcomed.resolve();
       // If a node ends, keep the other nodes running: the user may want to see how they react.
       let exitCode: number = EXIT.done;
       await Promise.all(nodes.map(async (node) => {
@@ -99,6 +108,7 @@ export const cluster = command({
     } catch (error) {
       throw new CommandError(error);
     } finally {
+      welcomed.resolve();
       await Promise.all(nodes.map((node) => node.stop()));
       if (isTemporary) await remove(directory, context);
     }

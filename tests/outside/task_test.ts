@@ -43,6 +43,18 @@ async function processesOf(directory: string, node = ""): Promise<number[]> {
   return new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [];
 }
 
+/** The welcome comes first, and the nodes add only warnings, which a busy machine may cause. */
+function assertQuiet({ out }: Running): void {
+  assertMatch(out.join("\n"), /^\s*\d nodes are ready/);
+  assertEquals(out.filter((line) => /^n\d │ (?!\S+ WARN )/.test(line)), []);
+}
+
+Deno.test("deno task cluster: if no node starts, it shows what the nodes have said", async () => {
+  const { code, said } = await task(["cluster", "-n", "1"], { DENAMO_WEIGHT: "0" });
+  assertMatch(said, /^n1 │ denamo server: DENAMO_WEIGHT: expected .* no node has started/s);
+  assertEquals(code, 1);
+});
+
 Deno.test("deno task cluster: if a node's port is taken by another node, waiting for the new node fails with an error", async () => {
   using scratch = new Scratch();
   const [port] = freePorts(1) as [number];
@@ -56,7 +68,7 @@ Deno.test("deno task cluster: if a node's port is taken by another node, waiting
   assertMatch(lines.join(), /the port is in use/);
 });
 
-Deno.test("deno task cluster: it starts three nodes that serve; Ctrl-C ends them all with exit code 0", async () => {
+Deno.test("deno task cluster: it starts three nodes that serve, and prints its welcome and no routine lines; Ctrl-C ends them all with exit code 0", async () => {
   await using cluster = new Running({ args: ["task", "cluster"], cwd: ROOT });
   await cluster.said(/3 nodes are ready/);
   const ports = await until("the nodes' addresses", () => {
@@ -70,12 +82,12 @@ Deno.test("deno task cluster: it starts three nodes that serve; Ctrl-C ends them
   await cluster.said(
     new RegExp(` server -p ${ports[2]} --seeds 127.0.0.1:${ports[0]},127.0.0.1:${ports[1]} `),
   );
-  await cluster.said(/^n2 │ /); // log lines begin with the name of the node
   assertEquals((await processesOf(directory!)).length, 3);
 
   cluster.signal("SIGINT");
   assertEquals(await cluster.ended, 0, cluster.err.join("\n"));
   assertEquals(await processesOf(directory!), []);
+  assertQuiet(cluster);
   await until("the data to be gone", () => {
     try {
       Deno.statSync(directory!);
@@ -139,6 +151,7 @@ Deno.test("deno task cluster: it exits when its last node has died, and prints a
   again.signal("SIGINT");
   assertEquals(await again.ended, 0);
   assert(!again.err.join().includes("have ended"));
+  assertQuiet(again);
   Deno.removeSync(directory!, { recursive: true });
 });
 
@@ -157,6 +170,7 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   await using again = new Running({ args, cwd: ROOT });
   await again.said(/2 nodes are ready/);
   await again.said(/If you kill n2,/);
+  await again.said(/^n3 │ .* was removed/); // the lines of a node begin with its name
   await until("the reason", () => /n3 ended with code 1: this node was removed/.test(again.err.join()));
   const [, newPort] = await again.said(/ put -p (\d+)/);
   assertEquals((await denamo(["put", "-p", newPort!, "-k", "foo", "-v", "bar"])).code, 0);
