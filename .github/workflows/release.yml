@@ -104,9 +104,6 @@ jobs:
     needs: [test, smoke]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    permissions:
-      contents: read
-      packages: write
     steps:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
@@ -121,10 +118,11 @@ jobs:
       - name: Publish the image
         if: github.event_name == 'push'
         env:
-          TOKEN: ${{ github.token }}
+          IMAGE: ${{ vars.IMAGE }}
+          IMAGE_USER: ${{ vars.IMAGE_USER }}
+          IMAGE_TOKEN: ${{ secrets.IMAGE_TOKEN }}
         run: |
-          IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}
-          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          docker login --username "$IMAGE_USER" --password-stdin <<<"$IMAGE_TOKEN"
           for tag in "${GITHUB_REF_NAME#v}" latest; do
             docker tag denamo "$IMAGE:$tag"
             docker push "$IMAGE:$tag"

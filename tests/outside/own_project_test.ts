@@ -68,7 +68,7 @@ Deno.test("an empty project gets all of denamo from a stand-in for JSR", async (
   await shell("deno add jsr:@denamo/denamo jsr:@std/assert");
 
   await t.step("the README's program prints what its comments say", async () => {
-    const program = blockWith("Cluster.inProcess", "README.md").replace("./mod.ts", denoJson.name);
+    const program = blockWith("Cluster.inProcess", "README.md");
     Deno.writeTextFileSync(`${project.path}/main.ts`, program);
     const lines = Array.from(program.matchAll(/^console\.log.* \/\/ (.*\n)/gm), ([, line]) => line);
     assertEquals(await shell(`deno run ${ALLOW} main.ts`), lines.join(""));
