@@ -31,7 +31,7 @@ const IDLE: Readonly<Record<EngineName, Record<string, number>>> = {
 /**
  * Open a store.
  *
- * @throws {EngineError} `locked`, `newer`, `corrupt`, `full`, `io`
+ * @throws {EngineError} `locked`, `unknown-format`, `corrupt`, `full`, `io`
  * @example
  * ```ts
  * import { storeDirectory } from "./engine/engines.ts";

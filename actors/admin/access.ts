@@ -142,7 +142,7 @@ class UserExchange {
       name,
       ...(newRights && { ...newRights, version: (old?.version ?? 0) + 1, stamp }),
       ...(verifier !== null &&
-        { verifier, ofVerifier: { version: (old?.ofVerifier?.version ?? 0) + 1, stamp } }),
+        { verifier, ofVerifier: { version: (old?.ofVerifier.version ?? 0) + 1, stamp } }),
     };
     users = mergeUsers(users, new Map([[name, user]]));
     const written = await this.#ofMembers(async (member) => {

@@ -23,6 +23,7 @@ import {
   type Users,
 } from "../messages/users.ts";
 import type { Envelope } from "../runtime/messages.ts";
+import { NO_PASSWORD } from "../messages/testing/users.ts";
 
 const IDS = ["a0", "b0", "c0"].map((digits) => digits.repeat(16)) as [NodeId, NodeId, NodeId];
 const [A, B, C] = IDS;
@@ -234,9 +235,7 @@ Deno.test("users: after a restart, a member uses the table of users that it has 
 Deno.test("users: each role has all rights of the weaker roles, and a user can be limited to some key prefixes", () => {
   const user = (role: User["role"], ...prefixes: string[]) => ({
     name: "ann",
-    verifier: "",
-    version: 1,
-    stamp: "",
+    ...NO_PASSWORD,
     role,
     prefixes,
   });

@@ -5,7 +5,7 @@ import { type ConflictPolicy, type Shown, shownValues } from "../dynamo/object/c
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
-import { clientKeyOf, isItemKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import { clientKeyOf, isItemKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { chooseWinner } from "../dynamo/object/winner.ts";
 import { decodeDigest, isWithin } from "../dynamo/merkle/digest.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
@@ -130,7 +130,7 @@ export function named(parts: readonly KeyBatch<StoredName>[]): KeyBatch<Named> {
   const found = parts.flatMap(({ keys }) =>
     keys.map(({ key, agreed }) => ({ key, agreed, name: nameOf(key) }))
   )
-    .filter(({ key, name }) => isWithin(name, end) && !(isItemKey(key) && readStoredKey(key)?.isRetired))
+    .filter(({ name }) => isWithin(name, end))
     .sort((a, b) => compareBytes(a.name, b.name));
   const keys: Named[] = [];
   for (const { key, agreed, name } of found) {

@@ -129,11 +129,6 @@ Deno.test("strict listing: only agreeing owners decide about a key, and a winner
   assertEquals(listed([withTime(100), withTime(100)], null), ["unknown"]);
 });
 
-Deno.test("listing: a retired item does not make its key appear, and the listing goes on behind it", () => {
-  const retired = Uint8Array.of(255, 1, 7, 0, 1, 2, 9);
-  assertEquals(named([{ keys: [{ key: retired }], next: retired }]), { keys: [], next: retired });
-});
-
 Deno.test("listing: each key that holds a value or items is listed once, and in order", () => {
   const byte = fc.constantFrom(0, 1, 2, 254, 255);
   const clientKey = fc.array(byte, { minLength: 1, maxLength: 2 }).map((bytes) => Uint8Array.from(bytes));

@@ -43,8 +43,7 @@ export function rangesAfter(prefix: Uint8Array, after: Cut, database = 0): reado
 
 function withItemsAfter(prefix: Uint8Array, after: Cut): KeyRange[] {
   const last = after && (readStoredKey(after) ?? { key: after });
-  // The prefix of the items ends with the byte before their names. Without that byte, it covers retired items too.
-  const afterItems = last && filledUp(itemKeyOf(last.key, new Uint8Array(0)).subarray(0, -1));
+  const afterItems = last && filledUp(itemKeyOf(last.key, new Uint8Array(0)));
   const lastItem = last?.item === undefined ? afterItems : after;
   const keys = both(rangeOf(storedKeyOf(prefix)), { after: last && storedKeyOf(last.key), upTo: null });
   return [

@@ -3,9 +3,10 @@ import { mayDo, type User } from "../messages/users.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { narrowed } from "./rights.ts";
+import { NO_PASSWORD } from "../messages/testing/users.ts";
 
 function userWith(...prefixes: string[]): User {
-  return { name: "ann", role: "read", prefixes, verifier: "", version: 1, stamp: "" };
+  return { name: "ann", role: "read", prefixes, ...NO_PASSWORD };
 }
 
 /** Returns the prefixes that the lister searches for a user, or the code of the refusal. */

@@ -14,7 +14,7 @@ import { definitely } from "../messages/coordinator_protocol.ts";
  */
 export function validateKey(stored: Uint8Array): Failure | null {
   const read = readStoredKey(stored);
-  if (read === null || read.isRetired) return definitely("bad-request", "the stored key is not valid");
+  if (read === null) return definitely("bad-request", "the stored key is not valid");
   const { key, item } = read;
   if (key.length === 0) return definitely("bad-request", "the key is empty; it needs at least 1 byte");
   return validateSize("key", key, LIMITS.keyBytes) ??

@@ -134,7 +134,7 @@ class Gossiper {
 
   async #onGossip(
     from: NodeId,
-    { message, wallMs, gcRounds, addresses = [] }: GossiperProtocol["gossip"][0],
+    { message, wallMs, gcRounds, addresses }: GossiperProtocol["gossip"][0],
   ): Promise<void> {
     const { onHeard, onForgotten, onDuplicate } = this.options;
     this.options.clocks.hear(from, wallMs, this.#now());

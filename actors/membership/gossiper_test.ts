@@ -113,6 +113,7 @@ async function begin(ring = RING, recorded = Promise.resolve()) {
   const message = (gossip: Partial<Gossip> & Pick<Gossip, "rumours">) => ({
     message: encodeGossip({ digest: ringDigest(ring), isAnswer: true, ...gossip }),
     wallMs: 77,
+    addresses: [],
     gcRounds: ROUNDS,
   });
   return {

@@ -4,7 +4,7 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import { announcement, MAX_ANNOUNCED } from "../dynamo/gossip/addresses.ts";
 import { GOSSIP_BYTES } from "../dynamo/gossip/gossip_codec.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
-import { bytes, flag, integer, list, optional, type ProtocolOf, record } from "../../storage/util/schema.ts";
+import { bytes, flag, integer, list, type ProtocolOf, record } from "../../storage/util/schema.ts";
 
 const body = record({
   /** The gossip about the members, encoded by `actors/dynamo/gossip/gossip_codec.ts`. */
@@ -13,7 +13,7 @@ const body = record({
   wallMs: integer(0),
   /** The sender's progress in the garbage collection of tombstones, which runs in numbered rounds. */
   gcRounds: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
-  addresses: optional(list(announcement, MAX_ANNOUNCED)),
+  addresses: list(announcement, MAX_ANNOUNCED),
 });
 
 export const GOSSIPER_MESSAGES = {

@@ -162,10 +162,10 @@ export const REPLICA_STORE_MESSAGES = {
       epoch: integer(1),
       since: integer(1),
       ready: FIELD.partitions,
-      /** The partitions that the store still has to fetch. Older releases do not send this field. */
-      incomplete: optional(FIELD.partitions),
-      /** An id that changes when the store restarts or loses data (`runId`). Older releases do not send this field. */
-      runId: optional(text(64)),
+      /** The partitions that the store still has to fetch. */
+      incomplete: FIELD.partitions,
+      /** An id that changes when the store restarts or loses data. */
+      runId: text(64),
     }),
   },
   /**

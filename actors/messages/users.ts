@@ -9,17 +9,7 @@
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { decodeMsgpack, encodeMsgpack } from "../../storage/util/msgpack.ts";
-import {
-  hexId,
-  integer,
-  list,
-  nullable,
-  oneOf,
-  optional,
-  record,
-  schema,
-  text,
-} from "../../storage/util/schema.ts";
+import { hexId, integer, list, nullable, oneOf, record, schema, text } from "../../storage/util/schema.ts";
 
 /** The rights of a user: `read` reads keys, `write` also writes them, `admin` may do everything. */
 export type Role = "read" | "write" | "admin";
@@ -40,8 +30,8 @@ export type User = {
   readonly version: number;
   /** A tie-breaker: 8 random bytes as hex. If two records have the same version, the greater `stamp` wins. */
   readonly stamp: string;
-  /** The same for the password. If it is missing, every other password is newer. */
-  readonly ofVerifier?: { readonly version: number; readonly stamp: string };
+  /** The same for the password. */
+  readonly ofVerifier: { readonly version: number; readonly stamp: string };
 };
 
 export type Users = ReadonlyMap<string, User>;
@@ -57,7 +47,7 @@ const USER = record({
   verifier: text(LIMITS.nameBytes),
   version: integer(1),
   stamp: hexId(8),
-  ofVerifier: optional(record({ version: integer(1), stamp: hexId(8) })),
+  ofVerifier: record({ version: integer(1), stamp: hexId(8) }),
 });
 const TABLE = list(USER, 2 * MAX_USERS); // two members may add users at the same time, and the merged table must fit
 
@@ -75,11 +65,10 @@ function mergeUser(known: User, other: User): User {
   const rights = hasNewerRights(other, known) ? other : known;
   const password = hasNewerPassword(other, known) ? other : known;
   const { verifier, ofVerifier } = password;
-  return rights === password || ofVerifier === undefined ? rights : { ...rights, verifier, ofVerifier };
+  return rights === password ? rights : { ...rights, verifier, ofVerifier };
 }
 
 function hasNewerPassword({ ofVerifier: one }: User, { ofVerifier: than }: User): boolean {
-  if (one === undefined || than === undefined) return one !== undefined;
   return one.version === than.version ? one.stamp > than.stamp : one.version > than.version;
 }
 

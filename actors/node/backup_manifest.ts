@@ -5,17 +5,7 @@
 
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Disk } from "../../storage/env/environment.ts";
-import {
-  hexId,
-  type Infer,
-  integer,
-  list,
-  oneOf,
-  optional,
-  record,
-  schema,
-  text,
-} from "../../storage/util/schema.ts";
+import { hexId, type Infer, integer, list, oneOf, record, schema, text } from "../../storage/util/schema.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
 import type { Damage } from "../../storage/engine/engine.ts";
 import { ENGINES } from "../../storage/engine/engines.ts";
@@ -34,8 +24,8 @@ const manifest = record({
   node: hexId(16),
   address: text(SHORT),
   cluster: text(SHORT),
-  directory: optional(text(SHORT, 1)),
-  flags: optional(list(record({ name: text(SHORT, 1), value: text(16 * SHORT) }), SHORT)),
+  directory: text(SHORT, 1),
+  flags: list(record({ name: text(SHORT, 1), value: text(16 * SHORT) }), SHORT),
   engine: oneOf(...ENGINES),
   keys: integer(0),
   files: list(record({ path: text(SHORT, 1), sizeBytes: integer(0) }), MAX_FILES),

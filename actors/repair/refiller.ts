@@ -83,13 +83,13 @@ interface RefillSource {
   /** The epoch of the owner's ring; -1 if the owner does not answer. */
   readonly epoch: number;
   /** The id that the owner's store had before the fetch began. The id changes if the store restarts or loses data. */
-  readonly runId?: string | undefined;
+  readonly runId: string;
   /** The partitions in which the owner has the same data as this node. */
   readonly same: ReadonlySet<number>;
 }
 
 /** Whether a store has neither restarted nor lost data between two reports of its `runId`. */
-export function hasKeptAll(before: string | undefined, after: string | undefined): boolean {
+export function hasKeptAll(before: string, after: string): boolean {
   return before === after;
 }
 
@@ -98,7 +98,7 @@ export function chooseSources(ring: Ring, losses: readonly Loss[], node: NodeId)
   return losses.map(({ partition }) => sourcesOf(ring, partition, node));
 }
 
-const SILENT: RefillSource = { epoch: -1, same: new Set() };
+const SILENT: RefillSource = { epoch: -1, runId: "", same: new Set() };
 
 export class Refill {
   fetchedBytes = 0;
@@ -138,7 +138,7 @@ export class Refill {
     return storeOf(this.context, owner).ask("progress", { isBrief: true }, ASK).catch(() => null);
   }
 
-  async #hasKeptAll(owner: NodeId, runId: RefillSource["runId"]): Promise<boolean> {
+  async #hasKeptAll(owner: NodeId, runId: string): Promise<boolean> {
     const progress = await this.#progressOf(owner);
     return progress !== null && hasKeptAll(runId, progress.runId);
   }

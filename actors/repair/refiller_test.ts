@@ -94,7 +94,7 @@ async function begin(given: Partial<World>) {
   };
   const others = {
     standing: () => STANDING,
-    progress: () => ({ epoch: world.epoch, since: 1, ready: [] }),
+    progress: () => ({ epoch: world.epoch, since: 1, ready: [], incomplete: [], runId: "" }),
     treeRoots: (body: never) => rootsOf(world.keys)(body),
   };
   const actor = refiller({ node: NODE, budget: { spend: () => Promise.resolve() } });

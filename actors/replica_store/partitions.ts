@@ -130,7 +130,7 @@ export class Partitions implements CopyStates {
     const since = ring.change?.since ?? ring.epoch;
     // Make the reported id change whenever new damage is found. The new id signals that this store has lost data.
     const runId = `${this.#runId} ${this.index.trees.damagedPlaces}`;
-    if (isBrief) return { epoch: ring.epoch, since, ready: [], runId };
+    if (isBrief) return { epoch: ring.epoch, since, ready: [], incomplete: [], runId };
     const { isPoisoned } = this.objects.groups;
     const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);

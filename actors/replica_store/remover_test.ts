@@ -183,7 +183,7 @@ Deno.test("tombstone remover: if a key is written after its owners agreed to pru
   assertEquals(
     await remover.remove({ ...HERE, keys: [agreed] }),
     { removed: 0 },
-    "an older release sends no history",
+    "without a history, the hash must still match",
   );
   const asked = { ...HERE, keys: [{ ...agreed, history: histories![0]! }] };
   assertEquals(await remover.remove(asked), { removed: 1 });

@@ -166,6 +166,8 @@ test("a member cannot make the command write outside its directory, or keep a sh
     format: 1,
     denamo: "",
     takenAt: "",
+    directory: "data",
+    flags: [],
     node: "0".repeat(32),
     address: "",
     cluster: "",

@@ -81,7 +81,7 @@ function showRestoration({ manifest, damage, path, ring }: Restored, isTrial: bo
   if (damage.length > 0) {
     return `${showDamage(damage, paint)}the backup is damaged; nothing was written to ${path}\n`;
   }
-  const { node, address, cluster, engine, keys, takenAt, flags = [] } = manifest;
+  const { node, address, cluster, engine, keys, takenAt, flags } = manifest;
   const what = counted(keys, "key");
   const before = {
     port: split(address).port,

@@ -192,11 +192,11 @@ export const storageDump = command({
 
 /** Decode a storage key into the key that clients use, with its Redis database or the name of its item. */
 function decodeNames({ key: stored }: DumpedKey): Record<string, unknown> {
-  const { key, database, item, isRetired } = readKey(stored);
+  const { key, database, item } = readKey(stored);
   return {
     ...(database !== undefined && { database }),
     ...shownBytes("key", key),
-    ...(item && shownBytes(isRetired ? "retired_item" : "item", item)),
+    ...(item && shownBytes("item", item)),
   };
 }
 
@@ -218,10 +218,8 @@ function formatSibling({ dot, requestId, tombstone, value, contentType, crc32c, 
 
 function showKey(dumped: DumpedKey, paint: Paint): string {
   const { partition, object } = dumped;
-  const { key, database, item, isRetired } = readKey(dumped.key);
-  const ofItem = item
-    ? `  ${isRetired ? "retired item" : "item"} ${formatText(shownBytes("item", item))}`
-    : "";
+  const { key, database, item } = readKey(dumped.key);
+  const ofItem = item ? `  item ${formatText(shownBytes("item", item))}` : "";
   const place = `${database === undefined ? "" : `database ${database}, `}partition ${partition}`;
   const head = `${paint.bold(formatText(shownBytes("key", key)))}${ofItem}  ${paint.dim(place)}`;
   if ("damaged" in object) return `${head}  ${paint.red(object.damaged)}\n`;

@@ -327,9 +327,8 @@ export class Links {
       this.#members = members.map(({ address }) => address);
       if (this.#members.length > MAX_LINKS && this.#members.join() !== before) this.calls.onMembers();
     }
-    // A node with an older protocol version reports no zones. In that case, keep the zones that other nodes reported.
     const { zone: own } = this.settings;
-    if (own === undefined || members.every(({ zone }) => zone === "")) return;
+    if (own === undefined) return;
     const near = members.filter(({ zone }) => zone === own).map(({ address }) => address);
     this.#near = new Set(near.filter((address) => this.#known.includes(address)));
   }

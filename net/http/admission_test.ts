@@ -5,8 +5,9 @@ import { eventStream } from "./event_routes.ts";
 import { json, type SendText } from "./http_message.ts";
 import { route } from "./route.ts";
 import { type Asked, sender, textOf } from "./testing/api.ts";
+import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
 
-const ANN: User = { name: "ann", role: "read", prefixes: [], verifier: "", version: 1, stamp: "" };
+const ANN: User = { name: "ann", role: "read", prefixes: [], ...NO_PASSWORD };
 
 /** Routes that return the name of the user. */
 const WHO = (["GET /who", "PUT /who", "GET /"] as const).map((place) =>

@@ -45,12 +45,6 @@ const IDLE_CLIENT_MS = 1_000;
 /** A joining node may briefly refuse connections from its new cluster. For this long, such refusals are not logged. */
 const JOINING_MS = 5_000;
 
-/**
- * The first protocols had no time of sending, and read that field as the start of the body. To them, this value is the
- * code `version` and three spaces, so they can show why they are refused.
- */
-const READABLE_STAMP = 0x01_20_20_20;
-
 /** All connections that were accepted on one listening socket. */
 export class Connections {
   /** Serves the reads, writes and listings of all clients. */
@@ -294,11 +288,7 @@ export class Connections {
       const who = { remote: channel.host, ...(facts && { saysItIs: facts.address }) };
       this.context.log.info("refused a connection", { audit: "refusal", ...who, ...refused });
     }
-    channel.send(
-      REFUSED,
-      { number: 0, ...(refused.code === "version" && { stamp: READABLE_STAMP }) },
-      refused,
-    );
+    channel.send(REFUSED, { number: 0 }, refused);
     this.#refused++;
     await channel.flushed();
     channel.close("refused");

@@ -4,6 +4,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { metricsText, nodeMetrics } from "../http/metrics.ts";
 import { BarePorts } from "./testing/ports.ts";
 import { simulated } from "./testing/simulated.ts";
+import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
 
 /** Commands, and the one count that they raise; null if they raise none. */
 const CASES: readonly (readonly [commands: string, counted: string | null])[] = [
@@ -59,7 +60,7 @@ Deno.test("status, the overview and the metrics name each refusal and transactio
   }));
 
 Deno.test("a forbidden command counts, but a client that has not logged in raises no count", async () => {
-  const user = { name: "reader", role: "read", prefixes: [], verifier: "", version: 1, stamp: "" } as const;
+  const user = { name: "reader", role: "read", prefixes: [], ...NO_PASSWORD } as const;
   const ports = new BarePorts(1, { logIn: () => user, isCurrent: () => true });
   await ports.simulation.complete(ports.start(1));
   const commands = ["BLPOP a 0", "AUTH reader x", "PUBLISH c x"];

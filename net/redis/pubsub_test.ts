@@ -12,12 +12,13 @@ import { MessageRelay } from "./relay.ts";
 import { BarePorts } from "./testing/ports.ts";
 import type { Answer, RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
+import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
 
 const MIB = 1024 * 1024;
 
 const userOf = (name: string, role: Role, ...prefixes: string[]): [string, User] => [
   name,
-  { name, role, prefixes, verifier: "", version: 1, stamp: "" },
+  { name, role, prefixes, ...NO_PASSWORD },
 ];
 
 interface Stage {

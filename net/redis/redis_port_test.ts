@@ -9,8 +9,9 @@ import { DIALOGUE } from "./testing/dialogue.ts";
 import { BarePorts } from "./testing/ports.ts";
 import { encodeCommand, type RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
+import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
 
-const ANN: User = { name: "ann", role: "read", prefixes: [], verifier: "", version: 1, stamp: "" };
+const ANN: User = { name: "ann", role: "read", prefixes: [], ...NO_PASSWORD };
 
 /** Start a Redis port whose clients must log in, without the other actors of a node. */
 async function lonePort(logIn: (name: string, password: string) => User | null = () => null) {
@@ -357,7 +358,7 @@ Deno.test("a command waits while many bytes of earlier replies have not been rea
 
 Deno.test("in a cluster with users, a client must log in, and then has the rights of its user", async () => {
   const users: Record<string, User> = {
-    reader: { name: "reader", role: "read", prefixes: ["a:"], verifier: "", version: 1, stamp: "" },
+    reader: { name: "reader", role: "read", prefixes: ["a:"], ...NO_PASSWORD },
   };
   const sessionOf = (commands: string) =>
     answersOf(commands, (name, password) => password === "right" ? users[name] ?? null : null);
@@ -414,9 +415,7 @@ Deno.test("a user at the connection limit cannot log in on a new connection, but
     name,
     role: "read",
     prefixes: [],
-    verifier: "",
-    version: 1,
-    stamp: "",
+    ...NO_PASSWORD,
   });
   const { simulation, connect } = await lonePort(userOf);
   const logIn = async (name: string) => {
@@ -431,7 +430,7 @@ Deno.test("a user at the connection limit cannot log in on a new connection, but
 });
 
 Deno.test("a command keeps the rights of the user who sent it, also if RESET or AUTH follows at once", async () => {
-  const reader: User = { name: "reader", role: "read", prefixes: [], verifier: "", version: 1, stamp: "" };
+  const reader: User = { name: "reader", role: "read", prefixes: [], ...NO_PASSWORD };
   const answers = await answersOf("AUTH reader x|GET a|FLUSHALL|RESET|GET a", () => reader);
   assertEquals(answers.slice(2), [
     "-NOPERM user reader may not delete all keys; that needs the role admin",
@@ -441,7 +440,7 @@ Deno.test("a command keeps the rights of the user who sent it, also if RESET or 
 });
 
 Deno.test("if a node cannot execute a conditional write such as SETNX, the client gets CLUSTERDOWN, not an internal error", async () => {
-  const writer: User = { name: "writer", role: "write", prefixes: [], verifier: "", version: 1, stamp: "" };
+  const writer: User = { name: "writer", role: "write", prefixes: [], ...NO_PASSWORD };
   const answers = await answersOf("AUTH writer x|SETNX a 1", () => writer); // this node has no actor "leader"
   assertEquals(answers[1], "-CLUSTERDOWN the coordinator of this node is restarting; try again");
 });

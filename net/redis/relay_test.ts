@@ -10,8 +10,9 @@ import { idOf } from "../testing/harness.ts";
 import { MessageRelay } from "./relay.ts";
 import { BarePorts } from "./testing/ports.ts";
 import type { RedisClient } from "./testing/redis_client.ts";
+import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
 
-const USER: User = { name: "all", role: "write", prefixes: [], verifier: "", version: 1, stamp: "" };
+const USER: User = { name: "all", role: "write", prefixes: [], ...NO_PASSWORD };
 const LOST = "a message was lost after the confirmation";
 
 class Stage extends BarePorts {

@@ -16,13 +16,10 @@ import {
 } from "../wire/messages/replicas.ts";
 import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "../wire/messages/key_messages.ts";
 
-/** All messages. Their numbers are never reused: the number of a removed message moves to {@link RESERVED}. */
+/** All messages. */
 export const MESSAGES: readonly Message<never>[] = [
   ...[HELLO, WELCOME, REFUSED, PING, PONG, ABOUT],
   ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED, NOTICE],
   ...[READ, READ_ANSWER, WRITE, WRITE_ANSWER, KEEP, READ_HINT, STORED, PROBE, PROBED, APPLY, APPLIED],
   ...[CONTROL, CONTROL_REPLY, ADMIN, ADMIN_REPLY],
 ] as unknown as readonly Message<never>[];
-
-/** Numbers that no message may use. 0 is one of them, so that a buffer full of zeros is never a valid message. */
-export const RESERVED: readonly number[] = [0];

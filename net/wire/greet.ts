@@ -9,10 +9,10 @@ import {
 import { LIMITS } from "../../storage/util/limits.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import { Channel } from "./channel.ts";
-import { type Frame, WireError } from "./frames/frame.ts";
+import { WireError } from "./frames/frame.ts";
 import type { Facts, NodeFacts, ProcessStart } from "../../actors/dynamo/gossip/facts.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
-import { HELLO, REFUSED, type Refused, WELCOME } from "./messages/handshake_messages.ts";
+import { HELLO, REFUSED, WELCOME } from "./messages/handshake_messages.ts";
 import { readMessage } from "./messages/message.ts";
 
 const SILENT = "the node hung up in the handshake; perhaps it has just stopped, " +
@@ -55,7 +55,7 @@ export async function greet(
     const frame = await channel.receive().catch(explain);
     if (!frame) throw new NetworkError("reset", channel.closed ?? SILENT);
     if (frame.message === REFUSED.number) {
-      const { code, message, forgotten } = readRefusal(frame, channel, newest);
+      const { code, message, forgotten } = readMessage(REFUSED, frame);
       throw new HandshakeRefused(code, message, forgotten);
     }
     const { version, facts: theirs } = readMessage(WELCOME, frame);
@@ -65,18 +65,6 @@ export async function greet(
     return theirs;
   } finally {
     timer.cancel();
-  }
-}
-
-/** Reads a refusal. One that cannot be decoded comes from a node with the shorter frames of the first protocols. */
-function readRefusal(frame: Frame, { remote }: Channel, { major, minor }: ProtocolVersion): Refused {
-  try {
-    return readMessage(REFUSED, frame);
-  } catch (error) {
-    if (!(error instanceof WireError)) throw error;
-    const message = `the node at ${remote} is too old for protocol ${major}.${minor}; ` +
-      "install a newer release of denamo there";
-    return { code: "version", message };
   }
 }
 

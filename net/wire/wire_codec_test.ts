@@ -3,7 +3,7 @@ import type { ReadAnswer, WriteAnswer } from "../../actors/dynamo/quorum/answers
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
-import { MESSAGES, RESERVED } from "../testing/messages.ts";
+import { MESSAGES } from "../testing/messages.ts";
 import { type Frame, WireError } from "./frames/frame.ts";
 import { FrameReader } from "./frames/frame_reader.ts";
 import { FrameWriter } from "./frames/frame_writer.ts";
@@ -321,9 +321,9 @@ Deno.test("every message type keeps its number in the wire protocol, and no numb
     ...["39 probe", "40 probed", "41 apply", "42 applied"],
     ...["48 control", "49 control-reply", "50 admin", "51 admin-reply"],
   ]);
-  const numbers = [...MESSAGES.map(({ number }) => number), ...RESERVED];
+  const numbers = MESSAGES.map(({ number }) => number);
   assertEquals(new Set(numbers).size, numbers.length);
-  assertEquals(SAMPLES.map(([message]) => message.number), MESSAGES.map(({ number }) => number));
+  assertEquals(SAMPLES.map(([message]) => message.number), numbers);
 });
 
 Deno.test("put: the lease arrives as a time on the node's clock, and has ended if that clock is unknown", () => {

@@ -86,7 +86,7 @@ Deno.test("FAULTS 47: a hint file of a newer format is refused", () => {
   view.setUint32(8, 2);
   view.setUint32(HINT_HEADER_BYTES - 4, crc32(bytes.subarray(0, HINT_HEADER_BYTES - 4)));
   const error = assertThrows(() => decodeHint(bytes, "the path"), EngineError, "the path has format 2");
-  assertEquals(error.code, "newer");
+  assertEquals(error.code, "unknown-format");
 });
 
 Deno.test("hint file: the example in FORMAT.md is decoded as documented", () => {

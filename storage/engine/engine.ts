@@ -125,7 +125,7 @@ export interface Damage {
  * - `closed`: the engine has been closed.
  * - `overloaded`: too many bytes wait to be written; try again later.
  * - `locked`: another process has the store open.
- * - `newer`: a later release wrote the store; nothing was changed.
+ * - `unknown-format`: this release cannot read a file of the store; nothing was changed.
  */
 export type EngineErrorCode =
   | "poisoned"
@@ -136,9 +136,7 @@ export type EngineErrorCode =
   | "closed"
   | "overloaded"
   | "locked"
-  | "newer"
-  /** A file was written by an older release, in a format that this release does not read. */
-  | "older";
+  | "unknown-format";
 
 /** The error that engine calls throw or reject with. */
 export class EngineError extends Error {

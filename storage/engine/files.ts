@@ -56,20 +56,12 @@ export function wasDamaged(disk: Disk, path: string): boolean {
   return disk.exists(path + DAMAGED_SUFFIX);
 }
 
-/** Refuse a file of another release. @throws {EngineError} `newer` or `older` if `format` is not `known` */
+/** Refuse a file that this release cannot read. @throws {EngineError} `unknown-format` if `format` is not `known` */
 export function checkFormat(path: string, format: number, known: number): void {
   if (format === known) return;
-  const detail = `${path} has format ${format}, this release reads ${known}`;
-  if (format > known) {
-    throw new EngineError("newer", `${detail}: it was written by a newer release; nothing was changed`);
-  }
-  const advice =
-    "To keep the data, start the cluster with that release and save the data with `denamo export`. " +
-    "Then load it into a new cluster of this release with `denamo import`";
-  throw new EngineError(
-    "older",
-    `${detail}: it was written by an older release; nothing was changed. ${advice}`,
-  );
+  const cause = format > known ? ": it was written by a newer release" : "";
+  const detail = `${path} has format ${format}, this release reads ${known}${cause}; nothing was changed`;
+  throw new EngineError("unknown-format", detail);
 }
 
 /** Maps codes of disk errors to codes of engine errors. All other disk errors become `io`. */

@@ -35,7 +35,7 @@ const SLICE_BYTES = 1 << 20;
  * record, the oldest first. The last records that `replay` gets may never have been acknowledged. Only one process at a
  * time can have a journal open.
  *
- * @throws {EngineError} `locked`, `newer`, `corrupt` (a missing segment, or an unfinished copy), `full`, `io`
+ * @throws {EngineError} `locked`, `unknown-format`, `corrupt` (a missing segment or unfinished copy), `full`, `io`
  */
 export async function openJournal(options: JournalOptions, replay: Replay): Promise<Journal> {
   const { disk, log, directory } = options;

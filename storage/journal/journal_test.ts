@@ -525,17 +525,12 @@ async function refusalOfFormat(format: number): Promise<EngineError> {
 
 Deno.test("FAULTS 47: a journal of a newer format is refused, and no file is changed", async () => {
   const { code, message } = await refusalOfFormat(6);
-  assertEquals([code, message.includes("it was written by a newer release")], ["newer", true]);
+  assertEquals([code, message.includes("it was written by a newer release")], ["unknown-format", true]);
 });
 
-Deno.test("a journal of format 1 to 4 is refused untouched, and the message names export and import", async () => {
-  for (const format of [1, 2, 3, 4]) {
-    const { code, message } = await refusalOfFormat(format);
-    assertEquals(code, "older");
-    for (const words of ["an older release", "`denamo export`", "`denamo import`"]) {
-      assert(message.includes(words), message);
-    }
-  }
+Deno.test("a journal of a format that no release has written is refused, and no file is changed", async () => {
+  const { message } = await refusalOfFormat(4);
+  assert(message.endsWith("has format 4, this release reads 5; nothing was changed"), message);
 });
 
 Deno.test("FAULTS 48: if a segment is missing, the journal opens only after an operator has put an empty file in its place", async () => {

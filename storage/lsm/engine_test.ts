@@ -872,7 +872,7 @@ Deno.test("FAULTS 47: a table, a log or a manifest of a newer format is refused,
     task(world.place().disk);
     const before = world.disk.snapshot();
     const error = await assertRejects(() => open(world), EngineError);
-    assertEquals(error.code, "newer", what);
+    assertEquals(error.code, "unknown-format", what);
     assertEquals(world.disk.snapshot(), before, what);
   }
   assertEquals(segmentPath("x", 1), "x/0000000001.log");

@@ -186,7 +186,7 @@ Deno.test("FAULTS 47: a manifest of a newer format is refused, and no file is ch
   await world.settle(journal.append(1, [newer]));
   await world.settle(journal.close());
   const before = world.disk.snapshot();
-  assertEquals((await assertRejects(() => open(world), EngineError)).code, "newer");
+  assertEquals((await assertRejects(() => open(world), EngineError)).code, "unknown-format");
   assertEquals(world.disk.snapshot(), before);
 });
 

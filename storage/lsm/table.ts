@@ -95,7 +95,7 @@ export class Table {
       if (head !== null) {
         const start = findRecord(head, 0, head.length, key, keyBytes, false);
         if (!start) return undefined;
-        const recordBytes = start.length > HEAD_BYTES ? u32At(start, HEAD_BYTES) : 0; // older tables lack the size
+        const recordBytes = u32At(start, HEAD_BYTES);
         if (recordBytes > maxBytes) return recordBytes;
       }
       const sizeBytes = this.index.sizeBytes(block);

@@ -80,7 +80,7 @@ class Machine {
       await store.copyTo(to);
       return stats;
     };
-    const describe = () => ({ denamo: "0", node: journal.identity, address: "a:1", cluster: "c" });
+    const describe = () => ({ denamo: "0", node: journal.identity, address: "a:1", cluster: "c", flags: [] });
     const environment = { ...this.environment, ...(disk && { disk }) };
     return await backUp(
       { settings: this.settings, environment, journal, copyStore, describe },

@@ -345,7 +345,7 @@ Deno.test("FAULTS 47: a hint file of a newer format is refused, and no file is c
   world.disk.flipBit(path(4), 200); // damage that opening would repair
   const before = world.disk.checksum();
   const error = await assertRejects(() => open(world), EngineError, "it was written by a newer release");
-  assertEquals([error.code, world.disk.checksum()], ["newer", before]);
+  assertEquals([error.code, world.disk.checksum()], ["unknown-format", before]);
 });
 
 Deno.test("FAULTS 41: if a hint file cannot be read, its segment is read instead (seed -974894236)", async () => {

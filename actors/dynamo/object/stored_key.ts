@@ -26,7 +26,7 @@ const TERM = 2;
 const DATABASE = 3;
 /** In the key of an item, 00 01 marks the end of the parent's key. A byte 00 in the parent's key becomes 00 ff. */
 const END = 1;
-/** This byte precedes the name of an item. The bytes 1 to 3 are retired. */
+/** This byte precedes the name of an item. */
 const NAME = 0;
 
 /**
@@ -43,8 +43,6 @@ export interface ReadKey {
   readonly database?: number;
   /** The name of the item within the key. Absent for a plain key. */
   readonly item?: Uint8Array;
-  /** Marks a part of a Redis collection that an unreleased build has stored. No client can list, read or write it. */
-  readonly isRetired?: true;
 }
 
 /** Returns the key under which the object of a client's key is stored. */
@@ -103,9 +101,8 @@ export function readStoredKey(stored: Uint8Array): ReadKey | null {
     const byte = stored[at]!;
     if (byte === 0) {
       const next = stored[++at];
-      if (next === END && at + 1 < stored.length) {
-        const read = { key: Uint8Array.from(key), item: stored.subarray(at + 2) };
-        return stored[at + 1] === NAME ? read : { ...read, isRetired: true };
+      if (next === END && stored[at + 1] === NAME) {
+        return { key: Uint8Array.from(key), item: stored.subarray(at + 2) };
       }
       if (next !== SPECIAL) return null;
     }

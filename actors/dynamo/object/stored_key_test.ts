@@ -90,13 +90,8 @@ Deno.test("stored key: a key has another stored key in each database, but the sa
   assertEquals(storedKeyOf(encodeUtf8("cart"), 2).toHex(), "ff0003" + "02" + "63617274");
 });
 
-Deno.test("stored key: a retired item stays in the partition of its parent, and is marked", () => {
-  const stored = Uint8Array.of(255, 1, 7, 0, 1, 2, 9);
-  assertEquals(readStoredKey(stored), { key: Uint8Array.of(7), item: Uint8Array.of(9), isRetired: true });
-  assertEquals(partitionOf(stored, 1024), partitionOf(Uint8Array.of(7), 1024));
-});
-
 Deno.test("stored key: the decoder refuses invalid keys", () => {
+  assertEquals(readStoredKey(Uint8Array.of(255, 1, 7, 0, 1, 2, 9)), null);
   const invalid = [[255, 0], [255, 0, 2], [255, 1], [255, 1, 7], [255, 1, 7, 0], [255, 1, 7, 0, 1], [
     255,
     1,

@@ -19,11 +19,7 @@
  * updates            u16 members, then per member, ascending by id: id, f64 weight, text zone
  * ```
  *
- * This program reads the formats 1 and 2, but never writes them. They have no ordinals, so each member gets its index.
- * Format 1 cannot describe a membership change. Its lists of owners have no length, because each has min(n, members)
- * owners.
- *
- * The encoding is canonical: each ring has exactly one encoding in format 3.
+ * The encoding is canonical: each ring has exactly one encoding.
  */
 
 import { ByteReader, LayoutError } from "../../../storage/util/byte_reader.ts";
@@ -33,7 +29,6 @@ import { crc32c } from "../../../storage/util/crc32c.ts";
 import { checkRing, type Member, type Motion, type Ring, type RingChange, withOrdinal } from "./ring.ts";
 
 const FORMAT = 3;
-const FORMAT_OF_REST = 1;
 const CHECKSUM_BYTES = 4;
 const [AT_REST, CHANGING, UPDATING] = [0, 1, 2];
 
@@ -165,9 +160,7 @@ function failed(code: "damaged" | "newer-format" | "unsound", message: string): 
 
 function readRing(reader: ByteReader): Ring {
   const format = reader.u8();
-  if (format < FORMAT_OF_REST) {
-    throw new LayoutError(`the ring has the unknown format ${format}`);
-  }
+  if (format !== FORMAT) throw new LayoutError(`the ring has the unknown format ${format}`);
   const clusterId = reader.hex(16);
   const cluster = reader.name();
   const epoch = reader.u64();
@@ -178,16 +171,12 @@ function readRing(reader: ByteReader): Ring {
     const id = reader.hex(16);
     const weight = reader.f64();
     const member = { id, address: reader.name(), zone: reader.name(), weight };
-    members.push(withOrdinal(member, format === FORMAT ? reader.u16() : members.length));
+    members.push(withOrdinal(member, reader.u16()));
   }
   const removed = reader.many(reader.u32(), 16, () => reader.hex(16));
-  const copies = Math.min(n, members.length);
-  if (copies === 0) throw new LayoutError("the ring has no members, or N is 0");
-  const isOld = format === FORMAT_OF_REST;
-  const owners = isOld
-    ? reader.many(partitions, 2 * copies, () => reader.many(copies, 2, () => reader.u16()))
-    : reader.many(partitions, 3, () => readOwners(reader));
-  const change = isOld ? null : readChange(reader);
+  if (n === 0 || members.length === 0) throw new LayoutError("the ring has no members, or N is 0");
+  const owners = reader.many(partitions, 3, () => readOwners(reader));
+  const change = readChange(reader);
   reader.done();
   return { clusterId, cluster, epoch, n, partitions, members, owners, removed, change };
 }

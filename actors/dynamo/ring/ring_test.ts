@@ -184,7 +184,7 @@ Deno.test("ring codec: bytes that break a rule of the format are refused with a 
   const body = [...encodeRing(ring).subarray(0, -4)];
   assertEquals(decodeRing(sealed(...body)), { ok: true, ring });
   const wrong: [at: number, bytes: number[], words: string][] = [
-    [0, [0], "unknown format"],
+    [0, [2], "unknown format"],
     [28, [0], "N is 0"],
     [29, [0xff, 0xff, 0xff, 0xff], "does not fit"],
     [body.length - 1, [3], "0, 1 or 2 before a change, not 3"],
@@ -198,20 +198,6 @@ Deno.test("ring codec: bytes that break a rule of the format are refused with a 
     const decoded = decodeRing(new Uint8Array(length));
     assert(!decoded.ok && decoded.code === "damaged", `${length} bytes`);
   }
-});
-
-Deno.test("ring codec: rings in the formats 1 and 2 can still be read, and their members get different ordinals", () => {
-  fc.assert(fc.property(rings, (ring) => {
-    const body = [...encodeRing(ring).subarray(1, -4)];
-    // Format 2 has no ordinals.
-    let end = 33 + new TextEncoder().encode(ring.cluster).length;
-    for (const { address, zone } of ring.members) body.splice(end += 28 + address.length + zone.length, 2);
-    assertEquals(decodeRing(sealed(2, ...body)), { ok: true, ring });
-    // Format 1 also has no counts before the lists of owners, and no membership changes.
-    const lists = ring.owners.length * (1 + 2 * ring.owners[0]!.length);
-    const owners = ring.owners.flatMap((list) => list.flatMap((owner) => [owner >> 8, owner & 0xff]));
-    assertEquals(decodeRing(sealed(1, ...body.slice(0, -1 - lists), ...owners)), { ok: true, ring });
-  }));
 });
 
 const copying = (partition: number, ...others: number[]): Motion => ({ partition, phase: "copying", others });

@@ -67,9 +67,6 @@ export function planRestore(
   for (const suffix of found) {
     const from = backup + suffix;
     const path = target === undefined ? loadManifest(tools, from).directory : target + suffix;
-    if (path === undefined) {
-      throw new DirectoryError(`the backup ${from} does not name the node's old data directory: name a PATH`);
-    }
     refuseTarget(tools, path);
     const other = plans.get(path);
     if (other !== undefined) {

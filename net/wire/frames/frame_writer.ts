@@ -56,8 +56,8 @@ export class FrameWriter extends ByteWriter implements InstantWriter {
    * Start a frame. `message` is the message type. `Header` in `net/wire/messages/message.ts` describes the other
    * parameters.
    */
-  begin(message: number, number: number, remainingMs: number, trace?: Uint8Array, stamp?: number): void {
-    this.#begin(message, trace ? FLAG_TRACE : 0, number, remainingMs, stamp ?? this.#stamp(), trace);
+  begin(message: number, number: number, remainingMs: number, trace?: Uint8Array): void {
+    this.#begin(message, trace ? FLAG_TRACE : 0, number, remainingMs, this.#stamp(), trace);
   }
 
   #begin(

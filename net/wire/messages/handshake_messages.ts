@@ -20,7 +20,7 @@ import {
   u8,
   variants,
 } from "../../../storage/util/binary.ts";
-import { equalBytes, u32At } from "../../../storage/util/bytes.ts";
+import { equalBytes } from "../../../storage/util/bytes.ts";
 import { type Message, message } from "./message.ts";
 
 /** `DNMO`: the first bytes of a hello. */
@@ -82,9 +82,7 @@ export const HELLO: Message<Hello> = {
     introduction.write(writer, hello);
   },
   decode(frame) {
-    // Frames of the first protocols had no time of sending, so their body begins in that field.
-    const isHello = frame.stamp === u32At(MAGIC, 0) && frame.left >= 4 ||
-      frame.left >= MAGIC.length && equalBytes(frame.bytes(MAGIC.length), MAGIC);
+    const isHello = frame.left >= MAGIC.length && equalBytes(frame.bytes(MAGIC.length), MAGIC);
     const version = isHello ? protocolVersion.read(frame) : null;
     if (version?.major !== PROTOCOL_VERSION.major) {
       frame.rest();

@@ -20,15 +20,13 @@ export interface Header {
   readonly number: number;
   /** Milliseconds until the deadline; absent or 0 if there is none. */
   readonly remainingMs?: number;
-  /** Four bytes to send in place of the time of sending. */
-  readonly stamp?: number;
   /** A trace context of 25 bytes. */
   readonly trace?: Uint8Array | undefined;
 }
 
 /** Write a message. If it is larger than the limit, writes nothing and returns false. */
 export function writeMessage<T>(writer: FrameWriter, message: Message<T>, header: Header, body: T): boolean {
-  writer.begin(message.number, header.number, header.remainingMs ?? 0, header.trace, header.stamp);
+  writer.begin(message.number, header.number, header.remainingMs ?? 0, header.trace);
   try {
     message.encode(writer, body);
   } catch (error) {
