@@ -26,6 +26,8 @@ jobs:
       - name: Compare the tag with the version in deno.json
         if: github.event_name == 'push'
         run: test "$GITHUB_REF_NAME" = "v$(jq --raw-output .version deno.json)"
+      - name: Check that the version has its fixtures
+        run: test -d "tests/fixtures/$(jq --raw-output .version deno.json)"
       - uses: denoland/setup-deno@v2
         with:
           deno-version: ${{ env.DENO_VERSION }}
