@@ -2,7 +2,7 @@
 
 import type { NodeStatus, PartitionsView, Preview } from "../../actors/messages/operator_protocol.ts";
 import { Client } from "../../mod.ts";
-import { denamo, freePorts, joined, Scratch, ServerProcess, sleep, until } from "../outside/harness.ts";
+import { denamo, freePorts, joined, ROOT, Scratch, ServerProcess, sleep, until } from "../outside/harness.ts";
 import { Wires } from "./wires.ts";
 
 /** The number of a node, from 0. A node that returns keeps its number. */
@@ -19,6 +19,8 @@ export interface FleetOptions {
   readonly hasRedis?: boolean;
   /** Whether the nodes reach each other through {@link Fleet.wires}. */
   readonly hasWires?: boolean;
+  /** The source that the first nodes run. Default: this checkout. */
+  readonly root?: URL;
 }
 
 /** A cluster of real nodes. */
@@ -49,7 +51,7 @@ export class Fleet implements AsyncDisposable {
   ): Promise<Fleet> {
     const fleet = new Fleet(most, flags, options);
     try {
-      await Promise.all(Array.from({ length: nodes }, (_, place) => fleet.boot(place)));
+      await Promise.all(Array.from({ length: nodes }, (_, place) => fleet.boot(place, options.root)));
       for (let place = 1; place < nodes; place++) {
         await joined(await fleet.door(place), fleet.wires?.addresses[0] ?? fleet.address(0));
       }
@@ -90,14 +92,24 @@ export class Fleet implements AsyncDisposable {
     return this.#servers.get(place)!;
   }
 
-  /** Start a node on its directory. Resolves when the node serves requests. */
-  async boot(place: NodeNumber): Promise<void> {
+  /** Start a node on its directory, from the source in `root`. Resolves when the node serves requests. */
+  async boot(place: NodeNumber, root = ROOT): Promise<void> {
     const where = ["--port", String(this.#ports[place]), "--storage-path", this.#directory(place)];
     if (this.#redisPorts.length > 0) where.push("--resp-port", String(this.redisPort(place)));
     if (this.wires) where.push("--advertise", this.wires.addresses[place]!);
-    const server = new ServerProcess([...where, "--log-level", "warn", ...this.#flags]);
+    const server = new ServerProcess([...where, "--log-level", "warn", ...this.#flags], { root });
     this.#servers.set(place, server);
     await server.serving();
+  }
+
+  /** Stop a node with SIGTERM. Rejects unless it ends with exit code 0. */
+  async stop(place: NodeNumber): Promise<void> {
+    await this.#hangUp(place);
+    const server = this.server(place);
+    server.signal("SIGTERM");
+    await until(`${this.address(place)} to stop`, () => !server.alive);
+    const code = await server.ended;
+    if (code !== 0) throw new Error(`${this.address(place)} ended with ${code}: ${server.err.join("\n")}`);
   }
 
   /** Kill a node with `kill -9`. */

@@ -14,7 +14,7 @@ import { killCampaign, killsOf, type KillTotals } from "./kill_campaign.ts";
 import { linearizable, LINEARIZABLE_FLAGS } from "./linearizable_main.ts";
 import { FATES } from "./elements.ts";
 import { type SetOutcome, setRun, type SetTrouble, sumFates, TROUBLES } from "./set_campaign.ts";
-import { absence, grow, REAL_FLAGS } from "./real_main.ts";
+import { absence, grow, REAL_FLAGS, upgrade } from "./real_main.ts";
 import { storyCampaign } from "./story_campaign.ts";
 import { CALLS, whyNotTraced } from "./strace.ts";
 
@@ -33,13 +33,13 @@ const FLAGS = {
   bits: optional(kind.integer(1, 100_000_000), "flip: at most so many bits of each file (default: all)"),
   runs: defaulted(kind.integer(1, 1000), 12, "sets: how many, each with another kind of trouble"),
   seconds: defaulted(kind.integer(1, 3600), 60, "sets, linearizable: how long a run's clients are at work"),
-  nodes: optional(kind.integer(2, 9), "sets, absence, linearizable: how many nodes (default: 5; 3; 3)"),
+  nodes: optional(kind.integer(2, 9), "sets: how many nodes (default: 5); absence, grow, linearizable (3)"),
   r: optional(kind.integer(1, 9), "sets: R of every read (default: the cluster's)"),
   w: optional(kind.integer(1, 9), "sets: W of every write (default: the cluster's)"),
   node: defaulted(
     kind.text("FLAGS"),
     "",
-    "sets, absence, grow, linearizable: more flags of every node, spaces between",
+    "sets, absence, grow, upgrade, linearizable: more flags of every node, spaces between",
   ),
   ...REAL_FLAGS,
   ...LINEARIZABLE_FLAGS,
@@ -56,6 +56,8 @@ deno task campaign stories  everything befalls simulated stores, in random order
 deno task campaign sets     real nodes are cut off, paused and killed under load; every element is looked for
 deno task campaign absence  a real node is away under load, and returns; then its disk is lost, and it is replaced
 deno task campaign grow     real nodes join and leave a cluster of many keys under load; what moves is measured
+deno task campaign upgrade --from COMMIT
+                            three real nodes go from that commit to the checkout and back, one at a time, under load
 deno task campaign linearizable
                             clients share keys at the Redis ports of real nodes that fail; Porcupine checks the replies
 `;
@@ -67,6 +69,7 @@ const CAMPAIGNS: Readonly<Record<string, (flags: Flagged, terminal: Terminal) =>
   sets,
   absence: (flags, terminal) => judged(absence, flags, terminal),
   grow: (flags, terminal) => judged(grow, flags, terminal),
+  upgrade: (flags, terminal) => judged(upgrade, flags, terminal),
   linearizable: (flags, terminal) => judged(linearizable, flags, terminal),
 };
 
@@ -81,6 +84,10 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
   if (!parsed.ok || !Object.hasOwn(CAMPAIGNS, word)) {
     const problem = parsed.ok ? `say which: ${Object.keys(CAMPAIGNS).join(", ")}` : parsed.problem;
     terminal.err(`campaign: ${problem}\ncampaign --help lists the flags\n`);
+    return USAGE;
+  }
+  if ((word === "upgrade") !== (parsed.values.from !== undefined)) {
+    terminal.err("campaign: upgrade needs --from COMMIT, and no other campaign takes it\n");
     return USAGE;
   }
   return await CAMPAIGNS[word]!(parsed.values, terminal);

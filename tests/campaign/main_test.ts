@@ -21,6 +21,8 @@ Deno.test("campaign: a wrong command line is explained, with exit code 2", async
       ["burn", /say which: kill, flip, stories, sets, absence, grow/],
       ["kill flip", /say which: kill, flip, stories, sets, absence, grow/],
       ["kill --engine paper", /--engine: expected one of "memory", "bitcask", "lsm", "node", not "paper"/],
+      ["upgrade", /upgrade needs --from COMMIT/],
+      ["grow --from 3", /no other campaign takes it/],
       ["flip --bits 0", /--bits: expected an integer from 1 to/],
     ] as const
   ) {

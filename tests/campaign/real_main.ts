@@ -1,4 +1,4 @@
-/** The flags of the campaigns `absence` and `grow`, and what they mean. */
+/** The flags of the campaigns `absence`, `grow` and `upgrade`, and what they mean. */
 
 import { defaulted, optional, type Values } from "../../cli/common/flags.ts";
 import * as kind from "../../cli/common/kinds.ts";
@@ -7,18 +7,23 @@ import type { Terminal } from "../../cli/common/terminal.ts";
 import { absenceRun } from "./absence_campaign.ts";
 import { growRun } from "./grow_campaign.ts";
 import type { RealRun } from "./real_run.ts";
+import { upgradeRun } from "./upgrade_campaign.ts";
 
-/** Flags of both campaigns. */
+/** Flags of these campaigns. */
 export const REAL_FLAGS = {
   keys: optional(
     kind.integer(1, 100_000_000),
-    "absence, grow: how many (default: 100,000; 1,000,000)",
+    "absence, grow, upgrade: how many (default: 100,000; 1,000,000; 20,000)",
   ),
-  "value-bytes": defaulted(kind.integer(32, 1_000_000), 100, "absence, grow: bytes of each value"),
-  rate: defaulted(kind.integer(1, 1_000_000), 1_000, "absence, grow: requests a second, of all clients"),
-  every: defaulted(kind.integer(1, 3600), 10, "absence, grow: seconds between two lines"),
+  "value-bytes": defaulted(kind.integer(32, 1_000_000), 100, "absence, grow, upgrade: bytes of each value"),
+  rate: defaulted(
+    kind.integer(1, 1_000_000),
+    1_000,
+    "absence, grow, upgrade: requests a second, of all clients",
+  ),
+  every: defaulted(kind.integer(1, 3600), 10, "absence, grow, upgrade: seconds between two lines"),
   "seconds-away": defaulted(kind.integer(1, 86_400), 60, "absence: how long a node is away"),
-  from: defaulted(kind.integer(1, 9), 3, "grow: nodes at first and at last"),
+  from: optional(kind.text("COMMIT"), "upgrade: the commit or tag that the nodes run at first and at last"),
   to: defaulted(kind.integer(2, 9), 5, "grow: nodes in between"),
 };
 
@@ -49,9 +54,14 @@ export function absence(flags: Flagged, terminal: Terminal): Promise<string[]> {
 
 /** Run the campaign `grow`. Returns what is wrong, one line each. */
 export function grow(flags: Flagged, terminal: Terminal): Promise<string[]> {
-  const { from, to } = flags;
-  if (to <= from) return Promise.resolve(["--to must be more than --from"]);
+  const { nodes: from = 3, to } = flags;
+  if (to <= from) return Promise.resolve(["--to must be more than --nodes"]);
   return told(terminal, growRun({ ...runOf(flags, 1_000_000), from, to }, terminal));
+}
+
+/** Run the campaign `upgrade`. Returns what is wrong, one line each. */
+export function upgrade(flags: Flagged, terminal: Terminal): Promise<string[]> {
+  return told(terminal, upgradeRun({ ...runOf(flags, 20_000), from: flags.from! }, terminal));
 }
 
 /** If a step fails, return its error as the only problem. */

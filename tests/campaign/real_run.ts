@@ -1,8 +1,8 @@
-/** Functions that the campaigns `absence` and `grow` share. Both run real processes under load. */
+/** Functions that the campaigns `absence`, `grow` and `upgrade` share. They run real processes under load. */
 
 import type { Customers } from "./customers.ts";
 
-/** Options of both campaigns. */
+/** Options of these campaigns. */
 export interface RealRun {
   /** Number of keys. */
   readonly keys: number;

@@ -58,8 +58,8 @@ export class Scratch implements Disposable {
 }
 
 /** The arguments of `deno` that run a program of the repository as `deno task denamo` runs the CLI. */
-export function denoRun(program = "cli/main.ts"): string[] {
-  const config = fileURLToPath(new URL("deno.json", ROOT));
+export function denoRun(program = "cli/main.ts", root = ROOT): string[] {
+  const config = fileURLToPath(new URL("deno.json", root));
   return [
     "run",
     "--quiet",
@@ -67,7 +67,7 @@ export function denoRun(program = "cli/main.ts"): string[] {
     config,
     V8_FLAGS,
     ...PERMISSIONS,
-    fileURLToPath(new URL(program, ROOT)),
+    fileURLToPath(new URL(program, root)),
   ];
 }
 
@@ -215,14 +215,14 @@ async function collect(stream: ReadableStream<Uint8Array>, lines: string[]): Pro
 
 /** A node in its own process. */
 export class ServerProcess extends Running {
-  /** Start `denamo server`, or another `program`, with these flags. `files` limits the number of open files. */
+  /** Start `denamo server`, or another `program`, from the source in `root`. `files` limits its open files. */
   constructor(
     flags: readonly string[],
-    { program, cwd, files }: { program?: string; cwd?: string; files?: number } = {},
+    { program, root, cwd, files }: { program?: string; root?: URL; cwd?: string; files?: number } = {},
   ) {
     // Another program reads its standard input itself, and ends with it.
     const stop = program === undefined ? ["--stop-with-input"] : [];
-    const args = [...denoRun(program), "server", ...stop, ...flags];
+    const args = [...denoRun(program, root), "server", ...stop, ...flags];
     const limit = ["-c", `ulimit -n ${files} && exec "$0" "$@"`, Deno.execPath()];
     super({
       ...files === undefined ? { args } : { program: "sh", args: [...limit, ...args] },

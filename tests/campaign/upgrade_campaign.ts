@@ -1,0 +1,89 @@
+/**
+ * A rolling upgrade and downgrade, as the manual describes them. Three real nodes go from a commit to the checkout and
+ * back, one at a time, under plain and atomic calls. No call may fail, and nothing may be lost.
+ */
+
+import { existsSync } from "node:fs";
+import { pathToFileURL } from "node:url";
+import type { Terminal } from "../../cli/common/terminal.ts";
+import { Client } from "../../mod.ts";
+import { denamo, ROOT, Scratch, until } from "../outside/harness.ts";
+import { Counters } from "./counters.ts";
+import { Customers } from "./customers.ts";
+import { Fleet } from "./fleet.ts";
+import { Ledger } from "./ledger.ts";
+import { problemsOf, type RealRun } from "./real_run.ts";
+import { Watch } from "./watch.ts";
+
+const NODES = 3;
+const CLIENTS_PER_NODE = 2;
+
+/** Options of a run. */
+export interface UpgradeRun extends RealRun {
+  /** The commit that the nodes run at first and at last, by any name that git knows. */
+  readonly from: string;
+}
+
+/** Run the campaign once. Returns what is wrong, one line each. It ends after the first restart with a problem. */
+export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<string[]> {
+  using scratch = new Scratch();
+  const old = unpack(run.from, scratch.path);
+  await using fleet = await Fleet.start(NODES, NODES, run.flags, { root: old });
+  const { addresses, places } = fleet;
+  await using customers = new Customers(new Ledger(run.keys, run.valueBytes), run.perSecond);
+  const watch = new Watch(fleet, customers, terminal, run.everyMs);
+  await customers.writeAll(addresses, (share) => watch.show(share, "keys are written"));
+  customers.retries.clear(); // this flood may overload the nodes, and is no part of the upgrade
+  await untilHealthy(addresses[0]!);
+  const seeds = addresses.map((address) => [address, ...addresses]);
+  for (const own of seeds) await customers.come(own, CLIENTS_PER_NODE, NODES * CLIENTS_PER_NODE);
+  await using counters = new Counters(await Promise.all(seeds.map((own) => Client.connect(own))));
+  const problems = () => [
+    ...problemsOf(customers),
+    ...customers.retried > 0 ? [`calls failed, and were made again: ${customers.retriesInWords}`] : [],
+    ...counters.problems,
+  ];
+  await watch.calm(run, `all run ${run.from}`);
+  for (const [name, root] of [["the checkout", ROOT], [run.from, old]] as const) {
+    for (const place of places) {
+      if (problems().length > 0) break;
+      await fleet.stop(place);
+      await fleet.boot(place, root);
+      await untilHealthy(fleet.address(place));
+      watch.say(`${fleet.address(place)} runs ${name}`);
+      await watch.calm(run, "all are there");
+    }
+  }
+  await Promise.all([customers.stop(), counters.stop()]);
+  await customers.readAll(addresses, (share) => watch.show(share, "every key is read"), NODES);
+  watch.say(
+    `${customers.done} plain and ${counters.done} atomic calls; every key was read with R = ${NODES}`,
+  );
+  return problems();
+}
+
+async function untilHealthy(address: string): Promise<void> {
+  await until(`${address} to be healthy`, async () => {
+    const { code, out, err } = await denamo(["health", "--strict", "-p", address.split(":")[1]!]);
+    if (code !== 0) throw new Error(out + err);
+    return true;
+  });
+}
+
+/** Write the files of a commit into `directory`, and return its URL. */
+function unpack(commit: string, directory: string): URL {
+  const run = (program: string, args: string[], problem: string) => {
+    const { success, stderr } = new Deno.Command(program, { args, cwd: ROOT }).outputSync();
+    if (!success) {
+      throw new Error(`--from ${commit}: ${problem} (${new TextDecoder().decode(stderr).trim()})`);
+    }
+  };
+  const archive = `${directory}/source.tar`;
+  const missing = "this clone has no such commit; check the name, or fetch it";
+  run("git", ["archive", "--output", archive, "--end-of-options", `${commit}^{commit}`], missing);
+  run("tar", ["-xf", archive, "-C", directory], "its files cannot be unpacked");
+  if (!existsSync(`${directory}/tests/fixtures`)) {
+    throw new Error(`--from ${commit}: this commit is older than the frozen formats (tests/fixtures)`);
+  }
+  return pathToFileURL(`${directory}/`);
+}
