@@ -7,7 +7,7 @@ import type { Clock, Timer } from "../../storage/env/environment.ts";
 import type { Events, Process } from "./events.ts";
 
 /** Wall time when a simulation begins: 1 January 2026. */
-const EPOCH_MS = 1_767_225_600_000;
+export const EPOCH_MS = 1_767_225_600_000;
 
 /** The clock of one simulated machine. It keeps running when a process on the machine ends. */
 export class SimulatedClock {
@@ -40,7 +40,10 @@ export class SimulatedClock {
   /** Create the clock of a process. Its monotonic time is shifted by `originMs`, which differs for each process. */
   forProcess(process: Process, originMs: number): Clock {
     return {
-      now: () => originMs + this.#monotonic() + this.#events.aheadMs(process) * this.#rate,
+      now: () => {
+        this.#events.outside.onUse();
+        return originMs + this.#monotonic() + this.#events.aheadMs(process) * this.#rate;
+      },
       wall: () => EPOCH_MS + this.skewMs + this.#events.now,
       after: (delayMs: number, task: () => void): Timer =>
         this.#events.schedule(delayMs / this.#rate, process, "timer", task),

@@ -13,6 +13,7 @@
 
 import { BinaryHeap } from "@std/data-structures/binary-heap";
 import type { Timer } from "../../storage/env/environment.ts";
+import { Outside } from "./outside.ts";
 import type { SimulatedRandom } from "./random.ts";
 
 /** One process of a node: from its start until it exits, is killed or loses power. */
@@ -70,6 +71,7 @@ export class Events {
   traceHash = 0;
   /** How often each kind of fault was injected. */
   readonly injected: Map<string, number> = new Map();
+  readonly outside: Outside = new Outside();
 
   readonly #heap: EventHeap = new BinaryHeap(compareEvents);
   readonly #trace: string[] = [];
@@ -83,6 +85,7 @@ export class Events {
 
   /** Run `task` after a delay. `label` is the text of the event in the trace. */
   schedule(delayMs: number, owner: Process | null, label: string, task: () => void): Timer {
+    this.outside.onUse();
     const delay = (delayMs > 0 ? delayMs : 0) + this.aheadMs(this.#running);
     const event: Scheduled = { at: this.now + delay, sequence: this.#sequence++, owner, label, task };
     this.#heap.push(event);

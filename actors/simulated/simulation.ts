@@ -9,13 +9,12 @@
  *
  * One event runs at a time. It may settle promises that other code waits for. So after each event, the simulation waits
  * for one macrotask of the real event loop: by then, that code has run. Simulated code must not wait for anything
- * outside its Environment, because then real time would affect the run.
+ * outside its Environment, because then real time would affect the run (`outside.ts`).
  */
 
 import { createLog } from "../../storage/env/create_log.ts";
 import type { Environment, LogFields } from "../../storage/env/environment.ts";
-import { macrotask } from "../../storage/env/real/clock.ts";
-import { SimulatedClock } from "./clock.ts";
+import { EPOCH_MS, SimulatedClock } from "./clock.ts";
 import { DiskFaults, SimulatedDisk } from "./disk.ts";
 import { Events, Process } from "./events.ts";
 import type { SeenMessage } from "./wires.ts";
@@ -98,6 +97,12 @@ export class Simulation {
   /** The simulated milliseconds since the simulation began, without the skew of any machine's clock. */
   now(): number {
     return this.#events.now;
+  }
+
+  /** The simulated date in whole milliseconds since 1970, without the skew of any machine's clock. */
+  wall(): number {
+    this.#events.outside.onDateRead();
+    return Math.floor(EPOCH_MS + this.#events.now);
   }
 
   /** A checksum over all events so far. */
@@ -222,6 +227,16 @@ export class Simulation {
     return this.#events.isAwaited(isMeant);
   }
 
+  /** Wait for `work` in the real world, while simulated time stands still. It begins when the simulation runs. */
+  outside<T>(work: () => T | PromiseLike<T>): Promise<T> {
+    return this.#events.outside.run(work);
+  }
+
+  /** Call `drive`, which runs the simulation. Rejects if the real world wakes code that then uses the simulation. */
+  sealed<T>(drive: () => Promise<T>): Promise<T> {
+    return this.#events.outside.sealed(drive);
+  }
+
   /** Run until `promise` settles. Throws if it does not within `limitMs`. */
   async complete<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
     let settled = false;
@@ -238,7 +253,7 @@ export class Simulation {
     this.#running = true;
     try {
       for (;;) {
-        await macrotask();
+        await this.#events.outside.nextTurn();
         if (predicate()) return true;
         const next = this.#events.nextAt();
         if (next === null) return false;

@@ -8,6 +8,7 @@
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Environment } from "../../storage/env/environment.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { realEnvironment, removeDirectory, temporaryDirectory } from "../sockets/real_environment.ts";
 import { type LogLine, Simulation } from "../../actors/simulated/simulation.ts";
@@ -266,19 +267,23 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Run a task. Simulated time passes, and faults happen, only here. The task may wait only for simulated things, and
-   * take `limitMs` (default: an hour) besides sleeps of a minute or more. An error names the seed and the last faults.
+   * Run a task. Simulated time passes, and faults happen, only here. The task may wait only for simulated things and
+   * for {@link Cluster.outside}. It may take `limitMs` (default: an hour) besides sleeps of a minute or more. An error
+   * names the seed and the last faults.
    */
   async run<T>(task: () => Promise<T>, { limitMs = RUN_LIMIT_MS }: { limitMs?: number } = {}): Promise<T> {
-    if (this.simulation === null) return await task();
+    const { simulation } = this;
+    if (simulation === null) return await task();
+    return await this.#alone(() => simulation.sealed(() => this.#complete(simulation, task, limitMs)));
+  }
+
+  async #alone<T>(drive: () => Promise<T>): Promise<T> {
     if (this.#isRunning) {
       throw new Error("run: an earlier run() is not over yet: await it; do not call run() within run()");
     }
-    if (this.#isTroubled) void this.#trouble();
-    this.#isTroubled = false;
     this.#isRunning = true;
     try {
-      return await this.#complete(this.simulation, task(), limitMs);
+      return await drive();
     } catch (error) {
       throw this.#explained(error);
     } finally {
@@ -286,9 +291,13 @@ export class Cluster implements AsyncDisposable {
     }
   }
 
-  async #complete<T>(simulation: Simulation, task: Promise<T>, limitMs: number): Promise<T> {
-    let isOver = false;
-    const onOver = () => void (isOver = true);
+  async #complete<T>(simulation: Simulation, begin: () => Promise<T>, limitMs: number): Promise<T> {
+    if (this.#isTroubled) void this.#trouble();
+    this.#isTroubled = false;
+    const task = begin();
+    // Reading the date breaks the seal if the real world has ended the task.
+    let endedAt: number | null = null;
+    const onOver = () => void (endedAt = simulation.wall());
     task.then(onOver, onOver);
     const isOfTask = (machine: string) =>
       machine !== NEMESIS && !this.#machines.some(({ name, id }) => name === machine && id !== null);
@@ -296,7 +305,7 @@ export class Cluster implements AsyncDisposable {
     this.#longSleepsMs = 0;
     for (let busyAt = startedAt;;) {
       const from = simulation.now();
-      if (await simulation.runUntil(() => isOver, LOOK_MS)) return await task;
+      if (await simulation.runUntil(() => endedAt !== null, LOOK_MS)) return await task;
       const now = simulation.now();
       if (simulation.isAwaited(isOfTask)) busyAt = now;
       if (now === from || now - busyAt >= IN_VAIN_MS) {
@@ -335,6 +344,19 @@ export class Cluster implements AsyncDisposable {
     const { clock } = this.simulation?.environment(SLEEPER) ?? this.#environment(0);
     if (ms >= LONG_SLEEP_MS) this.#longSleepsMs += ms;
     await sleep(clock, ms);
+  }
+
+  /** The time in milliseconds since 1970. Use it in place of `Date.now()`: a simulation begins on 1 January 2026. */
+  now(): number {
+    return this.simulation?.wall() ?? new RealClock().wall();
+  }
+
+  /**
+   * Wait for work in the real world, such as `crypto.subtle`, a file or `fetch`. Simulated time stands still meanwhile,
+   * so the run stays repeatable. In a simulation, one `work` runs at a time, and it must not sleep or use a client.
+   */
+  async outside<T>(work: () => T | PromiseLike<T>): Promise<T> {
+    return await (this.#isRunning ? this.simulation!.outside(work) : work());
   }
 
   /** Throw if called outside `run()`, where simulated time stands still and the call would never end. */
@@ -384,9 +406,10 @@ export class Cluster implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isTroubled = false;
     this.#nemesis?.stop();
-    await this.run(async () => {
-      await Promise.all(this.#machines.map(({ node }, index) => node && this.stop(index)));
-    });
+    const { simulation } = this;
+    const stop = () => Promise.all(this.#machines.map(({ node }, index) => node && this.stop(index)));
+    // This run is not sealed: the task of a failed run may still wake up, and a second error would hide the first.
+    await (simulation ? this.#alone(() => this.#complete(simulation, stop, RUN_LIMIT_MS)) : stop());
     if (this.#directory !== null) await removeDirectory(this.#directory);
   }
 }
