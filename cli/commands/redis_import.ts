@@ -1,7 +1,7 @@
 /** `denamo import --from`: copies a running Redis into the cluster. `cli/common/redis_source.ts` reads the keys. */
 
 import type { CompareAndSetResult } from "../../net/client/found.ts";
-import type { Clock } from "../../storage/env/environment.ts";
+import type { Environment } from "../../storage/env/environment.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
@@ -37,7 +37,7 @@ export async function importFromRedis(
   );
   const databases = await source.open();
   await using client = await connectTo(flags, context);
-  const { clock } = await context.environment();
+  const environment = await context.environment();
   const progress = new Progress(terminal);
   const total = databases.reduce((sum, { keys }) => sum + keys, 0);
   const sum = { keys: 0, sizeBytes: 0, vanished: 0, notCopied: 0 };
@@ -48,7 +48,7 @@ export async function importFromRedis(
   };
   const copy = async (one: KeyToCopy) => ({
     key: one.key,
-    result: await copyKey(source, client, clock, one),
+    result: await copyKey(source, client, environment, one),
   });
   try {
     for (const one of databases) {
@@ -110,9 +110,10 @@ function weightOf({ measured }: KeyToCopy): number {
 async function copyKey(
   source: RedisSource,
   client: NodeClient,
-  clock: Clock,
+  environment: Environment,
   { database, key, measured }: KeyToCopy,
 ): Promise<{ readonly sizeBytes: number } | LeftKey> {
+  const { clock } = environment;
   const fetched = await source.fetch(key, measured);
   if ("reason" in fetched) return fetched;
   const { value, ttlMs, ...typed } = fetched;
@@ -120,7 +121,7 @@ async function copyKey(
   // The time to live is copied, and not the time of expiry, because the two stores may have different clocks.
   const endMs = clock.now() + (ttlMs ?? Infinity);
   try {
-    return await patiently(clock, async () => {
+    return await patiently(environment, async () => {
       const deadline = clock.now() + TIMEOUT_MS;
       // Only atomic calls may write a Redis key: a plain write that has failed could still appear later.
       for (let context: Uint8Array | null = null;;) {

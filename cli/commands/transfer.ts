@@ -4,7 +4,7 @@ import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { Clock } from "../../storage/env/environment.ts";
+import type { Environment } from "../../storage/env/environment.ts";
 import { toBytes } from "../../net/client/client_options.ts";
 import type { GetResult } from "../../net/client/found.ts";
 import {
@@ -60,7 +60,7 @@ export const exportKeys = command({
 
 async function exportAll(client: NodeClient, prefix: string, context: Context, out: (text: string) => void) {
   const { terminal } = context;
-  const { clock } = await context.environment();
+  const environment = await context.environment();
   const { owners: { length: partitions } } = await client.admin("ring", {});
   const progress = new Progress(terminal);
   const sum = { keys: 0, values: 0, sizeBytes: 0 };
@@ -68,7 +68,10 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
     {
       name,
       found: found ??
-        await patiently(clock, () => client.get(name.key, { ...REQUEST, database: name.database ?? 0 })),
+        await patiently(
+          environment,
+          () => client.get(name.key, { ...REQUEST, database: name.database ?? 0 }),
+        ),
     }
   );
   let last: ExportedName | null = null;
@@ -168,8 +171,8 @@ export const importKeys = command({
       if (isStopped) terminal.exit(EXIT.failed); // a second signal ends the process at once
       isStopped = true;
     });
-    const { clock } = await context.environment();
-    const write = (line: readonly [number, string]) => importLine(client, clock, line);
+    const environment = await context.environment();
+    const write = (line: readonly [number, string]) => importLine(client, environment, line);
     const weightOf = ([, text]: readonly [number, string]) => requestsFor(text);
     try {
       for await (
@@ -222,7 +225,11 @@ async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: 
 }
 
 /** Import one line of an export file. Returns its key, and the numbers of written and of expired values. */
-async function importLine(client: NodeClient, clock: Clock, [number, text]: readonly [number, string]) {
+async function importLine(
+  client: NodeClient,
+  environment: Environment,
+  [number, text]: readonly [number, string],
+) {
   if (text.trim() === "") return { key: new Uint8Array(0), values: 0, expired: 0 };
   let line: ExportedKey;
   try {
@@ -231,7 +238,7 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
     throw new CommandError(`line ${number}: ${reasonOf(error)}`);
   }
   const { key, database = 0, item } = line;
-  const nowMs = clock.wall();
+  const nowMs = environment.clock.wall();
   const live = line.values.filter(({ expiresMs }) => expiresMs === null || expiresMs > nowMs);
   const expired = line.values.length - live.length;
   const values = live.filter(({ value }) => value !== null).length;
@@ -246,7 +253,7 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
   });
   const [target, name] = item === undefined ? [client, key] : [client.items(key), item];
   // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.
-  await patiently(clock, async () => {
+  await patiently(environment, async () => {
     await target.set(name, first!.value!, terms(first!));
     for (const other of others) {
       // An empty context covers no value, so the delete becomes a sibling.

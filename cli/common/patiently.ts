@@ -1,25 +1,29 @@
 /** The requests of `denamo export` and `import`, which outlast a short failure of the cluster. */
 
-import type { Clock } from "../../storage/env/environment.ts";
+import { isTemporary } from "../../net/client/errors.ts";
+import { OUTAGE_BACKOFF } from "../../net/client/retry_loop.ts";
+import type { Environment } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
+import { backoffMs } from "../../storage/util/backoff.ts";
 import { isRequestFailure } from "./node_client.ts";
 
 /** The time limit of one request. A key with large siblings needs more than the default. */
 export const REQUEST = { timeoutMs: 30_000 };
 /** A request that fails with a temporary error is repeated for this long. */
 export const TIMEOUT_MS = 60_000;
-const PAUSE_MS = 500;
-/** The codes of permanent errors. The same request would fail again, so it is not repeated. */
-const FINAL = new Set(["bad-request", "too-large", "forbidden", "bad-context", "too-many-siblings"]);
 
-/** Repeat a request while it fails with a temporary error. */
-export async function patiently<T>(clock: Clock, request: () => Promise<T>): Promise<T> {
-  for (const until = clock.now() + TIMEOUT_MS;;) {
+/**
+ * Repeat a request while it fails with a temporary error, also if it is in doubt. So `request` must only read, or
+ * replace all that its earlier attempts may have written.
+ */
+export async function patiently<T>({ clock, random }: Environment, request: () => Promise<T>): Promise<T> {
+  const until = clock.now() + TIMEOUT_MS;
+  for (let tries = 0;; tries++) {
     try {
       return await request();
     } catch (error) {
-      if (!isRequestFailure(error) || FINAL.has(error.code) || clock.now() >= until) throw error;
-      await sleep(clock, PAUSE_MS);
+      if (!isRequestFailure(error) || !isTemporary(error.code) || clock.now() >= until) throw error;
+      await sleep(clock, backoffMs(OUTAGE_BACKOFF, tries, random.next()));
     }
   }
 }

@@ -2,6 +2,7 @@ import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_p
 import type { Listed, ListedKey, ListPosition } from "../../actors/messages/listing_protocol.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { RealNetwork } from "../sockets/network.ts";
@@ -39,6 +40,7 @@ import { type HeldLock, Locks } from "./lock.ts";
 import { readEntries, readKeys, unwrapAll } from "./many.ts";
 import { RequestBuilder, type WriteOptions } from "./request_builder.ts";
 import { compareAndSetOf, Retrier } from "./retrier.ts";
+import { RetryLoop } from "./retry_loop.ts";
 import { encodeValue, type Value } from "./values.ts";
 import { Watches } from "./watch.ts";
 import { secured } from "../wire/secured.ts";
@@ -62,7 +64,12 @@ export class Client implements AsyncDisposable {
   readonly #watches: Watches;
 
   /** @ignore */
-  private constructor(addresses: readonly string[], router: Router, settings: ClientSettings) {
+  private constructor(
+    addresses: readonly string[],
+    router: Router,
+    loop: RetryLoop,
+    settings: ClientSettings,
+  ) {
     const { discover, environment } = settings;
     const address = this.address = addresses[0]!;
     this.#home = settings.home;
@@ -70,7 +77,7 @@ export class Client implements AsyncDisposable {
     const isOnlyNode = addresses.length === 1 && !discover;
     this.#operator = isOnlyNode ? router : new Router([address], { ...settings, discover: false });
     this.#requests = new RequestBuilder(router, this.#operator, environment);
-    this.#retrier = new Retrier(this.#requests, environment);
+    this.#retrier = new Retrier(this.#requests, environment, loop);
     this.#locks = new Locks(this.#requests);
     this.#watches = new Watches(this.#requests);
     router.onNotice = (key) => this.#watches.onNotice(key);
@@ -97,15 +104,18 @@ export class Client implements AsyncDisposable {
       protocolVersion: options.protocolVersion ?? PROTOCOL_VERSION,
     };
     const router = new Router(all, settings);
-    const failure = await router.connect();
-    if (failure) {
+    const loop = new RetryLoop(environment, options.failFast ?? true);
+    const deadline = environment.clock.now() + LIMITS.defaultDeadlineMs;
+    const connect = async () => await router.connect() ?? { ok: true as const };
+    const outcome = await loop.run("plain", deadline, undefined, connect);
+    if (!outcome.ok) {
       router.close();
       const hint =
         `; check the name and the password of user ${user}. If the cluster's secret has changed, get a new user file`;
-      const isUserRefused = user !== undefined && failure.code === "unauthenticated";
-      throw new DenamoError(isUserRefused ? { ...failure, message: failure.message + hint } : failure);
+      const isUserRefused = user !== undefined && outcome.code === "unauthenticated";
+      throw new DenamoError(isUserRefused ? { ...outcome, message: outcome.message + hint } : outcome);
     }
-    return new Client(all, router, settings);
+    return new Client(all, router, loop, settings);
   }
 
   /** The id of the client's cluster. Undefined while its only node is still joining one. */
@@ -320,6 +330,7 @@ export class Client implements AsyncDisposable {
     this.#watches.close();
     this.#router.close();
     this.#operator.close();
+    this.#retrier.loop.close();
     return Promise.resolve();
   }
 

@@ -52,6 +52,11 @@ export type Merge<T> = (siblings: [T, ...T[]]) => T;
 /** Options of `Client.connect`. */
 export interface ConnectOptions {
   /**
+   * Whether a call fails at once if too few nodes can serve it. Default true. With false, the client repeats each call
+   * for a key until its deadline, and `connect` for 5 seconds. It never repeats an atomic change that is in doubt.
+   */
+  readonly failFast?: boolean;
+  /**
    * Whether the client also uses members whose addresses were not given. Default true. Set it to false if members
    * cannot be reached at their own addresses, for example behind forwarded ports.
    */

@@ -29,6 +29,22 @@ export type ClientErrorCode =
   /** The client was closed. */
   | "closed";
 
+/** The cluster works, but has not served this request. */
+const BUSY: ReadonlySet<string> = new Set<ClientErrorCode>(["overloaded", "ring-changing", "timeout"]);
+const OUTAGE: ReadonlySet<string> = new Set<ClientErrorCode>(
+  ["quorum-unmet", "unavailable", "stopping", "connect", "lost", "unreachable", "dead", "crashed", "corrupt"],
+);
+
+/** Whether a failure with this code lasts until a node, a link or a copy has recovered. */
+export function isOutage(code: string): boolean {
+  return OUTAGE.has(code);
+}
+
+/** Whether waiting can mend a failure with this code. `retry_loop.ts` decides whether a repetition is safe. */
+export function isTemporary(code: string): boolean {
+  return BUSY.has(code) || isOutage(code);
+}
+
 /** The failure of a call as a plain object, for functions that return a failure instead of throwing it. */
 export type ClientFailure = Omit<Failure, "code"> & { readonly code: ClientErrorCode };
 
@@ -57,6 +73,11 @@ export class DenamoError extends Error {
     this.definite = definite;
     if (answered !== undefined) this.answered = answered;
     if (needed !== undefined) this.needed = needed;
+  }
+
+  /** Whether the same call may succeed later. Unless the error is `definite`, it may then take effect twice. */
+  get isTemporary(): boolean {
+    return isTemporary(this.code);
   }
 }
 

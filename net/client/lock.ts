@@ -26,7 +26,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
 import type { ClientChange } from "../wire/messages/key_messages.ts";
 import type { CallOptions, LockOptions } from "./client_options.ts";
-import { type ClientErrorCode, type ClientFailure, DenamoError, type Outcome } from "./errors.ts";
+import { type ClientFailure, DenamoError, isTemporary, type Outcome } from "./errors.ts";
 import { type LockTurn, MAX_POLL_MS, pauseMsAfter, turnOf } from "./lock_turn.ts";
 import { decodeLock, encodeLock, type LockValue } from "./lock_value.ts";
 import type { RequestBuilder } from "./request_builder.ts";
@@ -62,11 +62,6 @@ const REQUEST_MIN_MS = 1_000;
 const BACKOFF = { minMs: 10, maxMs: MAX_POLL_MS };
 /** For how many locks a client remembers its latest turn. */
 const MAX_TURNS = 1_024;
-/** A later request may succeed after these failures, because nodes come back or another one leads. */
-const RETRYABLE: ReadonlySet<ClientErrorCode> = new Set([
-  ...["overloaded", "ring-changing", "timeout", "quorum-unmet"] as const,
-  ...["unavailable", "stopping", "lost", "connect"] as const,
-]);
 const CLOSED = definitely("closed", "the client was closed");
 const NO_TIME = definitely("unavailable", "the nodes do not know the cluster's time yet");
 
@@ -182,7 +177,7 @@ class LockClaim {
       if (isTaken === true) return null;
       const now = this.#clock.now();
       if (isTaken === false) servedAt = now;
-      else if (!RETRYABLE.has(isTaken.code) || now - servedAt >= LIMITS.defaultDeadlineMs) return isTaken;
+      else if (!isTemporary(isTaken.code) || now - servedAt >= LIMITS.defaultDeadlineMs) return isTaken;
       if (now >= deadline) {
         return isTaken || definitely("timeout", `${this.#title} is held by another caller`);
       }
@@ -260,7 +255,7 @@ class LockClaim {
       if (seen.ok && seen.holder === this.#holder) {
         seen = await this.#write(seen, { token: seen.token, holder: null, endsMs: 0 }, call);
       }
-      if (seen.ok ? seen.holder !== this.#holder : !RETRYABLE.has(seen.code)) return;
+      if (seen.ok ? seen.holder !== this.#holder : !isTemporary(seen.code)) return;
       if (!seen.ok) await this.#pause(tries, deadline, undefined);
     }
   }

@@ -92,6 +92,7 @@ const SET: Schemas<SetOptions> = {
 /** The options that each method of the client accepts. */
 const KNOWN = {
   connect: {
+    failFast: flag,
     discover: flag,
     clusterId: hexId(16),
     zone: text,

@@ -1,6 +1,6 @@
 /**
- * Runs the calls of a client. Conflicting calls on the same key run one after the other. A call that fails with a
- * temporary error is retried until its deadline. A failed call resolves to its failure, and does not throw.
+ * Runs the calls of a client. Conflicting calls on the same key run one after the other. `retry_loop.ts` decides
+ * which failures are retried. A failed call resolves to its failure, and does not throw.
  */
 
 import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
@@ -14,7 +14,7 @@ import {
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { runBatch } from "./batch.ts";
-import { ABORTED, type ClientErrorCode, type ClientFailure, type Outcome } from "./errors.ts";
+import { ABORTED, type ClientFailure, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
 import { GetResult } from "./found.ts";
 import type {
@@ -33,23 +33,12 @@ import { KeyQueue, type Turn, type TurnKind } from "../../storage/util/key_queue
 import type { ChangeAnswer, ClientChange } from "../wire/messages/key_messages.ts";
 import { type Encoded, encodeUpdated, refusePromise } from "./values.ts";
 import { waitFor } from "./wait_for.ts";
-import { backoffMs } from "../../storage/util/backoff.ts";
+import type { RetryKind, RetryLoop } from "./retry_loop.ts";
 
 /** A request for one page of a listing, without the fields that `#list` adds. */
 type PageRequest<T> = Omit<T, "most" | "timeoutMs"> & { readonly most?: number };
 
-/** The error codes after which a request is retried, as long as the call's own deadline has not passed. */
-const RETRYABLE: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
-/** An update is also retried after `too-many-siblings`: the retry reads the key again and replaces all siblings. */
-const RETRYABLE_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...RETRYABLE, "too-many-siblings"]);
-/** A listing is also retried after `quorum-unmet` and `unavailable`, so that it survives the restart of a node. */
-const RETRYABLE_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([
-  ...RETRYABLE,
-  "quorum-unmet",
-  "unavailable",
-]);
 const CONTENDED = definitely("overloaded", "other clients kept changing the key; try again");
-const RETRY_BACKOFF = { minMs: 10, maxMs: 500 };
 
 export class Retrier {
   /**
@@ -58,37 +47,41 @@ export class Retrier {
    */
   readonly #turns = new KeyQueue<() => void>(({ value: begin }) => begin());
 
-  constructor(readonly requests: RequestBuilder, readonly environment: ClientEnvironment) {}
+  constructor(
+    readonly requests: RequestBuilder,
+    readonly environment: ClientEnvironment,
+    readonly loop: RetryLoop,
+  ) {}
 
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>> {
     const reader = (deadline: number) => () => this.#read(key, options, deadline);
-    return this.#inTurn(key, "read", options, RETRYABLE, reader);
+    return this.#inTurn(key, "read", options, "plain", reader);
   }
 
   /** Write a key, or delete it when `value` is null. */
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>> {
     const writer = (deadline: number) => this.#writer(key, value, options, deadline);
-    return this.#inTurn(key, "write", options, RETRYABLE, writer);
+    return this.#inTurn(key, "write", options, "plain", writer);
   }
 
   /** Read many keys. Resolves to one outcome for each. */
   getMany(keys: readonly Uint8Array[], options: GetOptions): Promise<Outcome<GetSuccess>[]> {
     const read = ({ key }: { key: Uint8Array }, deadline: number) =>
-      this.#retry(options, deadline, RETRYABLE, () => this.#read(key, options, deadline));
+      this.loop.run("plain", deadline, options.signal, () => this.#read(key, options, deadline));
     return runBatch(this.#turns, this.environment.clock, "read", keys.map((key) => ({ key })), options, read);
   }
 
   /** Make many writes. Resolves to one outcome for each. Their own options must include `options`. */
   writeMany(writes: readonly KeyWrite[], options: CallOptions): Promise<Outcome<PutSuccess>[]> {
     const write = ({ key, value, options }: KeyWrite, deadline: number) =>
-      this.#retry(options, deadline, RETRYABLE, this.#writer(key, value, options, deadline));
+      this.loop.run("plain", deadline, options.signal, this.#writer(key, value, options, deadline));
     return runBatch(this.#turns, this.environment.clock, "write", writes, options, write);
   }
 
   /** Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. */
   update<T>(key: Uint8Array, change: Updater<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>> {
     const { ttlMs, r, merge, ...shared } = options;
-    return this.#inTurn<PutSuccess>(key, "write", options, RETRYABLE_FOR_UPDATE, (deadline) => {
+    return this.#inTurn<PutSuccess>(key, "write", options, "update", (deadline) => {
       /** The function that writes the new value. Null until the key is read and `change` has run. */
       let write: (() => Promise<Outcome<PutSuccess>>) | null = null;
       return async () => {
@@ -118,13 +111,10 @@ export class Retrier {
    * wait for each other, so the leader can make many of them in one batch.
    */
   change(key: Uint8Array, change: ClientChange, options: CallOptions): Promise<Outcome<ChangeAnswer>> {
-    const passing = new Set(RETRYABLE);
     const kind = change.kind === "increment" ? "add" : "write";
-    return this.#inTurn(key, kind, options, passing, (deadline) => async () => {
-      const outcome = await this.requests.change(key, change, this.#until(deadline, options));
-      if (!outcome.ok && !outcome.definite) passing.clear();
-      return outcome;
-    });
+    const changer = (deadline: number) => () =>
+      this.requests.change(key, change, this.#until(deadline, options));
+    return this.#inTurn(key, kind, options, "atomic", changer);
   }
 
   /**
@@ -138,8 +128,7 @@ export class Retrier {
     change: Updater<T>,
     { ttlMs, merge, ...options }: UpdateAtomicallyOptions<T>,
   ): Promise<Outcome<Pick<ChangeAnswer, "ok" | "isWritten" | "got">>> {
-    const passing = new Set(RETRYABLE);
-    return this.#inTurn(key, "write", options, passing, (deadline) => async () => {
+    return this.#inTurn(key, "write", options, "atomic", (deadline) => async () => {
       const read = await this.#read(key, { ...options, linearizable: true }, deadline);
       if (!read.ok) return read;
       const found = new GetResult<T>(read, true);
@@ -150,7 +139,6 @@ export class Retrier {
         context: read.context,
       });
       const outcome = await this.requests.change(key, write, this.#until(deadline, options));
-      if (!outcome.ok && !outcome.definite) passing.clear();
       return outcome.ok && !outcome.isWritten ? CONTENDED : outcome;
     });
   }
@@ -177,7 +165,7 @@ export class Retrier {
     const deadline = this.environment.clock.now() + callMs;
     const page = { ...request, most: Math.min(request.most ?? Infinity, MAX_LISTED), timeoutMs };
     let reason: ClientFailure | null = null;
-    return await this.#retry<T>(options, deadline, RETRYABLE_FOR_LIST, async () => {
+    return await this.loop.run<T>("listing", deadline, options.signal, async () => {
       const outcome = await this.requests.list<T>(kind, page, key, this.#until(deadline, options));
       if (outcome.ok) return outcome;
       // After a timeout, report an earlier attempt's failure if there is one: it is more specific than `timeout`.
@@ -214,12 +202,12 @@ export class Retrier {
     return { ...options, timeoutMs: Math.max(1, deadline - this.environment.clock.now()) };
   }
 
-  /** Wait for earlier conflicting calls on the key, then run the call. Retry it on the error codes in `passing`. */
+  /** Wait for earlier conflicting calls on the key, then run the call. */
   async #inTurn<T extends { readonly ok: true }>(
     key: Uint8Array,
     kind: TurnKind,
     options: CallOptions,
-    passing: ReadonlySet<ClientErrorCode>,
+    retryKind: RetryKind,
     begin: (deadline: number) => () => Promise<Outcome<T>>,
   ): Promise<Outcome<T>> {
     const failure = validateTimeout(options.timeoutMs);
@@ -233,32 +221,9 @@ export class Retrier {
     if (end === "aborted") return ABORTED;
     if (end === "late") return definitely("timeout", "earlier calls on this key took too long");
     try {
-      return await this.#retry(options, deadline, passing, begin(deadline));
+      return await this.loop.run(retryKind, deadline, options.signal, begin(deadline));
     } finally {
       this.#turns.leave(turn);
-    }
-  }
-
-  /** Repeat an attempt while it fails with one of the codes in `passing` and there is time left. */
-  async #retry<T extends { readonly ok: true }>(
-    options: CallOptions,
-    deadline: number,
-    passing: ReadonlySet<ClientErrorCode>,
-    attempt: () => Promise<Outcome<T>>,
-  ): Promise<Outcome<T>> {
-    for (let tries = 0, neededMs = 0;; tries++) {
-      const beganAt = this.environment.clock.now();
-      const outcome = await attempt();
-      if (outcome.ok || !passing.has(outcome.code)) return outcome;
-      const waitMs = backoffMs(RETRY_BACKOFF, tries, this.environment.random.next());
-      const againAt = this.environment.clock.now() + waitMs;
-      // A retry that has less time than a refusal took would likely end as a timeout, with an unknown outcome.
-      if (outcome.code === "overloaded") {
-        neededMs = Math.max(neededMs, this.environment.clock.now() - beganAt);
-      }
-      if (againAt + neededMs >= deadline) return outcome;
-      const end = await waitFor(this.environment.clock, againAt, options.signal);
-      if (end === "aborted") return { ...ABORTED, definite: outcome.definite };
     }
   }
 }

@@ -6,7 +6,7 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "./client.ts";
 import { DenamoError } from "./errors.ts";
-import { clientOf, cluster, type TestNode } from "../testing/harness.ts";
+import { addressOf, clientOf, cluster, type TestNode } from "../testing/harness.ts";
 
 const CONTEXT = Uint8Array.of(7);
 const DONE: PutOutcome = { ok: true, context: Uint8Array.of(8) };
@@ -301,4 +301,56 @@ Deno.test("a write is not retried after `overloaded` if less time is left than t
   const client = await clientOf(simulation, 1);
   const error = await assertRejects(() => simulation.complete(client.put("k", "v")), DenamoError);
   assertEquals([error.code, error.definite, writes(node!).length], ["overloaded", true, 1]);
+});
+
+/** A client with `failFast: false`. Its node fails writes with `first`, and then with `quorum-unmet` for ever. */
+async function inOutage(...first: PutOutcome[]) {
+  const { simulation, nodes: [node] } = await cluster(1);
+  const times: number[] = [];
+  node!.answers.put = () => {
+    times.push(simulation.now());
+    return first.shift() ?? failed("quorum-unmet");
+  };
+  const options = { environment: simulation.environment("c"), failFast: false };
+  const client = await simulation.complete(Client.connect(addressOf(1), options));
+  const put = (key: string, options = {}): Promise<DenamoError> =>
+    assertRejects(() => client.put(key, "v", options), DenamoError);
+  return { simulation, client, times, put };
+}
+
+Deno.test("in an outage, the pauses grow and vary, and the call reports its cause and its doubt by its deadline", async () => {
+  const { simulation, times, put } = await inOutage(failed("quorum-unmet", false));
+  const error = await simulation.complete(put("k", { timeoutMs: 20_000 }));
+  assertEquals([error.code, error.definite, error.isTemporary], ["quorum-unmet", false, true]);
+  const tookMs = simulation.now() - times[0]!;
+  assert(tookMs > 18_800 && tookMs < 20_000, `${tookMs}`);
+  const pauses = times.slice(1).map((at, index) => at - times[index]!);
+  const [min, max] = [Math.min(...pauses.slice(4)), Math.max(...pauses)];
+  assert(pauses[0]! < 120 && min >= 500 && max - min > 250, `${pauses}`);
+});
+
+Deno.test("with failFast: false, a failure that waiting cannot mend is not repeated", async () => {
+  const { simulation, times, put } = await inOutage(failed("too-many-siblings"));
+  const error = await simulation.complete(put("k"));
+  assertEquals([error.code, error.isTemporary, times.length], ["too-many-siblings", false, 1]);
+});
+
+Deno.test("close and an abort end a pause at once, and the call stays in doubt", async () => {
+  for (const code of ["closed", "aborted"]) {
+    const { simulation, client, put } = await inOutage(failed("quorum-unmet", false));
+    const controller = new AbortController();
+    const call = put("k", { signal: controller.signal });
+    await simulation.runFor(2_000);
+    if (code === "closed") await client.close();
+    else controller.abort();
+    const error = await simulation.complete(call, 0);
+    assertEquals([error.code, error.definite], [code, false]);
+  }
+});
+
+Deno.test("in an outage, a client repeats a few hundred calls per second, however many fail", async () => {
+  const { simulation, times, put } = await inOutage();
+  await simulation.complete(Promise.all(Array.from({ length: 3_000 }, (_, n) => put(`k${n}`))));
+  const perSecond = (times.length - 3_000) / 5;
+  assert(perSecond > 100 && perSecond < 500, `${perSecond}`);
 });

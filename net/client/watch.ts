@@ -20,16 +20,12 @@ import { backoffMs } from "../../storage/util/backoff.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Environment } from "../../storage/env/environment.ts";
-import { ABORTED, type ClientErrorCode, DenamoError, type Outcome } from "./errors.ts";
+import { ABORTED, DenamoError, isTemporary, type Outcome } from "./errors.ts";
 import { GetResult } from "./found.ts";
 import { onAbort } from "./on_abort.ts";
 import type { RequestBuilder } from "./request_builder.ts";
 import { waitFor } from "./wait_for.ts";
 
-/** These failures end a watch, because the next read would fail, too. */
-const LASTING: ReadonlySet<ClientErrorCode> = new Set(
-  ["bad-request", "too-large", "forbidden", "unauthenticated", "wrong-cluster", "closed"] as const,
-);
 const RETRY_BACKOFF = { minMs: 50, maxMs: 1_000 };
 /** The shortest pause between reads that wait for an expiry. */
 const EXPIRY_PAUSE_MS = 10;
@@ -155,7 +151,7 @@ export class Watches {
       while (!watch.isStopped) {
         const outcome = await watch.poll();
         if (outcome?.ok) yield new GetResult(outcome);
-        else if (outcome && LASTING.has(outcome.code)) throw new DenamoError(outcome);
+        else if (outcome && !isTemporary(outcome.code)) throw new DenamoError(outcome);
       }
       if (signal?.aborted) throw new DenamoError(definitely("aborted", "the caller ended the watch"));
     } finally {

@@ -42,7 +42,7 @@ export async function runOnce(
 if (import.meta.main) {
   await using cluster = await Cluster.inProcess({ nodes: 3 });
   await Promise.all(["Ann", "Bob", "Eve"].map(async (worker) => {
-    await using client = await Client.connect(cluster.addresses); // or the addresses of your own nodes
+    await using client = await Client.connect(cluster.addresses, { failFast: false }); // or your own nodes
     const result = await runOnce(client, "report:2026-01-31", () => {
       console.log(`${worker} does the work`);
       return Promise.resolve(`the report by ${worker}`);
