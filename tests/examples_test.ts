@@ -41,6 +41,11 @@ Deno.test("the example of the shop runs as a program, and ends at Ctrl-C", async
   assertEquals((await shop.status).code, 0);
 });
 
+Deno.test("the client's page shows the very index that its example tests", () => {
+  const code = Deno.readTextFileSync(`${EXAMPLES}/users.ts`).split('"@denamo/denamo";')[1]!;
+  assert(Deno.readTextFileSync(`${ROOT}net/client/README.md`).includes(code));
+});
+
 /** Each mistake replaces the text `right` in a file. Then the tests of the example `test` must fail with `error`. */
 const MISTAKES = [
   {
@@ -74,6 +79,22 @@ const MISTAKES = [
     wrong: "{ isWritten: await client.set(`result:${job}`, result) }",
     test: "job",
     error: /all workers must get the same result/,
+  },
+  {
+    title: "a user who moves keeps the number of the old entry, which a search may then delete too early",
+    file: "users.ts",
+    right: "? 0 : 1",
+    wrong: "? 0 : 0",
+    test: "users",
+    error: /the index must match the values/,
+  },
+  {
+    title: "a search deletes an entry of the index whose value is still on its way",
+    file: "users.ts",
+    right: " || user.moves < moves",
+    wrong: "",
+    test: "users",
+    error: /the index must match the values/,
   },
 ];
 

@@ -1,0 +1,35 @@
+/**
+ * Users, with an index by their city. `net/client/README.md` explains this recipe, and `users_test.ts` runs it under
+ * simulated faults.
+ */
+
+import type { Client } from "@denamo/denamo";
+
+type User = { name: string; city: string };
+/** `moves` counts how often the city has changed. */
+type Stored = User & { moves: number };
+
+const read = (client: Client, id: string) => client.get<Stored>(`user:${id}`, { linearizable: true });
+
+export async function save(client: Client, id: string, user: User): Promise<void> {
+  for (;;) {
+    const before = await read(client, id);
+    const old = before.json();
+    const moves = (old?.moves ?? 0) + (old?.city === user.city ? 0 : 1);
+    await client.items(`city:${user.city}`).set(JSON.stringify([id, moves]), "", { sloppy: false });
+    if ((await client.compareAndSet(`user:${id}`, { ...user, moves }, before)).isWritten) return;
+  }
+}
+
+export async function findIds(client: Client, city: string): Promise<string[]> {
+  const index = client.items(`city:${city}`);
+  const ids = new Set<string>();
+  for await (const { item } of index.range()) {
+    const [id, moves]: [string, number] = JSON.parse(item);
+    const user = (await read(client, id)).json();
+    if (user === undefined || user.moves < moves) continue; // the value may still come
+    if (user.moves === moves && user.city === city) ids.add(id);
+    else await index.delete(item);
+  }
+  return [...ids];
+}
