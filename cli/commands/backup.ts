@@ -9,7 +9,7 @@ import { shellWord } from "../../storage/util/shell_word.ts";
 import type { BackupOutcome, RingView } from "../../actors/messages/operator_protocol.ts";
 import { command, CommandError, type Context, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { toggled } from "../common/flags.ts";
-import { sleep } from "../common/local_node.ts";
+import { sleep } from "../../storage/env/sleep.ts";
 import {
   accepted,
   connectTo,
@@ -20,7 +20,7 @@ import {
 } from "../common/node_client.ts";
 import { counted, type Paint, size, table } from "../common/paint.ts";
 import { Progress } from "../common/progress.ts";
-import { type Disk, DiskError } from "../../storage/env/environment.ts";
+import { type Clock, type Disk, DiskError } from "../../storage/env/environment.ts";
 import type { OnProgress } from "../../storage/engine/engine.ts";
 
 export const backup = command({
@@ -43,17 +43,15 @@ export const backup = command({
     const progress = new Progress(context.terminal);
     await using client = await connectTo(flags, context);
     if (!flags.all) {
+      const { clock } = await context.environment();
       const { number } = accepted(await client.admin("backup", { directory }));
       const onProgress = (fraction: number) =>
         progress.show(fraction, `backing up ${Math.floor(fraction * 100)}%`);
-      const outcome = await untilMade(client, number, onProgress).finally(() => progress.clear());
+      const outcome = await untilMade(client, clock, number, onProgress).finally(() => progress.clear());
       show(flags, context, outcome, showBackup);
       return EXIT.done;
     }
-    const { disk } = await context.environment();
-    const outcome = await backUpAll(client, disk, directory, context, progress).finally(() =>
-      progress.clear()
-    );
+    const outcome = await backUpAll(client, directory, context, progress).finally(() => progress.clear());
     show(flags, context, outcome, (outcome, paint) => showClusterBackup(outcome, directory, paint));
     return outcome.complete ? EXIT.done : EXIT.failed;
   },
@@ -111,17 +109,18 @@ export interface MemberBackup {
 }
 
 /** Waits until a node has made the backup with this number. Throws if the backup fails. */
-async function untilMade(client: NodeClient, number: number, onProgress: OnProgress) {
+async function untilMade(client: NodeClient, clock: Clock, number: number, onProgress: OnProgress) {
   while (true) {
     const { outcome, fraction } = accepted(await client.admin("backupProgress", { number }));
     if (outcome !== null) return accepted(outcome);
     onProgress(fraction);
-    await sleep(POLL_MS);
+    await sleep(clock, POLL_MS);
   }
 }
 
 /** What the downloads of all members share. */
 interface Download {
+  readonly clock: Clock;
   readonly disk: Disk;
   connect(address: string): Promise<NodeClient>;
   /** Adds to the bytes that have arrived, and to those that are expected. Throws after Ctrl-C. */
@@ -130,11 +129,11 @@ interface Download {
 
 async function backUpAll(
   client: NodeClient,
-  disk: Disk,
   directory: string,
   context: Context,
   progress: Progress,
 ) {
+  const { clock, disk } = await context.environment();
   const [ring, { quorum }] = await Promise.all([client.admin("ring", {}), client.admin("clusterState", {})]);
   const claim = await claimDirectory(disk, directory).catch((error) => {
     throw error instanceof DiskError ? new CommandError(error) : error;
@@ -144,6 +143,7 @@ async function backUpAll(
     isStopped ? context.terminal.exit(EXIT.failed) : isStopped = true
   );
   const download: Download = {
+    clock,
     disk,
     connect: (address) => context.connect(address, { clusterId: client.clusterId }),
     advance(doneBytes, expectedBytes) {
@@ -180,7 +180,7 @@ async function claimDirectory(disk: Disk, directory: string) {
 async function backUpMember(
   { id: node, address }: RingView["members"][number],
   directory: string,
-  { disk, connect, advance }: Download,
+  { clock, disk, connect, advance }: Download,
 ): Promise<MemberBackup> {
   const { downloadBackup } = await import("../../actors/node/offline/download.ts");
   const { DirectoryError } = await import("../../actors/node/offline/directory.ts");
@@ -193,7 +193,7 @@ async function backUpMember(
     if (before.node !== node) return failed("wrong-node", `another node answers there: ${before.node}`);
     const { number } = accepted(await client.admin("backup", { directory: null }));
     try {
-      const outcome = await untilMade(client, number, () => advance(0, 0));
+      const outcome = await untilMade(client, clock, number, () => advance(0, 0));
       const after = await client.admin("status", {});
       advance(0, outcome.sizeBytes);
       await downloadBackup(disk, directory, async (path, offset) => {

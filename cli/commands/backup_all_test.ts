@@ -11,6 +11,12 @@ import { indexOf, machine, onStage, type Stage } from "../../tests/sim/stage.ts"
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";
 import type { ClusterBackup } from "./backup.ts";
+// The commands load these modules when they run, and a simulation cannot wait for that.
+import "node:path";
+import "../../actors/node/offline/cluster_backup.ts";
+import "../../actors/node/offline/download.ts";
+import "../../actors/node/offline/inspect.ts";
+import "../../actors/node/offline/restore.ts";
 
 const HERE = "operator";
 const NODES = [0, 1, 2];
@@ -25,8 +31,6 @@ async function denamo(stage: Stage, line: string, onRead: OnRead = () => {}) {
     const client = await stage.cluster.connect({ to: [node] });
     const admin = client.admin.bind(client);
     client.admin = (async (kind, body, options) => {
-      // The command polls in real time, and the simulation does not wait for that.
-      if (kind === "backupProgress") await stage.sleep(500);
       const bytes = kind === "readBackup" && onRead({ node, path: (body as { path: string }).path, world });
       return bytes ? { ok: true, bytes } : await admin(kind, body, options);
     }) as Client["admin"];

@@ -63,7 +63,6 @@ Deno.test("--trace: the answer comes first, and a member that hangs delays the t
     const world = new CliWorld({ environment, admin });
     const connect = world.connect.bind(world);
     world.connect = (address) => address === "hung:1" ? new Promise(() => {}) : connect(address);
-    await import("../commands.ts"); // `run` loads them, which takes real time
     const ended = run([...line.split(" "), "--trace"], world);
     while (world.stdout === "") await clock.advance(1);
     assertEquals(world.stderr, "");

@@ -11,6 +11,9 @@ import type { Context, NodeChoice, RunningNode } from "../common/command.ts";
 import type { NodeClient } from "../common/node_client.ts";
 import type { Terminal } from "../common/terminal.ts";
 import { Lines, type NewFile } from "../common/text_files.ts";
+// `run` loads these modules when it needs them, and a simulation cannot wait for that.
+import "../commands.ts";
+import "../common/config.ts";
 
 /** Options of a {@link CliWorld}. */
 export interface WorldOptions {
