@@ -5,7 +5,7 @@ import { type ReadAnswer, WRITE_REFUSALS, type WriteAnswer } from "../../actors/
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert } from "../../storage/util/testing/assert.ts";
-import { type Frame } from "../wire/frames/frame.ts";
+import type { Frame } from "../wire/frames/frame.ts";
 import { FrameReader } from "../wire/frames/frame_reader.ts";
 import { FrameWriter } from "../wire/frames/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../wire/messages/control.ts";

@@ -92,5 +92,6 @@ function readFiles(cwd: string): Files {
 if (import.meta.main) {
   const registry = new StandInRegistry();
   await registry.fill();
+  // deno-lint-ignore no-console
   console.log(`export JSR_URL=${registry.url}`);
 }

@@ -79,5 +79,6 @@ export async function assertServes(command: readonly string[]): Promise<void> {
 if (import.meta.main) {
   const [program = "denamo", ...args] = Deno.args;
   await smokeTest([basename(program) === program ? program : resolve(program), ...args]);
+  // deno-lint-ignore no-console
   console.log(`${program} has passed the smoke test`);
 }
