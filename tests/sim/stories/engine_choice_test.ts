@@ -105,7 +105,7 @@ Deno.test("only the memory engine can run without files (persist: false)", async
     await assertRejects(
       () => onStage({ nodes: 1, node: { storage } }, async () => {}),
       RangeError,
-      "memory engine",
+      "needs the engine memory",
     );
   }
   await onStage({ nodes: 1, node: { storage: { persist: false } } }, async (stage) => {
