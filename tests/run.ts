@@ -27,11 +27,12 @@ export const NIGHT_TESTS: readonly string[] = [
 
 /** Returns the arguments of `deno` for those of the task. */
 export function argumentsOf(given: readonly string[]): string[] {
-  const isNight = given.includes("--night");
+  // Deno 2.9 ignores only patterns, and no plain paths, if it also runs a folder outside of the manifest's.
+  const ignored = given.includes("--night") ? [] : NIGHT_TESTS.map((path) => `--ignore=**/${path}`);
   const rest = given.flatMap((one) => {
     if (one === "--night") return NIGHT_TESTS;
     if (one !== "--all") return [one];
-    return [...denoJson.test.include, "tests", ...isNight ? [] : [`--ignore=${NIGHT_TESTS.join()}`]];
+    return [...denoJson.test.include, "tests", ...ignored];
   });
   const needsTools = rest.some((one) => /(^|[/\\])tests($|[/\\])/.test(one));
   const defaults = ["-P", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot"];

@@ -1,7 +1,9 @@
 import { existsSync } from "node:fs";
+import { dirname, extname, join } from "node:path";
 import denoJson from "../deno.json" with { type: "json" };
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
 import toolsJson from "./deno.json" with { type: "json" };
+import { Scratch } from "./outside/harness.ts";
 import { argumentsOf, joinDots, NIGHT_TESTS } from "./run.ts";
 
 Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
@@ -10,12 +12,26 @@ Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
   assertEquals(lines.map(fetchesTools), [false, false, true, true, true]);
 });
 
-Deno.test("--night runs the tests that --all leaves out, and they exist", () => {
-  const ignored = (...line: string[]) =>
-    argumentsOf(line).flatMap((one) => /^--ignore=(.*)/.exec(one)?.[1]?.split(",") ?? []);
-  assertEquals(argumentsOf(["--night"]).filter((one) => one.startsWith("tests")), ignored("--all"));
-  assertEquals(ignored("--all", "--night"), []);
+Deno.test("--night runs the tests that --all leaves out, and a failure gives the exit code 1", () => {
   for (const path of NIGHT_TESTS) assert(existsSync(new URL(`../${path}`, import.meta.url)), path);
+  using project = new Scratch();
+  const write = (path: string, text: string) => {
+    const file = join(project.path, path, extname(path) === "" ? "a_test.ts" : "");
+    Deno.mkdirSync(dirname(file), { recursive: true });
+    Deno.writeTextFileSync(file, text);
+  };
+  write("tests/deno.json", JSON.stringify({ test: toolsJson.test }));
+  for (const path of denoJson.test.include) write(path, "");
+  for (const path of ["actors", "tests/sim"]) write(path, 'Deno.test("day", () => {});');
+  for (const path of NIGHT_TESTS) write(path, 'Deno.test("night", () => Promise.reject(1));');
+  const run = (...flags: string[]) => {
+    const args = ["run", "-A", "--no-config", import.meta.resolve("./run.ts"), ...flags];
+    const { code, stdout } = new Deno.Command(Deno.execPath(), { args, cwd: project.path }).outputSync();
+    return [code, /\d+ passed \| \d+ failed/.exec(new TextDecoder().decode(stdout))?.[0]];
+  };
+  assertEquals(run("--all"), [0, "2 passed | 0 failed"]);
+  assertEquals(run("--night"), [1, `0 passed | ${NIGHT_TESTS.length} failed`]);
+  assertEquals(run("--all", "--night"), [1, `2 passed | ${NIGHT_TESTS.length} failed`]);
 });
 
 Deno.test("a reporter on the command line replaces the dots", () => {

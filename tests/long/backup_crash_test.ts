@@ -157,7 +157,7 @@ perEngine("a backup or restore is refused if its source or its target cannot be 
       assertMatch(outcome.message, says);
     }
     assertEquals((await machine.backUp(open, `${Deno.cwd()}/data-backup`)).ok, true);
-    const volatile = { ...machine.settings, storage: { ...machine.settings.storage, persist: false } };
+    const volatile = { ...machine.settings, "storage.persist": false };
     const source = { settings: volatile, environment: machine.environment, journal: open.journal };
     const outcome = await backUp(
       { ...source, copyStore: () => assertRejects, describe: () => assertRejects } as never,
