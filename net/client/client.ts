@@ -78,7 +78,7 @@ export class Client implements AsyncDisposable {
     this.#operator = isOnlyNode ? router : new Router([address], { ...settings, discover: false });
     this.#requests = new RequestBuilder(router, this.#operator, environment);
     this.#retrier = new Retrier(this.#requests, environment, loop);
-    this.#locks = new Locks(this.#requests);
+    this.#locks = new Locks(this.#requests, loop.failFast);
     this.#watches = new Watches(this.#requests);
     router.onNotice = (key) => this.#watches.onNotice(key);
   }

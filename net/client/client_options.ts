@@ -53,7 +53,8 @@ export type Merge<T> = (siblings: [T, ...T[]]) => T;
 export interface ConnectOptions {
   /**
    * Whether a call fails at once if too few nodes can serve it. Default true. With false, the client repeats each call
-   * for a key until its deadline, and `connect` for 5 seconds. It never repeats an atomic change that is in doubt.
+   * for a key until its deadline, and `connect` for 5 seconds. An atomic change or an overwrite that is in doubt still
+   * fails at once.
    */
   readonly failFast?: boolean;
   /**

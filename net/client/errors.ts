@@ -46,7 +46,11 @@ export function isTemporary(code: string): boolean {
 }
 
 /** The failure of a call as a plain object, for functions that return a failure instead of throwing it. */
-export type ClientFailure = Omit<Failure, "code"> & { readonly code: ClientErrorCode };
+export type ClientFailure = Omit<Failure, "code"> & {
+  readonly code: ClientErrorCode;
+  /** True if the write is in doubt, and replaces values that its client has not seen. */
+  readonly mayHaveOverwritten?: boolean;
+};
 
 export type Outcome<T> = T | ClientFailure;
 

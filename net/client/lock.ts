@@ -70,7 +70,7 @@ export class Locks {
   readonly #claims = new Set<LockClaim>();
   readonly #turns = new Recent<string, LockTurn>(MAX_TURNS);
 
-  constructor(readonly requests: RequestBuilder) {}
+  constructor(readonly requests: RequestBuilder, readonly failFast: boolean) {}
 
   /** @throws {DenamoError} */
   async acquire(name: Uint8Array, options: LockOptions): Promise<HeldLock> {
@@ -79,7 +79,8 @@ export class Locks {
     const { clock } = this.requests.environment;
     const id = toHex(name);
     const [before, calledAt] = [this.#turns.get(id), clock.now()];
-    const failure = await claim.acquire(pauseMsAfter(before, calledAt));
+    const maxOutageMs = this.failFast ? LIMITS.defaultDeadlineMs : Infinity;
+    const failure = await claim.acquire(pauseMsAfter(before, calledAt), maxOutageMs);
     if (failure !== null) throw new DenamoError(failure);
     const use = { token: claim.token, calledAt, takenAt: clock.now() };
     const remember = () => this.#turns.set(id, turnOf({ ...use, releasedAt: clock.now() }, before));
@@ -142,12 +143,12 @@ class LockClaim {
   }
 
   /** Waits for the lock, takes it, and begins to renew it. Returns the failure if it gives up. */
-  async acquire(pauseMs: number): Promise<ClientFailure | null> {
+  async acquire(pauseMs: number, maxOutageMs: number): Promise<ClientFailure | null> {
     const { signal } = this.options;
     const giveUp = () => this.end(definitely("aborted", "the caller gave up"));
     if (signal?.aborted) giveUp();
     const stopListening = onAbort(signal, giveUp);
-    const failure = await this.#wait(pauseMs);
+    const failure = await this.#wait(pauseMs, maxOutageMs);
     stopListening();
     if (failure === null) {
       void this.#renew();
@@ -158,7 +159,7 @@ class LockClaim {
     return { ...failure, definite: !this.#mayHaveWritten };
   }
 
-  async #wait(pauseMs: number): Promise<ClientFailure | null> {
+  async #wait(pauseMs: number, maxOutageMs: number): Promise<ClientFailure | null> {
     const { timeoutMs = Infinity, trace } = this.options;
     const { signal } = this.#ended;
     const deadline = this.#clock.now() + timeoutMs;
@@ -177,7 +178,7 @@ class LockClaim {
       if (isTaken === true) return null;
       const now = this.#clock.now();
       if (isTaken === false) servedAt = now;
-      else if (!isTemporary(isTaken.code) || now - servedAt >= LIMITS.defaultDeadlineMs) return isTaken;
+      else if (!isTemporary(isTaken.code) || now - servedAt >= maxOutageMs) return isTaken;
       if (now >= deadline) {
         return isTaken || definitely("timeout", `${this.#title} is held by another caller`);
       }

@@ -38,7 +38,7 @@ import type { RetryKind, RetryLoop } from "./retry_loop.ts";
 /** A request for one page of a listing, without the fields that `#list` adds. */
 type PageRequest<T> = Omit<T, "most" | "timeoutMs"> & { readonly most?: number };
 
-const CONTENDED = definitely("overloaded", "other clients kept changing the key; try again");
+const CONTENDED: ClientFailure = definitely("overloaded", "other clients kept changing the key; try again");
 
 export class Retrier {
   /**
@@ -193,7 +193,7 @@ export class Retrier {
       );
       if (outcome.ok) return outcome;
       isInDoubt ||= !outcome.definite;
-      return { ...outcome, definite: !isInDoubt };
+      return { ...outcome, definite: !isInDoubt, mayHaveOverwritten: isInDoubt && retries.isBlind };
     };
   }
 

@@ -36,11 +36,13 @@ export class RetryLoop {
   constructor(readonly environment: ClientEnvironment, readonly failFast: boolean) {}
 
   /** Whether another attempt is safe, and may succeed. */
-  mayRetry(kind: RetryKind, { code, definite }: ClientFailure): boolean {
+  mayRetry(kind: RetryKind, { code, definite, mayHaveOverwritten }: ClientFailure): boolean {
     if (kind === "atomic" && !definite) return false; // the change could take effect twice
     if (code === "too-many-siblings") return kind === "update"; // it reads again, and replaces all siblings
+    if (!isOutage(code)) return isTemporary(code);
+    if (mayHaveOverwritten) return false; // each attempt would remove what other clients have written since the last
     // A listing takes long, so it always has to survive the restart of a node.
-    return isOutage(code) ? !this.failFast || kind === "listing" : isTemporary(code);
+    return !this.failFast || kind === "listing";
   }
 
   /** Repeats `attempt` while that is safe and there is time left. Returns the last outcome. */

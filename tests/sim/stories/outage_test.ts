@@ -28,6 +28,7 @@ Deno.test("with failFast: false, every kind of call outlasts the loss of two nod
     const others = [
       client.get("a", strict),
       client.delete("b", strict),
+      client.lock("lock", LONG).then((lock) => lock.release()),
       client.items("c").set("d", 1, strict),
     ];
     const restart = async () => {
@@ -38,6 +39,26 @@ Deno.test("with failFast: false, every kind of call outlasts the loss of two nod
     await Promise.all([...Object.values(writes), ...others, restart()]);
     for (const key in writes) assertEquals((await client.get(key, { r: 3 })).texts(), ["1"], key);
   }));
+
+for (
+  const [call, conflicts] of [["set", "siblings"], ["delete", "siblings"], [
+    "put",
+    "last-write-wins",
+  ]] as const
+) {
+  Deno.test(`with failFast: false, a ${call} in doubt does not go on replacing other writes (${conflicts})`, () =>
+    onStage({ nodes: 3, node: { conflicts } }, async ({ cluster, sleep }) => {
+      const [client, other] = [await cluster.connect({ failFast: false }), await cluster.connect()];
+      await other.set("k", "first");
+      cluster.kill(2);
+      const all = { ...LONG, w: 3 };
+      const failing = failureOf(call === "delete" ? client.delete("k", all) : client[call]("k", "old", all));
+      await sleep(3_000);
+      await other.set("k", "new");
+      assertEquals((await failing).definite, false);
+      assertEquals((await other.get("k")).texts(), ["new"]);
+    }));
+}
 
 Deno.test("with failFast: false, connect waits for a node that starts, but not for ever", () =>
   onStage({ nodes: 1 }, async ({ cluster, sleep }) => {
