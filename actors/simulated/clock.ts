@@ -39,10 +39,15 @@ export class SimulatedClock {
 
   /** Create the clock of a process. Its monotonic time is shifted by `originMs`, which differs for each process. */
   forProcess(process: Process, originMs: number): Clock {
+    const read = () => originMs + this.#monotonic() + this.#events.aheadMs(process) * this.#rate;
     return {
       now: () => {
         this.#events.outside.onUse();
-        return originMs + this.#monotonic() + this.#events.aheadMs(process) * this.#rate;
+        return read();
+      },
+      peek: () => {
+        this.#events.outside.onPeek();
+        return read();
       },
       wall: () => EPOCH_MS + this.skewMs + this.#events.now,
       after: (delayMs: number, task: () => void): Timer =>

@@ -21,6 +21,8 @@ const WOKEN = "the task has waited for something outside of the simulation, such
   "wait with cluster.sleep(ms), and wrap other work in cluster.outside(() => …)";
 const USED = "the simulation was used while outside() had stopped its time; " +
   "the work in outside() must not sleep or use a client, and all other waits for the real world need outside(), too";
+const NESTED = "outside() was called while the work of another outside() ran; " +
+  "these calls do not nest, so do the inner work directly";
 
 /** The turns of a simulation, and the work that it waits for between them. */
 export class Outside {
@@ -55,19 +57,22 @@ export class Outside {
 
   /** Runs `work` before the next event, and after all earlier work. */
   run<T>(work: () => T | PromiseLike<T>): Promise<T> {
-    this.onUse();
+    this.onUse(NESTED);
     return new Promise((resolve) => this.#waiting.push({ work, resolve }));
   }
 
-  /** Called when code schedules an event or reads the monotonic clock of a process. */
-  onUse(): void {
+  /**
+   * Called when code schedules an event or reads the monotonic clock of a process. A call that a client only queues
+   * schedules nothing, but reads the clock for its deadline. `duringWork` is the error's message if work is in flight.
+   */
+  onUse(duringWork = USED): void {
     if (this.#isInTurn || !this.#isSealed) return;
-    this.#breach ??= new Error(this.#stopWaiting === null ? WOKEN : USED);
+    this.#breach ??= new Error(this.#stopWaiting === null ? WOKEN : duringWork);
     this.#stopWaiting?.(); // the work may wait for an event, which would never come
   }
 
-  /** Called when code reads the date. Work may do that, because time stands still for it. */
-  onDateRead(): void {
+  /** Called when code only looks at the time. Work may do that, because time stands still for it. */
+  onPeek(): void {
     if (this.#stopWaiting === null) this.onUse();
   }
 

@@ -101,7 +101,7 @@ export class Simulation {
 
   /** The simulated date in whole milliseconds since 1970, without the skew of any machine's clock. */
   wall(): number {
-    this.#events.outside.onDateRead();
+    this.#events.outside.onPeek();
     return Math.floor(EPOCH_MS + this.#events.now);
   }
 

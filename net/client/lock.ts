@@ -238,7 +238,9 @@ class LockClaim {
 
   /** Returns the signal. After a pause of the process, the holder may ask for it before the timer has fired. */
   checkedSignal(): AbortSignal {
-    if (this.#clock.now() >= this.#trustedUntil) this.#lose("was not renewed in time");
+    if ((this.#clock.peek?.() ?? this.#clock.now()) >= this.#trustedUntil) {
+      this.#lose("was not renewed in time");
+    }
     return this.#ended.signal;
   }
 

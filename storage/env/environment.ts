@@ -16,6 +16,8 @@ export interface Timer {
 export interface Clock {
   /** Milliseconds on a monotonic clock with an arbitrary origin, for intervals and deadlines. Never jumps back. */
   now(): number;
+  /** `now`, for a caller that begins no wait. Only a simulated clock has it, and allows it while time stands still. */
+  peek?(): number;
   /** Milliseconds since the Unix epoch by this machine's clock. It may be wrong or jump: use `now` for intervals. */
   wall(): number;
   /** Run `task` once, after `delayMs` milliseconds. If the delay is 0, `task` runs after all tasks that are due now. */

@@ -82,13 +82,47 @@ Deno.test("outside() gives results and errors in the order of the calls, and tak
 Deno.test("work in outside() that waits for the simulation fails the run, and does not hang", async () => {
   await using cluster = await Cluster.inProcess(SMALL);
   const client = await cluster.run(() => cluster.connect());
-  for (const work of [() => cluster.sleep(1), () => client.get("k"), () => cluster.outside(() => {})]) {
+  for (const work of [() => cluster.sleep(1), () => client.get("k")]) {
     await assertRejects(
       () => cluster.run(() => cluster.outside<unknown>(work)),
       Error,
       "had stopped its time",
     );
   }
+});
+
+Deno.test("a call in outside() fails the run even if the client only queues it", async () => {
+  for (const isDown of [false, true]) {
+    await using cluster = await Cluster.inProcess(SMALL);
+    const task = async () => {
+      const client = await cluster.connect({ failFast: false });
+      if (isDown) await cluster.stop(0).then(() => cluster.sleep(100));
+      client.get("earlier").catch(() => {});
+      await cluster.outside(() => client.get("k"));
+    };
+    await assertRejects(() => cluster.run(task), Error, "had stopped its time");
+  }
+});
+
+Deno.test("outside() within outside() fails the run, and says that calls do not nest", async () => {
+  await using cluster = await Cluster.inProcess(SMALL);
+  await assertRejects(
+    () => cluster.run(() => cluster.outside(() => cluster.outside(() => {}))),
+    Error,
+    "do not nest",
+  );
+});
+
+Deno.test("work in outside() may use the signal of a lock, which changes no event", async () => {
+  const locked = (work: (lock: { signal: AbortSignal }) => unknown) =>
+    play(false, async (cluster) => {
+      await using lock = await (await cluster.connect()).lock("x");
+      await cluster.outside(() => work(lock));
+    });
+  assertEquals(
+    await locked(({ signal }) => Deno.readFile(import.meta.filename!, { signal })),
+    await locked(() => {}),
+  );
 });
 
 Deno.test("two simulations at once, and waits between runs, change no event", async () => {
