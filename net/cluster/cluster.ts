@@ -15,7 +15,7 @@ import { type LogLine, Simulation } from "../../actors/simulated/simulation.ts";
 import { drawFaults } from "../../actors/simulated/timetable.ts";
 import { Client } from "../client/client.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
-import { type ClusterOptions, roundTripOf, validateOptions } from "./cluster_options.ts";
+import { type ClusterOptions, roundTripOf, validateOptions, validateSimulated } from "./cluster_options.ts";
 import { LEFT, Node, type NodeOptions, REMOVED } from "../server/node.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import { Machine, SIMULATED_PATH } from "./machine.ts";
@@ -167,14 +167,19 @@ export class Cluster implements AsyncDisposable {
     return node;
   }
 
-  /** Connect a client to all running nodes. If `to` is given, the client uses only the nodes with these indexes. */
+  /**
+   * Connect a client to all running nodes; if none runs, it tries them all. If `to` is given, the client uses only the
+   * nodes with these indexes.
+   */
   async connect(options: ConnectOptions & { readonly to?: readonly number[] } = {}): Promise<Client> {
     this.#mustRun("connect");
     const { to, ...rest } = options;
+    if (this.simulation) validateSimulated({ ...this.#options.client, ...rest });
+    const all = this.nodes.length > 0 ? this.addresses : this.#machines.map(({ address }) => address);
     // In a simulation, `to` may include a node that is down, because its address is known anyway.
     const addresses = to
       ? to.map((index) => this.simulation ? this.#machine(index).address : this.node(index).address)
-      : this.addresses;
+      : all;
     const name = `client${++this.#clients}`, zone = rest.zone ?? this.#options.client?.zone;
     if (this.#options.zones && zone !== undefined) this.simulation!.network.place(name, zone);
     const environment = this.simulation?.environment(name);
@@ -204,6 +209,7 @@ export class Cluster implements AsyncDisposable {
         { seeds: this.#machines.filter((one) => one !== machine).map((one) => one.address) }),
       storage: { reserveBytes: this.simulation ? SIMULATED_RESERVE_BYTES : 0, ...node.storage, path },
     };
+    if (this.simulation) validateSimulated(options, own);
     const environment = this.#environment(index, options);
     const started = await Node.start(options, environment, own);
     machine.node = started;

@@ -4,7 +4,7 @@ import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { LogLine } from "../../actors/simulated/simulation.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
-import type { NodeOptions } from "../server/node.ts";
+import type { NodeInternals, NodeOptions } from "../server/node.ts";
 
 /** Options of `Cluster.inProcess`. */
 export interface ClusterOptions {
@@ -108,5 +108,22 @@ export function validateOptions(options: ClusterOptions): void {
     else if (!FAULT_KINDS.includes(fault)) {
       throw new TypeError(`faults[${index}]: ${fault} is none of ${FAULT_KINDS.join(", ")}`);
     }
+  }
+}
+
+/** Throws if a simulated node or client has an option with which it would leave the simulation. */
+export function validateSimulated(
+  { secrets, user, http, resp }: NodeOptions & ConnectOptions,
+  { openHttpPort }: NodeInternals = {},
+): void {
+  const options = {
+    secrets: secrets?.[0],
+    user,
+    http: openHttpPort ? undefined : http,
+    "resp.certificate": resp?.certificate,
+  };
+  for (const [name, value] of Object.entries(options)) {
+    if (value === undefined) continue;
+    throw new TypeError(`${name}: a simulation has no TLS, logins or HTTP; leave out this option, or "seed"`);
   }
 }

@@ -47,9 +47,12 @@ export class Machine {
     this.port = cluster.simulation === null ? 0 : FIRST_PORT + index;
   }
 
-  /** The address of the simulated node, even while it does not run. */
+  /** The address of the node, even while it does not run. */
   get address(): string {
-    return formatAddress({ host: hostOf(this.name), port: this.port });
+    return formatAddress({
+      host: this.cluster.simulation ? hostOf(this.name) : "127.0.0.1",
+      port: this.port,
+    });
   }
 
   get disk(): SimulatedDisk {

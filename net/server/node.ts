@@ -43,6 +43,8 @@ export interface NodeInternals {
   readonly tuning?: Tuning;
   /** Opens the engines for data and for hints, so that a test can watch or damage them. */
   readonly openEngine?: EngineOpener;
+  /** Opens the HTTP port, so that a simulation can go around its real sockets. */
+  readonly openHttpPort?: typeof HttpPort.open;
 }
 
 /** A running node. */
@@ -95,7 +97,7 @@ export class Node implements AsyncDisposable {
     environment?: Environment,
     internals: object = {},
   ): Promise<Node> {
-    const { version = PROTOCOL_VERSION, tuning = {}, openEngine } = internals as NodeInternals;
+    const { version = PROTOCOL_VERSION, tuning = {}, openEngine, openHttpPort } = internals as NodeInternals;
     const given = resolveSettings(options, environment ? null : machineMemoryBytes());
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : {
@@ -141,7 +143,7 @@ export class Node implements AsyncDisposable {
         network.logIn = ({ name, password }) => services.access.logIn(name, password);
       }
       const native = { socket, openNetwork: world.network };
-      return new Node(services, await serve(services, options, native), log);
+      return new Node(services, await serve(services, options, native, openHttpPort), log);
     } catch (error) {
       socket.close();
       await journal?.close().catch(() => {}); // the first error is the one to report
@@ -200,6 +202,7 @@ async function serve(
   services: NodeServices,
   { http: httpOptions, resp, tracing }: NodeOptions,
   native: Pick<Ports, "socket" | "openNetwork">,
+  openHttpPort = HttpPort.open,
 ): Promise<Ports> {
   const { settings, env, budget, state, tracer, system } = services;
   const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
@@ -208,7 +211,7 @@ async function serve(
     : new TraceExport({ endpoint: tracing.endpoint, tracer, environment: env });
   if (traces !== null) tracer.sample = settings["tracing.sample"];
   const openHttp = openHttpOf(httpOptions);
-  const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
+  const http = httpOptions === undefined ? null : await openHttpPort(httpOptions, env.log);
   if (http !== null) {
     http.hasUsers = settings.keys.secrets.length > 0;
     http.isStopping = () => state.condition !== null;

@@ -2,7 +2,8 @@
 
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { Cluster, type ClusterOptions } from "../../cluster/cluster.ts";
-import { HttpPort } from "../http_port.ts";
+import type { NodeInternals } from "../../server/node.ts";
+import type { HttpPort } from "../http_port.ts";
 import { type Asked, requestWith, type TextAnswer } from "./api.ts";
 
 /** Sends a request to the node with this index. */
@@ -10,18 +11,18 @@ export type SendToNode = (node: number, method: string, target: string, more?: A
 
 /** Runs a task with a simulated cluster of three nodes. The task must not start further nodes. */
 export async function simulatedHttp<T>(
-  options: ClusterOptions,
+  options: ClusterOptions & { readonly internals?: NodeInternals },
   task: (send: SendToNode, cluster: Cluster) => Promise<T>,
 ): Promise<T> {
   const ports: HttpPort[] = [];
-  const { open } = HttpPort;
-  HttpPort.open = (options) => {
+  const openHttpPort: typeof HttpPort.open = (options) => {
     const port = { options, publicUrl: null, certificates: [], waiting: 0, detach() {}, close() {} };
     ports.push(port as unknown as HttpPort);
     return Promise.resolve(ports.at(-1)!);
   };
   const node = { ...options.node, http: { port: 8080 } };
-  await using cluster = await Cluster.inProcess({ ...options, node }).finally(() => HttpPort.open = open);
+  const internals = { ...options.internals, openHttpPort };
+  await using cluster = await Cluster.inProcess({ ...options, node, internals });
   const send: SendToNode = async (node, method, target, more = {}) => {
     const port: Pick<HttpPort, "answer"> & { waiting: number } = ports[node]!;
     port.waiting++;

@@ -235,3 +235,31 @@ Deno.test("a misspelt option of a cluster is refused, so that a test does not pa
   await using cluster = await start({});
   await assertRejects(() => cluster.run(() => cluster.sleep(NaN)), RangeError, "expected milliseconds");
 });
+
+Deno.test("a simulation refuses the options that need real sockets or TLS", async () => {
+  const secrets = ["only-for-fixtures-Vq83kZr1Lw7TnB5xHd"];
+  const refused = (name: string, call: () => Promise<unknown>) =>
+    assertRejects(call, TypeError, `${name}: a simulation has`);
+  await using cluster = await Cluster.inProcess({ ...SMALL, seed: 1, client: { secrets: [] } });
+  const nodes = {
+    secrets: { secrets },
+    http: { http: { port: 8080 } },
+    "resp.certificate": { resp: { port: 6379, certificate: "c", key: "k" } },
+  };
+  for (const [name, node] of Object.entries(nodes)) {
+    await refused(name, () => Cluster.inProcess({ seed: 1, node }));
+    await refused(name, () => cluster.run(() => cluster.start(1, node)));
+  }
+  for (const [name, client] of Object.entries({ secrets: { secrets }, user: { user: "u", password: "p" } })) {
+    await refused(name, () => Cluster.inProcess({ ...SMALL, seed: 1, client }));
+    await refused(name, () => cluster.run(() => cluster.connect(client)));
+  }
+});
+
+Deno.test("connect() fails with the code connect while all nodes are down, simulated or real", async () => {
+  for (const options of [{ seed: 1 }, {}]) {
+    const error = await thrown(options, (cluster) => cluster.stop(0).then(() => cluster.connect()));
+    assertInstanceOf(error, DenamoError);
+    assertEquals(error.code, "connect");
+  }
+});
