@@ -20,9 +20,12 @@ const SCHEMA = exact(nest(
   Object.entries(OPTIONS).map(([path, { optionKind }]) => {
     const schema: Schema<unknown> = (value) => {
       const parsed = optionKind.fromJson(value);
-      // A parser forgives people a spelling such as `INFO`, but the node uses an option as it is.
-      if (parsed !== undefined && (typeof value !== "string" || parsed === value)) return value;
-      throw new SchemaError(path, optionKind.expected, value);
+      if (parsed === undefined) throw new SchemaError(path, optionKind.expected, value);
+      // A parser forgives people a spelling such as `INFO`, but the node uses an option as it is. A secret has no
+      // wrong spelling, and no error may show it.
+      const [right, given] = [JSON.stringify(parsed), JSON.stringify(value)];
+      if (right === given || path === "secrets") return value;
+      throw new RangeError(`${path}: expected the spelling ${right}, not ${given}`);
     };
     return [path, switchOf(path) === path ? schema : optional(schema)];
   }),

@@ -1,4 +1,4 @@
-import { assertThrows } from "../../storage/util/testing/assert.ts";
+import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import type { NodeOptions } from "./options.ts";
 import { resolveSettings } from "./settings.ts";
 
@@ -43,4 +43,16 @@ Deno.test("a program cannot pass a value that the command line refuses", () => {
       [{ tracing: { endpoint: "http://a/b", sample: 2 } }, "tracing.sample"],
     ] as const
   ) assertThrows(() => resolveSettings(options as NodeOptions), RangeError, `${name}: expected`);
+});
+
+Deno.test("a node refuses a spelling that only the command line forgives, and shows the right one", () => {
+  for (
+    const [options, message] of [
+      [{ seeds: ["a:1", " b:2"] }, 'seeds: expected the spelling ["a:1","b:2"], not ["a:1"," b:2"]'],
+      [{ host: "[::1]" }, 'host: expected the spelling "::1", not "[::1]"'],
+      [{ resp: { port: 1, host: "[::1]" } }, 'resp.host: expected the spelling "::1"'],
+    ] as const
+  ) assertThrows(() => resolveSettings(options), RangeError, message);
+  const secrets = ["only-for-fixtures-Vq83kZr1Lw7TnB5xHd\n"];
+  assertEquals(resolveSettings({ secrets }).keys, { secrets });
 });

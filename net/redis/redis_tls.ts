@@ -45,13 +45,15 @@ export class RedisTls {
   }
 
   #use(files: Certified): void {
-    validateCertificate(files);
     const { certificate = "", key = "" } = files;
     this.certificates = listCertificates({ certificate });
     this.#context = createSecureContext({ cert: certificate, key });
   }
 }
 
+/** Returns the certificate and key that the port uses. Throws a `RangeError` if they are invalid. */
 function filesOf({ resp, http }: Pick<NodeOptions, "resp" | "http">): Certified | undefined {
-  return [resp, http].find((port) => (port?.certificate ?? port?.key) !== undefined);
+  const files = [resp, http].find((port) => (port?.certificate ?? port?.key) !== undefined);
+  if (files !== undefined) validateCertificate(files, files === resp ? "resp" : "http");
+  return files;
 }

@@ -5,9 +5,15 @@ import type { CertificateStatus } from "../../actors/messages/operator_protocol.
 import type { HttpOptions } from "../../actors/node/options.ts";
 
 /** Throws if a TLS certificate or key is invalid. Without this check, the server would start but refuse all clients. */
-export function validateCertificate({ certificate, key, authority }: Omit<HttpOptions, "port">): void {
+export function validateCertificate(
+  { certificate, key, authority }: Omit<HttpOptions, "port">,
+  group: "http" | "resp" = "http",
+): void {
+  const hint = group === "resp" ? " (the command line sets them with --http-certificate and --http-key)" : "";
   if ((certificate === undefined) !== (key === undefined)) {
-    throw new RangeError("http.certificate and http.key need each other: set both, or neither");
+    throw new RangeError(
+      `${group}.certificate and ${group}.key need each other: set both, or neither${hint}`,
+    );
   }
   if (certificate === undefined || key === undefined) {
     if (authority === undefined) return;
@@ -17,13 +23,15 @@ export function validateCertificate({ certificate, key, authority }: Omit<HttpOp
     try {
       return parse();
     } catch {
-      throw new RangeError(`http.${what} is not a valid ${what} in PEM format`);
+      throw new RangeError(`${group}.${what} is not a valid ${what} in PEM format${hint}`);
     }
   };
   const shown = parsed("certificate", () => new X509Certificate(certificate));
   const own = parsed("key", () => createPrivateKey(key));
   if (authority !== undefined) parsed("authority", () => new X509Certificate(authority));
-  if (!shown.checkPrivateKey(own)) throw new RangeError("http.key does not belong to http.certificate");
+  if (!shown.checkPrivateKey(own)) {
+    throw new RangeError(`${group}.key does not belong to ${group}.certificate${hint}`);
+  }
 }
 
 /** Lists every certificate of a chain and of a bundle of authorities. Throws a `RangeError` if one is invalid. */
