@@ -43,7 +43,7 @@ const SNAPSHOT = "snapshot";
 const VOLATILE = {
   ok: false,
   code: "volatile",
-  message: "this node keeps nothing on disk: there is nothing to back up",
+  message: "this node keeps no values on disk: there is nothing to back up",
 } as const;
 
 export function backupFiles(source: BackupSource): BackupFiles {

@@ -76,7 +76,10 @@ export interface NodeOptions {
      * "never", or milliseconds from 1 to 60000 as { intervalMs }. Default: always.
      */
     readonly sync?: "always" | "never" | { readonly intervalMs: number };
-    /** False keeps nothing on disk (memory engine only): after a restart the node is empty. Default: true. */
+    /**
+     * False loses all keys at a restart (memory engine only); the node's journal, lock and reserve stay on disk.
+     * Default: true.
+     */
     readonly persist?: boolean;
     /**
      * Disk space in reserve for restarts and votes on a full disk; 0 for none. Expects a number of bytes from 0 to

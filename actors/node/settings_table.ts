@@ -157,7 +157,7 @@ export const SETTINGS = {
   "storage.persist": defaulted(
     kind.boolean,
     true,
-    "False keeps nothing on disk (memory engine only): after a restart the node is empty",
+    "False loses all keys at a restart (memory engine only); the node's journal, lock and reserve stay on disk",
   ),
   "storage.reserve": defaulted(
     size(0, 1_048_576 * MIB),

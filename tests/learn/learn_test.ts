@@ -204,3 +204,8 @@ Deno.test("the guide to the experiments in LEARN.md is up to date", () => {
   const text = Deno.readTextFileSync(new URL("../../LEARN.md", import.meta.url));
   assertEquals(text, withGuide(text), "run: deno run -A tests/learn/guide.ts");
 });
+
+Deno.test("the experiment quorum says why Eve reads a write that has failed", async () => {
+  const { columns } = await play("quorum", "--r", "1", "--w", "3");
+  assertMatch(columns[1]!.result.text, /a failed write is not undone/);
+});

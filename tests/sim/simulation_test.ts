@@ -41,7 +41,7 @@ for (const seed of [1, 20, 60]) {
   );
 }
 
-Deno.test("a node that keeps nothing on disk restarts many times, and no acknowledged write is lost", async () => {
+Deno.test("a node that keeps no values on disk restarts many times, and no acknowledged write is lost", async () => {
   for (let seed = 1; seed <= 6; seed++) {
     const drawn = planOf(seed, { nodes: 4, faults: ["kill", "crash", "two-way", "pause"] });
     // With W = 2, a write survives the loss of one copy. So only one node, always the same, may restart.

@@ -58,7 +58,10 @@ export const quorum = experiment({
           values = await (await lab.person("Bob", 2)).get("cart");
         });
         if (!isStored) {
-          return { isKept: false, choice: 0, text: "Nobody could write while one node was down." };
+          const text =
+            "No write was acknowledged while one node was down. But a failed write is not undone: " +
+            "two replicas have stored tea, so a read may find it.";
+          return { isKept: false, choice: 0, text };
         }
         if (!isRead) return { isKept: false, choice: 0, text: "Nobody could read while one node was down." };
         const choice = ["null", "milk", "tea", "milk,tea"].indexOf(String(values));
