@@ -94,7 +94,8 @@ export class ClientWorkload implements AsyncDisposable {
    * noticed earlier, then values, then carts, each in the order of their first write.
    */
   async wrong(address: string, r: number): Promise<string[]> {
-    await using client = await Client.connect(address, { discover: false });
+    // Gossip may call a restarted node alive before it answers reads. Each read still needs its `r` answers.
+    await using client = await Client.connect(address, { discover: false, failFast: false });
     const reads = [
       ...[...this.#own].map(([key, value]) => ({ key, judge: judgeOwn(value) })),
       ...[...this.#carts].map(([key, items]) => ({ key, judge: judgeCart(items) })),
