@@ -15,8 +15,8 @@
  * the answer to its newest attempt, so the call cannot return while an attempt may still replace something. Then every
  * version replaces only versions that were created before it, and writes cannot remove each other in a circle.
  *
- * What remains: a write that was re-sent may take effect twice, both times before its call returns. The lease assumes
- * that monotonic clocks run at about the same speed, also while a process is paused.
+ * What remains: a write that was re-sent may take effect more than once, each time before its call returns. The lease
+ * assumes that monotonic clocks run at about the same speed, also while a process is paused.
  */
 
 /** A client raises the number of the attempt by this much. The numbers in between are for the node that forwards. */
