@@ -1,7 +1,7 @@
 /** Tests that a command which goes on to other members stays in the cluster of the node that the user has named. */
 
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
-import { Simulation } from "../actors/simulated/simulation.ts";
+import { Simulation } from "../storage/env/simulated/simulation.ts";
 import { realEnvironment } from "../net/sockets/real_environment.ts";
 import type { NodeChoice } from "./common/command.ts";
 import { run } from "./run.ts";

@@ -1,5 +1,5 @@
 import { resolveSettings } from "../actors/node/settings.ts";
-import { Simulation } from "../actors/simulated/simulation.ts";
+import { Simulation } from "../storage/env/simulated/simulation.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../storage/util/testing/assert.ts";
 import { type Disk, DiskError, type Environment } from "../storage/env/environment.ts";
 import { COMMANDS } from "./commands.ts";

@@ -8,7 +8,7 @@ import type { Service } from "kubernetes-types/core/v1.d.ts";
 import type { StatefulSet } from "kubernetes-types/apps/v1.d.ts";
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
 import type { NodeOptions } from "../net/server/node.ts";
-import { Cluster } from "../net/cluster/cluster.ts";
+import { Cluster } from "../net/test_cluster/cluster.ts";
 import { nodeMetrics, portMetrics } from "../net/http/metrics.ts";
 import { Histogram, RequestMetrics } from "../actors/kv/request_metrics.ts";
 import { SETTINGS } from "../actors/node/settings_table.ts";

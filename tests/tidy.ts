@@ -25,7 +25,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ["storage/util/"],
   ["storage/env/"],
   ["storage/engine/"],
-  ["storage/keys/"],
+  ["storage/keys/", "storage/collections/"],
   ["storage/journal/"],
   ["storage/memory/", "storage/bitcask/", "storage/lsm/"],
   ["storage/open.ts"],
@@ -33,13 +33,16 @@ export const LAYERS: readonly (readonly string[])[] = [
   ["actors/dynamo/ring/", "actors/dynamo/merkle/"],
   ["actors/dynamo/gossip/", "actors/dynamo/quorum/", "actors/dynamo/recovery/"],
   ["actors/dynamo/atomic/"],
-  ["actors/datatypes/"],
-  ["actors/lua/"],
   ["actors/runtime/"], // after the paper, so that the paper cannot import it
-  ["actors/simulated/"],
   ["actors/messages/"],
   ["actors/kv/"],
-  ["actors/coordinator/", "actors/replica_store/", "actors/membership/", "actors/repair/"],
+  [
+    "actors/coordinator/",
+    "actors/key_lister/",
+    "actors/replica_store/",
+    "actors/membership/",
+    "actors/repair/",
+  ],
   ["actors/admin/"],
   ["actors/node/"],
   ["net/sockets/"],
@@ -48,14 +51,14 @@ export const LAYERS: readonly (readonly string[])[] = [
   ["net/native/"],
   ["net/http/", "net/redis/"],
   ["net/server/"],
-  ["net/cluster/"],
+  ["net/test_cluster/"],
   ["net/api/"],
   ["mod.ts"],
   ["cli/"],
 ];
 
 /** These layers know nothing of databases, although the list has them after the paper. */
-const GENERAL = ["actors/runtime/", "actors/simulated/"];
+const GENERAL = ["actors/runtime/", "storage/env/simulated/"];
 
 /** Whether a file is test code, which may import across layers. */
 export function isTest(path: string): boolean {

@@ -38,7 +38,8 @@ const ENTRIES = new Set([
 const PURE_FOLDERS = [
   "storage/util/",
   "storage/keys/",
-  "actors/datatypes/",
+  "storage/collections/",
+  "net/redis/datatypes/",
   "actors/dynamo/",
   "actors/messages/",
 ];
@@ -185,7 +186,10 @@ Deno.test("a program that imports the client alone loads no node, no storage eng
       .test(path) ||
     /^(npm:|@std)/.test(path) && !small.includes(path);
   assertEquals(loaded.filter(isForeign), []);
-  assert(!loaded.includes("actors/datatypes/command.ts"), "it shows collections without the Redis commands");
+  assert(
+    !loaded.includes("net/redis/datatypes/command.ts"),
+    "it shows collections without the Redis commands",
+  );
   assert(loadedBy("mod.ts").some(isForeign), "the whole package loads them");
 });
 
@@ -264,7 +268,7 @@ Deno.test("the ports reach the coordinator, the leader and the key lister only t
     "storeOf(context, null);",
     'import { Dispatcher } from "../../actors/kv/dispatcher.ts";',
     'import { ContextSeal } from "../../actors/kv/context_seal.ts";',
-    'import { rangeOf } from "../../actors/coordinator/range.ts";',
+    'import { rangeOf } from "../../actors/key_lister/range.ts";',
   ].join("\n");
   for (const port of ["native", "redis", "http"]) {
     assertEquals(tidy.entryPointProblems(`net/${port}/peerless.ts`, planted).length, 9);

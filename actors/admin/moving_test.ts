@@ -1,6 +1,6 @@
 import { ringOf } from "../dynamo/ring/testing/rings.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { agree } from "./moving.ts";
 import type { Operator } from "./options.ts";
 

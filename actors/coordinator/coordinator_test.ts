@@ -21,7 +21,7 @@ import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
 import type { Span, Traced, Tracer } from "../runtime/tracing.ts";
 import { coordinator } from "./coordinator.ts";
-import type { CoordinatorOptions } from "./options.ts";
+import type { CoordinatorOptions } from "./common/options.ts";
 import { testOptions } from "./testing/options.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type {

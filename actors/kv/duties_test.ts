@@ -1,6 +1,6 @@
 /** Every kind of call has the same duties, at every port that offers it. A new kind needs its row to compile. */
 
-import type { Cluster } from "../../net/cluster/cluster.ts";
+import type { Cluster } from "../../net/test_cluster/cluster.ts";
 import { contextText } from "../../net/http/key_routes.ts";
 import { type SendToNode, simulatedHttp } from "../../net/http/testing/simulated.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";

@@ -1,4 +1,4 @@
-import type { Cluster } from "../../net/cluster/cluster.ts";
+import type { Cluster } from "../../net/test_cluster/cluster.ts";
 import { type SendToNode, simulatedHttp } from "../../net/http/testing/simulated.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../net/redis/testing/simulated.ts";

@@ -8,8 +8,7 @@
 
 import type { Environment } from "../../storage/env/environment.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
-import { type Arguments, word } from "../datatypes/arguments.ts";
-import { decodeCalls } from "../datatypes/step.ts";
+import { decodeCalls } from "../messages/executor.ts";
 import { clientKeyOf } from "../dynamo/object/stored_key.ts";
 import type { KvOutcome, KvRequest } from "./kv_request.ts";
 
@@ -112,9 +111,10 @@ export function causeBySize(sizeBytes: number): SlowCause {
 }
 
 /** Names the different commands of a step, as in `RPUSH, SORT`. Takes them encoded, too. */
-export function commandNames(calls: readonly Arguments[] | Uint8Array): string {
+export function commandNames(calls: readonly (readonly Uint8Array[])[] | Uint8Array): string {
   const all = calls instanceof Uint8Array ? decodeCalls(calls) ?? [] : calls;
-  return [...new Set(all.map(([name]) => word(name)))].slice(0, MAX_COMMANDS).join(", ").toUpperCase();
+  return [...new Set(all.map(([name]) => name && name.length <= 32 ? decodeLatin1(name).toLowerCase() : ""))]
+    .slice(0, MAX_COMMANDS).join(", ").toUpperCase();
 }
 
 function commandOf(request: KvRequest): string {

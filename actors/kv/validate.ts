@@ -1,7 +1,7 @@
 /** Validates arguments of requests, in the client and again in the node. Each function returns null, or the failure. */
 
-import { redisTypeOf } from "../datatypes/key_value.ts";
-import { findFlaw } from "../datatypes/readable.ts";
+import { redisTypeOf } from "../../storage/collections/key_value.ts";
+import { findFlaw } from "../../storage/collections/readable.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

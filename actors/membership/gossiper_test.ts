@@ -4,7 +4,7 @@
  * @module
  */
 
-import { PeerTable } from "../coordinator/peer_table.ts";
+import { PeerTable } from "../coordinator/common/peer_table.ts";
 import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { testTrust } from "../node/testing/trust.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";

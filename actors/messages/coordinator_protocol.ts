@@ -155,7 +155,7 @@ const contentType = checked(
 
 /**
  * - `put` replaces the versions that its context covers.
- * - `set` replaces every write that was acknowledged before it (`actors/coordinator/put.ts`).
+ * - `set` replaces every write that was acknowledged before it (`actors/coordinator/plain/put.ts`).
  * - `import` is a `put` that imports a sibling. `LIMITS.importedSiblings` and `LIMITS.importedObjectBytes` apply.
  */
 export type WriteKind = "put" | "set" | "import";

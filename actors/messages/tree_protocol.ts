@@ -1,6 +1,6 @@
 /**
  * The messages with which the replicas of a partition find and repair differences (`actors/repair/exchange.ts`), and
- * with which the key lister reads their keys (`actors/coordinator/key_lister.ts`).
+ * with which the key lister reads their keys (`actors/key_lister/key_lister.ts`).
  *
  * A store refuses a request if it does not own the partition, or if the owners have changed since the epoch of the
  * sender's ring. In an answer, `ok` is false if the request was refused or the disk cannot be read.

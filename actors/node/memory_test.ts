@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Node } from "../../net/server/node.ts";
 import { openEngine } from "../../storage/open.ts";
-import { Simulation } from "../simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { dataMemory, defaultMemoryBytes, divideMemory, hintsMemory, type StoreMemory } from "./memory.ts";
 import type { EngineOpener } from "./stores.ts";
 

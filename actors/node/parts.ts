@@ -1,7 +1,8 @@
 /** Connects the actors of a node with each other and with its journal. */
 
+import type { CommandExecutor } from "../messages/executor.ts";
 import { Access } from "../admin/access.ts";
-import { PeerTable } from "../coordinator/peer_table.ts";
+import { PeerTable } from "../coordinator/common/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
@@ -71,6 +72,7 @@ export interface NodeServices {
 /** The parts of a node that use the network. `net/server/socket_actors.ts` provides them. */
 export interface NetworkActors
   extends Pick<NodeParts, "peers" | "listeners" | "chores">, Pick<OperatorOptions, "dashboard" | "others"> {
+  readonly executor: CommandExecutor;
   readonly secrets: Omit<OperatorOptions["secrets"], "save">;
   status(): Pick<NodeStatus, "requestMemory" | "misfits" | "openHttp" | "certificates" | "traces">;
 }
@@ -156,6 +158,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     },
     access,
     coordinator: {
+      executor: networkActors.executor,
       peers: services.peers,
       largeWriteBytes: largeWriteBytes(settings.memoryBytes),
       isReady: () => state.hasMetCluster(),

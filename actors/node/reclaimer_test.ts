@@ -3,7 +3,7 @@
 import type { Engine } from "../../storage/engine/engine.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Reclaimer } from "./reclaimer.ts";
 import { Reserve } from "../../storage/env/reserve.ts";
 import { boom, oneForOne, puppet, stage } from "../runtime/testing/stage.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { SyncMeter } from "./sync_meter.ts";
 
 Deno.test("sync meter: a long sync of a journal makes the disk slow until it ends, and that of a table does not", async () => {

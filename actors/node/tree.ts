@@ -10,11 +10,11 @@
 import type { AnyActorSpec } from "../runtime/actor.ts";
 import { type Access, access } from "../admin/access.ts";
 import { coordinator } from "../coordinator/coordinator.ts";
-import type { CoordinatorOptions } from "../coordinator/options.ts";
+import type { CoordinatorOptions } from "../coordinator/common/options.ts";
 import { gossiper, type GossiperOptions } from "../membership/gossiper.ts";
 import { handoff, type HandoffOptions } from "../repair/handoff.ts";
 import { hintStore, type HintStoreOptions } from "../replica_store/hint_store.ts";
-import { keyLister, type KeyListerOptions } from "../coordinator/key_lister.ts";
+import { keyLister, type KeyListerOptions } from "../key_lister/key_lister.ts";
 import { operator } from "../admin/operator.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { collector, type CollectorOptions } from "../repair/collector.ts";

@@ -6,7 +6,7 @@
  */
 
 import { EngineError } from "../../storage/engine/engine.ts";
-import { withChanges } from "../../net/cluster/instruments/with_changes.ts";
+import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertNotEquals } from "../../storage/util/testing/assert.ts";
 import { exchange } from "./exchange.ts";

@@ -1,7 +1,7 @@
 import { testTrust } from "../node/testing/trust.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
-import { withChanges } from "../../net/cluster/instruments/with_changes.ts";
+import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
 import { GcRounds, type GcRoundsOptions, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
 import type { Keep, ReplicaRead } from "../messages/key_requests.ts";
@@ -16,7 +16,7 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
-import { Simulation } from "../simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { encodeHint } from "./hint_record.ts";
 import { hintStore, type HintStoreOptions } from "./hint_store.ts";
 import type { Hint, HintStoreProtocol } from "../messages/handoff_protocol.ts";

@@ -1,10 +1,10 @@
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
-import { withChanges } from "../../net/cluster/instruments/with_changes.ts";
+import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
-import { Simulation } from "../simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { encodeHint } from "./hint_record.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";
 import type { Hint } from "../messages/handoff_protocol.ts";

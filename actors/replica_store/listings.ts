@@ -1,5 +1,5 @@
 /**
- * Lists the keys of a range for the key lister (`actors/coordinator/key_lister.ts`).
+ * Lists the keys of a range for the key lister (`actors/key_lister/key_lister.ts`).
  *
  * A listing reads only the heads of records, unless it returns their values. It usually leaves out deleted keys, and
  * remembers long runs of them. So a later listing jumps over these tombstones.

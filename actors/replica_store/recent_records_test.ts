@@ -10,7 +10,7 @@ import { newDot, termNumber } from "../dynamo/atomic/testing/versions.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import { NO_TERM } from "../dynamo/object/winner.ts";
-import { Simulation } from "../simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { RECENT_BYTES, RecentRecords } from "./recent_records.ts";
 import { Records } from "./records.ts";
 import { KEY, NODE, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { FakeClock } from "./testing/fake.ts";
-import { Simulation } from "../simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Budget } from "./budget.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 

@@ -15,7 +15,7 @@ import * as kind from "../common/kinds.ts";
 import { connectTo, type NodeClient } from "../common/node_client.ts";
 import { clip } from "../common/paint.ts";
 import { TRACE, traced } from "../common/trace.ts";
-import { showCollection, showValue } from "../../actors/datatypes/readable.ts";
+import { showCollection, showValue } from "../../storage/collections/readable.ts";
 
 const REQUEST = {
   ...WHERE,

@@ -1,6 +1,6 @@
 /** Tests of the commands for keys, with a simulated cluster. */
 
-import { Cluster } from "../../net/cluster/cluster.ts";
+import { Cluster } from "../../net/test_cluster/cluster.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";

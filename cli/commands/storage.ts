@@ -10,7 +10,7 @@ import { optional } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { brief, counted, type Paint, paint, size } from "../common/paint.ts";
 import { Progress } from "../common/progress.ts";
-import { showCollection, showValue } from "../../actors/datatypes/readable.ts";
+import { showCollection, showValue } from "../../storage/collections/readable.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { disk } from "./status.ts";
 

@@ -14,17 +14,17 @@
  * so that it still wins after an import. `{"deleted":true}` among the values is a delete that did not know the values
  * before it. They still exist, but Redis clients do not see them.
  *
- * A Redis collection has the form of `actors/datatypes/readable.ts`, which takes the place of its content type.
+ * A Redis collection has the form of `storage/collections/readable.ts`, which takes the place of its content type.
  */
 
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
-import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { redisTypeOf } from "../../storage/collections/key_value.ts";
 import {
   COLLECTION_TYPES,
   findFlaw,
   readCollection,
   showCollection,
-} from "../../actors/datatypes/readable.ts";
+} from "../../storage/collections/readable.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { exact, flag, type Infer, integer, list, optional, schema, text } from "../../storage/util/schema.ts";
 import type { GetResult } from "../../net/client/found.ts";

@@ -9,9 +9,9 @@
  */
 
 import { Redis } from "ioredis";
-import type { CollectionType } from "../../actors/datatypes/key_value.ts";
+import type { CollectionType } from "../../storage/collections/key_value.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
-import { encodeCollection } from "../../actors/datatypes/readable.ts";
+import { encodeCollection } from "../../storage/collections/readable.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

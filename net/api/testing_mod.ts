@@ -44,14 +44,19 @@ export {
   type FaultKind,
   FAULTS,
   type KindFacts,
-} from "../../actors/simulated/faults.ts";
-export { type LogLine, Simulation, type SimulationOptions } from "../../actors/simulated/simulation.ts";
-export { Cluster, type ClusterOptions } from "../cluster/cluster.ts";
-export type { SimulatedClock } from "../../actors/simulated/clock.ts";
-export type { DiskFaults, DiskOperation, DiskSnapshot, SimulatedDisk } from "../../actors/simulated/disk.ts";
-export type { Process, Scheduled } from "../../actors/simulated/events.ts";
-export type { LinkFaults, SeenMessage, Travelling } from "../../actors/simulated/wires.ts";
-export type { Trouble } from "../cluster/nemesis.ts";
-export type { SimulatedNetwork, SocketFaults } from "../../actors/simulated/network.ts";
-export type { SimulatedRandom } from "../../actors/simulated/random.ts";
+} from "../../storage/env/simulated/faults.ts";
+export { type LogLine, Simulation, type SimulationOptions } from "../../storage/env/simulated/simulation.ts";
+export { Cluster, type ClusterOptions } from "../test_cluster/cluster.ts";
+export type { SimulatedClock } from "../../storage/env/simulated/clock.ts";
+export type {
+  DiskFaults,
+  DiskOperation,
+  DiskSnapshot,
+  SimulatedDisk,
+} from "../../storage/env/simulated/disk.ts";
+export type { Process, Scheduled } from "../../storage/env/simulated/events.ts";
+export type { LinkFaults, SeenMessage, Travelling } from "../../storage/env/simulated/wires.ts";
+export type { Trouble } from "../test_cluster/nemesis.ts";
+export type { SimulatedNetwork, SocketFaults } from "../../storage/env/simulated/network.ts";
+export type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 export type { ProtocolVersion } from "../../storage/util/protocol_version.ts";

@@ -3,7 +3,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Client } from "./client.ts";
 import { DenamoError } from "./errors.ts";
 import { addressOf, clientOf, cluster, type TestNode } from "../testing/harness.ts";

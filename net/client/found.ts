@@ -1,4 +1,4 @@
-import { showCollection } from "../../actors/datatypes/readable.ts";
+import { showCollection } from "../../storage/collections/readable.ts";
 import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Merge } from "./client_options.ts";

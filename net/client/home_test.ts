@@ -1,8 +1,8 @@
 /** Tests that a client stays in one cluster, and that it says so when it has lost its cluster or its access. */
 
 import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
-import type { Simulation } from "../../actors/simulated/simulation.ts";
-import { Cluster } from "../cluster/cluster.ts";
+import type { Simulation } from "../../storage/env/simulated/simulation.ts";
+import { Cluster } from "../test_cluster/cluster.ts";
 import { Operators } from "../http/node_routes.ts";
 import { requestWith } from "../http/testing/api.ts";
 import { addressOf, clientOf, cluster, type TestNode } from "../testing/harness.ts";

@@ -8,7 +8,7 @@ import type {
 } from "../../actors/messages/coordinator_protocol.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import { BEAT_MS, Link } from "./link.ts";
 import type { Client } from "./client.ts";

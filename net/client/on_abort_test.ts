@@ -1,5 +1,5 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { Cluster } from "../cluster/cluster.ts";
+import { Cluster } from "../test_cluster/cluster.ts";
 
 Deno.test("many calls with one signal share one listener, which aborts them all and is removed", async () => {
   const node = { partitions: 4, quorum: { n: 1, r: 1, w: 1 }, storage: { engine: "memory" } } as const;

@@ -2,7 +2,7 @@
 
 import { Buffer } from "node:buffer";
 import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
-import { Cluster } from "../cluster/cluster.ts";
+import { Cluster } from "../test_cluster/cluster.ts";
 import { clientOf, cluster } from "../testing/harness.ts";
 import { Client } from "./client.ts";
 import { DenamoError } from "./errors.ts";

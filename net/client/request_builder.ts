@@ -20,7 +20,7 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
-import { ChangeLeases } from "../../actors/coordinator/resend.ts";
+import { ChangeLeases } from "../../actors/coordinator/common/resend.ts";
 import type { Router } from "./router.ts";
 import { onAbort } from "./on_abort.ts";
 import { adminCall, ChangeRetries, type ClientCall, Retries } from "./pending.ts";

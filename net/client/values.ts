@@ -8,8 +8,8 @@
  */
 
 import { isUtf8 } from "node:buffer";
-import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
-import { showCollection } from "../../actors/datatypes/readable.ts";
+import { redisTypeOf } from "../../storage/collections/key_value.ts";
+import { showCollection } from "../../storage/collections/readable.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { DenamoError } from "./errors.ts";

@@ -5,7 +5,7 @@ import { WatchTable } from "../../actors/kv/watch_table.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
-import { Cluster, type ClusterOptions } from "../cluster/cluster.ts";
+import { Cluster, type ClusterOptions } from "../test_cluster/cluster.ts";
 import { Client } from "./client.ts";
 import { DenamoError } from "./errors.ts";
 import type { GetResult } from "./found.ts";

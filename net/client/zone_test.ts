@@ -1,7 +1,7 @@
 /** Tests of clients that prefer members in their own zone. */
 
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Client } from "./client.ts";
 import type { ConnectOptions } from "./client_options.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";

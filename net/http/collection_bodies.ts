@@ -1,7 +1,7 @@
 /**
  * Redis collections as the bodies of requests and answers.
  *
- * The readable form (`actors/datatypes/readable.ts`) has a content type of its own, such as
+ * The readable form (`storage/collections/readable.ts`) has a content type of its own, such as
  * `application/vnd.denamo.hash+json`. With `application/json`, a client that reads a collection and writes it back
  * would turn it into a string.
  */
@@ -10,13 +10,13 @@ import {
   COLLECTION_CONTENT_TYPES,
   type CollectionType,
   redisTypeOf,
-} from "../../actors/datatypes/key_value.ts";
+} from "../../storage/collections/key_value.ts";
 import {
   COLLECTION_TYPES,
   collectionJson,
   InvalidCollection,
   readCollection,
-} from "../../actors/datatypes/readable.ts";
+} from "../../storage/collections/readable.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";

@@ -1,7 +1,7 @@
 /** Redis collections at the HTTP port and in the native client, with a simulated cluster. */
 
-import { encodeEntries } from "../../actors/datatypes/entries.ts";
-import { readCollection } from "../../actors/datatypes/readable.ts";
+import { encodeEntries } from "../../storage/collections/entries.ts";
+import { readCollection } from "../../storage/collections/readable.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { DenamoError } from "../client/errors.ts";

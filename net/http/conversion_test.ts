@@ -1,4 +1,4 @@
-import { encodeCollection } from "../../actors/datatypes/readable.ts";
+import { encodeCollection } from "../../storage/collections/readable.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";

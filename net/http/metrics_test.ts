@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import { Cluster } from "../cluster/cluster.ts";
+import { Cluster } from "../test_cluster/cluster.ts";
 import { Histogram, RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
 

@@ -7,7 +7,7 @@ import { commands } from "../../actors/dynamo/atomic/testing/commands.ts";
 import { put } from "../../actors/dynamo/atomic/testing/versions.ts";
 import { merge } from "../../actors/dynamo/object/merge.ts";
 import { CONTROL } from "../wire/registry.ts";
-import { redisTypes } from "../../actors/datatypes/redis_types.ts";
+import { redisTypes } from "../redis/datatypes/redis_types.ts";
 import { termKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import type { ForwardedChange } from "../../actors/messages/coordinator_protocol.ts";
 import { checkPeerMessage } from "./peer_checks.ts";

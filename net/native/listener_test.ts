@@ -3,7 +3,7 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { type Network, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import type { Channel } from "../wire/channel.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";

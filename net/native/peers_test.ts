@@ -5,7 +5,7 @@ import type { Connection, Network } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { AskError, type Envelope } from "../../actors/runtime/messages.ts";
 import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Channel } from "../wire/channel.ts";
 import { greet, HandshakeRefused } from "../wire/greet.ts";
 import type { NodeFacts } from "../../actors/dynamo/gossip/facts.ts";

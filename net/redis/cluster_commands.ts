@@ -1,6 +1,6 @@
 /** Tells Redis Cluster clients the map of the slots (`slot_map.ts`). Every node is a master, and none is a replica. */
 
-import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { slotOf, SLOTS, slotsOf } from "../../actors/dynamo/ring/slots.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { PortAddress } from "./port_directory.ts";

@@ -2,7 +2,7 @@ import type { NodeOptions } from "../../actors/node/options.ts";
 import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import type { Cluster } from "../cluster/cluster.ts";
+import type { Cluster } from "../test_cluster/cluster.ts";
 import type { RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
 

@@ -1,11 +1,11 @@
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
-import { type Arguments, word, wrongArity } from "../../actors/datatypes/arguments.ts";
+import { type Arguments, word, wrongArity } from "./datatypes/arguments.ts";
 import { type Commands, type RedisCommand, unknownSubcommand } from "./resp_command.ts";
 import { CLUSTER } from "./cluster_commands.ts";
 import { CONNECTION } from "./connection_commands.ts";
 import { served } from "./data_commands.ts";
-import { fitsArity, keysOf } from "../../actors/datatypes/command.ts";
-import { DATA_GROUPS } from "../../actors/datatypes/step.ts";
+import { fitsArity, keysOf } from "./datatypes/command.ts";
+import { DATA_GROUPS } from "./datatypes/step.ts";
 import { DENAMO } from "./denamo_commands.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import { PUBSUB } from "./pubsub_commands.ts";
@@ -14,7 +14,7 @@ import { SENTINEL } from "./sentinel_commands.ts";
 import { SERVER } from "./server_commands.ts";
 import { BETWEEN_DATABASES } from "./several_keys.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { ReplyError } from "./datatypes/reply.ts";
 import { REFUSALS } from "./refused_commands.ts";
 
 export const GROUPS: Readonly<Record<string, Commands>> = {

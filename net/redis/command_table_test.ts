@@ -1,6 +1,6 @@
 import { decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { ReplyError } from "./datatypes/reply.ts";
 import { REFUSALS } from "./refused_commands.ts";
 import { COMMANDS, findCommand } from "./command_table.ts";
 import { replyBytesOf } from "./gather.ts";

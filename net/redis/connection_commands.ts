@@ -3,9 +3,9 @@
 import { mayDo } from "../../actors/messages/users.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "../../actors/datatypes/arguments.ts";
+import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
-import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { isListening } from "./pubsub_commands.ts";
 import type { Session } from "./session.ts";
 

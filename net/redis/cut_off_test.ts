@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { Cluster } from "../cluster/cluster.ts";
+import { Cluster } from "../test_cluster/cluster.ts";
 import { RedisClient } from "./testing/redis_client.ts";
 import { PORT } from "./testing/simulated.ts";
 

@@ -1,27 +1,16 @@
 /**
- * Runs the commands that use keys. `actors/datatypes/` has their functions, and this file decides where they run.
+ * Runs the commands that use keys. `net/redis/datatypes/` has their functions, and this file decides where they run.
  *
  * A command that only reads runs here, on linearizable reads of its keys. A command that writes one key is one atomic
  * change. A command such as SUNIONSTORE sends the values of its other keys with that change, so a destination that is
  * also a source loses no concurrent write. `several_keys.ts` has the commands that write several keys.
  */
 
-import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
-import {
-  type CommandSignature,
-  type DataCommand,
-  type DataCommands,
-  keysOf,
-} from "../../actors/datatypes/command.ts";
-import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
-import {
-  bulk,
-  type EncodedReply,
-  type RedisReply,
-  ReplyError,
-  WRONG_TYPE,
-} from "../../actors/datatypes/reply.ts";
-import { findDataCommand } from "../../actors/datatypes/step.ts";
+import { type Arguments, word } from "./datatypes/arguments.ts";
+import { type CommandSignature, type DataCommand, type DataCommands, keysOf } from "./datatypes/command.ts";
+import { redisTypeOf } from "../../storage/collections/key_value.ts";
+import { bulk, type EncodedReply, type RedisReply, ReplyError, WRONG_TYPE } from "./datatypes/reply.ts";
+import { findDataCommand } from "./datatypes/step.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";

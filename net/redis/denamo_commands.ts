@@ -2,9 +2,9 @@
 
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { decodeLatin1, fromHex, toHex } from "../../storage/util/bytes.ts";
-import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "../../actors/datatypes/arguments.ts";
+import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";
 import { type Commands, readsKey, writesKey } from "./resp_command.ts";
-import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import type { Session } from "./session.ts";
 import { unwrap } from "./store.ts";
 

@@ -1,4 +1,4 @@
-import { EncodedReply } from "../../actors/datatypes/reply.ts";
+import { EncodedReply } from "./datatypes/reply.ts";
 
 /** The maximum number of keys that one connection's commands use at the same time. It limits the memory for values. */
 export const MAX_KEYS = 32;

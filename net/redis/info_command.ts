@@ -3,8 +3,8 @@
  * connect, so it has no section `Keyspace`: only a listing of the whole cluster could count the keys of a database.
  */
 
-import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
-import { bulk, type RedisReply } from "../../actors/datatypes/reply.ts";
+import { type Arguments, word } from "./datatypes/arguments.ts";
+import { bulk, type RedisReply } from "./datatypes/reply.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { REDIS_VERSION } from "./connection_commands.ts";
 import type { Session } from "./session.ts";

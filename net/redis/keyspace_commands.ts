@@ -15,19 +15,13 @@ import {
   parseScanOptions,
   SYNTAX_ERROR,
   word,
-} from "../../actors/datatypes/arguments.ts";
+} from "./datatypes/arguments.ts";
 import type { Commands, RedisCommand } from "./resp_command.ts";
 import { gather } from "./gather.ts";
 import { listPage, listPages } from "./listing.ts";
-import {
-  bulk,
-  EncodedReply,
-  type RedisReply,
-  ReplyError,
-  ReplyWriter,
-} from "../../actors/datatypes/reply.ts";
+import { bulk, EncodedReply, type RedisReply, ReplyError, ReplyWriter } from "./datatypes/reply.ts";
 import type { Session } from "./session.ts";
-import { COLLECTION_CONTENT_TYPES, redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { COLLECTION_CONTENT_TYPES, redisTypeOf } from "../../storage/collections/key_value.ts";
 import { inSteps, remove, takeMemory } from "./store.ts";
 
 /** The types that SCAN knows. No key is a stream, but Redis has that type. */

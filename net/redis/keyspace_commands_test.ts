@@ -1,4 +1,4 @@
-import * as pagesModule from "../../actors/coordinator/key_pages.ts";
+import * as pagesModule from "../../actors/key_lister/key_pages.ts";
 import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
 import { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { Slices } from "../../actors/runtime/slices.ts";
@@ -6,7 +6,7 @@ import { RealClock } from "../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { substitute, substituteIn, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
-import { Cluster } from "../cluster/cluster.ts";
+import { Cluster } from "../test_cluster/cluster.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import type { Session } from "./session.ts";
 import { type Answer, RedisClient } from "./testing/redis_client.ts";

@@ -6,7 +6,7 @@
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { matches, maxStepsOf, prefixOf } from "../../actors/datatypes/glob.ts";
+import { matches, maxStepsOf, prefixOf } from "./datatypes/glob.ts";
 import { type ListedKey, type ListPosition, MAX_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";

@@ -5,8 +5,8 @@
  * stands in one of our tables: a client that is out of step may send a password in the place of a command.
  */
 
-import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
-import { EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { type Arguments, word } from "./datatypes/arguments.ts";
+import { EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import type { Misfits } from "../../actors/kv/misfits.ts";
 import type { Misfit } from "../../actors/messages/overview.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";

@@ -1,6 +1,6 @@
 /** The replies that a client has not read. Small ones share a buffer. Large values and messages are not copied. */
 
-import { ReplyWriter } from "../../actors/datatypes/reply.ts";
+import { ReplyWriter } from "./datatypes/reply.ts";
 import { isLarge } from "../../actors/messages/large_calls.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { concatBytes } from "../../storage/util/bytes.ts";

@@ -4,8 +4,8 @@
  * limit them in the same way.
  */
 
-import { type Arguments, parsePattern, word } from "../../actors/datatypes/arguments.ts";
-import { bulk, EncodedReply, Push, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { type Arguments, parsePattern, word } from "./datatypes/arguments.ts";
+import { bulk, EncodedReply, Push, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { MAX_COUNTED, type SubscriptionQuery } from "../../actors/messages/redis_port_protocol.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { mayDo, type Role } from "../../actors/messages/users.ts";

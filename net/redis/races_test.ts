@@ -2,14 +2,14 @@
  * Several connections at all nodes use the same keys at the same time. Each promise has a planted bug that breaks it.
  */
 
-import { KeySpace } from "../../actors/datatypes/key_space.ts";
-import { bulk, EncodedReply } from "../../actors/datatypes/reply.ts";
-import { runStep } from "../../actors/datatypes/step.ts";
-import { word } from "../../actors/datatypes/arguments.ts";
+import { KeySpace } from "./datatypes/key_space.ts";
+import { bulk, EncodedReply } from "./datatypes/reply.ts";
+import { runStep } from "./datatypes/step.ts";
+import { word } from "./datatypes/arguments.ts";
 import { GC_EVERY_MS, GC_WAIT_MS } from "../../actors/dynamo/recovery/gc_rules.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { substitute, substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
-import type { Cluster } from "../cluster/cluster.ts";
+import type { Cluster } from "../test_cluster/cluster.ts";
 import * as dataModule from "./data_commands.ts";
 import * as storeModule from "./store.ts";
 import type { Answer, RedisClient } from "./testing/redis_client.ts";

@@ -1,4 +1,4 @@
-import { sha1Hex } from "../../actors/lua/redis_library.ts";
+import { sha1Hex } from "./lua/redis_library.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

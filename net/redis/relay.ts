@@ -34,7 +34,7 @@ import {
 import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { publish } from "../../actors/messages/subscribers.ts";
 import { PUBLISH_SKIP_MS, PUBLISH_TIMEOUT_MS } from "../../actors/messages/timeouts.ts";
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { ReplyError } from "./datatypes/reply.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { sleep } from "../../storage/env/sleep.ts";

@@ -2,7 +2,7 @@
 
 import { PUBLISH_SKIP_MS } from "../../actors/messages/timeouts.ts";
 import type { User } from "../../actors/messages/users.ts";
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";

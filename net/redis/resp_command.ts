@@ -1,14 +1,14 @@
 /** A command of the Redis port. */
 
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
-import type { Arguments } from "../../actors/datatypes/arguments.ts";
-import { type CommandSignature, KEY } from "../../actors/datatypes/command.ts";
-import { type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import type { Arguments } from "./datatypes/arguments.ts";
+import { type CommandSignature, KEY } from "./datatypes/command.ts";
+import { type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import type { Session } from "./session.ts";
 
 /** One command, or one subcommand. */
 export interface RedisCommand extends CommandSignature {
-  /** Whether the command is a pure function of its keys (`actors/datatypes/`), so that it can be a part of a step. */
+  /** Whether the command is a pure function of its keys (`net/redis/datatypes/`), so that it can be a part of a step. */
   readonly isData?: boolean;
   /** Whether the command may travel in one step with its neighbours in a pipeline. `run` is then not called. */
   readonly isShared?: boolean;

@@ -7,10 +7,10 @@
  * all members, and a node that lacks a script, for example after a restart, first asks the others.
  */
 
-import { sha1Hex } from "../../actors/lua/redis_library.ts";
-import { checkScript } from "../../actors/lua/engine.ts";
-import { StepAborted } from "../../actors/datatypes/key_space.ts";
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { sha1Hex } from "./lua/redis_library.ts";
+import { checkScript } from "./lua/engine.ts";
+import { StepAborted } from "./datatypes/key_space.ts";
+import { ReplyError } from "./datatypes/reply.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";

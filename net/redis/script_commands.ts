@@ -1,8 +1,8 @@
-/** The commands for Lua scripts. `actors/lua/` runs a script, and `script_cache.ts` finds it by its digest. */
+/** The commands for Lua scripts. `net/redis/lua/` runs a script, and `script_cache.ts` finds it by its digest. */
 
-import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
-import { bulk, ReplyError } from "../../actors/datatypes/reply.ts";
-import { SCRIPT_COMMANDS } from "../../actors/datatypes/script_commands.ts";
+import { type Arguments, word } from "./datatypes/arguments.ts";
+import { bulk, ReplyError } from "./datatypes/reply.ts";
+import { SCRIPT_COMMANDS } from "./datatypes/script_commands.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { served } from "./data_commands.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";

@@ -1,4 +1,4 @@
-import { sha1Hex } from "../../actors/lua/redis_library.ts";
+import { sha1Hex } from "./lua/redis_library.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

@@ -10,7 +10,7 @@ import { isLoopback, parseAddress } from "../../storage/env/address.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { type Commands, container, keyless, onlyIn } from "./resp_command.ts";
 import { type PortAddress, type RedisPort, rendezvous } from "./port_directory.ts";
-import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import type { Session } from "./session.ts";
 
 /** The name of the master in most examples for Sentinel. */

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import type { Cluster } from "../cluster/cluster.ts";
+import type { Cluster } from "../test_cluster/cluster.ts";
 import { RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
 

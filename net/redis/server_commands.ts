@@ -3,10 +3,10 @@
 import { majorityOf } from "../../actors/dynamo/atomic/reading.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { type Arguments, parseInteger, parsePattern, word } from "../../actors/datatypes/arguments.ts";
+import { type Arguments, parseInteger, parsePattern, word } from "./datatypes/arguments.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
-import { matches } from "../../actors/datatypes/glob.ts";
-import { bulk, fields, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { matches } from "./datatypes/glob.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import type { Session } from "./session.ts";
 import { COMMANDS, findCommand, groupOf } from "./command_table.ts";
 import { info } from "./info_command.ts";

@@ -28,7 +28,7 @@ import { InFlight } from "../wire/window.ts";
 import { CommandReader, ProtocolError } from "./command_reader.ts";
 import { CommandRunner, type OnReplySent, sizeOf } from "./command_runner.ts";
 import type { RedisServer } from "./redis_port.ts";
-import { type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { type CommandCall, findCommand } from "./command_table.ts";
 import type { Transaction, WatchedKey } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";

@@ -3,7 +3,7 @@ import { concatBytes, decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts
 import type { Connection } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { encodeEntries } from "../../actors/datatypes/entries.ts";
+import { encodeEntries } from "../../storage/collections/entries.ts";
 import type { KvChange, KvGet, Requester } from "../../actors/kv/kv_request.ts";
 import { Scheduler } from "../../actors/runtime/scheduler.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";

@@ -5,17 +5,11 @@
  * is never under neither key, and of several callers only one succeeds.
  */
 
-import {
-  type Arguments,
-  NO_SUCH_KEY,
-  parseInteger,
-  SYNTAX_ERROR,
-  word,
-} from "../../actors/datatypes/arguments.ts";
-import { redisTypeOf } from "../../actors/datatypes/key_value.ts";
+import { type Arguments, NO_SUCH_KEY, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";
+import { redisTypeOf } from "../../storage/collections/key_value.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
-import { bulk, type EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
-import { checkPairs } from "../../actors/datatypes/string_commands.ts";
+import { bulk, type EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
+import { checkPairs } from "./datatypes/string_commands.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";

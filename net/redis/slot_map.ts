@@ -16,7 +16,7 @@
  * listings, the client would miss keys. So a listing begins only under a stable map, and fails if the map changes.
  */
 
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { ReplyError } from "./datatypes/reply.ts";
 import { rankLeaders } from "../../actors/dynamo/gossip/suitability.ts";
 import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";

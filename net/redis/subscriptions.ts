@@ -6,8 +6,8 @@
  * subscribes anew does not get the message twice.
  */
 
-import { costOf, matches, maxStepsOf } from "../../actors/datatypes/glob.ts";
-import { bulk, EncodedReply, Push, ReplyError, ReplyWriter } from "../../actors/datatypes/reply.ts";
+import { costOf, matches, maxStepsOf } from "./datatypes/glob.ts";
+import { bulk, EncodedReply, Push, ReplyError, ReplyWriter } from "./datatypes/reply.ts";
 import type {
   Publication,
   SubscriptionQuery,

@@ -1,4 +1,4 @@
-import { ReplyError } from "../../actors/datatypes/reply.ts";
+import { ReplyError } from "./datatypes/reply.ts";
 import { Slices } from "../../actors/runtime/slices.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

@@ -7,9 +7,9 @@
  * Other clients may see a part of the steps. If a step fails as a whole, no further step begins.
  */
 
-import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
-import { type EncodedReply, NULL_ARRAY, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
-import { checkPairs } from "../../actors/datatypes/string_commands.ts";
+import { type Arguments, word } from "./datatypes/arguments.ts";
+import { type EncodedReply, NULL_ARRAY, type RedisReply, ReplyError } from "./datatypes/reply.ts";
+import { checkPairs } from "./datatypes/string_commands.ts";
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Slab } from "../../storage/util/slab.ts";

@@ -1,9 +1,9 @@
 /** The commands that begin and end a transaction. `transaction.ts` runs it. */
 
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { Arguments } from "../../actors/datatypes/arguments.ts";
-import { ALL_KEYS } from "../../actors/datatypes/command.ts";
-import { type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import type { Arguments } from "./datatypes/arguments.ts";
+import { ALL_KEYS } from "./datatypes/command.ts";
+import { type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { type Commands, keyless, type RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
 import { watch } from "./store.ts";

@@ -11,8 +11,8 @@
  * Only a command such as RENAME or DBSIZE sees other keys. It divides the transaction into parts.
  */
 
-import { type Arguments, word } from "../../actors/datatypes/arguments.ts";
-import { EncodedReply, type RedisReply, ReplyError } from "../../actors/datatypes/reply.ts";
+import { type Arguments, word } from "./datatypes/arguments.ts";
+import { EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import type { CommandCall } from "./command_table.ts";
 import { parseDatabase } from "./connection_commands.ts";

@@ -1,11 +1,11 @@
-import * as stepModule from "../../actors/datatypes/step.ts";
+import * as stepModule from "./datatypes/step.ts";
 import * as bytesModule from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { substitute, substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
-import type { Cluster } from "../cluster/cluster.ts";
+import type { Cluster } from "../test_cluster/cluster.ts";
 import { ReplyOutput } from "./output.ts";
 import type { Answer } from "./testing/redis_client.ts";
 import { simulated } from "./testing/simulated.ts";

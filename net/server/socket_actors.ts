@@ -16,6 +16,7 @@ import { peers } from "../native/peers.ts";
 import { divideMemory } from "../../actors/node/memory.ts";
 import { end } from "../../actors/node/state.ts";
 import { askAt } from "../native/operator_requests.ts";
+import { redisExecutor } from "../redis/executor.ts";
 import { redisPort } from "../redis/redis_port.ts";
 import type { RedisTls } from "../redis/redis_tls.ts";
 import { ControlCodec } from "../wire/control_codec.ts";
@@ -74,6 +75,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
     return why === null ? null : { code: NOT_REACHED, message: notReached(facts.address, address, why) };
   };
   return {
+    executor: redisExecutor(env.log),
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
     others: otherNodes,
     chores: [state.settings.advertise === undefined ? null : watchOwnAddress(state, system), traces].filter((

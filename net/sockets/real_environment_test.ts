@@ -1,5 +1,5 @@
 /**
- * Tests behaviour that only the real environment has. `actors/simulated/conformance_test.ts` tests the behaviour
+ * Tests behaviour that only the real environment has. `storage/env/simulated/conformance_test.ts` tests the behaviour
  * that the real and the simulated environment share.
  *
  * @module

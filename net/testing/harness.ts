@@ -17,7 +17,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope, Handlers, Protocol, Transport } from "../../actors/runtime/messages.ts";
 import { bytes, integer, record } from "../../storage/util/schema.ts";
 import type { ActorSpec } from "../../actors/runtime/actor.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Channel } from "../wire/channel.ts";
 import { Client } from "../client/client.ts";
 import { ControlCodec, type ControlRegistry } from "../wire/control_codec.ts";

@@ -5,7 +5,7 @@
  */
 
 import fc from "fast-check";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "./simulated/simulation.ts";
 import { type Disk, DiskError } from "./environment.ts";
 import { OverlayDisk } from "./overlay_disk.ts";
 import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";

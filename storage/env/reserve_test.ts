@@ -7,7 +7,7 @@
 import { withMethod } from "../testing/with_method.ts";
 import { type Disk, DiskError } from "./environment.ts";
 import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "./simulated/simulation.ts";
 import { Reserve, reserveDisk } from "./reserve.ts";
 
 const NODE = "n1";

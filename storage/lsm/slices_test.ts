@@ -1,4 +1,4 @@
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../env/simulated/simulation.ts";
 import { KeyIndex } from "../keys/key_index.ts";
 import { openEngine } from "../open.ts";
 import { encodeUtf8 } from "../util/bytes.ts";

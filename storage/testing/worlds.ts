@@ -5,7 +5,7 @@
  */
 
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../env/simulated/simulation.ts";
 import type { EngineLocation, EngineWorld, FaultyWorld, Missed } from "./subject.ts";
 
 const NODE = "n1";

@@ -1,8 +1,8 @@
 /** Measures the CPU time that three nodes spend on one Redis command, by the size of the collection. */
 
-import { RedisHash, RedisSortedSet } from "../../actors/datatypes/collections.ts";
-import { Entries } from "../../actors/datatypes/entries.ts";
-import { COLLECTION_CONTENT_TYPES, type CollectionType } from "../../actors/datatypes/key_value.ts";
+import { RedisHash, RedisSortedSet } from "../../storage/collections/collections.ts";
+import { Entries } from "../../storage/collections/entries.ts";
+import { COLLECTION_CONTENT_TYPES, type CollectionType } from "../../storage/collections/key_value.ts";
 import { freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
 import { Client } from "../../net/client/client.ts";
 import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";

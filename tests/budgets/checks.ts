@@ -1,8 +1,8 @@
 /** Runs the rows of `largest_input.ts` and `largest_requests.ts`, and says which break a budget. */
 
-import { StepAborted } from "../../actors/datatypes/key_space.ts";
-import { runStep } from "../../actors/datatypes/step.ts";
-import type { Cluster } from "../../net/cluster/cluster.ts";
+import { StepAborted } from "../../net/redis/datatypes/key_space.ts";
+import { runStep } from "../../net/redis/datatypes/step.ts";
+import type { Cluster } from "../../net/test_cluster/cluster.ts";
 import { type SendToNode, simulatedHttp } from "../../net/http/testing/simulated.ts";
 import { encodeCommand } from "../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../net/redis/testing/simulated.ts";

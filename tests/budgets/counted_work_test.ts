@@ -4,8 +4,8 @@
  * own, and uses a part of each input and of the limit.
  */
 
-import { Entries } from "../../actors/datatypes/entries.ts";
-import { DATA_GROUPS } from "../../actors/datatypes/step.ts";
+import { Entries } from "../../storage/collections/entries.ts";
+import { DATA_GROUPS } from "../../net/redis/datatypes/step.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { BlockCounter } from "./block_counter.ts";

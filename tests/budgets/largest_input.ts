@@ -1,13 +1,13 @@
 /** The largest values and arguments, and the rows that give them to each Redis command. */
 
-import { encodeField, encodeScored } from "../../actors/datatypes/collections.ts";
-import { keysOf } from "../../actors/datatypes/command.ts";
-import { KeySpace } from "../../actors/datatypes/key_space.ts";
-import { COLLECTION_CONTENT_TYPES, type CollectionType } from "../../actors/datatypes/key_value.ts";
-import { findDataCommand } from "../../actors/datatypes/step.ts";
-import { adding, names, valueAfter } from "../../actors/datatypes/testing/heavy_steps.ts";
+import { encodeField, encodeScored } from "../../storage/collections/collections.ts";
+import { keysOf } from "../../net/redis/datatypes/command.ts";
+import { KeySpace } from "../../net/redis/datatypes/key_space.ts";
+import { COLLECTION_CONTENT_TYPES, type CollectionType } from "../../storage/collections/key_value.ts";
+import { findDataCommand } from "../../net/redis/datatypes/step.ts";
+import { adding, names, valueAfter } from "../../net/redis/datatypes/testing/heavy_steps.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
-import { runScript } from "../../actors/lua/engine.ts";
+import { runScript } from "../../net/redis/lua/engine.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "../../net/redis/command_reader.ts";
 import { decodeLatin1, encodeUtf8, putBytes, putU32 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

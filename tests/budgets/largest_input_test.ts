@@ -3,7 +3,7 @@
  * `counted_work_test.ts` checks with the same rows that each command pays for its work.
  */
 
-import { DATA_GROUPS } from "../../actors/datatypes/step.ts";
+import { DATA_GROUPS } from "../../net/redis/datatypes/step.ts";
 import { COMMANDS } from "../../net/redis/command_table.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { checkPorts, checkSteps } from "./checks.ts";

@@ -3,7 +3,7 @@
  * and must never show anything that was not written.
  */
 
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { Exhibit } from "./flip_exhibit.ts";
 import { exhibit } from "./flip_exhibits.ts";
 import { judgeFlip, type Notice } from "./flip_verdict.ts";

@@ -1,7 +1,7 @@
 /** The exhibits of the storage engines. */
 
 import { equalBytes, toHex } from "../../storage/util/bytes.ts";
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { openBitcaskEngine } from "../../storage/bitcask/engine.ts";
 import {
   type Change,

@@ -1,7 +1,7 @@
 /** The exhibit of the journal in which a node keeps its own facts. */
 
 import { fromHex } from "../../storage/util/bytes.ts";
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { Damage } from "../../storage/engine/engine.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
 import { openNodeJournal } from "../../actors/node/node_journal.ts";

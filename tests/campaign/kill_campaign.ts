@@ -9,7 +9,7 @@
  * torn and reordered.
  */
 
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { TestedEngine } from "../../storage/testing/engines.ts";
 import { KillLane } from "./kill_lane.ts";
 import type { VictimBug } from "./kill_victim.ts";

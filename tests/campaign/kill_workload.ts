@@ -3,7 +3,7 @@
  * campaign knows what a victim has done when it knows the numbers.
  */
 
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { Change } from "../../storage/engine/engine.ts";
 import { keyOf, recordOf } from "../../storage/testing/operation.ts";
 

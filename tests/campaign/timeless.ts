@@ -2,7 +2,7 @@
 
 import type { Clock, Disk, Log } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { EngineLocation } from "../../storage/testing/subject.ts";
 
 /** Tasks without a delay run at once, as microtasks. All others run in the next turn of the event loop. */

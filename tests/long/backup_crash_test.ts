@@ -12,7 +12,7 @@ import {
   assertRejects,
   assertThrows,
 } from "../../storage/util/testing/assert.ts";
-import { Simulation } from "../../actors/simulated/simulation.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
 import { openEngine } from "../../storage/open.ts";

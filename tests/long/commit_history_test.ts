@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { encodeMsgpack } from "../../storage/util/msgpack.ts";
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import {
   type Acceptor,
   type AcceptReply,

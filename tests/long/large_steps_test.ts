@@ -1,6 +1,6 @@
 /** The limit on the work of a step admits a step that fills or empties a large collection. */
 
-import { adding, call, lastReply, names, valueAfter } from "../../actors/datatypes/testing/heavy_steps.ts";
+import { adding, call, lastReply, names, valueAfter } from "../../net/redis/datatypes/testing/heavy_steps.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 

@@ -35,7 +35,7 @@ import {
   TERM_KEY,
 } from "./atomic_store.ts";
 import { type ModelStart, msOf, type TimedWorld, waitFor } from "./atomic_world.ts";
-import { redisTypes } from "../../actors/datatypes/redis_types.ts";
+import { redisTypes } from "../../net/redis/datatypes/redis_types.ts";
 
 export const CLUSTER_ID = "c".repeat(32);
 export const KEYS = [Uint8Array.of(0), Uint8Array.of(1)];

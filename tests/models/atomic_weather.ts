@@ -3,7 +3,7 @@
  * each named weather makes one family of races frequent, and draws the rest of its mix at random.
  */
 
-import type { SimulatedRandom } from "../../actors/simulated/random.ts";
+import type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 
 /** `get` is linearizable, and `peek` is a plain read of a majority. The others are atomic changes; `set` is Redis's. */
 const ATOMIC_CALLS = ["get", "peek", "set", "nx", "cas", "append", "del", "expire"] as const;

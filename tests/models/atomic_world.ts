@@ -4,7 +4,7 @@
  */
 
 import type { Steps } from "../../actors/dynamo/atomic/leader.ts";
-import type { SimulatedRandom } from "../../actors/simulated/random.ts";
+import type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { ModelWeather } from "./atomic_weather.ts";
 
 /** Times in ticks. As in the product, a collection waits longer than a call lives. */

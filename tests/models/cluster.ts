@@ -12,7 +12,7 @@ import type { Sibling, StoredObject, Write } from "../../actors/dynamo/object/ob
 import { descends, type Dot, type VersionVector } from "../../actors/dynamo/object/version_vector.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
-import type { SimulatedRandom } from "../../actors/simulated/random.ts";
+import type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { Product } from "./product.ts";
 import type { RetryRead } from "./retry_checker.ts";
 import { choose, type ModelProcess, ModelViolation, type ModelWorld } from "./scheduler.ts";

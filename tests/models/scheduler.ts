@@ -9,7 +9,7 @@
  * run draws its own speed for each kind of step, and a process sometimes stalls before a step.
  */
 
-import { SimulatedRandom } from "../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 
 /** Lists the steps that a process can take now, such as "reads x". The first word is the kind of the step. */
 export type Offer = () => readonly string[];

@@ -2,7 +2,7 @@
 
 import { type Browser, chromium, type Page } from "playwright-core";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { readCollection } from "../../actors/datatypes/readable.ts";
+import { readCollection } from "../../storage/collections/readable.ts";
 import { Client, Node } from "../../mod.ts";
 import { SCENES } from "../../net/http/page/testing/made_up.ts";
 import { keyText } from "../../net/http/page/words.js";

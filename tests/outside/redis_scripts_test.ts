@@ -1,6 +1,6 @@
 /** Redis itself and denamo run the same Lua scripts, and must reply with the same bytes. */
 
-import { evaluate, SCRIPT_ARGUMENTS } from "../../actors/lua/testing/run.ts";
+import { evaluate, SCRIPT_ARGUMENTS } from "../../net/redis/lua/testing/run.ts";
 import { encodeCommand } from "../../net/redis/testing/redis_client.ts";
 import { concatBytes, decodeLatin1 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";

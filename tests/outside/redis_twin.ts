@@ -1,10 +1,10 @@
 /** Sends the same commands to Redis and to denamo, and finds the replies that differ. */
 
 import { Buffer } from "node:buffer";
-import { fitsArity, keysOf } from "../../actors/datatypes/command.ts";
-import { KeySpace, StepAborted } from "../../actors/datatypes/key_space.ts";
+import { fitsArity, keysOf } from "../../net/redis/datatypes/command.ts";
+import { KeySpace, StepAborted } from "../../net/redis/datatypes/key_space.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
-import { findDataCommand, runStep } from "../../actors/datatypes/step.ts";
+import { findDataCommand, runStep } from "../../net/redis/datatypes/step.ts";
 import { type CommandWords, RandomCommands } from "../../net/redis/testing/random_commands.ts";
 import { encodeCommand } from "../../net/redis/testing/redis_client.ts";
 import type { Connection } from "../../storage/env/environment.ts";

@@ -1,7 +1,7 @@
 /** Redis itself and a simulated cluster get the same commands, and must give the same replies. */
 
-import { KeyState } from "../../actors/datatypes/key_space.ts";
-import { DATA_GROUPS } from "../../actors/datatypes/step.ts";
+import { KeyState } from "../../net/redis/datatypes/key_space.ts";
+import { DATA_GROUPS } from "../../net/redis/datatypes/step.ts";
 import type { Endpoint } from "../../storage/env/environment.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";

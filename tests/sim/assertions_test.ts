@@ -15,7 +15,7 @@ import { Proposal } from "../../actors/dynamo/ring/proposal.ts";
 import { id, ringOf } from "../../actors/dynamo/ring/testing/rings.ts";
 import { testTrust } from "../../actors/node/testing/trust.ts";
 import { CRASHED } from "../../actors/runtime/cell.ts";
-import type { LogLine } from "../../actors/simulated/simulation.ts";
+import type { LogLine } from "../../storage/env/simulated/simulation.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
 import * as files from "../../storage/engine/files.ts";
 import { openJournal } from "../../storage/journal/journal.ts";

@@ -6,7 +6,7 @@
 import { isTermKey } from "../../actors/dynamo/object/stored_key.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
-import type { Cluster } from "../../net/cluster/cluster.ts";
+import type { Cluster } from "../../net/test_cluster/cluster.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { Ending, NodeView, ReplicaState, TreeState } from "./checkers/checkers.ts";
 import { contentOf } from "./checkers/ending_checkers.ts";

@@ -15,7 +15,7 @@ import {
 } from "../../cli/common/flags.ts";
 import * as kind from "../../cli/common/kinds.ts";
 import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
-import { FAULT_KINDS } from "../../actors/simulated/faults.ts";
+import { FAULT_KINDS } from "../../storage/env/simulated/faults.ts";
 import { DEFAULT_ENGINE, ENGINES } from "../../storage/engine/engines.ts";
 import { campaign, oneOfEach, shrinkFailure } from "./campaign.ts";
 import { faultTable } from "./report/fault_table.ts";

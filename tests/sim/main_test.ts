@@ -3,7 +3,7 @@
 import { fileURLToPath } from "node:url";
 import { CliWorld } from "../../cli/testing/world.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { type Fault, FAULT_KINDS } from "../../actors/simulated/faults.ts";
+import { type Fault, FAULT_KINDS } from "../../storage/env/simulated/faults.ts";
 import { shrinkFailure } from "./campaign.ts";
 import { main } from "./main.ts";
 import { cutOff } from "./plans/simpler.ts";

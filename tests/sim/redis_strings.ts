@@ -3,7 +3,7 @@
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { DenamoError } from "../../net/client/errors.ts";
-import type { Cluster } from "../../net/cluster/cluster.ts";
+import type { Cluster } from "../../net/test_cluster/cluster.ts";
 import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { WRONG_TYPE } from "./checkers/redis_model.ts";
 import type { Plan } from "./plans/plan.ts";

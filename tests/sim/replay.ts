@@ -1,7 +1,7 @@
 /** Plays one history alone, in this process, and shows what happens in it. */
 
 import { dirname } from "node:path";
-import type { LogLine } from "../../actors/simulated/simulation.ts";
+import type { LogLine } from "../../storage/env/simulated/simulation.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { isFair, type Plan } from "./plans/plan.ts";
 import { describePlan } from "./plans/plan_file.ts";

@@ -7,7 +7,7 @@ import { DEFAULT_ENGINE, ENGINES } from "../../storage/engine/engines.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storage/util/testing/assert.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
-import { Cluster } from "../../net/cluster/cluster.ts";
+import { Cluster } from "../../net/test_cluster/cluster.ts";
 import { main } from "./main.ts";
 import { explainRun } from "./checkers/conviction.ts";
 import { planOf } from "./plans/plan.ts";

@@ -6,11 +6,11 @@
 import type { Write } from "../../actors/dynamo/object/object.ts";
 import type { NodeInternals } from "../../net/server/node.ts";
 import type { Engine, ScanOptions } from "../../storage/engine/engine.ts";
-import { withChanges } from "../../net/cluster/instruments/with_changes.ts";
+import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
 import type { Plan } from "./plans/plan.ts";
 import { openEngine } from "../../storage/open.ts";
-import { watchVersions } from "../../net/cluster/instruments/engines.ts";
+import { watchVersions } from "../../net/test_cluster/instruments/engines.ts";
 import type { StoreKind } from "../../actors/node/stores.ts";
 import { STORE_PREFIX, type WriterId } from "../../actors/dynamo/object/ids.ts";
 

@@ -2,14 +2,14 @@
 
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertInstanceOf, fail } from "../../storage/util/testing/assert.ts";
-import type { Simulation } from "../../actors/simulated/simulation.ts";
+import type { Simulation } from "../../storage/env/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
-import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
+import { Cluster, type ClusterOptions } from "../../net/test_cluster/cluster.ts";
 import { Node } from "../../net/server/node.ts";
 import type { Member } from "../../actors/dynamo/ring/ring.ts";
 import type { ClusterInternals } from "./small_nodes.ts";
-import { indexOf, machine, replicasOf } from "../../net/cluster/instruments/indexes.ts";
+import { indexOf, machine, replicasOf } from "../../net/test_cluster/instruments/indexes.ts";
 
 export { indexOf, machine, replicasOf };
 

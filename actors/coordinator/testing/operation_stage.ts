@@ -10,9 +10,9 @@ import type { CoordinatorProtocol } from "../../messages/coordinator_protocol.ts
 import type { NodeContext } from "../../messages/directory.ts";
 import type { Address } from "../../runtime/messages.ts";
 import { fake } from "../../runtime/testing/fake.ts";
-import { Messenger } from "../messenger.ts";
-import { Operations } from "../operation.ts";
-import { PeerTable } from "../peer_table.ts";
+import { Messenger } from "../common/messenger.ts";
+import { Operations } from "../common/operation.ts";
+import { PeerTable } from "../common/peer_table.ts";
 
 /** The owners of every key in {@link RING}, in their order. */
 export const OWNERS = ["a1", "b2", "c3"].map((name) => name.repeat(16)) as [NodeId, NodeId, NodeId];

@@ -1,11 +1,13 @@
+import { redisExecutor } from "../../../net/redis/executor.ts";
 import type { Clock } from "../../../storage/env/environment.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
-import type { CoordinatorOptions } from "../options.ts";
-import { PeerTable } from "../peer_table.ts";
+import type { CoordinatorOptions } from "../common/options.ts";
+import { PeerTable } from "../common/peer_table.ts";
 
 /** The options of a healthy node's coordinator, with strict quorums of two. */
 export function testOptions(self: NodeId, clock: Pick<Clock, "now">): CoordinatorOptions {
   return {
+    executor: redisExecutor({ error() {} }),
     peers: new PeerTable(self, clock),
     isReady: () => true,
     isDiskSlow: () => false,

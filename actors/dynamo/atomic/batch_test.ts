@@ -11,7 +11,7 @@ import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
 import { commands } from "./testing/commands.ts";
 import { change, expire, newDot, put, rewrite, set, termNumber, textsOf } from "./testing/versions.ts";
-import { redisTypes } from "../../datatypes/redis_types.ts";
+import { redisTypes } from "../../../net/redis/datatypes/redis_types.ts";
 
 const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings", types: redisTypes() };
 const READ = { kind: "read" } as const;

@@ -69,7 +69,7 @@ const input = struct({
   held: nullable(1, "follows", struct({ flags: u8, expiresMs, contentType, value: sized(u32) })),
 });
 
-/** Run Redis commands as one step (`actors/datatypes/step.ts`). The answer is `encodeEntries` of their replies. */
+/** Run Redis commands as one step (`net/redis/datatypes/step.ts`). The answer is `encodeEntries` of their replies. */
 const commands = struct({
   kind: constant("commands"),
   flags: u8,

@@ -5,7 +5,7 @@ import { assertEquals, assertThrows } from "../../../storage/util/testing/assert
 import type { KeyValue } from "../object/key_value.ts";
 import { type AtomicChange, type ChangeInput, decideEffect, ImpossibleChange, needsTime } from "./change.ts";
 import { commands, repliesOf } from "./testing/commands.ts";
-import { needsNoSpace, redisTypes } from "../../datatypes/redis_types.ts";
+import { needsNoSpace, redisTypes } from "../../../net/redis/datatypes/redis_types.ts";
 
 const OLD = { value: encodeUtf8("old"), expiresMs: 7_000 };
 const NEW = encodeUtf8("new");

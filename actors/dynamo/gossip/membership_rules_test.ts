@@ -5,7 +5,7 @@
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { SimulatedRandom } from "../../simulated/random.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { Membership } from "./membership.ts";
 import { type Gossip, MAX_RUMOURS, type Rumour } from "./rumour.ts";
 

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { SimulatedRandom } from "../../simulated/random.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
 import { Membership } from "./membership.ts";
 import { compareRumours, type Gossip, type Liveness, MAX_RUMOURS, type Rumour } from "./rumour.ts";

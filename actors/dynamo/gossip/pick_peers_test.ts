@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { SimulatedRandom } from "../../simulated/random.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { FailureDetector } from "./failure_detector.ts";
 import { type GossipPeer, pickPeers } from "./pick_peers.ts";
 

@@ -6,7 +6,7 @@
 
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { SimulatedRandom } from "../../simulated/random.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import {
   type Acceptor,
   type Ballot,

@@ -1,6 +1,6 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { Simulation } from "../../simulated/simulation.ts";
+import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { openJournal } from "../data_directory.ts";

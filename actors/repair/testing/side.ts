@@ -7,7 +7,7 @@
 import { Sender } from "../../replica_store/sender.ts";
 import type { Body, Reply } from "../../runtime/messages.ts";
 import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
-import { Simulation } from "../../simulated/simulation.ts";
+import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { fake } from "../../runtime/testing/fake.ts";
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";

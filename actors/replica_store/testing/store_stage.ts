@@ -16,7 +16,7 @@ import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { ActorSpec } from "../../runtime/actor.ts";
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../../runtime/testing/stage.ts";
-import { Simulation } from "../../simulated/simulation.ts";
+import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { GcRounds, NO_ROUNDS, type Rounds } from "../../dynamo/recovery/gc_rounds.ts";
 import { createVersion } from "../../dynamo/object/object.ts";
 import { encodeObject } from "../../dynamo/object/codec.ts";

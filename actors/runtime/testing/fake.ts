@@ -1,6 +1,6 @@
 /**
  * A small environment for the tests of the actor library: a clock that the test moves, seeded random numbers, and
- * a log in memory. It has no disk and no network. Tests of whole nodes use `actors/simulated` instead.
+ * a log in memory. It has no disk and no network. Tests of whole nodes use `storage/env/simulated` instead.
  *
  * @module
  */

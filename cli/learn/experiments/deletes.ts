@@ -1,7 +1,7 @@
 import { experiment } from "../lab/experiment.ts";
 import { compare } from "../lab/lab.ts";
 import { Collector } from "../../../actors/repair/collector.ts";
-import { replaceMethod } from "../../../net/cluster/instruments/methods.ts";
+import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 
 /** Both clusters look for old tombstones often, so that the experiment is short. */
 const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };

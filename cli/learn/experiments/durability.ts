@@ -4,7 +4,7 @@ import type { NodeInternals } from "../../../net/server/node.ts";
 import { experiment } from "../lab/experiment.ts";
 import { compare } from "../lab/lab.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 
 /** The node syncs each write before it acknowledges it, whatever its options say. */
 const SYNC_FIRST: NodeInternals = opening(

@@ -1,9 +1,9 @@
 import { Membership } from "../../../actors/dynamo/gossip/membership.ts";
 import { defaulted } from "../../common/flags.ts";
 import { integer } from "../../common/kinds.ts";
-import { GossipCluster } from "../../../net/cluster/instruments/gossip_cluster.ts";
+import { GossipCluster } from "../../../net/test_cluster/instruments/gossip_cluster.ts";
 import { type Column, experiment, type Step } from "../lab/experiment.ts";
-import { replaceMethod, restoreMethods } from "../../../net/cluster/instruments/methods.ts";
+import { replaceMethod, restoreMethods } from "../../../net/test_cluster/instruments/methods.ts";
 
 const VICTIM = 7;
 const IN_A_ROW = 25;

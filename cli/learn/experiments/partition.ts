@@ -2,7 +2,7 @@ import { claim } from "../../../actors/dynamo/ring/claim.ts";
 import { type Member, partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { murmur3 } from "../../../storage/util/murmur3.ts";
-import { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { defaulted } from "../../common/flags.ts";
 import { integer } from "../../common/kinds.ts";
 import { counted } from "../../common/paint.ts";

@@ -4,7 +4,7 @@ import { experiment } from "../lab/experiment.ts";
 import { compare } from "../lab/lab.ts";
 import { Refill } from "../../../actors/repair/refiller.ts";
 import { storeOf } from "../../../actors/messages/directory.ts";
-import { replaceMethod } from "../../../net/cluster/instruments/methods.ts";
+import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 
 /** A new owner reports its partitions as complete without copying them. Anti-entropy brings the keys later. */
 function skipCopying(): void {

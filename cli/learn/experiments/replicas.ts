@@ -1,6 +1,6 @@
 import { claim } from "../../../actors/dynamo/ring/claim.ts";
 import type { Member } from "../../../actors/dynamo/ring/ring.ts";
-import { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { defaulted } from "../../common/flags.ts";
 import { integer } from "../../common/kinds.ts";
 import { type Column, experiment, type Step } from "../lab/experiment.ts";

@@ -1,11 +1,11 @@
-import { LeaderRead, LeaderWrite } from "../../../actors/coordinator/leader_operations.ts";
-import { Messenger } from "../../../actors/coordinator/messenger.ts";
-import type { OperationReply } from "../../../actors/coordinator/operation.ts";
+import { LeaderRead, LeaderWrite } from "../../../actors/coordinator/atomic/leader_operations.ts";
+import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
+import type { OperationReply } from "../../../actors/coordinator/common/operation.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Term } from "../../../actors/dynamo/object/winner.ts";
-import { replaceMethod } from "../../../net/cluster/instruments/methods.ts";
-import { machine } from "../../../net/cluster/instruments/indexes.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
+import { machine } from "../../../net/test_cluster/instruments/indexes.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { experiment } from "../lab/experiment.ts";
 import { compare, type Lab } from "../lab/lab.ts";
 

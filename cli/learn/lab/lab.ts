@@ -11,22 +11,22 @@ import type { NodeId, WriterId } from "../../../actors/dynamo/object/ids.ts";
 import { decodeHint } from "../../../actors/replica_store/hint_record.ts";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
-import type { SeenMessage } from "../../../actors/simulated/wires.ts";
-import type { Simulation } from "../../../actors/simulated/simulation.ts";
+import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
+import type { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { HeldLock } from "../../../net/client/lock.ts";
 import { DenamoError } from "../../../net/client/errors.ts";
 import type { GetOptions, LockOptions, PutOptions } from "../../../net/client/client_options.ts";
-import { Cluster, type ClusterOptions } from "../../../net/cluster/cluster.ts";
-import { SIMULATED_PATH } from "../../../net/cluster/machine.ts";
+import { Cluster, type ClusterOptions } from "../../../net/test_cluster/cluster.ts";
+import { SIMULATED_PATH } from "../../../net/test_cluster/machine.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
-import { spokenIn } from "../../../net/cluster/instruments/tap.ts";
-import { machine, replicasOf } from "../../../net/cluster/instruments/indexes.ts";
+import { spokenIn } from "../../../net/test_cluster/instruments/tap.ts";
+import { machine, replicasOf } from "../../../net/test_cluster/instruments/indexes.ts";
 import type { Arrow, Column, NodePicture, Played, Result, Step } from "./experiment.ts";
-import { restoreMethods } from "../../../net/cluster/instruments/methods.ts";
+import { restoreMethods } from "../../../net/test_cluster/instruments/methods.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { watchVersions } from "../../../net/cluster/instruments/engines.ts";
+import { watchVersions } from "../../../net/test_cluster/instruments/engines.ts";
 
 /** A cluster with one solution. */
 export interface Solution {

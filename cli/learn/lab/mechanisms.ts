@@ -9,11 +9,11 @@ import { type Flag, optional } from "../../common/flags.ts";
 import { VersionCreator } from "../../../actors/replica_store/version_creator.ts";
 import type { Change } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { withChanges } from "../../../net/cluster/instruments/with_changes.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
-import { replaceMethod } from "../../../net/cluster/instruments/methods.ts";
+import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
+import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import type { Solution } from "./lab.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 /** How the nodes of a solution differ from denamo. */
 type Changes = Pick<Solution, "internals" | "substitute">;

@@ -1,7 +1,7 @@
 /** A simulated cluster whose nodes run the actor `http`. The sockets of its port are real, so tests go around them. */
 
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
-import { Cluster, type ClusterOptions } from "../../cluster/cluster.ts";
+import { Cluster, type ClusterOptions } from "../../test_cluster/cluster.ts";
 import type { NodeInternals } from "../../server/node.ts";
 import type { HttpPort } from "../http_port.ts";
 import { type Asked, requestWith, type TextAnswer } from "./api.ts";

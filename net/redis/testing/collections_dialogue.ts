@@ -5,7 +5,7 @@
  * added in order. Redis also sorts a set of numbers.
  */
 
-import { WRONG_TYPE as WRONG } from "../../../actors/datatypes/reply.ts";
+import { WRONG_TYPE as WRONG } from "../datatypes/reply.ts";
 import type { Answer } from "./redis_client.ts";
 
 const WRONG_TYPE = `-${WRONG}`;

@@ -3,7 +3,7 @@
  * (`tests/outside/redis_test.ts`).
  */
 
-import { WRONG_TYPE as WRONG } from "../../../actors/datatypes/reply.ts";
+import { WRONG_TYPE as WRONG } from "../datatypes/reply.ts";
 import type { Answer } from "./redis_client.ts";
 
 const invalidTime = (command: string) => `-ERR invalid expire time in '${command}' command`;

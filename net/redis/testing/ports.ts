@@ -6,7 +6,7 @@ import type { NodeDirectory, NodeSystem } from "../../../actors/messages/directo
 import { MIN_HEDGE_MS } from "../../../actors/messages/timeouts.ts";
 import type { Envelope } from "../../../actors/runtime/messages.ts";
 import { ActorSystem } from "../../../actors/runtime/system.ts";
-import { Simulation } from "../../../actors/simulated/simulation.ts";
+import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { addressOf, idOf, ringOf } from "../../testing/harness.ts";
 import { redisPort } from "../redis_port.ts";
 import { RedisClient } from "./redis_client.ts";

@@ -1,6 +1,6 @@
 /** A small Redis client for tests. It runs in a simulation. */
 
-import { ReplyWriter } from "../../../actors/datatypes/reply.ts";
+import { ReplyWriter } from "../datatypes/reply.ts";
 import { concatBytes, decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Connection, Endpoint, Network } from "../../../storage/env/environment.ts";
 

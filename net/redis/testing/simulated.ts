@@ -1,7 +1,7 @@
 /** A simulated cluster whose nodes have Redis ports. */
 
 import type { RespOptions } from "../../../actors/node/options.ts";
-import { Cluster } from "../../cluster/cluster.ts";
+import { Cluster } from "../../test_cluster/cluster.ts";
 import { RedisClient } from "./redis_client.ts";
 
 /** The Redis port of every node. */

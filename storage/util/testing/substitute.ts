@@ -25,7 +25,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { createHash } from "node:crypto";
 import process from "node:process";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { replaceMethod, restoreMethods } from "../../../net/cluster/instruments/methods.ts";
+import { replaceMethod, restoreMethods } from "../../../net/test_cluster/instruments/methods.ts";
 import * as assertModule from "../assert.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
 

@@ -5,7 +5,7 @@ import { claim } from "../../../actors/dynamo/ring/claim.ts";
 import { createRing, withOrdinal } from "../../../actors/dynamo/ring/ring.ts";
 import { encodeRing } from "../../../actors/dynamo/ring/ring_codec.ts";
 import { following, id, member } from "../../../actors/dynamo/ring/testing/rings.ts";
-import { GossipCluster, INTERVAL_MS } from "../../../net/cluster/instruments/gossip_cluster.ts";
+import { GossipCluster, INTERVAL_MS } from "../../../net/test_cluster/instruments/gossip_cluster.ts";
 import { spread } from "../../sim/scale/scale_measure.ts";
 import { say } from "../bench_cluster.ts";
 import { ringBalance } from "./balance.ts";

@@ -5,7 +5,7 @@
  */
 
 import { slotOf, SLOTS } from "../../../actors/dynamo/ring/slots.ts";
-import type { SeenMessage } from "../../../actors/simulated/wires.ts";
+import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
 import { type Answer, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

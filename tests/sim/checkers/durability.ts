@@ -14,9 +14,9 @@
  */
 
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
-import type { SimulatedDisk } from "../../../actors/simulated/disk.ts";
+import type { SimulatedDisk } from "../../../storage/env/simulated/disk.ts";
 import type { Change, Engine } from "../../../storage/engine/engine.ts";
-import { withChanges } from "../../../net/cluster/instruments/with_changes.ts";
+import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import type { Violation } from "./checkers.ts";
 import { type ClientOperation, describe } from "./history.ts";
 

@@ -2,7 +2,7 @@
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { Simulation } from "../../../actors/simulated/simulation.ts";
+import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { Durability } from "./durability.ts";
 import { History } from "./history.ts";

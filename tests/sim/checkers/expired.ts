@@ -1,9 +1,9 @@
 /** Values that expire during a history: how exact their expiry is, and how long it takes until they are deleted. */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import type { FaultKind } from "../../../actors/simulated/faults.ts";
+import type { FaultKind } from "../../../storage/env/simulated/faults.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import type { History } from "./history.ts";
 import { typeOf } from "../plans/key_types.ts";
 import type { Plan } from "../plans/plan.ts";

@@ -2,7 +2,7 @@
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { untilExpired } from "./expired.ts";
 import type { History } from "./history.ts";
 import { planOf } from "../plans/plan.ts";

@@ -7,7 +7,7 @@
  */
 
 import { DenamoError } from "../../../net/client/errors.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import type { Violation } from "./checkers.ts";
 import type { Plan } from "../plans/plan.ts";
 import { keysOf } from "../workload.ts";

@@ -1,6 +1,6 @@
 /**
  * The calls for a key of the type `anytype`, and what they mean on a single copy. This model shares no code with
- * `actors/datatypes/`, so it does not share its mistakes.
+ * `net/redis/datatypes/`, so it does not share its mistakes.
  *
  * The state of a key is a text. A string is its own state, and a collection is the JSON of its type and its entries.
  */

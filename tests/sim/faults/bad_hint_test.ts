@@ -7,7 +7,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { onStage, others, replicasOf, statusOf } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 
 const KEY = encodeUtf8("k");
 const FAULTS: Record<string, Partial<HintRecord>> = {

@@ -6,7 +6,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 
 const VICTIM = 2;
 

@@ -1,7 +1,7 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { Messenger } from "../../../actors/coordinator/messenger.ts";
+import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import {
   removeSubstitutes,

@@ -8,7 +8,7 @@
 import { type Heard, Membership } from "../../../actors/dynamo/gossip/membership.ts";
 import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { SimulatedNetwork } from "../../../actors/simulated/network.ts";
+import type { SimulatedNetwork } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, others } from "../stage.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";

@@ -1,13 +1,13 @@
 /** Bugs that the simulator found. Each plan is the smallest one that still showed the bug. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { SeenMessage } from "../../../actors/simulated/wires.ts";
+import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
 import { type Change, EngineError } from "../../../storage/engine/engine.ts";
 import { explainRun } from "../checkers/conviction.ts";
 import { type Plan, type PlannedCall, planOf } from "../plans/plan.ts";
 import { simulate } from "../scenario.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 
 const SMALL = {
   nodes: 3,

@@ -1,7 +1,7 @@
 /** Bugs that random histories have found. Each test is the smallest scenario that shows one of them. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
+import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";

@@ -2,7 +2,7 @@
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
+import { LeaderRouter } from "../../../actors/coordinator/atomic/leader_router.ts";
 import type { ActorName } from "../../../actors/messages/directory.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { failureOf, machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";

@@ -2,7 +2,7 @@
 
 import { LOOK_MS } from "../../../actors/admin/health.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { Simulation } from "../../../actors/simulated/simulation.ts";
+import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { Node } from "../../../net/server/node.ts";
 
 const HOUR_MS = 3_600_000;

@@ -1,7 +1,7 @@
 /** Bugs that the simulator found with nodes that start on an older copy of their disk: FAULTS 50. */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
-import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
+import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
 import { answerOf, machine, onStage, type Stage, startAlone, startOutsider, statusOf } from "../stage.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";

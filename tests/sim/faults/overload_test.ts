@@ -3,9 +3,9 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { Simulation } from "../../../actors/simulated/simulation.ts";
+import type { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { ClusterOptions } from "../../../net/cluster/cluster.ts";
+import type { ClusterOptions } from "../../../net/test_cluster/cluster.ts";
 import { Window } from "../../../net/wire/window.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import { Link } from "../../../net/client/link.ts";

@@ -1,6 +1,6 @@
 /** Only bytes from a node show that it lives, also while large values are sent to it. */
 
-import { SimulatedStream } from "../../../actors/simulated/stream.ts";
+import { SimulatedStream } from "../../../storage/env/simulated/stream.ts";
 import { carryMs } from "../../../actors/messages/timeouts.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";

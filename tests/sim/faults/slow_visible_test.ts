@@ -1,8 +1,8 @@
 /** Operators see a slow member and a disk that hangs. Listings wait neither for a hung member nor for a far one. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import type { LogLine } from "../../../actors/simulated/simulation.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { type SendToNode, simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import { machine, onStage } from "../stage.ts";

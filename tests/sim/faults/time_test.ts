@@ -6,7 +6,7 @@ import { Partitions } from "../../../actors/replica_store/partitions.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Environment } from "../../../storage/env/environment.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { Simulation } from "../../../actors/simulated/simulation.ts";
+import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { Frame } from "../../../net/wire/frames/frame.ts";

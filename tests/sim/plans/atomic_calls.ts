@@ -3,7 +3,7 @@
  * nodes. Some rounds are under way when a fault begins or ends.
  */
 
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { AtomicVerb } from "../checkers/history.ts";
 import { withOneWrongClock } from "./call_options.ts";

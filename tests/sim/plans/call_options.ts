@@ -1,7 +1,7 @@
 /** Plans calls with options: values that expire, contexts that must be refused, and strict or sloppy calls. */
 
-import { type Fault, type FaultKind, MEMBERSHIP } from "../../../actors/simulated/faults.ts";
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { type Fault, type FaultKind, MEMBERSHIP } from "../../../storage/env/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
 /** The share of writes whose value expires, and the share of these values that expire only after the history. */

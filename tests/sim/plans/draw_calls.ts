@@ -1,6 +1,6 @@
 /** Draws the calls of clients, and the quorums of their cluster. */
 
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
 /** The minimum duration of a drawn history. */

@@ -6,9 +6,9 @@ import {
   type FaultKind,
   FAULTS,
   MEMBERSHIP,
-} from "../../../actors/simulated/faults.ts";
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
-import { drawFaults } from "../../../actors/simulated/timetable.ts";
+} from "../../../storage/env/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
+import { drawFaults } from "../../../storage/env/simulated/timetable.ts";
 import { FOR_MS, FOUNDING_MS } from "./draw_calls.ts";
 import type { Plan } from "./plan.ts";
 

@@ -5,8 +5,8 @@
  * To add a kind, name it in {@link KIND_NAMES}, describe it in {@link KINDS}, and let {@link drawKind} choose it.
  */
 
-import type { FaultKind } from "../../../actors/simulated/faults.ts";
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import type { FaultKind } from "../../../storage/env/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { withAtomicCalls } from "./atomic_calls.ts";
 import { withCallOptions } from "./call_options.ts";
 import { withOperators } from "./operators.ts";

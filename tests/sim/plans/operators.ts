@@ -7,8 +7,8 @@
  * members that propose.
  */
 
-import { type Fault, type FaultKind, FAULTS } from "../../../actors/simulated/faults.ts";
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { type Fault, type FaultKind, FAULTS } from "../../../storage/env/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan } from "./plan.ts";
 
 /** How many members may leave, and how many machines may join. */

@@ -4,8 +4,8 @@
  * change the others. So the plan of a failure can be reduced (`shrink.ts`), written to a file, and played again.
  */
 
-import { type Fault, type FaultKind, FAULTS, losersOf } from "../../../actors/simulated/faults.ts";
-import { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { type Fault, type FaultKind, FAULTS, losersOf } from "../../../storage/env/simulated/faults.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engine/engines.ts";
 import type { AtomicVerb } from "../checkers/history.ts";
 import { drawWorkload, FOR_MS, FOUNDING_MS, withGraves } from "./draw_calls.ts";

@@ -14,7 +14,7 @@ import {
   schema,
   SchemaError,
 } from "../../../storage/util/schema.ts";
-import { type Fault, faultSchema } from "../../../actors/simulated/faults.ts";
+import { type Fault, faultSchema } from "../../../storage/env/simulated/faults.ts";
 import { ENGINES } from "../../../storage/engine/engines.ts";
 import { counted } from "../../../cli/common/paint.ts";
 import { ATOMIC_VERBS } from "../checkers/history.ts";

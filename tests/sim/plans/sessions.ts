@@ -4,8 +4,8 @@
  * expired. The value must be read at both ports until the new time has passed.
  */
 
-import type { Fault } from "../../../actors/simulated/faults.ts";
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import type { Fault } from "../../../storage/env/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";

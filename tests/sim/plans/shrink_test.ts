@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { FAULTS } from "../../../actors/simulated/faults.ts";
+import { FAULTS } from "../../../storage/env/simulated/faults.ts";
 import { callsOf, isFair, type Plan, planOf } from "./plan.ts";
 import { shrink } from "./shrink.ts";
 import { cutOff } from "./simpler.ts";

@@ -1,7 +1,7 @@
 /** The steps by which `shrink.ts` makes a plan smaller: leave out parts of it, or simplify the rest. */
 
 import { counted } from "../../../cli/common/paint.ts";
-import type { Fault } from "../../../actors/simulated/faults.ts";
+import type { Fault } from "../../../storage/env/simulated/faults.ts";
 import { callsOf, type Plan, type PlannedCall } from "./plan.ts";
 
 /** The indexes of the clients that make calls. */

@@ -1,7 +1,7 @@
 /** Kinds of histories that test the storage of nodes. */
 
-import type { Fault, FaultKind } from "../../../actors/simulated/faults.ts";
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import type { Fault, FaultKind } from "../../../storage/env/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
 const PLAIN = { informed: false, quorum: 0, sizeBytes: 0 } as const;

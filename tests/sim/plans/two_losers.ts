@@ -4,8 +4,8 @@
  * no acknowledged write may be lost.
  */
 
-import type { Fault, FaultKind } from "../../../actors/simulated/faults.ts";
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import type { Fault, FaultKind } from "../../../storage/env/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan } from "./plan.ts";
 
 /**

@@ -1,6 +1,6 @@
 /** Plans calls for counters, items under a key, and strings (`key_types.ts`). */
 
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { ttlOf, withOneWrongClock } from "./call_options.ts";
 import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";

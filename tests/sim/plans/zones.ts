@@ -1,8 +1,8 @@
 /** Histories in three data centres. Messages between them take long, and each is cut off once. */
 
-import type { Fault } from "../../../actors/simulated/faults.ts";
-import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
-import type { ClusterOptions } from "../../../net/cluster/cluster.ts";
+import type { Fault } from "../../../storage/env/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
+import type { ClusterOptions } from "../../../net/test_cluster/cluster.ts";
 import { withAtomicCalls } from "./atomic_calls.ts";
 import type { Plan } from "./plan.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { LeaderRead } from "../../../actors/coordinator/leader_operations.ts";
-import { Messenger } from "../../../actors/coordinator/messenger.ts";
+import { LeaderRead } from "../../../actors/coordinator/atomic/leader_operations.ts";
+import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
 import * as batchModule from "../../../actors/dynamo/atomic/batch.ts";
 import * as draftModule from "../../../actors/dynamo/atomic/draft.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";

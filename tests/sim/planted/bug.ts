@@ -13,7 +13,7 @@
 import { removeSubstitutes, turnAssertionsOff } from "../../../storage/util/testing/substitute.ts";
 import type { Violation } from "../checkers/checkers.ts";
 import { simulate, type SimulateOptions } from "../scenario.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { completePlan, type WrittenPlan } from "./script.ts";
 
 /** The substitutes that plant a bug, as options of `simulate`. */

@@ -7,9 +7,9 @@
 import type { Bug } from "./bug.ts";
 import { fault, onEveryKey, type WrittenPlan } from "./script.ts";
 import { ONE_COPY } from "./timetable.ts";
-import type { Fault } from "../../../actors/simulated/faults.ts";
+import type { Fault } from "../../../storage/env/simulated/faults.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { substitute } from "../../../storage/util/testing/substitute.ts";

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { Messenger } from "../../../actors/coordinator/messenger.ts";
+import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -20,7 +20,7 @@ import { atomicCallsAreLinearizable } from "../checkers/linearizable.ts";
 import { uniqueValue } from "../plans/key_types.ts";
 import { REDIS_PORT, REDIS_TIMEOUT_MS, RedisStrings } from "../redis_strings.ts";
 import { machine, onStage, replicasOf, type Stage } from "../stage.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 /** The owners of the key. A is the last one of its preference list, so it is the last to delete an expired value. */
 export type RaceRole = "A" | "B" | "C";

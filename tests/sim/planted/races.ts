@@ -4,12 +4,12 @@
  * @module
  */
 
-import * as operation from "../../../actors/coordinator/operation.ts";
+import * as operation from "../../../actors/coordinator/common/operation.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import { ClusterClock } from "../../../actors/dynamo/gossip/cluster_clock.ts";
 import { Refill } from "../../../actors/repair/refiller.ts";
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
-import { SIMULATED_PATH } from "../../../net/cluster/machine.ts";
+import { SIMULATED_PATH } from "../../../net/test_cluster/machine.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Race } from "./race.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Fault, FaultKind } from "../../../actors/simulated/faults.ts";
+import type { Fault, FaultKind } from "../../../storage/env/simulated/faults.ts";
 import { ATOMIC_VERBS, type AtomicVerb } from "../checkers/history.ts";
 import type { Plan, PlannedCall } from "../plans/plan.ts";
 

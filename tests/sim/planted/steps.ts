@@ -4,7 +4,7 @@
  * @module
  */
 
-import { KeyState } from "../../../actors/datatypes/key_space.ts";
+import { KeyState } from "../../../net/redis/datatypes/key_space.ts";
 import * as changeModule from "../../../actors/dynamo/atomic/change.ts";
 import type { ReadAnswer } from "../../../actors/dynamo/quorum/answers.ts";
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";

@@ -13,7 +13,7 @@ import {
   SEGMENT_HEADER_BYTES,
 } from "../../../storage/journal/format.ts";
 import { listSegments, readHeader, segmentPath } from "../../../storage/journal/segments.ts";
-import { withChanges } from "../../../net/cluster/instruments/with_changes.ts";
+import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import { preferenceList } from "../../../actors/dynamo/ring/ring.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import type { DiskFile } from "../../../storage/env/environment.ts";
@@ -21,7 +21,7 @@ import type { Bug, Plant } from "./bug.ts";
 import { fault, inRounds, onEveryKey, type TimedCall, traffic, type WrittenPlan } from "./script.ts";
 import { ONE_COPY, readLater, WIPED_ALONE, WIPED_PAGES } from "./timetable.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as trustModule from "../../../actors/dynamo/recovery/trust.ts";
 import * as objectModule from "../../../actors/dynamo/object/object.ts";
 import * as refillerModule from "../../../actors/repair/refiller.ts";

@@ -3,8 +3,8 @@
  * never play two certain kinds at once. Then nobody knows whether a cluster survives both.
  */
 
-import { type Fault, type FaultKind, MEMBERSHIP } from "../../../actors/simulated/faults.ts";
-import type { Trouble } from "../../../net/cluster/nemesis.ts";
+import { type Fault, type FaultKind, MEMBERSHIP } from "../../../storage/env/simulated/faults.ts";
+import type { Trouble } from "../../../net/test_cluster/nemesis.ts";
 import type { Plan } from "../plans/plan.ts";
 
 /** The kinds of faults that may coincide with a membership change, in groups. */

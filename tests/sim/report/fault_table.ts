@@ -1,6 +1,6 @@
 /** The table of all kinds of faults, for people who choose among them or write a plan by hand. */
 
-import { FAULT_KINDS, FAULTS } from "../../../actors/simulated/faults.ts";
+import { FAULT_KINDS, FAULTS } from "../../../storage/env/simulated/faults.ts";
 import { paint, table } from "../../../cli/common/paint.ts";
 
 const HEADINGS = ["kind", "what", "befalls", "loses data", "amount drawn", "at all", "unit", "for"];

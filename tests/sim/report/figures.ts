@@ -1,6 +1,6 @@
 /** Counts what happened in a history besides faults: siblings, repairs, restarts, and other events. */
 
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import type { Ending, NodeView } from "../checkers/checkers.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import { resumedMoves } from "./census.ts";

@@ -4,7 +4,7 @@
  */
 
 import { counted, duration } from "../../../cli/common/paint.ts";
-import { FAULT_KINDS, type FaultKind } from "../../../actors/simulated/faults.ts";
+import { FAULT_KINDS, type FaultKind } from "../../../storage/env/simulated/faults.ts";
 import { type Figure, FIGURES, HINT_FIGURES } from "./figures.ts";
 import { KIND_NAMES } from "../plans/kinds.ts";
 import type { PlanOptions } from "../plans/plan.ts";

@@ -1,7 +1,7 @@
 /** The summary that the simulator prints at the end of a run. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { FAULT_KINDS } from "../../../actors/simulated/faults.ts";
+import { FAULT_KINDS } from "../../../storage/env/simulated/faults.ts";
 import { KIND_NAMES } from "../plans/kinds.ts";
 import { planOf } from "../plans/plan.ts";
 import { FIGURES } from "./figures.ts";

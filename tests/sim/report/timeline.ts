@@ -3,14 +3,14 @@
  * ordered by time. Watching a history does not change it.
  */
 
-import type { FaultKind } from "../../../actors/simulated/faults.ts";
-import type { SeenMessage } from "../../../actors/simulated/wires.ts";
-import type { LogLine } from "../../../actors/simulated/simulation.ts";
+import type { FaultKind } from "../../../storage/env/simulated/faults.ts";
+import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
+import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
 import type { Violation } from "../checkers/checkers.ts";
 import { convictionOf } from "../checkers/conviction.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import type { Report } from "../scenario.ts";
-import { READINGS, type Spoken, spokenIn } from "../../../net/cluster/instruments/tap.ts";
+import { READINGS, type Spoken, spokenIn } from "../../../net/test_cluster/instruments/tap.ts";
 import type {
   CallMade,
   FaultBegun,

@@ -1,8 +1,8 @@
 /** The events of a timeline, as plain data. */
 
-import type { LogLine } from "../../../actors/simulated/simulation.ts";
+import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
 import type { ClientOperation } from "../checkers/history.ts";
-import type { Spoken } from "../../../net/cluster/instruments/tap.ts";
+import type { Spoken } from "../../../net/test_cluster/instruments/tap.ts";
 
 /** The groups of messages. Each has a colour, a count, and a button that hides it. */
 export type Group =

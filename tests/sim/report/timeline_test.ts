@@ -2,7 +2,7 @@ import { assert, assertEquals, assertNotEquals } from "../../../storage/util/tes
 import { MESSAGES } from "../../../net/testing/messages.ts";
 import { planOf } from "../plans/plan.ts";
 import { type Report, simulate } from "../scenario.ts";
-import { READINGS } from "../../../net/cluster/instruments/tap.ts";
+import { READINGS } from "../../../net/test_cluster/instruments/tap.ts";
 import { timelineOf, watch, type Watched } from "./timeline.ts";
 import type { TimelineEvent } from "./timeline_events.ts";
 import { printTimeline } from "./timeline_text.ts";

@@ -7,7 +7,7 @@ import {
   GossipCluster,
   type GossipClusterOptions,
   INTERVAL_MS,
-} from "../../../net/cluster/instruments/gossip_cluster.ts";
+} from "../../../net/test_cluster/instruments/gossip_cluster.ts";
 
 /** One measurement, as a worker receives it. */
 export interface ScaleJob extends Pick<GossipClusterOptions, "nodes" | "seed" | "loss"> {

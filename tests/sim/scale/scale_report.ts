@@ -6,7 +6,7 @@
 import { type Paint, table } from "../../../cli/common/paint.ts";
 import { gossipBytes } from "../../../actors/dynamo/gossip/gossip_codec.ts";
 import { MAX_RUMOURS } from "../../../actors/dynamo/gossip/rumour.ts";
-import { FANOUT } from "../../../net/cluster/instruments/gossip_cluster.ts";
+import { FANOUT } from "../../../net/test_cluster/instruments/gossip_cluster.ts";
 import type { ClusterEvents, ScaleResult, Spread } from "./scale_measure.ts";
 import type { Chart, Curve } from "./scale_plot.ts";
 

@@ -9,7 +9,7 @@ import { compareRumours, type Gossip, type Rumour } from "../../../actors/dynamo
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { jobsOf, main } from "./scale.ts";
-import { GossipCluster } from "../../../net/cluster/instruments/gossip_cluster.ts";
+import { GossipCluster } from "../../../net/test_cluster/instruments/gossip_cluster.ts";
 import { LIFE, live, spread } from "./scale_measure.ts";
 import { drawChart, svgOf } from "./scale_plot.ts";
 import { chartsOf, expectedBytes, Findings, quantile, SCALE_LIMITS } from "./scale_report.ts";

@@ -1,6 +1,6 @@
 /** What was acknowledged stays: neither a failed write, nor a read, nor a wrong clock undoes it. */
 
-import { LeaderWrite } from "../../../actors/coordinator/leader_operations.ts";
+import { LeaderWrite } from "../../../actors/coordinator/atomic/leader_operations.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

@@ -9,7 +9,7 @@
  */
 
 import { assert, assertEquals } from "@std/assert";
-import type { FaultKind } from "../../../actors/simulated/faults.ts";
+import type { FaultKind } from "../../../storage/env/simulated/faults.ts";
 import { type Client, Cluster, DenamoError } from "../../../mod.ts";
 
 // --- the application ----------------------------------------------------------------------------------------

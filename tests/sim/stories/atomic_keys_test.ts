@@ -2,9 +2,9 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { SelfCheck } from "../../../actors/coordinator/self_check.ts";
+import { SelfCheck } from "../../../actors/coordinator/atomic/self_check.ts";
 import { SUITABLE } from "../../../actors/dynamo/gossip/suitability.ts";
-import { SimulatedFile } from "../../../actors/simulated/file.ts";
+import { SimulatedFile } from "../../../storage/env/simulated/file.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { machine, others, replicasOf, statusOf } from "../stage.ts";
 import { Counting, keysOf, maxTerms, onAtomicStage, redisAt } from "./counting.ts";

@@ -7,7 +7,7 @@ import { Budget } from "../../../actors/runtime/budget.ts";
 import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { Simulation } from "../../../actors/simulated/simulation.ts";
+import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
 import { openEngine } from "../../../storage/open.ts";

@@ -1,17 +1,17 @@
 /** Nodes are restored from backups, in a cluster that still runs, and in one that has lost all its nodes. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
+import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
 import { restore } from "../../../actors/node/offline/restore.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
-import { withChanges } from "../../../net/cluster/instruments/with_changes.ts";
+import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import { answerOf, failureOf, machine, onStage, type Stage } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 
 const BACKUP = "/backup";
 

@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import type { SeenMessage } from "../../../actors/simulated/wires.ts";
+import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";

@@ -8,10 +8,10 @@ import {
   assertMatch,
   assertRejects,
 } from "../../../storage/util/testing/assert.ts";
-import type { Fault } from "../../../actors/simulated/faults.ts";
+import type { Fault } from "../../../storage/env/simulated/faults.ts";
 import { Client } from "../../../net/client/client.ts";
 import { DenamoError } from "../../../net/client/errors.ts";
-import { Cluster, type ClusterOptions } from "../../../net/cluster/cluster.ts";
+import { Cluster, type ClusterOptions } from "../../../net/test_cluster/cluster.ts";
 
 const SMALL = { nodes: 1, node: { partitions: 8 } } as const;
 

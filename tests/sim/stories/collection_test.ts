@@ -12,7 +12,7 @@ import { LONG, withoutHistory } from "../../../actors/dynamo/object/history.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import * as historyModule from "../../../actors/dynamo/object/history.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
 const SOON: NodeInternals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };

@@ -3,7 +3,7 @@
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { Cluster } from "../../../net/cluster/cluster.ts";
+import { Cluster } from "../../../net/test_cluster/cluster.ts";
 
 async function clusterWith(
   conflicts: "siblings" | "last-write-wins",

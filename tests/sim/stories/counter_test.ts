@@ -2,7 +2,7 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
-import { Cluster } from "../../../net/cluster/cluster.ts";
+import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { failureOf, machine, onStage } from "../stage.ts";
 
 Deno.test("60 concurrent increments by three clients all count, and each returns a different number", () =>

@@ -1,6 +1,6 @@
 /** Checks the section "Data centres" of `cli/RUNNING.md`. `fastest_nodes_test.ts` has the zone that is far away. */
 
-import { hostOf } from "../../../actors/simulated/network.ts";
+import { hostOf } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT, RedisStrings } from "../redis_strings.ts";

@@ -5,7 +5,7 @@ import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import * as termModule from "../../../actors/dynamo/atomic/term.ts";
 import { NO_TERM } from "../../../actors/dynamo/object/winner.ts";
 import * as conditionsModule from "../../../net/http/conditions.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { type SendToNode, simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { type Answer, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";

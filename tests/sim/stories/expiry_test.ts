@@ -1,7 +1,7 @@
 /** Values with a time to live expire at the right time, even if a clock is wrong, and do not come back. */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { Cluster } from "../../../net/cluster/cluster.ts";
+import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import * as expirerModule from "../../../actors/repair/expirer.ts";
 

@@ -4,7 +4,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
 import { redisAt } from "./counting.ts";

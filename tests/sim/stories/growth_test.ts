@@ -1,6 +1,6 @@
 /** A cluster grows from three members to twelve, or shrinks, while clients make every kind of request. */
 
-import { hostOf } from "../../../actors/simulated/network.ts";
+import { hostOf } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";

@@ -3,7 +3,7 @@
  * clients and operators must never see it, and it must not make an empty node look used.
  */
 
-import * as rangeModule from "../../../actors/coordinator/range.ts";
+import * as rangeModule from "../../../actors/key_lister/range.ts";
 import { termOf } from "../../../actors/dynamo/atomic/term.ts";
 import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
 import { termKeyOf } from "../../../actors/dynamo/object/stored_key.ts";
@@ -14,7 +14,7 @@ import { dumpDirectory } from "../../../actors/node/offline/dump.ts";
 import { describeDirectory, verifyDirectory } from "../../../actors/node/offline/inspect.ts";
 import { restore } from "../../../actors/node/offline/restore.ts";
 import { checkAccess } from "../../../actors/kv/kv.ts";
-import type { ClusterOptions } from "../../../net/cluster/cluster.ts";
+import type { ClusterOptions } from "../../../net/test_cluster/cluster.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
@@ -23,9 +23,9 @@ import { openEngine } from "../../../storage/open.ts";
 import { encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 const PARTITIONS = Array.from({ length: 4 }, (_, partition) => partition);
 const REDIS_PORT = 6380;

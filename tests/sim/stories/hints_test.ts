@@ -16,11 +16,11 @@ import type { NodeInternals } from "../../../net/server/node.ts";
 import type { Change } from "../../../storage/engine/engine.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
-import { SIMULATED_PATH } from "../../../net/cluster/machine.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { SIMULATED_PATH } from "../../../net/test_cluster/machine.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** The hints and the store both use the lsm engine. */

@@ -1,8 +1,8 @@
 /** Members that are neither well nor dead: slow, far away, stopping, or busy with large values. */
 
-import { Handover } from "../../../actors/coordinator/handover.ts";
-import { KeyRead } from "../../../actors/coordinator/key_read.ts";
-import { until } from "../../../actors/coordinator/operation.ts";
+import { Handover } from "../../../actors/coordinator/atomic/handover.ts";
+import { KeyRead } from "../../../actors/coordinator/common/key_read.ts";
+import { until } from "../../../actors/coordinator/common/operation.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";

@@ -8,14 +8,14 @@ import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
 import * as exchangeModule from "../../../actors/repair/exchange.ts";
 import * as moves from "../../../actors/dynamo/ring/moves.ts";
 import * as refillerModule from "../../../actors/repair/refiller.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import {
   substitute,
   substituteMethod,
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
 

@@ -4,12 +4,12 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
-import * as keyPages from "../../../actors/coordinator/key_pages.ts";
+import * as keyPages from "../../../actors/key_lister/key_pages.ts";
 import { fetchOneVersion } from "../planted/types.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as refillerModule from "../../../actors/repair/refiller.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {

@@ -2,7 +2,7 @@
 
 import { LOCKS_DATABASE } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import type { HeldLock } from "../../../net/client/lock.ts";
 import { RequestBuilder } from "../../../net/client/request_builder.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";

@@ -1,8 +1,8 @@
 /** Looking at a cluster is free, and listings work in slices. These tests count reads and bytes. */
 
-import * as globModule from "../../../actors/datatypes/glob.ts";
-import { SimulatedStream } from "../../../actors/simulated/stream.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import * as globModule from "../../../net/redis/datatypes/glob.ts";
+import { SimulatedStream } from "../../../storage/env/simulated/stream.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { type SendToNode, simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
@@ -15,7 +15,7 @@ import {
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
 import { machine } from "../stage.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 interface Scene {
   readonly cluster: Cluster;

@@ -4,11 +4,11 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
-import { withChanges } from "../../../net/cluster/instruments/with_changes.ts";
+import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import type { ClusterInternals } from "../small_nodes.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { opening, watchVersions } from "../../../net/cluster/instruments/engines.ts";
+import { opening, watchVersions } from "../../../net/test_cluster/instruments/engines.ts";
 
 Deno.test("FAULTS 77: a re-sent set stays, although it replaces the write that replaced its first attempt", () => {
   let onCreated = () => {};

@@ -2,7 +2,7 @@
 
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Cluster } from "../../../net/cluster/cluster.ts";
+import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { RedisServer } from "../../../net/redis/redis_port.ts";
 import { type Answer, encodeCommand, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";

@@ -1,12 +1,12 @@
 /** An atomic read fetches a large value from one replica, and only versions from the others. */
 
-import { Messenger } from "../../../actors/coordinator/messenger.ts";
+import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
 import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
 import { isDeleted } from "../../../actors/dynamo/object/history.ts";
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
 import type { ReplicaWrite } from "../../../actors/messages/key_requests.ts";
 import { ObjectStore } from "../../../actors/replica_store/object_store.ts";
-import type { SeenMessage } from "../../../actors/simulated/wires.ts";
+import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
 import type { Answer } from "../../../net/redis/testing/redis_client.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";

@@ -1,6 +1,6 @@
 /** A simulated run that waits for the real world stays repeatable, or fails and says why. */
 
-import { Cluster } from "../../../net/cluster/cluster.ts";
+import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 

@@ -1,7 +1,7 @@
 /** The steps of a planned stop (`actors/node/drain.ts`). `tests/outside/restart_test.ts` has real processes. */
 
 import { DRAIN_MS, HANG_UP_MS, REDIS_HANG_UP_MS } from "../../../actors/messages/timeouts.ts";
-import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";

@@ -2,7 +2,7 @@
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { ChangeAttempt, LeaderRouter } from "../../../actors/coordinator/leader_router.ts";
+import { ChangeAttempt, LeaderRouter } from "../../../actors/coordinator/atomic/leader_router.ts";
 import { failureOf, machine, others, replicasOf } from "../stage.ts";
 import {
   type AtomicStage,

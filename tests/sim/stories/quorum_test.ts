@@ -8,10 +8,10 @@ import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
 import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { Cluster } from "../../../net/cluster/cluster.ts";
+import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { changeOwners, readWith } from "../planted/quorums.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** The read quorum of RLDB: it waits until enough replies are identical. */

@@ -5,9 +5,9 @@ import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { opening } from "../../../net/cluster/instruments/engines.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import { onStage } from "../stage.ts";
-import { stopAntiEntropy } from "../../../net/cluster/instruments/stop_anti_entropy.ts";
+import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 /** Returns the options of three nodes, and a function that returns what they have read since its last call. */
 function counting() {

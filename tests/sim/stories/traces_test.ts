@@ -2,7 +2,7 @@
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { Cluster } from "../../../net/cluster/cluster.ts";
+import { Cluster } from "../../../net/test_cluster/cluster.ts";
 
 /** A span in the format of OTLP, the protocol of OpenTelemetry. */
 interface Exported {

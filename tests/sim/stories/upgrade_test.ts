@@ -1,11 +1,11 @@
 /** Members that speak different versions of the protocol: an upgrade, a downgrade, and an incompatible version. */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { SeenMessage } from "../../../actors/simulated/wires.ts";
+import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../../storage/util/protocol_version.ts";
 import { onStage } from "../stage.ts";
-import { spokenIn } from "../../../net/cluster/instruments/tap.ts";
+import { spokenIn } from "../../../net/test_cluster/instruments/tap.ts";
 
 const OLD = PROTOCOL_VERSION;
 /** A future minor version. It adds nothing to the messages. */

@@ -10,15 +10,15 @@ import {
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
 import { Budget } from "../../../actors/runtime/budget.ts";
-import * as getModule from "../../../actors/coordinator/get_operation.ts";
-import type { Fault, FaultKind } from "../../../actors/simulated/faults.ts";
-import { SimulatedRandom } from "../../../actors/simulated/random.ts";
-import { drawFaults } from "../../../actors/simulated/timetable.ts";
+import * as getModule from "../../../actors/coordinator/plain/get_operation.ts";
+import type { Fault, FaultKind } from "../../../storage/env/simulated/faults.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
+import { drawFaults } from "../../../storage/env/simulated/timetable.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { DenamoError } from "../../../net/client/errors.ts";
 import type { GetResult } from "../../../net/client/found.ts";
 import * as watchModule from "../../../net/client/watch.ts";
-import { Cluster } from "../../../net/cluster/cluster.ts";
+import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { machine, onStage } from "../stage.ts";
 
 const [FIRST_SEED, LAST_SEED = FIRST_SEED] = (Deno.env.get("WATCH_SEEDS") ?? "1-2").split("-").map(Number);

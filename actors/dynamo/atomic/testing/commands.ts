@@ -1,8 +1,8 @@
 /** Short ways to make changes of the kind `commands` and to read their answers, for tests. */
 
 import { decodeUtf8, encodeUtf8 } from "../../../../storage/util/bytes.ts";
-import { Entries } from "../../../datatypes/entries.ts";
-import { encodeCalls } from "../../../datatypes/step.ts";
+import { Entries } from "../../../../storage/collections/entries.ts";
+import { encodeCalls } from "../../../../net/redis/datatypes/step.ts";
 import type { AtomicChange } from "../change.ts";
 
 /** One step. Each line is a command whose words are separated by spaces, such as `HSET k f v`. */

@@ -16,7 +16,7 @@ import { type Finding, Memory, type Problem } from "../../../../actors/messages/
 import { claim } from "../../../../actors/dynamo/ring/claim.ts";
 import { type MembershipChange, type Move, movesBetween, plan } from "../../../../actors/dynamo/ring/plan.ts";
 import { createRing, type Member, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
-import { SimulatedRandom } from "../../../../actors/simulated/random.ts";
+import { SimulatedRandom } from "../../../../storage/env/simulated/random.ts";
 import { EVERY_MS, SAMPLES } from "../../event_routes.ts";
 
 /** A member stops `downMs` before now, and is back after `forMs`; without `forMs` it stays down. */

@@ -1,0 +1,76 @@
+/**
+ * Passes partitions from one leader to another without a failed change.
+ *
+ * The problem: a new leader takes a new term. If the old leader has just created a version, that version gets no
+ * majority, and its client cannot know whether it counts. That is safe, but a planned restart would cause it twice:
+ * when the node goes, and when it returns.
+ *
+ * The idea: one node always knows that partitions move, so that node can put things in order.
+ *
+ *  - A node that gets worse first finishes its batches, and only then tells the others. Until then nobody has a reason
+ *    to take its terms. Afterwards it declines the changes whose senders have not heard the news.
+ *  - A node that gets better first tells the others. Each answers when the changes have ended that it had sent to other
+ *    leaders. Only then does the node take terms.
+ *  - A new ring may give any member a better claim. So a node that needs a term just after a new ring asks the others
+ *    in the same way. Each first waits for that ring, because it would go on choosing the old leaders without it.
+ *
+ * All waits end after `HANDOVER_MS`. Safety needs none of them.
+ */
+
+import { isEquallySuitable, isWorse, type Suitability } from "../../dynamo/gossip/suitability.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { HANDOVER_MS } from "../../messages/timeouts.ts";
+import type { Leader } from "./leader.ts";
+import { ChangeAttempt } from "./leader_router.ts";
+import { type Steps, until } from "../common/operation.ts";
+
+export class Handover {
+  isInFlight = false;
+
+  /** @param announced what the gossiper says about this node; null if that is unknown */
+  constructor(readonly leader: Leader, private announced: Suitability | null) {}
+
+  /** Begins a handover if `next` is news, unless one is in flight. */
+  moveTo(next: Suitability): void {
+    if (this.isInFlight || this.announced !== null && isEquallySuitable(next, this.announced)) return;
+    this.isInFlight = true;
+    this.leader.operations.run(this.#move(next), () => this.isInFlight = false);
+  }
+
+  *#move(next: Suitability): Steps<void> {
+    const { leader, leader: { messenger, operations } } = this;
+    const { self, peers, context } = messenger;
+    const isGivingUp = isWorse(next, peers.suitabilityOf(self));
+    leader.held = isGivingUp ? "batches" : "terms";
+    if (isGivingUp) {
+      yield* this.finishBatches();
+      leader.held = "nothing";
+    }
+    peers.onSuitability(self, next);
+    operations.recheck();
+    const deadline = messenger.now() + HANDOVER_MS;
+    const members = messenger.answeringPeers();
+    this.announced = null;
+    context.ref("gossiper").ask("announce", { suitability: next, members }, { timeoutMs: 2 * HANDOVER_MS })
+      .then(() => {
+        if (peers.suitabilityOf(self) === next) this.announced = next;
+        context.self.tell("recheck", {});
+      }, () => {}); // the next beat tries again
+    yield* this.settle(self);
+    yield* until(() => this.announced !== null, deadline + HANDOVER_MS);
+    leader.held = "nothing";
+    operations.recheck();
+  }
+
+  finishBatches(): Steps<boolean> {
+    return until(() => this.leader.batchesInFlight === 0, this.leader.messenger.now() + HANDOVER_MS);
+  }
+
+  /** Waits for the changes that this node has sent to other leaders, although `node` now has the better claim. */
+  *settle(node: NodeId, epoch = 0): Steps<boolean> {
+    const { operations, messenger } = this.leader;
+    yield* this.leader.ringHandover.awaitRing(epoch);
+    const haveEnded = operations.watch((one) => one instanceof ChangeAttempt && one.passesOver(node));
+    return yield* until(haveEnded, messenger.now() + HANDOVER_MS);
+  }
+}

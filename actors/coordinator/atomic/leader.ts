@@ -1,0 +1,382 @@
+/**
+ * Makes the atomic changes of the keys that this node leads. `actors/dynamo/atomic/leader.ts` has the rules, and
+ * explains why they are safe. This file queues the changes of each key, and carries out the steps of each batch.
+ * `leader_router.ts` finds the node that leads.
+ */
+
+import { backoffMs } from "../../../storage/util/backoff.ts";
+import { KeyQueue, type Turn } from "../../../storage/util/key_queue.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import type { CreatedChange } from "../../dynamo/atomic/batch.ts";
+import {
+  type AtomicChange,
+  type ChangeInput,
+  type DataTypes,
+  sizeOfChange,
+} from "../../dynamo/atomic/change.ts";
+import type { ChangeDraft } from "../../dynamo/atomic/draft.ts";
+import {
+  type AtomicOutcome,
+  decideBatch,
+  LATE,
+  type LeaderHost,
+  Leadership,
+  type Replicable,
+  type Setback,
+  type StepResult,
+  type WaitingChange,
+} from "../../dynamo/atomic/leader.ts";
+import { majorityOf, type MajorityReading, needsTombstone } from "../../dynamo/atomic/reading.ts";
+import { isWorse } from "../../dynamo/gossip/suitability.ts";
+import { encodeObject } from "../../dynamo/object/codec.ts";
+import type { ConflictPolicy } from "../../dynamo/object/conflicts.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { isItemKey, termKeyOf } from "../../dynamo/object/stored_key.ts";
+import type { Term } from "../../dynamo/object/winner.ts";
+import { commandNames, type SlowLog } from "../../kv/slow_log.ts";
+import { definitely, type KeyCall, type RoutedChange } from "../../messages/coordinator_protocol.ts";
+import { firstReadBytes, isLarge, needsBytes, NO_TURN, withHeadroom } from "../../messages/large_calls.ts";
+import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import type { LongTurn } from "../../runtime/actor.ts";
+import { SHORT_STEP_WORK } from "../../runtime/long_turns.ts";
+import { Stalls } from "../../runtime/stalls.ts";
+import type { CallAdmission } from "../common/admission.ts";
+import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
+import type { Messenger } from "../common/messenger.ts";
+import { type Operations, pauseUntil, perform, type Steps, until } from "../common/operation.ts";
+import type { CoordinatorOptions } from "../common/options.ts";
+import { RingHandover } from "./ring_handover.ts";
+
+/** The most changes in one batch. A batch is applied without a pause, so it must not take long. */
+const BATCH_CHANGES = 256;
+/** A short step gets one more unit of work for so many bytes, because the leader has to copy them anyway. */
+const BYTES_PER_FREE_UNIT = 8;
+
+const HANDED_OVER: Setback = { ...definitely("unavailable", "another owner leads now"), declined: "unable" };
+
+type Created = StepResult<Replicable & CreatedChange>;
+
+class QueuedChange implements WaitingChange {
+  readonly change: AtomicChange;
+
+  constructor(
+    readonly leader: Leader,
+    readonly routed: RoutedChange,
+    readonly done: (outcome: AtomicOutcome) => void,
+    readonly queuedAt: number,
+  ) {
+    this.change = routed.change;
+  }
+
+  get createBy(): number {
+    return this.leader.isStale(this.change, this.queuedAt) ? -Infinity : this.routed.createBy;
+  }
+}
+
+/** Runs one batch of a key at a time. The changes that arrive meanwhile form the next batch. */
+export class Leader {
+  /** What must wait because partitions pass to another leader, or to this one (`handover.ts`). */
+  held: "nothing" | "batches" | "terms" = "nothing";
+  batchesInFlight = 0;
+  readonly ringHandover: RingHandover;
+  readonly stalls: Stalls;
+  readonly types: DataTypes;
+  readonly messenger: Messenger;
+  /** A batch that has begun is empty here, and so takes no further changes. */
+  readonly #batches = new KeyQueue<QueuedChange[]>((turn) => this.operations.run(this.#decide(turn)));
+  readonly #leaderships: (Leadership | undefined)[] = [];
+  /** The steps that have a long turn, or wait for one outside the batches. */
+  readonly #longSteps = new Map<AtomicChange, LongTurn>();
+
+  constructor(
+    readonly options: CoordinatorOptions,
+    readonly operations: Operations,
+    readonly admission: CallAdmission,
+  ) {
+    this.messenger = operations.messenger;
+    this.ringHandover = new RingHandover(this.messenger, operations);
+    const { clock } = this.messenger.context.environment;
+    this.stalls = new Stalls(clock);
+    const types = options.executor.types((change, input) => this.#maxWorkOf(change, input));
+    this.types = timed(types, options.slow);
+    this.messenger.context.onStop(() => this.#longSteps.forEach((turn) => turn.end()));
+  }
+
+  /** Whether a change may write, and this node has stalled since `begunAt`. Its client may have given up. */
+  isStale({ kind }: AtomicChange, begunAt: number): boolean {
+    return kind !== "read" && this.stalls.hasStalledSince(begunAt);
+  }
+
+  /** Queues a change, and calls `done` once with its outcome. */
+  add(routed: RoutedChange, done: (outcome: AtomicOutcome) => void): void {
+    const { change } = routed;
+    const queuedAt = this.stalls.tick();
+    const onOutcome = (outcome: AtomicOutcome) => {
+      if (!outcome.ok && outcome.declined === "unable" && routed.epoch < this.messenger.ring.epoch) {
+        done({ ...outcome, declined: "newer-ring" });
+      } else if (
+        outcome.ok || outcome.code !== "too-large" || !outcome.definite || needsBytes(outcome) ||
+        change.kind !== "commands"
+      ) {
+        done(outcome);
+      } else this.operations.run(this.#repeatInLongTurn(routed, change.client ?? 0, queuedAt), done);
+    };
+    this.#enqueue(new QueuedChange(this, routed, onOutcome, queuedAt));
+  }
+
+  #maxWorkOf(change: AtomicChange, { current }: ChangeInput): number {
+    if (this.#longSteps.has(change)) return LIMITS.stepWork;
+    const sizeBytes = Math.min(LIMITS.valueBytes, sizeOfChange(change) + (current?.value.length ?? 0));
+    return SHORT_STEP_WORK + Math.floor(sizeBytes / BYTES_PER_FREE_UNIT);
+  }
+
+  /** Repeats a step that was stopped (`actors/runtime/long_turns.ts`). Other changes of its key pass it meanwhile. */
+  *#repeatInLongTurn(routed: RoutedChange, client: number, queuedAt: number): Steps<AtomicOutcome> {
+    const { operations, messenger, messenger: { context } } = this;
+    const { change, createBy, deadline } = routed;
+    let hasTurn = false;
+    const turn = context.turns.askForLongTurn(client, () => {
+      hasTurn = true;
+      context.self.tell("recheck", {});
+    });
+    this.#longSteps.set(change, turn);
+    yield* until(() => hasTurn, Math.min(createBy, deadline - MIN_LEFT_MS));
+    let outcome: AtomicOutcome | undefined;
+    if (hasTurn) {
+      const done = (result: AtomicOutcome) => {
+        outcome = result;
+        operations.recheck();
+      };
+      this.#enqueue(new QueuedChange(this, routed, done, queuedAt));
+      yield* until(() => outcome !== undefined, Infinity);
+    }
+    this.#longSteps.delete(change);
+    turn.end();
+    return outcome ?? (messenger.now() >= createBy ? LATE : NO_TURN);
+  }
+
+  #enqueue(queued: QueuedChange): void {
+    const turn = this.#batches.join(queued.routed.key, "write", [queued]);
+    const last = turn.before?.value;
+    if (last === undefined) this.operations.run(this.#decide(turn));
+    else if (last.length > 0 && last.length < BATCH_CHANGES) {
+      this.#batches.leave(turn);
+      last.push(queued);
+    }
+  }
+
+  *#decide(turn: Turn<QueuedChange[]>): Steps<void> {
+    const { messenger } = this, { key, epoch } = turn.value[0]!.routed;
+    if (epoch > messenger.ring.epoch && !messenger.leadersOf(key).includes(messenger.self)) {
+      yield* this.ringHandover.awaitRing(epoch);
+    }
+    if (this.held === "batches") yield* until(() => this.held !== "batches", Infinity);
+    const { partition, replicas } = messenger.preferenceListOf(key);
+    const batch: QueuedChange[] = [];
+    for (const queued of turn.value.splice(0)) {
+      if (this.hasHandedOver(queued.routed)) queued.done(HANDED_OVER);
+      else batch.push(queued);
+    }
+    if (batch.length > 0) {
+      this.batchesInFlight++;
+      const leadership = this.#leaderships[partition] ??= new Leadership();
+      // A term without a majority would still spread by repair, and would depose the owner that is able to lead.
+      const shortage = leadership.term === null ? yield* this.findShortage(replicas) : null;
+      if (shortage !== null) batch.forEach(({ done }) => done(shortage));
+      else {
+        const host = new BatchHost(this, partition, leadership, batch);
+        yield* decideBatch(host, leadership, batch);
+        host.endTurn();
+      }
+      if (--this.batchesInFlight === 0 && this.held === "batches") this.operations.recheck();
+    }
+    this.#batches.leave(turn);
+  }
+
+  /** Whether the sender of a change has chosen this node only because it has not heard of its handicap yet. */
+  hasHandedOver({ key, believed }: RoutedChange): boolean {
+    const { self, suitabilityOf } = this.messenger.peers;
+    return isWorse(suitabilityOf(self), believed) && this.messenger.leadersOf(key)[0] !== self;
+  }
+
+  /** Returns null as soon as this node has reached a majority of the owners; a refusal if it cannot. */
+  *findShortage(owners: readonly NodeId[]): Steps<Setback | null> {
+    const { messenger, messenger: { peers } } = this;
+    const probedAt = messenger.now();
+    const needed = majorityOf(owners.length);
+    const count = (verdict?: boolean) =>
+      owners.filter((id) => peers.reaches(id, probedAt) === verdict).length;
+    for (const id of owners) if (!peers.isFresh(id, probedAt)) messenger.ensureProbe(id);
+    yield* until(() => count(true) >= needed || count(undefined) === 0, probedAt + SEARCH_TIMEOUT_MS);
+    const answered = count(true);
+    if (answered >= needed) return null;
+    const message =
+      `${NEEDS_MAJORITY}: only ${answered} of ${owners.length} can be reached, and ${needed} must`;
+    return { ...definitely("quorum-unmet", message), answered, needed, declined: "unable" };
+  }
+}
+
+/**
+ * Carries out the steps of one batch. A batch with a large object waits for its turn before it reads, so it holds no
+ * value while it waits.
+ */
+class BatchHost implements LeaderHost {
+  readonly key: Uint8Array;
+  readonly clusterId: string;
+  readonly conflicts: ConflictPolicy;
+  readonly types: DataTypes;
+  readonly #messenger: Messenger;
+  readonly #call: KeyCall & { readonly patient: boolean };
+  /** The bytes for which the batch needs a turn, and those for which it has one. */
+  #neededBytes = 0;
+  #admittedBytes = 0;
+
+  constructor(
+    readonly leader: Leader,
+    readonly partition: number,
+    readonly leadership: Leadership,
+    readonly batch: readonly QueuedChange[],
+  ) {
+    this.#messenger = leader.messenger;
+    this.key = batch[0]!.routed.key;
+    this.clusterId = leader.messenger.ring.clusterId;
+    this.conflicts = leader.options.conflicts;
+    this.types = leader.types;
+    const sizeBytes = batch.reduce((max, { change }) => Math.max(max, sizeOfChange(change)), 0);
+    if (isLarge(sizeBytes)) this.#neededBytes = withHeadroom(sizeBytes);
+    this.#call = {
+      key: this.key,
+      deadline: batch.reduce((latest, { routed }) => Math.max(latest, routed.deadline), -Infinity),
+      patient: batch.every(({ routed }) => routed.patient),
+      trace: batch.find(({ routed }) => routed.trace)?.routed.trace,
+    };
+  }
+
+  now(): number {
+    return this.#messenger.now();
+  }
+
+  wallMs(): number | null {
+    const wallMs = this.leader.options.wallMs();
+    return wallMs === null ? null : Math.max(0, Math.trunc(wallMs));
+  }
+
+  *claimTerm(least: Term): Steps<StepResult<Replicable & { term: Term }>> {
+    const { leader, partition } = this;
+    if (this.leadership.term === null) {
+      yield* leader.ringHandover.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
+      yield* until(() => leader.held !== "terms", Infinity);
+    }
+    const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);
+    const send = (correlationId: number) =>
+      this.#store.tell("claimTerm", { correlationId, partition, least, mayUseReserve });
+    return yield* perform(new StoreStep<Replicable & { term: Term }>(this.#call.deadline, send));
+  }
+
+  *read(term: Term): Steps<StepResult<MajorityReading>> {
+    const { key, deadline, patient, trace } = this.#call;
+    for (;;) {
+      const setback = this.#neededBytes > this.#admittedBytes ? yield* this.#awaitTurn() : null;
+      if (setback !== null) return setback;
+      const maxBytes = this.#admittedBytes || firstReadBytes(this.leader.batchesInFlight);
+      const call = this.#messenger.context.tracer.follow("read", { key, deadline, patient, trace, maxBytes });
+      const reading = yield* perform(new LeaderRead(this.#messenger, call, term));
+      if (!needsBytes(reading)) return reading;
+      this.#neededBytes = reading.neededBytes;
+    }
+  }
+
+  *create(draft: ChangeDraft, createBy: number): Steps<Created> {
+    const sizeBytes = sizeOfDraft(draft);
+    const created = yield* isLarge(sizeBytes)
+      ? this.#createLarge(draft, createBy, sizeBytes)
+      : this.#createNow(draft, createBy);
+    if (created.ok && needsTombstone(draft.read, draft.nowMs) && !isItemKey(this.key)) {
+      this.leader.options.onExpired?.();
+    }
+    return created;
+  }
+
+  *write(
+    what: "key" | "term",
+    { object, record, gcRound }: Replicable,
+    term: Term,
+  ): Steps<StepResult<object>> {
+    const { tracer } = this.#messenger.context;
+    // Only the write of a version waits for silent owners: if it fails, the change is in doubt.
+    const call = what === "key"
+      ? tracer.follow("write", this.#call)
+      : tracer.follow("take the term", { ...this.#call, key: termKeyOf(this.partition), patient: false });
+    return yield* perform(
+      new LeaderWrite(this.#messenger, call, term, record ?? encodeObject(object), gcRound),
+    );
+  }
+
+  *pause(attempt: number): Steps<void> {
+    const { random } = this.#messenger.context.environment;
+    yield* pauseUntil(this.now() + backoffMs(RIVAL_BACKOFF, attempt, random.next()));
+  }
+
+  get #store() {
+    return this.#messenger.to(this.#messenger.self).store;
+  }
+
+  #createNow(draft: ChangeDraft, createBy: number): Steps<Created> {
+    const { partition, key } = this;
+    const send = (correlationId: number) =>
+      this.#store.tell("createChange", { correlationId, partition, key, draft, createBy });
+    return perform(new StoreStep<Replicable & CreatedChange>(this.#call.deadline, send));
+  }
+
+  /** A large version needs a turn. It then waits for room in the journal, which other leaders fill, too. */
+  *#createLarge(draft: ChangeDraft, createBy: number, sizeBytes: number): Steps<Created> {
+    const { stalls, admission } = this.leader;
+    if (sizeBytes > this.#admittedBytes) {
+      this.endTurn();
+      this.#neededBytes = withHeadroom(sizeBytes);
+      // After `LATE` the batch drops its draft, and begins again with the read.
+      if (!admission.creating.tryEnter(this.#neededBytes)) return LATE;
+      this.#admittedBytes = this.#neededBytes;
+    }
+    const begunAt = stalls.tick();
+    do {
+      const created = stalls.hasStalledSince(begunAt) ? LATE : yield* this.#createNow(draft, createBy);
+      if (created.ok || created.isLate || created.code !== "overloaded") return created;
+      yield* pauseUntil(this.now() + RETRY_MS);
+    } while (this.now() < this.#call.deadline - MIN_LEFT_MS);
+    return NO_TURN;
+  }
+
+  *#awaitTurn(): Steps<Setback | null> {
+    this.endTurn();
+    const createBy = Math.max(...this.batch.map(({ createBy }) => createBy));
+    const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);
+    if (!(yield* this.leader.admission.creating.enter(this.#neededBytes, deadline))) {
+      return this.now() >= createBy ? LATE : NO_TURN;
+    }
+    this.#admittedBytes = this.#neededBytes;
+    return null;
+  }
+
+  endTurn(): void {
+    if (this.#admittedBytes > 0) this.leader.admission.creating.leave(this.#admittedBytes);
+    this.#admittedBytes = 0;
+  }
+}
+
+/** Makes `types` record their slow steps. */
+function timed(types: DataTypes, slow: SlowLog | undefined): DataTypes {
+  if (slow === undefined) return types;
+  const runStep: DataTypes["runStep"] = (change, input) =>
+    slow.timeStep(
+      () => types.runStep(change, input),
+      () => ({ command: commandNames(change.calls), key: input.name, user: change.user }),
+    );
+  return { ...types, runStep };
+}
+
+/** About how large the object of a draft will be. */
+function sizeOfDraft({ next, read, replacesAll }: ChangeDraft): number {
+  const keptBytes = replacesAll ? 0 : read?.siblings.reduce((sum, { value }) => sum + value.length, 0) ?? 0;
+  return next === null || next === "same" ? keptBytes : Math.max(keptBytes, next.value.length);
+}

@@ -1,0 +1,225 @@
+/**
+ * The operations of a leader: a step of its own store, and a read and a write that need majorities under a term.
+ * `actors/dynamo/atomic/reading.ts` decides which answers count.
+ */
+
+import type { Setback, StepResult } from "../../dynamo/atomic/leader.ts";
+import {
+  areEqual,
+  countsForRead,
+  countsForWrite,
+  type MajorityReading,
+  STALL_MS,
+} from "../../dynamo/atomic/reading.ts";
+import { laterTerm } from "../../dynamo/atomic/term.ts";
+import type { EncodedObject, NodeId } from "../../dynamo/object/ids.ts";
+import { NO_TERM, type Term } from "../../dynamo/object/winner.ts";
+import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
+import type { Failure } from "../../dynamo/quorum/failure.ts";
+import { definitely, type KeyCall, type ReadCall } from "../../messages/coordinator_protocol.ts";
+import type { TellResult } from "../../runtime/messages.ts";
+import { KeyRead } from "../common/key_read.ts";
+import type { Messenger } from "../common/messenger.ts";
+import type { Operation, OperationReply } from "../common/operation.ts";
+import { Replication } from "../common/replication.ts";
+
+const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
+const OTHER_TERM: WriteAnswer = { ok: false, code: "other-term", definite: false };
+const NO_STORE = "the store of the leader has not answered";
+
+/** How the message of a failure begins if too few owners can be reached. */
+export const NEEDS_MAJORITY = "an atomic call needs a majority of the key's owners";
+
+/** What a read records in place of an answer that does not count. The object of such an answer is not merged. */
+export function uncounted(answer: ReadAnswer): ReadAnswer {
+  return "object" in answer ? SILENT : answer;
+}
+
+/** Summarizes a read that has its majority. `term` is the highest term that the answers have named. */
+export function summarizeRead(
+  { quorum, preferenceList }: KeyRead,
+  term: Term,
+): MajorityReading & { ok: true } {
+  const { gcRound, hasLateCopy, isUnanimous } = quorum;
+  const isEqual = areEqual(isUnanimous, preferenceList.others.length > 0);
+  return { ok: true, object: quorum.response(), gcRound, term, isEqual, hasLateCopy };
+}
+
+/** Waits for the result of a message to this node's store. */
+export class StoreStep<T> implements Operation<StepResult<T>> {
+  constructor(readonly deadline: number, readonly send: (correlationId: number) => TellResult) {}
+
+  start(correlationId: number): Setback | undefined {
+    const told = this.send(correlationId);
+    return told === "sent" ? undefined : definitely(told === "overloaded" ? told : "unavailable", NO_STORE);
+  }
+
+  onReply(_from: NodeId, { kind, answer }: OperationReply): StepResult<T> | undefined {
+    return kind === "step" ? answer as StepResult<T> : undefined;
+  }
+
+  expire(): Setback {
+    return { ok: false, code: "timeout", message: NO_STORE, definite: false };
+  }
+}
+
+/** What a read and a write of a leader have in common. */
+abstract class MajorityOperation {
+  /** The highest term of the replicas that did not count because of their term; undefined if there was none. */
+  protected otherTerm: Term | undefined;
+
+  constructor(readonly messenger: Messenger, readonly call: ReadCall, readonly term: Term) {}
+
+  get deadline(): number {
+    return this.call.deadline;
+  }
+
+  expire(): Setback {
+    return this.fail({ code: "timeout", message: "no majority of the key's owners has answered in time" });
+  }
+
+  protected noteOtherTerm(answer: ReadAnswer | WriteAnswer): void {
+    if (answer.ok && answer.term !== undefined) {
+      this.otherTerm = laterTerm(this.otherTerm ?? NO_TERM, answer.term);
+    }
+  }
+
+  /** Another owner may lead if this one finds no majority, but not if all are merely busy. */
+  protected fail({ code, message, answered, needed }: Omit<Failure, "ok" | "definite">): Setback {
+    const { otherTerm } = this;
+    this.call.span?.end(`${code}: ${message}`);
+    return {
+      ...definitely(code, message.slice(0, 500)),
+      ...(answered !== undefined && needed !== undefined && { answered, needed }),
+      ...(code !== "overloaded" && code !== "timeout" && { declined: "unable" }),
+      ...(otherTerm !== undefined && { otherTerm }),
+    };
+  }
+}
+
+/** Reads a key from a majority that includes this node, and whose replicas all hold the leader's term. */
+export class LeaderRead extends MajorityOperation implements Operation<StepResult<MajorityReading>> {
+  #read!: KeyRead;
+  /** Since when this node's own answer is missing, although a majority has answered or has named another term. */
+  #othersDoneAt: number | undefined;
+
+  get epoch(): number {
+    return this.#read.preferenceList.epoch;
+  }
+
+  start(correlationId: number) {
+    this.#othersDoneAt = undefined;
+    this.#read = new KeyRead(this.messenger, this.call, correlationId, { kind: "majority" });
+    return this.#conclude();
+  }
+
+  onReply(replica: NodeId, { kind, answer }: OperationReply) {
+    if (kind !== "read") return undefined;
+    const counts = countsForRead(answer, this.term);
+    if (!counts) this.noteOtherTerm(answer);
+    this.#read.onAnswer(replica, counts ? answer : uncounted(answer));
+    return this.#conclude();
+  }
+
+  onPeerLost(node: NodeId) {
+    this.#read.onPeerLost(node);
+    return this.#conclude();
+  }
+
+  onTick(nowMs: number) {
+    this.#read.onTick(nowMs);
+    return this.#conclude();
+  }
+
+  /** Whether the leader's own answer is in. Only its own store is sure to hold every version of its term. */
+  includesSelf(): boolean {
+    return this.#read.quorum.hasMerged(this.messenger.self);
+  }
+
+  #conclude(): StepResult<MajorityReading> | undefined {
+    const { messenger, messenger: { self, peers } } = this;
+    const read = this.#read;
+    if (read.neededBytes > 0) {
+      this.call.span?.end();
+      return read.shortage;
+    }
+    const state = read.state();
+    // If a replica has another term, the leader must act, and waiting longer is of no use.
+    const hasMetOtherTerm = this.otherTerm !== undefined;
+    if (!this.includesSelf()) {
+      const isStalled = (state === "enough" || hasMetOtherTerm) &&
+        messenger.now() - (this.#othersDoneAt ??= messenger.now()) >= STALL_MS;
+      if (isStalled || !read.quorum.silent().includes(self)) {
+        return this.fail({ code: "unavailable", message: "this node cannot read its copy of the key now" });
+      }
+    } else if (state === "enough") {
+      this.call.span?.end();
+      return summarizeRead(read, this.term);
+    }
+    const isHopeless = state === "impossible" ||
+      state === "open" && hasMetOtherTerm && read.quorum.silent().every((id) => peers.isDown(id));
+    if (!isHopeless) return undefined;
+    const { shortage } = read;
+    return this.fail({ ...shortage, message: `${NEEDS_MAJORITY}: ${shortage.message}` });
+  }
+}
+
+/** Sends an object to all owners. Each list of owners needs a majority that knows no later term than the leader's. */
+export class LeaderWrite extends MajorityOperation implements Operation<StepResult<object>> {
+  #replication!: Replication;
+
+  constructor(
+    messenger: Messenger,
+    call: KeyCall,
+    term: Term,
+    readonly object: EncodedObject,
+    readonly gcRound: number,
+  ) {
+    super(messenger, call, term);
+  }
+
+  get epoch(): number {
+    return this.#replication.preferenceList.epoch;
+  }
+
+  start(correlationId: number) {
+    const version = { object: this.object, gcRound: this.gcRound, isStored: false, standsInFor: null };
+    this.#replication = new Replication(
+      this.messenger,
+      this.call,
+      correlationId,
+      { kind: "majority" },
+      version,
+    );
+    return this.#conclude();
+  }
+
+  onReply(replica: NodeId, { kind, answer }: OperationReply) {
+    if (kind !== "write") return undefined;
+    const isOwner = this.#replication.preferenceList.recipients.includes(replica);
+    const isRefused = isOwner && answer.ok && !countsForWrite(answer, this.term);
+    if (isRefused) this.noteOtherTerm(answer);
+    this.#replication.onAnswer(replica, isRefused ? OTHER_TERM : answer);
+    return this.#conclude();
+  }
+
+  onPeerLost(node: NodeId) {
+    this.#replication.onPeerLost(node);
+    return this.#conclude();
+  }
+
+  onTick(nowMs: number) {
+    this.#replication.onTick(nowMs);
+    return this.#conclude();
+  }
+
+  #conclude(): StepResult<object> | undefined {
+    const outcome = this.#replication.outcome();
+    if (outcome === null) return undefined;
+    if (outcome !== "enough") {
+      return this.fail({ ...outcome, message: `${NEEDS_MAJORITY}: ${outcome.message}` });
+    }
+    this.call.span?.end();
+    return { ok: true };
+  }
+}

@@ -1,0 +1,286 @@
+/**
+ * Finds the leader of a key, and sends it a change. The leader is the most suitable owner that can be reached and is
+ * able to lead (`actors/dynamo/gossip/suitability.ts`). Usually that is the first owner.
+ *
+ * A wrong choice is safe, because terms decide (`actors/dynamo/atomic/leader.ts`). But two leaders take the term from
+ * each other, and their changes time out. So all nodes should choose the same owner. If one link is cut, a node cannot
+ * reach that owner, although the others can. It then sends its changes through one of them.
+ *
+ * An owner declines if it reaches no majority, if its copy may be incomplete, or if its disk is full or hangs. The next
+ * owner is then asked. If no owner leads and a disk is the reason, the owners are asked again, and may use such a disk.
+ *
+ * A change that is in doubt is never sent again. So a change goes only to a node that has just answered. If that node
+ * then falls silent, the failure waits for the end of the lease. If this node itself stalls, a client may give up
+ * without being told. So a stall ends all changes that have no version yet.
+ */
+
+import { sizeOfChange } from "../../dynamo/atomic/change.ts";
+import type { AtomicOutcome, Setback } from "../../dynamo/atomic/leader.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { type ChangeCall, definitely, type RoutedChange } from "../../messages/coordinator_protocol.ts";
+import {
+  carryMs,
+  LEADER_GRACE_MS,
+  PEER_TIMEOUT_MS,
+  RETRY_FOR_MS,
+  RETRY_MS,
+  SEARCH_AFTER_MS,
+  SEARCH_TIMEOUT_MS,
+} from "../../messages/timeouts.ts";
+import type { Leader } from "./leader.ts";
+import type { Messenger } from "../common/messenger.ts";
+import {
+  type Operation,
+  type OperationReply,
+  pauseUntil,
+  perform,
+  type Steps,
+  until,
+} from "../common/operation.ts";
+import { ChangeLeases } from "../common/resend.ts";
+
+/** How many other members are asked whether they reach an owner. */
+const RELAYS = 3;
+
+type Declined = AtomicOutcome & { readonly ok: false; readonly declined: NonNullable<Setback["declined"]> };
+
+const UNREACHABLE: Declined = {
+  ...definitely("unavailable", "no owner of the key can be reached"),
+  declined: "unable",
+};
+const UNKNOWN_LEADER: Declined = {
+  ...definitely("ring-changing", "the leader is not a member of this node's ring"),
+  declined: "unable",
+};
+const LATE = definitely("timeout", "no owner of the key took the change in time");
+const UNANSWERED: AtomicOutcome = {
+  ok: false,
+  code: "timeout",
+  message: "the node that orders the changes of this key did not answer",
+  definite: false,
+};
+
+/** The search for a member that reaches an owner. All changes that need this owner share it. */
+interface RelaySearch {
+  /** Null if no member reaches the owner; undefined while the search goes on. */
+  relay: NodeId | null | undefined;
+  validUntil: number;
+}
+
+export class LeaderRouter {
+  readonly messenger: Messenger;
+  readonly #leases = new ChangeLeases();
+  readonly #searches = new Map<NodeId, RelaySearch>();
+
+  /** @param local makes the changes that this node leads */
+  constructor(readonly local: Leader) {
+    this.messenger = local.messenger;
+  }
+
+  /** Lets the best able owner make a change. `begunAt` is the time when this node got it, from `Stalls.tick`. */
+  *route(call: ChangeCall, begunAt: number): Steps<AtomicOutcome> {
+    const { messenger } = this;
+    const retryUntil = call.patient ? call.deadline : Math.min(call.deadline, begunAt + RETRY_FOR_MS);
+    let leaseMs = call.change.kind === "read" ? Infinity : this.#leases.leaseMs(sizeOfChange(call.change));
+    for (let mayUseReserve = false;;) {
+      const outcome = yield* this.#askOwners(call, begunAt, mayUseReserve, leaseMs);
+      if (outcome.ok && outcome.isWritten) this.#leases.onSuccess(messenger.now() - begunAt);
+      if (!outcome.ok && outcome.isLate && leaseMs < Infinity) {
+        this.#leases.onLate();
+        leaseMs = Infinity;
+        if (messenger.now() < call.createBy) continue;
+      }
+      if (!isDeclined(outcome)) return outcome;
+      const { declined, ...failure } = outcome;
+      if (declined === "full") {
+        if (mayUseReserve) return failure;
+        mayUseReserve = true;
+        continue;
+      }
+      // A node that has just started, or a new ring, is a matter of moments. A missing majority is not.
+      if (failure.code === "quorum-unmet" || messenger.now() + RETRY_MS >= retryUntil) return failure;
+      yield* pauseUntil(messenger.now() + RETRY_MS);
+    }
+  }
+
+  /** Asks one owner after the other, until one does not decline. If all do, returns the most telling reason. */
+  *#askOwners(
+    call: ChangeCall,
+    begunAt: number,
+    mayUseReserve: boolean,
+    leaseMs: number,
+  ): Steps<AtomicOutcome> {
+    const { messenger, messenger: { self, peers } } = this;
+    const { key, change, deadline, patient = false, trace } = call;
+    const owners = messenger.leadersOf(key);
+    let reason = UNREACHABLE;
+    for (const leader of owners) {
+      const isFresh = peers.isFresh(leader, messenger.now());
+      const hop = isFresh ? leader : yield* this.findHop(leader, owners, deadline);
+      const now = messenger.now();
+      if (now >= deadline || this.local.isStale(change, begunAt)) return LATE;
+      // A handover does not wait for changes that are not sent yet. So these must follow the new order.
+      const hasWaited = !isFresh || leader !== owners[0];
+      if (hasWaited && messenger.leadersOf(key).some((owner, at) => owner !== owners[at])) {
+        return yield* this.#askOwners(call, begunAt, mayUseReserve, leaseMs);
+      }
+      if (hop === null) continue;
+      const createBy = Math.min(call.createBy, deadline, hop === self ? Infinity : now + leaseMs);
+      const believed = peers.suitabilityOf(leader), { epoch } = messenger.ring;
+      const routed = {
+        key,
+        change,
+        deadline,
+        patient,
+        trace,
+        createBy,
+        leader,
+        believed,
+        epoch,
+        mayUseReserve,
+      };
+      const outcome = yield* this.deliver(hop, routed);
+      if (!isDeclined(outcome)) return outcome;
+      // The next owner of the old ring would take the term from the leader of the new one.
+      if (outcome.declined === "newer-ring") yield* this.local.ringHandover.awaitRing(epoch + 1);
+      // All disks are full. If each owner tried the value, each would first take the term from the last one.
+      if (mayUseReserve && outcome.declined === "full" && !this.local.options.executor.needsNoSpace(change)) {
+        return outcome;
+      }
+      if (
+        reason === UNREACHABLE ||
+        reason.declined !== "full" && (outcome.declined === "full" || outcome.code === "quorum-unmet")
+      ) reason = outcome;
+    }
+    return reason;
+  }
+
+  /** Sends a change to `node`, which is its leader or reaches its leader. */
+  deliver(node: NodeId, routed: RoutedChange): Steps<AtomicOutcome> {
+    return perform(new ChangeAttempt(this.local, node, routed));
+  }
+
+  /** Returns `leader` if this node reaches it, or else a member that does; null if there is none. */
+  *findHop(leader: NodeId, owners: readonly NodeId[], deadline: number): Steps<NodeId | null> {
+    const { messenger, messenger: { peers } } = this;
+    const probedAt = messenger.now();
+    const isReached = () => peers.reaches(leader, probedAt);
+    messenger.ensureProbe(leader);
+    yield* until(() => isReached() !== undefined, probedAt + SEARCH_AFTER_MS);
+    if (isReached()) return leader;
+    // Each hung node takes a second to find. One after the other, that would use up the time of the change.
+    for (const next of owners.slice(owners.indexOf(leader) + 1)) {
+      if (!peers.isFresh(next, probedAt)) this.#searchRelay(next, owners);
+    }
+    const search = this.#searchRelay(leader, owners);
+    yield* until(() => isReached() || isReached() === false && search.relay !== undefined, deadline);
+    return isReached() ? leader : search.relay ?? null;
+  }
+
+  #searchRelay(leader: NodeId, owners: readonly NodeId[]): RelaySearch {
+    const last = this.#searches.get(leader);
+    if (last !== undefined && this.messenger.now() < last.validUntil) return last;
+    const search: RelaySearch = { relay: undefined, validUntil: Infinity };
+    this.#searches.set(leader, search);
+    this.local.operations.run(this.findRelay(leader, owners), (relay) => {
+      search.relay = relay;
+      search.validUntil = this.messenger.now() + RETRY_MS;
+      this.local.operations.recheck();
+    });
+    return search;
+  }
+
+  /** Returns a member that reaches `leader`, and that this node reaches; null if there is none. */
+  *findRelay(leader: NodeId, owners: readonly NodeId[]): Steps<NodeId | null> {
+    const { messenger, messenger: { self, peers, ring, context } } = this;
+    const askedAt = messenger.now();
+    const others = new Set([...owners, ...ring.members.map(({ id }) => id)]);
+    const relays = [...others].filter((id) => id !== leader && id !== self).slice(0, RELAYS);
+    const answers = new Map<NodeId, boolean>();
+    for (const relay of relays) {
+      messenger.to(relay).coordinator.ask("reaches", { node: leader }, { timeoutMs: SEARCH_TIMEOUT_MS })
+        .catch(() => false).then((answer) => {
+          answers.set(relay, answer);
+          context.self.tell("recheck", {});
+        });
+    }
+    const found = () => relays.find((id) => answers.get(id));
+    const isOver = (id: NodeId) =>
+      answers.has(id) || peers.reaches(id, askedAt) === false || peers.isLost(id, askedAt);
+    yield* until(() => found() !== undefined || relays.filter(isOver).length === relays.length, Infinity);
+    return found() ?? null;
+  }
+
+  /** Finds out whether this node gets answers from `node`. */
+  *reaches(node: NodeId): Steps<boolean> {
+    const { messenger, messenger: { peers } } = this;
+    if (!messenger.isMember(node)) return false;
+    const probedAt = messenger.now();
+    if (!peers.isFresh(node, probedAt)) messenger.ensureProbe(node);
+    yield* until(() => peers.reaches(node, probedAt) !== undefined, probedAt + SEARCH_TIMEOUT_MS);
+    return peers.isFresh(node, probedAt);
+  }
+
+  onPeerLost(): void {
+    this.#searches.clear();
+  }
+}
+
+/** Gives a change to one node, which may be this one, and waits for the outcome. */
+export class ChangeAttempt implements Operation<AtomicOutcome> {
+  deadline: number;
+  #sentAt = 0;
+
+  constructor(readonly local: Leader, readonly node: NodeId, readonly routed: RoutedChange) {
+    this.deadline = routed.deadline + LEADER_GRACE_MS;
+  }
+
+  /** Whether `owner` now has a better claim to lead than the leader of this attempt. */
+  passesOver(owner: NodeId): boolean {
+    const owners = this.local.messenger.leadersOf(this.routed.key);
+    return owners.includes(owner) && !owners.slice(0, owners.indexOf(owner) + 1).includes(this.routed.leader);
+  }
+
+  start(correlationId: number): AtomicOutcome | undefined {
+    const { local, local: { messenger, operations }, node, routed } = this;
+    if (node === messenger.self) {
+      local.add(routed, (answer) => operations.onReply(correlationId, node, { kind: "outcome", answer }));
+      return undefined;
+    }
+    this.#sentAt = messenger.now();
+    if (messenger.forwardChange(node, { routed, correlationId, origin: messenger.context.self.address })) {
+      return undefined;
+    }
+    return messenger.isMember(node) ? UNREACHABLE : UNKNOWN_LEADER;
+  }
+
+  onReply(from: NodeId, { kind, answer }: OperationReply): AtomicOutcome | undefined {
+    return kind === "outcome" && from === this.node && (!answer.ok || "isWritten" in answer)
+      ? answer
+      : undefined;
+  }
+
+  onPeerLost(node: NodeId): AtomicOutcome | undefined {
+    if (node !== this.node || node === this.local.messenger.self) return undefined;
+    // A read changes nothing, so another owner may repeat it. The failure of a write waits for the end of its lease.
+    if (this.routed.change.kind === "read") return UNREACHABLE;
+    this.deadline = this.routed.createBy;
+    return undefined;
+  }
+
+  onTick(): AtomicOutcome | undefined {
+    const timeoutMs = PEER_TIMEOUT_MS + carryMs(sizeOfChange(this.routed.change));
+    return this.local.messenger.peers.isLost(this.node, this.#sentAt, timeoutMs)
+      ? this.onPeerLost(this.node)
+      : undefined;
+  }
+
+  expire(): AtomicOutcome {
+    return this.routed.change.kind === "read" ? LATE : UNANSWERED;
+  }
+}
+
+/** Whether another owner may be asked: the node has declined, and has certainly changed nothing. */
+function isDeclined(outcome: AtomicOutcome): outcome is Declined {
+  return !outcome.ok && outcome.definite && outcome.declined !== undefined;
+}

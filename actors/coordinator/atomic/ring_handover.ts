@@ -1,0 +1,47 @@
+/** The waits of a handover that a new ring causes. `handover.ts` explains them. */
+
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { HANDOVER_MS } from "../../messages/timeouts.ts";
+import type { Messenger } from "../common/messenger.ts";
+import { type Operations, type Steps, until } from "../common/operation.ts";
+
+export class RingHandover {
+  /** The handover of the newest ring. `awaited` has the members that were asked, and have not answered yet. */
+  #newest: { readonly deadline: number; awaited?: Set<NodeId> } = { deadline: -Infinity };
+
+  constructor(readonly messenger: Messenger, readonly operations: Operations) {}
+
+  onRing(): void {
+    this.#newest = { deadline: this.messenger.now() + HANDOVER_MS };
+    this.operations.recheck();
+  }
+
+  /** Waits until this node has the ring of `epoch`, or a later one. */
+  awaitRing(epoch: number): Steps<boolean> {
+    const { messenger } = this;
+    return until(() => messenger.ring.epoch >= epoch, messenger.now() + HANDOVER_MS);
+  }
+
+  /** Waits until the leaders of earlier rings have finished. A sender has chosen this node by the ring of `epoch`. */
+  *awaitOldLeaders(epoch: number): Steps<void> {
+    const { messenger } = this;
+    yield* this.awaitRing(epoch);
+    const { deadline } = this.#newest;
+    if (messenger.now() >= deadline) return;
+    const awaited = this.#newest.awaited ??= this.#askToSettle();
+    yield* until(() => awaited.size === 0, deadline);
+  }
+
+  #askToSettle(): Set<NodeId> {
+    const { messenger, messenger: { self, ring: { epoch }, context } } = this;
+    const awaited = new Set([self, ...messenger.answeringPeers()]);
+    for (const id of awaited) {
+      messenger.to(id).coordinator.ask("settle", { node: self, epoch }, { timeoutMs: HANDOVER_MS })
+        .catch(() => false).then(() => {
+          awaited.delete(id);
+          if (awaited.size === 0) context.self.tell("recheck", {});
+        });
+    }
+    return awaited;
+  }
+}

@@ -1,0 +1,95 @@
+/**
+ * How a node judges its own suitability as a leader (`actors/dynamo/gossip/suitability.ts`).
+ *
+ * Its peers could not tell whether it is slow or far away: both make its answers late. The node itself can, because
+ * only a slow node's timers are late. The judgement gets worse at once, and better only after `RECOVERY_MS`. So a node
+ * that recovers whenever it leads nothing does not pass its partitions back and forth all the time.
+ */
+
+import { majorityOf } from "../../dynamo/atomic/reading.ts";
+import { FAR_MS, type Handicap, type Suitability } from "../../dynamo/gossip/suitability.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { preferenceList, type Ring } from "../../dynamo/ring/ring.ts";
+import { HELD_UP_MS, RECOVERY_MS } from "../../messages/timeouts.ts";
+import type { CoordinatorOptions } from "../common/options.ts";
+
+/** A node is slow if its last `BEATS` beats were `SLOW_MS` late in total. It has then lost a third of about 5 s. */
+const BEATS = 16;
+const SLOW_MS = 1_500;
+/** A beat counts as at most this late, so that one or two long pauses are not enough. */
+const MAX_LATE_MS = SLOW_MS / 3;
+/** The distance is the median over at most this many of the node's partitions. */
+const MAX_PARTITIONS = 15;
+
+export class SelfCheck {
+  isStopping = false;
+  #hasStarted = false;
+  /** How late each recent beat was. */
+  readonly #latenessMs: number[] = [];
+  #slowUntil = -Infinity;
+  #slowDiskUntil = -Infinity;
+  #distanceMs = 0;
+  #distanceUntil = -Infinity;
+  /** The owners of some of this node's partitions. */
+  #ownerLists: (readonly NodeId[])[] = [];
+
+  constructor(readonly options: Pick<CoordinatorOptions, "peers" | "isReady" | "isDiskSlow">) {}
+
+  setRing(ring: Ring): void {
+    this.#ownerLists = [];
+    for (
+      let partition = 0;
+      partition < ring.partitions && this.#ownerLists.length < MAX_PARTITIONS;
+      partition++
+    ) {
+      const owners = preferenceList(ring, partition).map(({ id }) => id);
+      if (owners.includes(this.options.peers.self)) this.#ownerLists.push(owners);
+    }
+  }
+
+  onBeat(lateMs: number): void {
+    const now = this.options.peers.clock.now();
+    if (this.#latenessMs.push(Math.min(lateMs, MAX_LATE_MS)) > BEATS) this.#latenessMs.shift();
+    const totalMs = this.#latenessMs.reduce((sum, ms) => sum + ms);
+    // The recovery counts from the last late beat, although the total stays high for longer.
+    if (totalMs >= SLOW_MS && lateMs >= SLOW_MS / BEATS) this.#slowUntil = now + RECOVERY_MS;
+    // After a pause of the process, a sync may look old only because its end has not been handled yet.
+    if (lateMs <= HELD_UP_MS && this.options.isDiskSlow()) this.#slowDiskUntil = now + RECOVERY_MS;
+    const measuredMs = this.#measureDistance();
+    const isNearer = isMuchMore(this.#distanceMs, measuredMs);
+    if (isNearer ? now >= this.#distanceUntil : isMuchMore(measuredMs, this.#distanceMs)) {
+      this.#distanceMs = measuredMs;
+    }
+    if (!isNearer) this.#distanceUntil = now + RECOVERY_MS;
+  }
+
+  judge(): Suitability {
+    return { handicap: this.#findHandicap(), distanceMs: this.#distanceMs || undefined };
+  }
+
+  #findHandicap(): Handicap | undefined {
+    const now = this.options.peers.clock.now();
+    if (this.isStopping) return "stopping";
+    if (now < this.#slowDiskUntil) return "slow-disk";
+    if (now < this.#slowUntil) return "slow";
+    this.#hasStarted ||= this.options.isReady();
+    return this.#hasStarted ? undefined : "starting";
+  }
+
+  /** Returns 0 for a distance that is too short to matter. */
+  #measureDistance(): number {
+    const { peers } = this.options;
+    // The first test spares a cluster in one room the sorting.
+    if (this.#ownerLists.every((owners) => owners.every((id) => peers.latencyMs(id) < FAR_MS / 4))) return 0;
+    const middleOf = (all: number[]) => all.sort((a, b) => a - b)[majorityOf(all.length) - 1]!;
+    const distanceMs = middleOf(
+      this.#ownerLists.map((owners) => middleOf(owners.map((id) => peers.distanceMs(id)))),
+    );
+    return distanceMs > FAR_MS / 2 ? Math.ceil(distanceMs) : 0;
+  }
+}
+
+/** Smaller differences are not announced. They cannot make one of two equally distant owners look far. */
+function isMuchMore(aMs: number, bMs: number): boolean {
+  return aMs > 1.25 * bMs + FAR_MS / 4;
+}

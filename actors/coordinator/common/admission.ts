@@ -1,0 +1,96 @@
+/**
+ * Lets large calls take turns, whether they are plain or atomic (`actors/messages/large_calls.ts`).
+ *
+ * The problem: twenty clients each send 8 MiB, or each append one byte to a value of that size. If the coordinator
+ * began all these writes at once, their copies would overflow the queues to the replicas, and the backlog of its own
+ * journal. Most writes would fail after their work was half done, and their retries would add to the load.
+ *
+ * The idea: only a few large writes are in flight. The others wait in the order of their arrival, and have changed
+ * nothing yet. So a refusal is definite. Small writes never wait.
+ *
+ * A write that goes to another node may wait again there. If it kept its own node from creating versions meanwhile, two
+ * nodes could wait for each other. So creating and forwarding each have a lane. Reads have a third one, because
+ * the answers to small requests wait behind theirs on the connections between the nodes.
+ */
+
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { isLarge, NO_TURN } from "../../messages/large_calls.ts";
+import { type Operations, perform, type Steps } from "./operation.ts";
+
+export class CallAdmission {
+  readonly creating: AdmissionLane;
+  readonly forwarding: AdmissionLane;
+  readonly reading: AdmissionLane;
+
+  constructor(operations: Pick<Operations, "end">, writeBytes: number = LIMITS.largeWriteBytes) {
+    this.creating = new AdmissionLane(operations, writeBytes);
+    this.forwarding = new AdmissionLane(operations, writeBytes);
+    this.reading = new AdmissionLane(operations, LIMITS.largeReadBytes);
+  }
+}
+
+export class AdmissionLane {
+  /** The sizes of the waiting calls by their correlation ids, in the order of their arrival. */
+  readonly #waiting = new Map<number, number>();
+  #bytesInFlight = 0;
+
+  /** A call that exceeds `maxBytes` runs alone. */
+  constructor(readonly operations: Pick<Operations, "end">, readonly maxBytes: number) {}
+
+  /** Takes a turn if that needs no waiting. If it returns true, the caller must `leave` later. */
+  tryEnter(sizeBytes: number): boolean {
+    return this.#waiting.size === 0 && this.#take(sizeBytes);
+  }
+
+  /** Waits for a turn, at most until `deadline`. If it returns true, the caller must `leave` later. */
+  *enter(sizeBytes: number, deadline: number): Steps<boolean> {
+    if (this.tryEnter(sizeBytes)) return true;
+    let correlationId = 0;
+    const hasTurn = yield* perform({
+      deadline,
+      start: (id) => void this.#waiting.set(correlationId = id, sizeBytes),
+      expire: () => !this.#waiting.delete(correlationId),
+    });
+    if (!hasTurn) this.#admit();
+    return hasTurn;
+  }
+
+  leave(sizeBytes: number): void {
+    this.#bytesInFlight -= sizeBytes;
+    this.#admit();
+  }
+
+  /** Runs `steps` when it is their turn. */
+  inTurn<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_TURN> {
+    return isLarge(sizeBytes) ? this.#inTurn(sizeBytes, deadline, steps) : steps;
+  }
+
+  /** Runs `steps` without waiting. Their bytes count, so later writes wait for them. */
+  *atOnce<T>(sizeBytes: number, steps: Steps<T>): Steps<T> {
+    this.#bytesInFlight += sizeBytes;
+    const result = yield* steps;
+    this.leave(sizeBytes);
+    return result;
+  }
+
+  *#inTurn<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_TURN> {
+    if (!(yield* this.enter(sizeBytes, deadline))) return NO_TURN;
+    const result = yield* steps;
+    this.leave(sizeBytes);
+    return result;
+  }
+
+  #take(sizeBytes: number): boolean {
+    if (this.#bytesInFlight > 0 && this.#bytesInFlight + sizeBytes > this.maxBytes) return false;
+    this.#bytesInFlight += sizeBytes;
+    return true;
+  }
+
+  #admit(): void {
+    for (const [correlationId, sizeBytes] of this.#waiting) {
+      if (!this.#take(sizeBytes)) return;
+      this.#waiting.delete(correlationId);
+      this.operations.end(correlationId, true);
+    }
+  }
+}

@@ -1,0 +1,19 @@
+import { majorityOf } from "../../dynamo/atomic/reading.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+
+/** Whose answers a read or a write needs (Dynamo, sections 4.5 and 4.6). `needed` is R or W. */
+export type Consistency =
+  /** A stand-in may count in place of an owner that is down. */
+  | { readonly kind: "sloppy"; readonly needed: number }
+  /** Only owners count. */
+  | { readonly kind: "strict"; readonly needed: number }
+  /** Each list of owners needs a majority, whatever R and W are. */
+  | { readonly kind: "majority" };
+
+/** The consistency of a plain read or write. */
+export type PlainConsistency = Exclude<Consistency, { kind: "majority" }>;
+
+/** How many of these owners must answer. While a cluster grows, a partition may have fewer than R or W owners. */
+export function quorumSize(consistency: Consistency, { length }: readonly NodeId[]): number {
+  return consistency.kind === "majority" ? majorityOf(length) : Math.min(consistency.needed, length);
+}

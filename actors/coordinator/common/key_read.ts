@@ -1,0 +1,282 @@
+/**
+ * One read of a key: R replicas must answer (Dynamo, section 4.5). Client reads use this, and so do writes that must
+ * first know what the replicas hold.
+ *
+ * While the replicas agree, it would be a waste of time to ask all N of them. So only R are asked at first: this node
+ * if it is a replica, and the fastest others. Equally fast ones take turns. The remaining replicas are asked if an
+ * answer is late or missing. They are also asked if the answers differ, because then they may be stale, too. If a
+ * replica seems to be away, all are asked at once. An answer is late if it takes much longer than usual: see
+ * `PeerView.hedgeMs`.
+ *
+ * An atomic read fetches the values from one replica, its source, and asks the others only for their versions. The
+ * source is this node if it is a replica. If the source fails or is late, the next replica that is asked becomes a
+ * source, too. A replica whose versions are newer than the source's is asked again, for its values. `ReadQuorum`
+ * decides when an answer without values counts.
+ *
+ * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too.
+ */
+
+import type { ReplicaRead } from "../../messages/key_requests.ts";
+import type { ReadAnswer } from "../../dynamo/quorum/answers.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import type { Messenger } from "./messenger.ts";
+import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
+import { ReadQuorum } from "../../dynamo/quorum/read_quorum.ts";
+import type { Failure } from "../../dynamo/quorum/failure.ts";
+import { definitely, type ReadCall } from "../../messages/coordinator_protocol.ts";
+import { type NeedsBytes, withHeadroom } from "../../messages/large_calls.ts";
+import { carryMs, MIN_HEDGE_MS, PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import { type Consistency, quorumSize } from "./consistency.ts";
+import { Resend } from "./resend.ts";
+
+/** How the read of a plain write differs from others. */
+interface ForWrite {
+  readonly withoutValues: boolean;
+  /** The size of the write's value. A large value gives the nodes more time to answer. */
+  readonly valueBytes: number;
+}
+
+const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
+
+export class KeyRead {
+  readonly preferenceList: PreferenceList;
+  readonly quorum: ReadQuorum;
+  /** How many replicas must answer. */
+  readonly needed: number;
+  readonly askedAt: number;
+  /** The nodes that have answered this read. A node that is unavailable or overloaded does not count. */
+  readonly heard: NodeId[] = [];
+  readonly #read: ReplicaRead;
+  /** Decides when to repeat the read at nodes that have not answered. Null until the read has taken `MIN_HEDGE_MS`. */
+  #resend: Resend | null = null;
+  #answerBytes = 0;
+  /** Not 0 if a record exceeds the call's `maxBytes`. The read has then failed. */
+  neededBytes = 0;
+  /** How many replicas were too busy to answer. */
+  #busy = 0;
+  /** Whether this read was also sent to nodes that may hold hints for the replicas that are away. */
+  #isWide = false;
+  /** The replicas in the order in which they are asked. The first `#asked` of them were asked already. */
+  readonly #order: readonly NodeId[];
+  #asked = 0;
+  /** True until an answer is late, missing or an error. Until then, the read assumes that R replicas will answer. */
+  #isHopeful = true;
+  /** The replicas that an atomic read has asked for their values. Null for other reads, which ask all in one way. */
+  readonly #sources: NodeId[] | null;
+  /** Whether the read has waited longer than answers usually take. */
+  #isLate = false;
+
+  /** Starts the read. A read of a majority is an atomic read. */
+  constructor(
+    readonly messenger: Messenger,
+    readonly call: ReadCall,
+    correlationId: number,
+    readonly consistency: Consistency,
+    readonly forWrite?: ForWrite,
+  ) {
+    const { key, deadline, maxBytes, span } = call;
+    const { partition, epoch, replicas } = this.preferenceList = messenger.preferenceListOf(key);
+    const needed = this.needed = quorumSize(consistency, replicas);
+    const withoutValues = forWrite?.withoutValues;
+    const isAtomic = consistency.kind === "majority";
+    this.quorum = new ReadQuorum({ needed, replicas, ignoresValues: withoutValues });
+    this.#sources = isAtomic ? [] : null;
+    const read = {
+      key,
+      correlationId,
+      deadline,
+      partition,
+      epoch,
+      from: messenger.self,
+      withoutValues,
+      isAtomic,
+      maxBytes,
+    };
+    this.#read = span === undefined ? read : { ...read, trace: span.trace };
+    this.askedAt = messenger.now();
+    this.#order = messenger.inTurn(this.preferenceList);
+    this.#ask(needed);
+    if (replicas.some(messenger.peers.isAway)) this.#askOthers();
+  }
+
+  /** Asks more replicas, until `count` of them were asked. */
+  #ask(count: number): void {
+    while (this.#asked < count) {
+      const replica = this.#order[this.#asked++]!;
+      if (this.#sources?.every((one) => !this.quorum.hasMerged(one) && !this.#isExpected(one))) {
+        this.#sources.push(replica);
+      }
+      if (this.#send(replica)) {
+        if (!this.messenger.peers.isDown(replica)) continue;
+        this.quorum.doubt(replica);
+      }
+      this.#widen();
+      this.#askOthers();
+    }
+  }
+
+  /** Asks a replica. If the request cannot be sent, counts the replica as failed and returns false. */
+  #send(replica: NodeId): boolean {
+    if (this.messenger.read(replica, this.#questionFor(replica))) return true;
+    this.#add(replica, { ok: false, code: this.messenger.peers.whyUnsent(replica) });
+    return false;
+  }
+
+  #questionFor(replica: NodeId): ReplicaRead {
+    const isShort = this.#sources !== null && !this.#sources.includes(replica);
+    return isShort ? { ...this.#read, withoutValues: true } : this.#read;
+  }
+
+  /** Whether the answer of a replica is still missing, and will probably come soon. */
+  #isExpected(replica: NodeId): boolean {
+    return !this.#isLate && this.quorum.silent().includes(replica) && !this.messenger.peers.isAway(replica);
+  }
+
+  /**
+   * Asks replicas that have sent only their versions for the values, unless a source may still bring these. The read
+   * does not wait for its first source if the other answers would be enough.
+   */
+  #fetchValues(): void {
+    const sources = this.#sources;
+    if (sources === null) return;
+    for (const replica of this.quorum.lackingValues()) {
+      if (sources.includes(replica)) continue;
+      const awaited = this.#hasEnoughVersions() ? this.quorum.lackingValues() : sources;
+      if (awaited.some((one) => sources.includes(one) && this.#isExpected(one))) return;
+      sources.push(replica);
+      this.call.span?.note("values_from", this.messenger.nameOf(replica));
+      if (!this.#send(replica)) this.#askOthers();
+    }
+  }
+
+  /** Whether the answers so far would be enough if the read held their values. */
+  #hasEnoughVersions(): boolean {
+    const { quorum, needed } = this;
+    return quorum.enough() || quorum.answered + quorum.lackingValues().length >= needed;
+  }
+
+  /** Called when an answer is missing or may never come. Asks the replicas that were not asked yet. */
+  #askOthers(): void {
+    this.#isHopeful = false;
+    this.#ask(this.#order.length);
+  }
+
+  onAnswer(node: NodeId, answer: ReadAnswer): void {
+    this.call.span?.note(
+      this.forWrite ? "read_answers" : "answers",
+      `${this.messenger.nameOf(node)} ${answer.ok ? "ok" : answer.code}`,
+    );
+    if (!answer.ok && answer.code === "too-large") {
+      this.neededBytes = withHeadroom(answer.sizeBytes);
+      return this.quorum.add(node, SILENT);
+    }
+    const isHeard = answer.ok || answer.code !== "unavailable" && answer.code !== "overloaded";
+    if (isHeard && !this.heard.includes(node)) this.heard.push(node);
+    if ("object" in answer && answer.object !== null) {
+      this.#answerBytes = Math.max(this.#answerBytes, answer.object.length);
+    }
+    this.#add(node, answer);
+    const haveAllAnswered = this.quorum.settled(
+      this.#order.length - this.#asked + this.quorum.lackingValues().length,
+    );
+    if (!answer.ok || haveAllAnswered && !this.#hasEnoughVersions()) this.#askOthers();
+    this.#fetchValues();
+  }
+
+  #add(node: NodeId, answer: ReadAnswer): void {
+    if (!answer.ok && answer.code === "overloaded" && this.quorum.silent().includes(node)) this.#busy++;
+    this.quorum.add(node, answer);
+  }
+
+  onPeerLost(node: NodeId): void {
+    // The versions that the node has sent stay valid, and a source may still bring their values.
+    if (this.#sources?.includes(node) || !this.quorum.lackingValues().includes(node)) {
+      this.quorum.add(node, SILENT);
+    }
+    if (!this.preferenceList.replicas.includes(node)) return;
+    this.#askOthers();
+    this.#fetchValues();
+    this.#widen();
+  }
+
+  /** Whether all replicas that were asked have answered. */
+  get isSettled(): boolean {
+    return this.quorum.settled(this.#order.length - this.#asked);
+  }
+
+  /** Called when the client has its answer. If one replica is stale, reads the remaining ones too, for read repair. */
+  lookForStale(): void {
+    if (this.#asked < this.#order.length && this.quorum.repairs().length > 0) this.#askOthers();
+  }
+
+  /** Called periodically. If answers are late, asks the remaining replicas and repeats unanswered requests. */
+  onTick(nowMs: number): void {
+    const waitedMs = nowMs - this.askedAt;
+    if (waitedMs < MIN_HEDGE_MS) return;
+    this.#isHopeful = false;
+    if (waitedMs >= this.messenger.peers.hedgeMs(this.#order[this.needed - 1]!)) {
+      // An unanswered probe makes the next reads avoid a late replica.
+      if (!this.#isLate) { for (const replica of this.quorum.silent()) this.messenger.ensureProbe(replica); }
+      this.#isLate = true;
+      this.#askOthers();
+      this.#fetchValues();
+    }
+    this.#resend ??= new Resend(this.askedAt, 0, this.messenger.peers.resendMs(this.#order));
+    this.#resend.expect(this.#answerBytes);
+    if (!this.#resend.isDue(nowMs)) return;
+    for (const replica of this.quorum.silent()) {
+      this.quorum.doubt(replica);
+      this.call.span?.note("sent_again", this.messenger.nameOf(replica));
+      this.messenger.read(replica, this.#questionFor(replica));
+    }
+    for (const standIn of this.quorum.silentStandIns()) this.messenger.readHints(standIn, this.#read);
+    this.#widen();
+  }
+
+  /** `enough`: R replicas have answered. `impossible`: R replicas can no longer answer. `open`: neither. */
+  state(): "open" | "enough" | "impossible" {
+    if (this.neededBytes > 0) return "impossible";
+    if (this.quorum.enough()) return "enough";
+    if (this.#isHopeful) return "open";
+    const isImpossible = () => this.quorum.impossible((node) => this.isLost(node));
+    return isImpossible() && !(this.#widen() && !isImpossible()) ? "impossible" : "open";
+  }
+
+  /** Whether a node has not answered for so long that this read no longer waits for it. */
+  isLost(node: NodeId): boolean {
+    const timeoutMs = PEER_TIMEOUT_MS + carryMs(this.forWrite?.valueBytes ?? 0);
+    // An atomic read is never patient: nothing is written yet, so its client can learn of the failure quickly.
+    const isPatient = this.call.patient && this.consistency.kind !== "majority";
+    return this.messenger.peers.isLost(node, this.askedAt, timeoutMs) && !isPatient;
+  }
+
+  /** Whether at least one more node may still answer. */
+  get isAwaited(): boolean {
+    return [...this.quorum.silent(), ...this.quorum.silentStandIns()].some((node) => !this.isLost(node));
+  }
+
+  /** The failure of a read that fewer than R replicas can answer. It is `overloaded` if busy replicas are the cause. */
+  get shortage(): Failure | NeedsBytes {
+    const { needed, neededBytes, quorum: { answered }, preferenceList: { replicas } } = this;
+    if (neededBytes > 0) {
+      return { ...definitely("overloaded", "the value is too large to read now"), neededBytes };
+    }
+    const possible = this.quorum.possible((node) => this.isLost(node));
+    const code = this.#busy > 0 && this.#busy + possible >= needed ? "overloaded" : "quorum-unmet";
+    const message = `only ${possible} of ${replicas.length} replicas can answer a read, and ${needed} must`;
+    return { ...definitely(code, message), answered, needed };
+  }
+
+  /** Asks the nodes that may hold hints, at most once. Returns whether any node was asked. */
+  #widen(): boolean {
+    if (this.consistency.kind !== "sloppy" || this.#isWide || this.quorum.enough()) return false;
+    this.#isWide = true;
+    const asked = this.preferenceList.nearestHintHolders((id) => this.messenger.peers.isDown(id));
+    this.quorum.widen(asked);
+    for (const node of asked) {
+      this.call.span?.note("stand_ins", this.messenger.nameOf(node));
+      if (!this.messenger.readHints(node, this.#read)) this.quorum.add(node, SILENT);
+    }
+    return asked.length > 0;
+  }
+}

@@ -1,0 +1,156 @@
+/** Finds the nodes of a key in the newest ring, and sends them the coordinator's messages. */
+
+import { rankLeaders } from "../../dynamo/gossip/suitability.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { PreferenceList } from "../../dynamo/ring/preference_list.ts";
+import { partitionOf, type Ring } from "../../dynamo/ring/ring.ts";
+import type {
+  CoordinatorProtocol,
+  ForwardedChange,
+  PutRequest,
+} from "../../messages/coordinator_protocol.ts";
+import type { NodeContext } from "../../messages/directory.ts";
+import type { HintStoreProtocol } from "../../messages/handoff_protocol.ts";
+import type { ReplicaRead, ReplicaWrite } from "../../messages/key_requests.ts";
+import type { ReplicaStoreProtocol, VersionRequest } from "../../messages/store_protocol.ts";
+import type { Ref } from "../../runtime/messages.ts";
+import type { PeerTable } from "./peer_table.ts";
+
+interface NodeRefs {
+  readonly store: Ref<ReplicaStoreProtocol>;
+  readonly hints: Ref<HintStoreProtocol>;
+  readonly coordinator: Ref<CoordinatorProtocol>;
+}
+
+export class Messenger {
+  readonly self: NodeId;
+  /** The newest ring. Only `setRing` changes it. */
+  ring!: Ring;
+  /** Counters for the node's status report (`CoordinatorStatus`). */
+  readonly counts = { forwarded: 0, failovers: 0, readRepairs: 0, repairsLeft: 0, hinted: 0, sloppyPuts: 0 };
+  /** The owners and stand-ins of each partition. An entry is computed when it is first used. */
+  #preferenceLists: (PreferenceList | undefined)[] = [];
+  readonly #refs = new Map<NodeId, NodeRefs>();
+  #turn = 0;
+
+  constructor(readonly peers: PeerTable, readonly context: NodeContext<CoordinatorProtocol>, ring: Ring) {
+    this.self = peers.self;
+    this.setRing(ring);
+  }
+
+  /** The current time in monotonic milliseconds. */
+  now(): number {
+    return this.peers.clock.now();
+  }
+
+  setRing(ring: Ring): void {
+    this.ring = ring;
+    this.#preferenceLists = new Array(ring.partitions);
+    this.#refs.clear();
+    this.peers.setMembers(ring.members.map(({ id }) => id));
+  }
+
+  /** The partition of a key and its owners, in the newest ring. */
+  preferenceListOf(key: Uint8Array): PreferenceList {
+    const partition = partitionOf(key, this.ring.partitions);
+    return this.#preferenceLists[partition] ??= new PreferenceList(this.ring, partition, this.self);
+  }
+
+  /** The replicas in the order in which the next request asks them. Equally fast ones take turns. */
+  inTurn({ orders }: PreferenceList): readonly NodeId[] {
+    const order = orders[this.#turn % orders.length]!;
+    this.#turn = (this.#turn + 1) % 0x1_0000;
+    return this.peers.rank(order);
+  }
+
+  /** The owners of a key, in the order in which they are asked to lead. */
+  leadersOf(key: Uint8Array): readonly NodeId[] {
+    return rankLeaders(this.preferenceListOf(key).replicas, this.peers.suitabilityOf);
+  }
+
+  /** The other members from which an answer can be expected. */
+  answeringPeers(): NodeId[] {
+    return this.ring.members.map(({ id }) => id).filter((id) => id !== this.self && this.peers.answers(id));
+  }
+
+  isMember(node: NodeId): boolean {
+    return this.ring.members.some(({ id }) => id === node);
+  }
+
+  /** The address of a node, for traces. */
+  nameOf(node: NodeId): string {
+    return this.ring.members.find(({ id }) => id === node)?.address ?? node;
+  }
+
+  // The methods that return a boolean return false if the message was certainly not sent.
+
+  read(node: NodeId, read: ReplicaRead): boolean {
+    return this.to(node).store.tell("read", read) === "sent";
+  }
+
+  /** Asks a node for the hints that it holds for a key. */
+  readHints(node: NodeId, read: ReplicaRead): boolean {
+    return this.to(node).hints.tell("read", read) === "sent";
+  }
+
+  /** Sends a replica an object to store. */
+  write(node: NodeId, write: ReplicaWrite): boolean {
+    return this.to(node).store.tell("write", write) === "sent";
+  }
+
+  /** Sends a node an object to keep as a hint for `target`. */
+  keepHint(node: NodeId, target: NodeId, write: ReplicaWrite): boolean {
+    const isSent = this.to(node).hints.tell("keep", { ...write, target }) === "sent";
+    if (isSent) this.counts.hinted++;
+    return isSent;
+  }
+
+  /** Asks this node's replica store to create a version. If `target` is set, the hint store creates it as a hint. */
+  create(createVersion: VersionRequest, target: NodeId | null): boolean {
+    const { store, hints } = this.to(this.self);
+    if (target === null) return store.tell("createVersion", createVersion) === "sent";
+    const isSent = hints.tell("createVersion", { ...createVersion, target }) === "sent";
+    if (isSent) this.counts.hinted++;
+    return isSent;
+  }
+
+  forward(node: NodeId, request: PutRequest): boolean {
+    const isSent = this.to(node).coordinator.tell("put", request) === "sent";
+    if (isSent) this.counts.forwarded++;
+    return isSent;
+  }
+
+  forwardChange(node: NodeId, change: ForwardedChange): boolean {
+    return this.to(node).coordinator.tell("apply", change) === "sent";
+  }
+
+  /** Asks the store of a node for a sign of life. */
+  probe(node: NodeId): void {
+    const probe = { from: this.self, sentAtUs: Math.floor(1_000 * this.now()) };
+    this.peers.onProbe(node, this.to(node).store.tell("probe", probe) === "sent");
+  }
+
+  /** Probes a node on behalf of a request, unless a probe is on its way. */
+  ensureProbe(node: NodeId): void {
+    if (!this.peers.isBeingProbed(node)) this.probe(node);
+  }
+
+  sendRing(node: NodeId): void {
+    this.context.ref("ring_manager").tell("sendRing", { node });
+  }
+
+  /** The actors of a node, for one request. */
+  to(node: NodeId): NodeRefs {
+    if (node !== this.self) this.peers.onRequest(node);
+    let refs = this.#refs.get(node);
+    if (refs === undefined) {
+      refs = {
+        store: this.context.ref({ node, actor: "replica_store" }),
+        hints: this.context.ref({ node, actor: "hint_store" }),
+        coordinator: this.context.ref({ node, actor: "coordinator" }),
+      };
+      this.#refs.set(node, refs);
+    }
+    return refs;
+  }
+}

@@ -1,0 +1,229 @@
+/**
+ * The one way in which the coordinator waits.
+ *
+ * A call is a procedure that reads from top to bottom: see `put.ts`. Each time that it needs other actors, it yields an
+ * operation. An operation is a small state machine (Dynamo, section 5): it sends messages, collects their replies, and
+ * ends with a result. The procedure then goes on with this result. All operations wait in one table, which gives them
+ * their replies, the loss of peers, the time and their deadline.
+ *
+ * Procedures are generators, and not async functions. So they run only while the actor handles a message, they die with
+ * it, and they need neither a promise nor a timer.
+ */
+
+import { assert } from "../../../storage/util/assert.ts";
+import { NumberMap } from "../../../storage/util/number_map.ts";
+import type { StepResult, Steps } from "../../dynamo/atomic/leader.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
+import type { KeyOutcome } from "../../messages/coordinator_protocol.ts";
+import type { VersionAnswer } from "../../messages/store_protocol.ts";
+import { TICK_MS } from "../../messages/timeouts.ts";
+import type { Messenger } from "./messenger.ts";
+
+export type { Steps };
+
+/** A message that names the correlation id of an operation. */
+export type OperationReply =
+  | { readonly kind: "read"; readonly answer: ReadAnswer }
+  | { readonly kind: "write"; readonly answer: WriteAnswer }
+  | { readonly kind: "created"; readonly answer: VersionAnswer }
+  | { readonly kind: "step"; readonly answer: StepResult<object> }
+  | { readonly kind: "outcome"; readonly answer: KeyOutcome };
+
+/**
+ * Each method returns the result `T` if the operation has ended, and undefined if it still waits. After its result, an
+ * operation gets no further calls.
+ */
+export interface Operation<T> {
+  /** When {@link Operation.expire} is called, on the monotonic clock. */
+  readonly deadline: number;
+  /** The epoch of the ring that it uses. If it has one, it starts again when a store knows a later ring. */
+  readonly epoch?: number;
+  /** Sends the requests. Each start has a new id, which keeps the replies to earlier starts away. */
+  start(correlationId: number): T | undefined;
+  onReply?(from: NodeId, reply: OperationReply): T | undefined;
+  /** Messages to or from `node` may be lost. If it is this node, its store has lost data. */
+  onPeerLost?(node: NodeId): T | undefined;
+  onTick?(nowMs: number): T | undefined;
+  expire(): T;
+}
+
+/** Waits for the result of an operation. */
+export function* perform<T>(operation: Operation<T>): Steps<T> {
+  return (yield operation) as T;
+}
+
+/**
+ * Waits until `isMet` returns true, and returns false if the deadline comes first. The condition is checked at each
+ * tick, and by {@link Operations.recheck}.
+ */
+export function until(isMet: () => boolean, deadline: number): Steps<boolean> {
+  return perform(new Condition(isMet, deadline));
+}
+
+/** Waits until the monotonic clock shows `atMs`. */
+export function pauseUntil(atMs: number): Steps<unknown> {
+  return until(() => false, atMs);
+}
+
+class Condition implements Operation<boolean> {
+  constructor(readonly isMet: () => boolean, readonly deadline: number) {}
+
+  start(): true | undefined {
+    return this.onTick();
+  }
+
+  onTick(): true | undefined {
+    return this.isMet() || undefined;
+  }
+
+  expire(): boolean {
+    return false;
+  }
+}
+
+/** A procedure, and the operation for which it waits. */
+class Task {
+  operation!: Operation<unknown>;
+  correlationId = 0;
+  /** Whether a store has a newer ring than the operation. The operation rests until that ring arrives here. */
+  isOutdated = false;
+  result: unknown;
+
+  constructor(readonly steps: Steps<unknown>, readonly done: ((result: never) => void) | undefined) {}
+}
+
+/** The table of the operations in flight. */
+export class Operations {
+  readonly #waiting = new NumberMap<Task>();
+  readonly #conditions = new Set<Task>();
+  /** The procedures that can go on. They run one after the other, so none is entered from inside another. */
+  readonly #ready: Task[] = [];
+  #isRunning = false;
+  #isTickPlanned = false;
+  #lastId: number;
+
+  constructor(readonly messenger: Messenger) {
+    // Start at a random value, so that a late reply from before a restart matches no new operation.
+    this.#lastId = messenger.context.environment.random.integer(2 ** 20) * 2 ** 32;
+  }
+
+  /** Runs a procedure, and calls `done` once with what it returns. */
+  run<T>(steps: Steps<T>, done?: (result: T) => void): void {
+    this.#resume(new Task(steps, done));
+  }
+
+  /** Lets a second operation take the late replies of one that has just ended. */
+  inherit(correlationId: number, operation: Operation<unknown>): void {
+    const task = new Task(perform(operation), undefined);
+    task.operation = task.steps.next().value as Operation<unknown>;
+    this.#waiting.set(task.correlationId = correlationId, task);
+    this.#settle(task, operation.start(correlationId));
+  }
+
+  /** Returns a function that says whether the operations have ended for which `isChosen` is true now. */
+  watch(isChosen: (operation: Operation<unknown>) => boolean): () => boolean {
+    const ids = this.#waiting.keys().filter((id) => isChosen(this.#waiting.get(id)!.operation));
+    return () => ids.every((id) => this.#waiting.get(id) === undefined);
+  }
+
+  /** Ends operations before their deadline, because their replies will not come. */
+  expire(isChosen: (operation: Operation<unknown>) => boolean): void {
+    for (const task of this.#waiting.values()) {
+      if (isChosen(task.operation)) this.#settle(task, task.operation.expire());
+    }
+  }
+
+  /** Gives a waiting operation its result. */
+  end(correlationId: number, result: unknown): void {
+    this.#settle(this.#waiting.get(correlationId)!, result);
+  }
+
+  onReply(correlationId: number, from: NodeId, reply: OperationReply): void {
+    const task = this.#waiting.get(correlationId);
+    if (task === undefined) return;
+    const { answer } = reply;
+    if (!answer.ok && answer.code === "wrong-epoch" && task.operation.epoch !== undefined) {
+      const { epoch } = task.operation;
+      const theirs = reply.kind === "created" ? Infinity : answer.epoch ?? epoch;
+      if (theirs < epoch) return this.messenger.sendRing(from); // the operation asks the replica again later
+      if (theirs > epoch) {
+        task.isOutdated = true;
+        return this.#restartIfPossible(task);
+      }
+    }
+    // The other replicas may still complete the quorum. But under an old ring, their refusals mean nothing.
+    if (answer.ok || !task.isOutdated) this.#settle(task, task.operation.onReply?.(from, reply));
+  }
+
+  onPeerLost(node: NodeId): void {
+    for (const task of this.#waiting.values()) {
+      if (task.isOutdated && node !== this.messenger.self) continue;
+      this.#settle(task, task.operation.onPeerLost?.(node));
+    }
+    this.recheck();
+  }
+
+  /** Called when the messenger has a new ring. */
+  onRing(): void {
+    for (const task of this.#waiting.values()) if (task.isOutdated) this.#restartIfPossible(task);
+  }
+
+  onTick(): void {
+    const now = this.messenger.now();
+    this.#isTickPlanned = false;
+    for (const task of this.#waiting.values()) {
+      const { operation } = task;
+      const result = task.isOutdated ? undefined : operation.onTick?.(now);
+      this.#settle(task, result === undefined && now >= operation.deadline ? operation.expire() : result);
+    }
+    this.#planTick();
+  }
+
+  /** Checks the conditions of {@link until} now, and not only at the next tick. */
+  recheck(): void {
+    for (const task of this.#conditions) this.#settle(task, (task.operation as Condition).onTick());
+  }
+
+  #restartIfPossible(task: Task): void {
+    if (this.messenger.ring.epoch <= task.operation.epoch!) return;
+    this.#waiting.delete(task.correlationId);
+    this.#start(task);
+  }
+
+  #start(task: Task): void {
+    task.isOutdated = false;
+    this.#waiting.set(task.correlationId = ++this.#lastId, task);
+    if (task.operation instanceof Condition) this.#conditions.add(task);
+    this.#settle(task, task.operation.start(task.correlationId));
+  }
+
+  #settle(task: Task, result: unknown): void {
+    if (result === undefined) return;
+    assert(this.#waiting.delete(task.correlationId) === task, "an operation ends once");
+    if (task.operation instanceof Condition) this.#conditions.delete(task);
+    task.result = result;
+    this.#resume(task);
+  }
+
+  #resume(first: Task): void {
+    if (this.#isRunning) return void this.#ready.push(first);
+    this.#isRunning = true;
+    for (let task: Task | undefined = first; task !== undefined; task = this.#ready.shift()) {
+      const step = task.steps.next(task.result);
+      if (step.done) task.done?.(step.value as never);
+      else {
+        task.operation = step.value as Operation<unknown>;
+        this.#start(task);
+      }
+    }
+    this.#isRunning = false;
+    this.#planTick();
+  }
+
+  #planTick(): void {
+    if (this.#isTickPlanned || this.#waiting.size === 0) return;
+    this.#isTickPlanned = true;
+    this.messenger.context.after(TICK_MS, "tick", {});
+  }
+}

@@ -1,0 +1,36 @@
+import type { CommandExecutor } from "../../messages/executor.ts";
+import type { ConflictPolicy } from "../../dynamo/object/conflicts.ts";
+import type { GcRounds } from "../../dynamo/recovery/gc_rounds.ts";
+import type { SlowLog } from "../../kv/slow_log.ts";
+import type { Budget } from "../../runtime/budget.ts";
+import type { PeerTable } from "./peer_table.ts";
+
+export interface CoordinatorOptions {
+  readonly executor: CommandExecutor;
+  /** The coordinator writes this table, and other actors read it. */
+  readonly peers: PeerTable;
+  /** Whether this node has heard enough from the other members since its start to lead. */
+  readonly isReady: () => boolean;
+  /** Whether this node's disk takes far too long for its syncs now. */
+  readonly isDiskSlow: () => boolean;
+  /** Called when this node has replaced a value that had expired. Items do not count. */
+  readonly onExpired?: () => void;
+  /** Times the steps that this node runs as a leader. */
+  readonly slow?: SlowLog | undefined;
+  /** Total size of the large writes in flight. Default: `LIMITS.largeWriteBytes`. */
+  readonly largeWriteBytes?: number;
+  /** The default R and W, and whether quorums are sloppy by default. The ring defines N. */
+  readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
+  readonly conflicts: ConflictPolicy;
+  /** The time that the members agree on, in milliseconds since the Unix epoch; null while it is unknown. */
+  readonly wallMs: () => number | null;
+  /** Called when the number of reachable members changes. `needed` is the smaller of the quorums R and W. */
+  readonly onReach: (reached: number, needed: number) => void;
+  /**
+   * Tombstones are garbage-collected in numbered rounds. This node refuses objects that were read or created before the
+   * round with the number `sealed`, because they could bring back a value whose tombstone is gone.
+   */
+  readonly gcRounds: Pick<GcRounds, "sealed">;
+  /** The budget for background work, such as read repair. It gets smaller while the node has clients. */
+  readonly budget: Pick<Budget, "observe" | "trySpend">;
+}

@@ -1,0 +1,286 @@
+/**
+ * The one opinion of a node about its peers: which of them answer, and how fast.
+ *
+ * The gossiper reports members that are down, but only after some seconds. A request cannot wait that long. A node
+ * that has answered nothing for a second after a request counts as lost, until its next answer. Only bytes from a node
+ * count as an answer, and a part of a large message is enough.
+ *
+ * Speed is measured by probes alone (`actors/messages/latency.ts`).
+ */
+
+import type { Clock } from "../../../storage/env/environment.ts";
+import type { Liveness } from "../../dynamo/gossip/rumour.ts";
+import { type Suitability, SUITABLE } from "../../dynamo/gossip/suitability.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { isSlower, Latency } from "../../messages/latency.ts";
+import type { PeerView } from "../../messages/peer_view.ts";
+import {
+  FRESH_MS,
+  HELD_UP_MS,
+  IDLE_PROBE_MS,
+  MAX_HEDGE_MS,
+  MIN_HEDGE_MS,
+  PEER_TIMEOUT_MS,
+  PROBE_MS,
+  STORING_MS,
+} from "../../messages/timeouts.ts";
+
+/** An answer is late if it takes this many times as long as usual. */
+const TIMEOUT_PER_LATENCY = 4;
+const MAX_PAUSES = 16;
+
+/** All times are those of the monotonic clock. */
+class PeerEntry {
+  /** Whether the gossiper believes the node to be down. */
+  isDown = false;
+  isLost = false;
+  suitability = SUITABLE;
+  /** Whether a request has needed the node since its last probe. */
+  isInUse = false;
+  heardAt = -Infinity;
+  /** When a part of a large message last got through. */
+  busyAt = -Infinity;
+  /** When the connection last broke or refused a probe; null if the node has answered since. */
+  brokenAt: number | null = null;
+  probedAt = -Infinity;
+  /** When the first probe since the node's last answer was sent; null if none was. */
+  owesSince: number | null = null;
+  readonly latency = new Latency();
+}
+
+const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
+
+/** The table outlives a restart of the coordinator. The methods of {@link PeerView} change nothing. */
+export class PeerTable implements PeerView {
+  readonly #entries = new Map<NodeId, PeerEntry>();
+  /** A late answer may give a former member an entry again. */
+  #members: ReadonlySet<NodeId> = new Set();
+  #beatDueAt = Infinity;
+  /** The latest pauses of this process, oldest first. No peer is to blame for its silence during them. */
+  readonly #pauses: { readonly from: number; readonly to: number }[] = [];
+
+  constructor(readonly self: NodeId, readonly clock: Pick<Clock, "now">) {}
+
+  // --- questions ---------------------------------------------------------------------------------------------
+
+  rank(nodes: readonly NodeId[]): readonly NodeId[] {
+    // An insertion sort, because "clearly slower" is no total order. Usually nothing moves, and nothing is copied.
+    let ranked = nodes;
+    for (let next = 1; next < nodes.length; next++) {
+      const node = nodes[next]!;
+      const costMs = this.#costMs(node);
+      for (let at = next; at > 0 && isSlower(this.#costMs(ranked[at - 1]!), costMs); at--) {
+        ranked = ranked.toSpliced(at - 1, 2, node, ranked[at - 1]!);
+      }
+    }
+    return ranked;
+  }
+
+  /** How long an answer of a node will probably take. */
+  #costMs(node: NodeId): number {
+    if (node === this.self) return -Infinity;
+    const { isDown, isLost, brokenAt, suitability, latency, owesSince } = this.#find(node);
+    if (isDown || isLost || brokenAt !== null) return Infinity;
+    const silentMs = owesSince === null ? 0 : this.silentMs(node, owesSince);
+    return Math.max(latency.averageMs, silentMs, suitability.handicap === undefined ? 0 : PEER_TIMEOUT_MS);
+  }
+
+  answers(node: NodeId): boolean {
+    const { owesSince } = this.#find(node);
+    return !this.isAway(node) && (owesSince === null || this.silentMs(node, owesSince) < PEER_TIMEOUT_MS);
+  }
+
+  latencyMs(node: NodeId): number {
+    return this.#find(node).latency.averageMs;
+  }
+
+  /** The shortest recent round trip to a node. Load hardly changes it, so it tells how far away the node is. */
+  distanceMs(node: NodeId): number {
+    return this.#find(node).latency.minMs;
+  }
+
+  hedgeMs(node: NodeId): number {
+    return Math.min(MAX_HEDGE_MS, Math.max(MIN_HEDGE_MS, TIMEOUT_PER_LATENCY * this.latencyMs(node)));
+  }
+
+  /** How long to wait for these nodes before a request is sent again: a multiple of the fastest one's latency. */
+  resendMs(nodes: readonly NodeId[]): number {
+    const latenciesMs = nodes.filter((node) => node !== this.self).map((node) => this.latencyMs(node));
+    if (latenciesMs.length === 0) return 0;
+    return Math.min(PEER_TIMEOUT_MS / 2, TIMEOUT_PER_LATENCY * Math.min(...latenciesMs));
+  }
+
+  readonly suitabilityOf = (node: NodeId): Suitability => this.#find(node).suitability;
+
+  isDown(node: NodeId): boolean {
+    return this.#find(node).isDown;
+  }
+
+  /** Whether a request has found the node silent, and the node has not answered since. */
+  wasLost(node: NodeId): boolean {
+    return this.#find(node).isLost;
+  }
+
+  /** Whether a node is down or lost. */
+  readonly isAway = (node: NodeId): boolean => {
+    const { isDown, isLost } = this.#find(node);
+    return isDown || isLost;
+  };
+
+  /**
+   * Decides whether a node is lost: it has answered nothing for `timeoutMs` since it was asked. A request with a large
+   * value has a much longer timeout. It does not rely on the verdict of other requests, because large values can keep a
+   * node from answering for a second.
+   */
+  isLost(node: NodeId, askedAt: number, timeoutMs: number = PEER_TIMEOUT_MS): boolean {
+    if (node === this.self) return false;
+    const entry = this.#entry(node);
+    if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
+    entry.isInUse = true; // if only this request was lost, the node answers a probe
+    if (this.silentMs(node, Math.max(askedAt, entry.busyAt + STORING_MS)) < timeoutMs) return false;
+    return entry.isLost = true;
+  }
+
+  /** Whether a node has answered since shortly before `sinceMs`, and nothing has spoken against it afterwards. */
+  isFresh(node: NodeId, sinceMs: number): boolean {
+    if (node === this.self) return true;
+    const { isDown, isLost, heardAt, brokenAt } = this.#find(node);
+    return !isDown && !isLost && brokenAt === null && heardAt >= sinceMs - FRESH_MS;
+  }
+
+  /** Whether a node that was probed at `probedAt` can be reached; undefined while that is open. */
+  reaches(node: NodeId, probedAt: number): boolean | undefined {
+    if (this.isFresh(node, probedAt)) return true;
+    const { isDown, brokenAt } = this.#find(node);
+    return isDown || brokenAt !== null && brokenAt >= probedAt || this.isLost(node, probedAt)
+      ? false
+      : undefined;
+  }
+
+  /** How long a node has answered nothing: the time since its last answer, or since `askedAt` if that was later. */
+  silentMs(node: NodeId, askedAt: number): number {
+    const now = this.clock.now();
+    const since = Math.max(askedAt, this.#find(node).heardAt);
+    return this.#isWaking(now) ? 0 : now - since - this.#pausedMs(since);
+  }
+
+  /** After a pause of this process, answers may still be waiting unread, and they may come before the timer. */
+  #isWaking(now: number): boolean {
+    return now - this.#beatDueAt > HELD_UP_MS;
+  }
+
+  #pausedMs(since: number): number {
+    return this.#pauses.reduce((sum, { from, to }) => sum + Math.max(0, to - Math.max(from, since)), 0);
+  }
+
+  /** Why a message to this node could not be sent: the queue to a busy node is full, or there is no connection. */
+  whyUnsent(node: NodeId): "overloaded" | "unavailable" {
+    return this.clock.now() - this.#find(node).busyAt < PEER_TIMEOUT_MS ? "overloaded" : "unavailable";
+  }
+
+  // --- probes ------------------------------------------------------------------------------------------------
+
+  /** Called by a timer of `PROBE_MS`. Returns how many milliseconds the timer is late. */
+  onBeat(): number {
+    const now = this.clock.now();
+    const wasHeldUp = this.#isWaking(now);
+    const lateMs = Math.max(0, now - this.#beatDueAt);
+    if (wasHeldUp && this.#pauses.push({ from: this.#beatDueAt, to: now }) > MAX_PAUSES) this.#pauses.shift();
+    this.#beatDueAt = now + PROBE_MS;
+    return lateMs;
+  }
+
+  /**
+   * The nodes to probe in this beat: those that are in use or silent, and one idle node. A node that is down needs no
+   * probe, because the gossiper reports its return.
+   */
+  toProbe(): NodeId[] {
+    const due: NodeId[] = [];
+    let idle: NodeId | null = null;
+    let idleSince = this.clock.now() - IDLE_PROBE_MS;
+    for (const [node, { isDown, isLost, isInUse, owesSince, brokenAt, probedAt }] of this.#entries) {
+      if (isDown || node === this.self || !this.#members.has(node)) continue;
+      if (isInUse || isLost || owesSince !== null || brokenAt !== null) due.push(node);
+      else if (probedAt <= idleSince) [idle, idleSince] = [node, probedAt];
+    }
+    return idle === null ? due : [...due, idle];
+  }
+
+  /** Whether a recent probe of this node is still on its way. */
+  isBeingProbed(node: NodeId): boolean {
+    const { owesSince, probedAt } = this.#find(node);
+    return owesSince !== null && this.clock.now() < probedAt + PROBE_MS;
+  }
+
+  onProbe(node: NodeId, isSent: boolean): void {
+    const entry = this.#entry(node);
+    const now = this.clock.now();
+    entry.isInUse = false;
+    entry.owesSince ??= now;
+    if (isSent) entry.probedAt = now;
+    else if (this.whyUnsent(node) === "unavailable") entry.brokenAt = now;
+  }
+
+  /** Called when a node has answered the probe that was sent at `sentAt`. */
+  onProbed(node: NodeId, sentAt: number): void {
+    this.onHeard(node);
+    const { latency, heardAt: at } = this.#entry(node);
+    if (node === this.self || sentAt > at || this.#isWaking(at) || this.#pausedMs(sentAt) > 1) return;
+    latency.add(sentAt, at);
+  }
+
+  // --- other events ------------------------------------------------------------------------------------------
+
+  /** Forgets everything about the nodes that are not among `members`. */
+  setMembers(members: readonly NodeId[]): void {
+    const kept = this.#members = new Set(members).add(this.self);
+    for (const node of this.#entries.keys()) if (!kept.has(node)) this.#entries.delete(node);
+    for (const node of members) this.#entry(node);
+  }
+
+  onRequest(node: NodeId): void {
+    this.#entry(node).isInUse = true;
+  }
+
+  onHeard(node: NodeId): void {
+    const entry = this.#entry(node);
+    entry.heardAt = this.clock.now();
+    entry.isLost = false;
+    entry.brokenAt = entry.owesSince = null;
+  }
+
+  /** Called when a node has sent a part of a large message, or has confirmed a part. */
+  onBusy(node: NodeId): void {
+    this.onHeard(node);
+    this.#entry(node).busyAt = this.clock.now();
+  }
+
+  /** Called when the connection to a node has broken. */
+  onBroken(node: NodeId): void {
+    const entry = this.#entries.get(node);
+    if (entry === undefined) return;
+    entry.brokenAt = this.clock.now();
+    entry.busyAt = entry.probedAt = -Infinity;
+  }
+
+  onLiveness(node: NodeId, liveness: Liveness): void {
+    const entry = this.#entry(node);
+    const isDown = liveness === "down" && node !== this.self;
+    if (entry.isDown && !isDown) [entry.isLost, entry.owesSince] = [false, null];
+    entry.isDown = isDown;
+  }
+
+  onSuitability(node: NodeId, suitability: Suitability): void {
+    this.#entry(node).suitability = suitability;
+  }
+
+  #find(node: NodeId): Readonly<PeerEntry> {
+    return this.#entries.get(node) ?? UNKNOWN;
+  }
+
+  #entry(node: NodeId): PeerEntry {
+    let entry = this.#entries.get(node);
+    if (entry === undefined) this.#entries.set(node, entry = new PeerEntry());
+    return entry;
+  }
+}

@@ -1,0 +1,179 @@
+/**
+ * The replication of one version (Dynamo, sections 4.5 and 4.6). The merged object is sent to all owners of the
+ * key, and W of them must have it on stable storage.
+ *
+ * If an owner seems to be down or does not answer, the next healthy node keeps the object for it as a hint
+ * (`actors/repair/handoff.ts`). A sloppy write can count this stand-in in place of the owner. A strict write also
+ * leaves hints, but never counts them. A term leaves no hints: its leader sends it again to an owner that it needs.
+ *
+ * The sender of a plain write can repeat it, but nobody may repeat an atomic change. So for a change, a replica that is
+ * too busy has not failed: it gets the object again a little later.
+ */
+
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { isTermKey } from "../../dynamo/object/stored_key.ts";
+import type { ReplicaWrite } from "../../messages/key_requests.ts";
+import type { WriteAnswer } from "../../dynamo/quorum/answers.ts";
+import type { KeyCall } from "../../messages/coordinator_protocol.ts";
+import { carryMs, LATE_WRITE_MS, PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import { type Consistency, quorumSize } from "./consistency.ts";
+import type { Messenger } from "./messenger.ts";
+import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
+import { Resend } from "./resend.ts";
+import { type WriteFailure, WriteQuorum } from "../../dynamo/quorum/write_quorum.ts";
+
+/** The object to replicate. */
+export interface ReplicatedVersion extends Pick<ReplicaWrite, "object" | "gcRound"> {
+  /** Whether this node's store has the object already. */
+  readonly isStored: boolean;
+  /** The owner for which this node keeps the object as a hint; null if this node does not stand in for an owner. */
+  readonly standsInFor: NodeId | null;
+}
+
+const UNSENT = { ok: false, code: "unavailable", definite: true } as const;
+const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
+
+export class Replication {
+  readonly preferenceList: PreferenceList;
+  readonly quorum: WriteQuorum;
+  readonly #write: ReplicaWrite;
+  /** Decides when to resend the object to silent nodes. Null until the write has taken `LATE_WRITE_MS`. */
+  #resend: Resend | null = null;
+  /** The nodes that were too busy for an atomic change. No copy is on its way to them, so its size adds no delay. */
+  #busy: { readonly nodes: Set<NodeId>; readonly resend: Resend } | null = null;
+  readonly #sentAt: number;
+  /** True until a node is unreachable, late or refuses. Until then, `outcome` assumes that W nodes will acknowledge. */
+  #isHopeful: boolean;
+
+  constructor(
+    readonly messenger: Messenger,
+    readonly call: KeyCall,
+    correlationId: number,
+    consistency: Consistency,
+    { object, gcRound, isStored, standsInFor }: ReplicatedVersion,
+  ) {
+    const { peers } = messenger;
+    const { key, span } = call;
+    const sloppy = consistency.kind === "sloppy";
+    const isAtomic = consistency.kind === "majority";
+    this.preferenceList = messenger.preferenceListOf(key);
+    const { partition, epoch, replicas, others, recipients } = this.preferenceList;
+    const write = { key, object, gcRound, correlationId, partition, epoch, from: peers.self, isAtomic };
+    this.#write = span === undefined ? write : { ...write, trace: span.trace };
+    const quorum = { needed: quorumSize(consistency, replicas), replicas, sloppy };
+    this.quorum = new WriteQuorum(
+      others.length === 0
+        ? quorum
+        : { ...quorum, others: { needed: quorumSize(consistency, others), replicas: others } },
+    );
+    if (standsInFor !== null) this.quorum.standIn(peers.self, standsInFor);
+    this.#sentAt = messenger.now();
+    this.#isHopeful = !recipients.some(peers.isAway);
+    for (const replica of recipients) {
+      if (!this.#isHopeful && this.#isAway(replica)) this.quorum.doubt(replica);
+      if (isStored && replica === peers.self || messenger.write(replica, this.#write)) continue;
+      this.#isHopeful = false;
+      this.quorum.doubt(replica);
+      this.#record(replica, { ...UNSENT, code: peers.whyUnsent(replica) });
+    }
+    this.#findStandIns();
+  }
+
+  /** `enough` if W nodes have the object; a failure if fewer than W can still store it; otherwise null. */
+  outcome(): "enough" | WriteFailure | null {
+    if (this.quorum.enough()) return "enough";
+    if (this.#isHopeful) return null;
+    const isLost = (node: NodeId) => this.#isLost(node);
+    return this.quorum.impossible(isLost) ? this.quorum.failure(isLost) : null;
+  }
+
+  onAnswer(node: NodeId, answer: WriteAnswer): void {
+    this.call.span?.note("answers", `${this.messenger.nameOf(node)} ${answer.ok ? "ok" : answer.code}`);
+    this.#add(node, answer);
+  }
+
+  #record(node: NodeId, answer: WriteAnswer): void {
+    if (answer.ok || answer.code !== "overloaded" || !this.#write.isAtomic) {
+      return this.quorum.add(node, answer);
+    }
+    this.#busy ??= { nodes: new Set(), resend: new Resend(this.messenger.now()) };
+    this.#busy.nodes.add(node);
+  }
+
+  #add(node: NodeId, answer: WriteAnswer): void {
+    this.#record(node, answer);
+    if (answer.ok) return;
+    this.#isHopeful = false;
+    if (answer.code === "unavailable" || answer.code === "unreadable") this.quorum.doubt(node);
+    this.#findStandIns();
+  }
+
+  /**
+   * Called when the connection to `node` is lost; that node may still have stored the object. If `node` is this node,
+   * its store has lost data, and its earlier acknowledgement of this write no longer counts.
+   */
+  onPeerLost(node: NodeId): void {
+    if (node === this.messenger.peers.self) this.quorum.forget(node);
+    this.#add(node, LOST);
+  }
+
+  /** Called periodically. If acknowledgements are late, resends the object to the nodes that have not answered. */
+  onTick(nowMs: number): void {
+    if (nowMs < this.#sentAt + LATE_WRITE_MS) return;
+    this.#isHopeful = false;
+    const busy = this.#busy;
+    for (const replica of busy?.resend.isDue(nowMs) ? this.quorum.silent() : []) {
+      if (busy!.nodes.has(replica) && this.messenger.write(replica, this.#write)) busy!.nodes.delete(replica);
+    }
+    const { length } = this.#write.object;
+    this.#resend ??= new Resend(
+      this.#sentAt,
+      length,
+      this.messenger.peers.resendMs(this.preferenceList.recipients),
+    );
+    if (!this.#resend.isDue(nowMs)) return;
+    for (const replica of this.quorum.silent()) {
+      this.quorum.doubt(replica);
+      this.call.span?.note("sent_again", this.messenger.nameOf(replica));
+      this.messenger.write(replica, this.#write);
+    }
+    for (const [standIn, replica] of this.quorum.silentStandIns()) {
+      this.messenger.keepHint(standIn, replica, this.#write);
+    }
+    this.#findStandIns(true);
+  }
+
+  /** Whether a node has not answered for so long that this write no longer waits for it. */
+  #isLost(node: NodeId): boolean {
+    const timeoutMs = PEER_TIMEOUT_MS + carryMs(this.#write.object.length);
+    return this.messenger.peers.isLost(node, this.#sentAt, timeoutMs) && !this.call.patient;
+  }
+
+  /** Whether a node is down, or has stopped answering although the gossiper has not noticed that yet. */
+  #isAway(node: NodeId): boolean {
+    return this.messenger.peers.isDown(node) || this.messenger.peers.wasLost(node) && this.#isLost(node);
+  }
+
+  /**
+   * Sends the object to a stand-in for each replica that is probably down and has no stand-in yet. With `impatient`, a
+   * replica gets another stand-in if its first one has not answered.
+   */
+  #findStandIns(impatient = false): void {
+    const { messenger } = this;
+    for (const replica of this.quorum.wanting(impatient)) {
+      if (isTermKey(this.#write.key)) return;
+      while (true) {
+        const standIn = this.preferenceList.nextStandIn(
+          (id) => this.#isAway(id),
+          replica,
+          this.quorum.standIns(),
+        );
+        if (standIn === undefined) return;
+        this.quorum.standIn(standIn, replica);
+        this.call.span?.note("stand_ins", `${messenger.nameOf(standIn)} for ${messenger.nameOf(replica)}`);
+        if (messenger.keepHint(standIn, replica, this.#write)) break;
+        this.quorum.add(standIn, UNSENT);
+      }
+    }
+  }
+}

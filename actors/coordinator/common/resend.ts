@@ -1,0 +1,61 @@
+/**
+ * Decides when to ask a silent replica again.
+ *
+ * An answer may be lost with its connection. Sending a request twice does no harm. The delay doubles each time, so
+ * that replicas that are slow because of their load do not get more and more requests. The delay is longer for large
+ * messages: on a slow link, a second copy would only queue behind the first.
+ */
+
+import { backoffMs } from "../../../storage/util/backoff.ts";
+import { carryMs, PEER_TIMEOUT_MS, RESEND_MS } from "../../messages/timeouts.ts";
+
+const RESEND_BACKOFF = { minMs: RESEND_MS, maxMs: Infinity };
+
+/**
+ * Chooses the leases of one sender's atomic changes. If a node dies, callers wait for the end of their leases, so a
+ * lease is short. But on a slow network each change would then spend its time on an attempt that comes too late. So
+ * after one such attempt, leases end at their deadlines, until a change succeeds quickly again.
+ */
+export class ChangeLeases {
+  #isSlow = false;
+
+  /** The length of the next lease for a change of this size, in milliseconds. Infinity: until its deadline. */
+  leaseMs(sizeBytes: number): number {
+    return this.#isSlow ? Infinity : PEER_TIMEOUT_MS + carryMs(sizeBytes);
+  }
+
+  onLate(): void {
+    this.#isSlow = true;
+  }
+
+  onSuccess(tookMs: number): void {
+    if (tookMs < PEER_TIMEOUT_MS / 2) this.#isSlow = false;
+  }
+}
+
+/** The retry schedule of one request. Callers pass the current time, in monotonic milliseconds. */
+export class Resend {
+  #repeats = 0;
+  #at: number;
+  #sizeBytes = 0;
+
+  /** `nowMs` is the time when the request was first sent. `timeoutMs` is the minimum delay before the first retry. */
+  constructor(nowMs: number, sizeBytes = 0, timeoutMs = 0) {
+    this.#at = nowMs + Math.max(RESEND_BACKOFF.minMs, timeoutMs);
+    this.expect(sizeBytes);
+  }
+
+  /** Delays the next retry by the time that it takes to transfer an answer of `sizeBytes` over a slow network. */
+  expect(sizeBytes: number): void {
+    const more = Math.max(0, sizeBytes - this.#sizeBytes);
+    this.#sizeBytes += more;
+    this.#at += carryMs(more);
+  }
+
+  /** Whether to repeat the request now. If so, sets the time of the next repetition. */
+  isDue(nowMs: number): boolean {
+    if (nowMs < this.#at) return false;
+    this.#at = nowMs + backoffMs(RESEND_BACKOFF, ++this.#repeats) + carryMs(this.#sizeBytes);
+    return true;
+  }
+}

@@ -1,0 +1,223 @@
+/**
+ * One attempt to create the version of a plain write and to replicate it (Dynamo, section 4.5): at this node, or at
+ * another one, which then makes its own {@link LocalAttempt}.
+ */
+
+import { decodeObject } from "../../dynamo/object/codec.ts";
+import { encodeContext } from "../../dynamo/object/context.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import type { Failure, FailureCode } from "../../dynamo/quorum/failure.ts";
+import { expiry } from "../../dynamo/quorum/write_quorum.ts";
+import type { PutOutcome } from "../../messages/coordinator_protocol.ts";
+import type { VersionAnswer } from "../../messages/store_protocol.ts";
+import { ATTEMPT_MS, carryMs, PEER_TIMEOUT_MS, SILENT_ATTEMPT_MS } from "../../messages/timeouts.ts";
+import type { Operation, OperationReply } from "../common/operation.ts";
+import { chooseCreator, type PlainWrite } from "./plain_write.ts";
+import { Replication } from "../common/replication.ts";
+
+/**
+ * An outcome ends the write. Null: another node should try. `late`: the lease of the attempt had ended. `behind`: this
+ * node lacks versions that the client has seen.
+ */
+export type AttemptResult = PutOutcome | null | "late" | "behind";
+type Progress = AttemptResult | undefined;
+
+/** After these failures, no other node is tried: it would fail in the same way, or no time is left. */
+const FINAL = ["bad-context", "too-many-siblings", "too-large", "bad-request", "timeout"];
+
+/** The lease that a node gives to an attempt, in milliseconds. It doubles each time that an attempt was `late`. */
+export function leaseMs(valueBytes: number, late: number): number {
+  return ATTEMPT_MS * 2 ** late + carryMs(valueBytes);
+}
+
+/** Gives an attempt its number and its lease, and decides how long its creator may take. */
+abstract class CreationAttempt implements Operation<AttemptResult> {
+  /** Whether this node has given up waiting for the creator, which may have created the version anyway. */
+  #isAbandoned = false;
+  #askedAt = 0;
+
+  constructor(readonly write: PlainWrite, readonly creator: NodeId) {}
+
+  get deadline(): number {
+    return this.write.request.deadline;
+  }
+
+  /** Returns false if the request was certainly not sent. */
+  protected abstract send(correlationId: number, attempt: number, createBy: number): boolean;
+
+  start(correlationId: number): Progress {
+    const { write, write: { attempts, isBlind } } = this;
+    this.#askedAt = write.messenger.now();
+    const createBy = isBlind && !write.request.forwarded
+      ? Math.min(write.createBy, this.#askedAt + leaseMs(write.valueBytes, write.lateAttempts))
+      : write.createBy;
+    if (this.send(correlationId, attempts.begin(isBlind ? createBy : -Infinity), createBy)) return undefined;
+    attempts.end(true);
+    return null;
+  }
+
+  onPeerLost(node: NodeId): Progress {
+    this.#isAbandoned ||= node === this.creator;
+    return this.#afterLease();
+  }
+
+  onTick(nowMs: number): Progress {
+    this.#isAbandoned ||= this.#takesTooLong(nowMs - this.#askedAt);
+    return this.#afterLease();
+  }
+
+  expire(): AttemptResult {
+    return { ok: false, ...expiry(0, this.write.consistency.needed) };
+  }
+
+  protected onFailure(failure: Failure): AttemptResult {
+    this.write.lastFailure = failure;
+    return FINAL.includes(failure.code) ? failure : null;
+  }
+
+  /** The time limit is shorter if another node can be asked next. */
+  #takesTooLong(triedMs: number): boolean {
+    const { messenger, messenger: { peers }, request, valueBytes } = this.write;
+    if (request.forwarded || chooseCreator(this.write) === undefined) {
+      return peers.isLost(this.creator, this.#askedAt, PEER_TIMEOUT_MS + carryMs(valueBytes)) &&
+        !request.patient;
+    }
+    // The node is silent if it has answered no message at all since it was asked to create the version.
+    const isSilent = peers.silentMs(this.creator, this.#askedAt) >= triedMs;
+    if (isSilent) messenger.ensureProbe(this.creator);
+    const timeoutMs = (isSilent ? SILENT_ATTEMPT_MS : ATTEMPT_MS) + peers.distanceMs(this.creator);
+    return triedMs >= timeoutMs + carryMs(valueBytes);
+  }
+
+  #afterLease(): Progress {
+    return this.#isAbandoned && !this.write.attempts.isLeased(this.write.messenger.now()) ? null : undefined;
+  }
+}
+
+/** This node's store creates the version. Then all replicas get the merged object, and W must acknowledge it. */
+export class LocalAttempt extends CreationAttempt {
+  #correlationId: number | null = null;
+  #created!: VersionAnswer & { readonly ok: true };
+  /** Null until the version exists. */
+  #replication: Replication | null = null;
+
+  /** @param isCaughtUp whether to create the version even if the store lacks versions that the client has seen */
+  constructor(write: PlainWrite, readonly isCaughtUp: boolean) {
+    super(write, write.messenger.self);
+  }
+
+  get epoch(): number {
+    return (this.#replication ?? this.write).preferenceList.epoch;
+  }
+
+  /** Under a newer ring, a version that exists is only replicated again. Otherwise the store has refused it. */
+  override start(correlationId: number): Progress {
+    const isFirst = this.#correlationId === null;
+    this.#correlationId = correlationId;
+    if (isFirst) return super.start(correlationId);
+    this.write.followRing();
+    if (this.#replication !== null) return this.#replicate(false);
+    this.write.attempts.end(true);
+    return null;
+  }
+
+  protected send(correlationId: number, attempt: number, createBy: number): boolean {
+    const { write, write: { messenger, context, afterMs }, isCaughtUp: caughtUp } = this;
+    const { partition, epoch, replicas } = write.preferenceList;
+    const { kind, key, value, crc32c, requestId, trace, ttlMs, expiresMs, contentType } = write.request;
+    write.standsInFor = replicas.includes(this.creator)
+      ? null
+      : replicas.find(messenger.peers.isAway) ?? replicas[0]!;
+    // The fields are copied one by one, because a spread is much slower.
+    // deno-fmt-ignore
+    return messenger.create({
+      kind, key, value, crc32c, context, requestId, trace, ttlMs, expiresMs, contentType,
+      afterMs, correlationId, partition, epoch, attempt, createBy, caughtUp,
+    }, write.standsInFor);
+  }
+
+  onReply(from: NodeId, reply: OperationReply): Progress {
+    if (reply.kind === "created") return this.#onCreated(reply.answer);
+    if (reply.kind !== "write" || this.#replication === null) return undefined;
+    this.#replication.onAnswer(from, reply.answer);
+    return this.#conclude(this.#replication);
+  }
+
+  override onPeerLost(node: NodeId): Progress {
+    if (this.#replication === null) return super.onPeerLost(node);
+    this.#replication.onPeerLost(node);
+    return this.#conclude(this.#replication);
+  }
+
+  override onTick(nowMs: number): Progress {
+    if (this.#replication === null) return super.onTick(nowMs);
+    this.#replication.onTick(nowMs);
+    return this.#conclude(this.#replication);
+  }
+
+  override expire(): AttemptResult {
+    return { ok: false, ...expiry(this.#replication?.quorum.answered ?? 0, this.write.consistency.needed) };
+  }
+
+  #onCreated(answer: VersionAnswer): Progress {
+    this.write.attempts.end(!answer.ok && answer.definite);
+    if (answer.ok) {
+      this.write.hasVersion = true;
+      this.#created = answer;
+      return this.#replicate(true);
+    }
+    const { code, message, definite } = answer;
+    if (code === "behind" || code === "late") return code;
+    // Clients do not know all failure codes of the replica store.
+    const isKnown = FINAL.includes(code) || code === "ring-changing" || code === "overloaded";
+    const shown = isKnown ? code as FailureCode : code === "superseded" ? "timeout" : "unavailable";
+    return this.onFailure({ ok: false, code: shown, message, definite });
+  }
+
+  /** `isStored` is true if this node's store has the object, and will acknowledge it under the present id. */
+  #replicate(isStored: boolean): Progress {
+    const { messenger, consistency, request, standsInFor } = this.write;
+    const { object, gcRound } = this.#created;
+    request.span?.set({ siblings: decodeObject(object).siblings.length });
+    const version = { object, gcRound, isStored, standsInFor: isStored ? standsInFor : null };
+    this.#replication = new Replication(messenger, request, this.#correlationId!, consistency, version);
+    return this.#conclude(this.#replication);
+  }
+
+  #conclude(replication: Replication): Progress {
+    const outcome = replication.outcome();
+    if (outcome === null) return undefined;
+    if (outcome !== "enough") return { ok: false, ...outcome };
+    const { messenger, request: { key } } = this.write;
+    const context = encodeContext(this.#created.seen, key, replication.preferenceList.ring.clusterId);
+    if (!replication.quorum.isSloppy) return { ok: true, context };
+    messenger.counts.sloppyPuts++;
+    return { ok: true, context, sloppy: true };
+  }
+}
+
+/** Forwards the write to the coordinator of another node. */
+export class RemoteAttempt extends CreationAttempt {
+  protected send(correlationId: number, attempt: number, createBy: number): boolean {
+    const { messenger, request, consistency, context, afterMs, preferenceList, isBlind } = this.write;
+    return messenger.forward(this.creator, {
+      ...request,
+      context,
+      afterMs,
+      w: consistency.needed,
+      sloppy: consistency.kind === "sloppy",
+      forwarded: true,
+      asStandIn: !preferenceList.replicas.includes(this.creator),
+      attempt,
+      createBy: isBlind ? createBy : undefined,
+      origin: messenger.context.self.address,
+      correlationId,
+    });
+  }
+
+  onReply(from: NodeId, { kind, answer }: OperationReply): Progress {
+    if (kind !== "outcome" || from !== this.creator) return undefined;
+    this.write.attempts.end(!answer.ok && answer.definite);
+    return answer.ok ? answer : answer.isLate ? "late" : this.onFailure(answer);
+  }
+}

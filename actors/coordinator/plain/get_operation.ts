@@ -1,0 +1,151 @@
+/**
+ * A client's read while it is under way. The client gets its answer once R replicas have answered. The read then waits
+ * a little longer for the other replicas, and repairs replicas that are stale (Dynamo, sections 4.5 to 4.7).
+ */
+
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { canExpire, seenByReader, shownValues } from "../../dynamo/object/conflicts.ts";
+import { encodeContext } from "../../dynamo/object/context.ts";
+import { NO_REPLY } from "../../messages/key_requests.ts";
+import { LINGER_MS } from "../../messages/timeouts.ts";
+import type { Consistency } from "../common/consistency.ts";
+import type { Messenger } from "../common/messenger.ts";
+import type { Operation, OperationReply, Operations } from "../common/operation.ts";
+import type { CoordinatorOptions } from "../common/options.ts";
+import { KeyRead } from "../common/key_read.ts";
+import { definitely, type GetCall, type GetOutcome } from "../../messages/coordinator_protocol.ts";
+import { countsForRead, isFinal, needsTombstone } from "../../dynamo/atomic/reading.ts";
+import { laterTerm } from "../../dynamo/atomic/term.ts";
+import { NO_TERM } from "../../dynamo/object/winner.ts";
+import { summarizeRead, uncounted } from "../atomic/leader_operations.ts";
+
+const NO_CONTEXT = new Uint8Array(0);
+const NOTHING: GetOutcome = { ok: true, values: [], context: NO_CONTEXT };
+
+/** `not-final`: the read is linearizable, and only the leader of the key can answer it. */
+type GetResult = GetOutcome | "not-final";
+
+export class GetOperation implements Operation<GetResult> {
+  #read!: KeyRead;
+  #correlationId: number | null = null;
+  /** For a linearizable read: the highest term that a replica has named. */
+  #term = NO_TERM;
+
+  constructor(
+    readonly messenger: Messenger,
+    readonly call: GetCall,
+    readonly consistency: Consistency,
+    readonly options: Pick<CoordinatorOptions, "budget" | "conflicts" | "wallMs">,
+  ) {}
+
+  get deadline(): number {
+    return this.call.deadline;
+  }
+
+  get epoch(): number {
+    return this.#read.preferenceList.epoch;
+  }
+
+  start(correlationId: number) {
+    if (this.#correlationId !== null) this.call.span?.note("restarts", `ring ${this.messenger.ring.epoch}`);
+    this.#correlationId = correlationId;
+    this.#read = new KeyRead(this.messenger, this.call, correlationId, this.consistency);
+    return this.#conclude();
+  }
+
+  onReply(replica: NodeId, reply: OperationReply) {
+    this.#add(replica, reply);
+    return this.#conclude();
+  }
+
+  #add(replica: NodeId, { kind, answer }: OperationReply): void {
+    if (kind !== "read") return;
+    const counts = this.consistency.kind !== "majority" || countsForRead(answer, null);
+    if (counts && answer.ok && answer.term !== undefined) this.#term = laterTerm(this.#term, answer.term);
+    this.#read.onAnswer(replica, counts ? answer : uncounted(answer));
+  }
+
+  onPeerLost(replica: NodeId) {
+    this.#read.onPeerLost(replica);
+    return this.#conclude();
+  }
+
+  onTick(nowMs: number) {
+    this.#read.onTick(nowMs);
+    return this.#conclude();
+  }
+
+  expire(): GetResult {
+    const { quorum: { answered }, needed } = this.#read;
+    return {
+      ...definitely("timeout", `${answered} of ${needed} needed replicas answered the read in time`),
+      answered,
+      needed,
+    };
+  }
+
+  /** Called after the result. Repairs the stale replicas as soon as all have answered, or `LINGER_MS` has passed. */
+  repairReplicas(operations: Operations): void {
+    const read = this.#read;
+    if (this.#correlationId === null || read.neededBytes > 0) return;
+    if (read.isSettled) return this.repair();
+    const expire = () => (this.repair(), true);
+    const conclude = () => read.isSettled ? expire() : undefined;
+    operations.inherit(this.#correlationId, {
+      deadline: this.messenger.now() + LINGER_MS,
+      start: conclude,
+      onReply: (replica, reply) => (this.#add(replica, reply), conclude()),
+      onPeerLost: (replica) => (read.onPeerLost(replica), conclude()),
+      expire,
+    });
+  }
+
+  /** Sends the merged object to the stale replicas. */
+  repair(): void {
+    const { quorum, quorum: { gcRound }, preferenceList: { partition, epoch } } = this.#read;
+    const { messenger, messenger: { self: from, counts }, call: { key } } = this;
+    for (const { replica, object } of quorum.repairs()) {
+      // Skip the repair if the budget for background work is spent: the next read or anti-entropy will do it.
+      if (this.options.budget.trySpend(object.length)) {
+        counts.readRepairs++;
+        messenger.write(replica, { key, object, gcRound, partition, epoch, correlationId: NO_REPLY, from });
+      } else counts.repairsLeft++;
+    }
+  }
+
+  #conclude(): GetResult | undefined {
+    const read = this.#read;
+    const state = read.state();
+    if (state !== "enough") return state === "open" ? undefined : read.shortage;
+    const object = read.quorum.response();
+    const nowMs = object?.siblings.some(canExpire) ? this.#begunWallMs() : -Infinity;
+    if (this.consistency.kind === "majority" && !this.#isFinal(nowMs)) return "not-final";
+    read.lookForStale();
+    this.call.span?.set({ needed: read.needed, siblings: 0 });
+    if (object === null) return NOTHING;
+    const shown = shownValues(this.options.conflicts, object, () => nowMs);
+    const { values } = shown;
+    this.call.span?.set({ siblings: values.length });
+    const context = this.call.ignoresContext ? NO_CONTEXT : encodeContext(
+      seenByReader(object, shown, read.quorum.isUnanimous),
+      this.call.key,
+      read.preferenceList.ring.clusterId,
+    );
+    return object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context };
+  }
+
+  /** Whether a linearizable read may answer. Without the cluster's time, it cannot tell whether a value has expired. */
+  #isFinal(nowMs: number | null): boolean {
+    const reading = summarizeRead(this.#read, this.#term);
+    return isFinal(reading) && nowMs !== null && !needsTombstone(reading.object, nowMs);
+  }
+
+  /**
+   * The cluster's time when the read began; null if it is unknown. Expiry is judged at this time, because a client may
+   * have extended the time to live since the replicas answered.
+   */
+  #begunWallMs(): number | null {
+    const wallMs = this.options.wallMs();
+    return wallMs === null ? null : wallMs - (this.messenger.now() - this.#read.askedAt);
+  }
+}

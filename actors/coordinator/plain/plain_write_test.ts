@@ -1,0 +1,49 @@
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import type { PutRequest } from "../../messages/coordinator_protocol.ts";
+import { chooseCreator, PlainWrite } from "./plain_write.ts";
+import { operationStage, ringOf } from "../testing/operation_stage.ts";
+
+const IDS = Array.from({ length: 6 }, (_, index) => `0${index}`.repeat(16));
+
+/** The facts behind the choice of a creator. By default, this node is a stand-in, and the second owner is down. */
+interface Case {
+  readonly self?: string;
+  readonly standIns?: readonly string[];
+  readonly tried?: readonly string[];
+  readonly heard?: readonly string[];
+  readonly forwarded?: boolean;
+  readonly asStandIn?: boolean;
+}
+
+function next(
+  { self = IDS[5]!, standIns = IDS.slice(4), tried = [], heard = [], forwarded = false, asStandIn = false }:
+    Case,
+) {
+  const { peers, messenger } = operationStage(self, ringOf(IDS.slice(0, 2), standIns));
+  peers.onLiveness(IDS[1]!, "down");
+  const request = { key: Uint8Array.of(1) as Uint8Array, forwarded, asStandIn } as PutRequest;
+  const write = new PlainWrite(messenger, request, { kind: "sloppy", needed: 1 }, 1, "siblings");
+  return chooseCreator(Object.assign(write, { tried, heard }));
+}
+
+Deno.test("choosing a write's creator: a node that does not own the key is chosen only after every healthy owner has been tried", () => {
+  assertEquals(next({}), IDS[0]);
+  assertEquals(next({ tried: [IDS[0]!] }), IDS[4]);
+  assertEquals(next({ tried: [IDS[0]!], standIns: [] }), IDS[1]);
+  assertEquals(next({ forwarded: true }), undefined);
+  assertEquals(next({ forwarded: true, asStandIn: true }), IDS[5]);
+});
+
+Deno.test("choosing a write's creator: a node that owns the key chooses itself, and no node is tried twice", () => {
+  assertEquals(next({ self: IDS[1]! }), IDS[1]);
+  assertEquals(next({ self: IDS[1]!, tried: [IDS[1]!] }), IDS[0]);
+  const standIn = { forwarded: true, asStandIn: true };
+  assertEquals(next({ ...standIn, tried: [IDS[5]!] }), undefined);
+  assertEquals(next({ ...standIn, standIns: [] }), undefined, "this node is not a stand-in of the key");
+});
+
+Deno.test("choosing a write's creator: a node that has just answered the write's read comes first", () => {
+  assertEquals(next({ heard: [IDS[5]!, IDS[1]!] }), IDS[1], "although it is believed to be down");
+  assertEquals(next({ heard: [IDS[5]!] }), IDS[5], "no owner has answered");
+  assertEquals(next({ heard: [IDS[5]!, IDS[1]!], tried: [IDS[1]!] }), IDS[0]);
+});

@@ -1,0 +1,74 @@
+/**
+ * A client's plain write, from top to bottom (Dynamo, sections 4.4 to 4.6). It has three parts:
+ *
+ *  1. Read the versions (`read_versions.ts`). Only a `set` needs this: it replaces all earlier writes, so its context
+ *     is the merged version vector of R replicas. That covers every write that was acknowledged before, while R + W > N
+ *     and quorums are strict.
+ *  2. Choose the creator (`plain_write.ts`). This is the local node if it owns the key, otherwise the fastest owner. If
+ *     that node does not answer or cannot create the version, the next owner is tried, by the rules of
+ *     `actors/dynamo/quorum/attempts.ts`. If no owner can be reached, the first healthy stand-in creates the version in
+ *     its hint store. Strict writes do not use stand-ins, and neither do writes to a partition that moves.
+ *  3. Create and replicate (`creation.ts`). The creator merges the write into its own copy of the object. The merged
+ *     object goes to all replicas, and W of them must acknowledge it. This is section 4.5 of the paper.
+ */
+
+import { assert } from "../../../storage/util/assert.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import { CLIENT_STEP, NODE_STEP } from "../../dynamo/quorum/attempts.ts";
+import type { Failure } from "../../dynamo/quorum/failure.ts";
+import { definitely, type PutOutcome } from "../../messages/coordinator_protocol.ts";
+import { LocalAttempt, RemoteAttempt } from "./creation.ts";
+import { perform, type Steps } from "../common/operation.ts";
+import { chooseCreator, isCutOff, type PlainWrite } from "./plain_write.ts";
+import { catchUp, countReplicas, readVersions } from "./read_versions.ts";
+
+const NO_OWNER = definitely("unavailable", "no owner of the key can be reached");
+const NOT_OWNER = definitely("unavailable", "this node is not an owner of the key");
+const TOO_LATE = definitely("overloaded", "the write waited too long for its turn; try again");
+const IN_DOUBT: Failure = {
+  ok: false,
+  code: "timeout",
+  message: "the change may have been made, so it is not repeated",
+  definite: false,
+};
+
+export function* put(write: PlainWrite): Steps<PutOutcome> {
+  const { messenger, request } = write;
+  let outcome: PutOutcome | null = null;
+  while (outcome === null) {
+    write.followRing();
+    if (write.needsVersions) {
+      outcome = yield* readVersions(write);
+      continue;
+    }
+    const creator = chooseCreator(write);
+    if (creator === undefined) outcome = write.lastFailure ?? (request.forwarded ? NOT_OWNER : NO_OWNER);
+    else if (creator === messenger.self && isCutOff(write)) outcome = yield* countReplicas(write);
+    else outcome = yield* createAt(write, creator);
+  }
+  if (outcome.ok) return write.isUninformed ? { ...outcome, sloppy: true } : outcome;
+  const definite = outcome.definite && !write.attempts.isInDoubt;
+  assert(!(definite && write.hasVersion), "a write never fails as definite once its version exists");
+  return { ...outcome, definite };
+}
+
+/** Lets one node create the version and replicate it. Returns null if another node should try. */
+function* createAt(write: PlainWrite, creator: NodeId): Steps<PutOutcome | null> {
+  const { messenger, request, attempts } = write;
+  if (write.tried.push(creator) > 1) messenger.counts.failovers++;
+  for (let isCaughtUp = false;;) {
+    // The numbers from the next multiple of `CLIENT_STEP` on belong to the client.
+    if (attempts.isInDoubt && (request.forwarded || attempts.next % CLIENT_STEP < NODE_STEP)) return IN_DOUBT;
+    if (messenger.now() >= write.createBy || request.forwarded && write.lateAttempts > 0) {
+      return request.createBy === undefined ? TOO_LATE : { ...TOO_LATE, isLate: true };
+    }
+    request.span?.note("coordinators", messenger.nameOf(creator));
+    const result = yield* perform(
+      creator === messenger.self ? new LocalAttempt(write, isCaughtUp) : new RemoteAttempt(write, creator),
+    );
+    if (result === "late") write.lateAttempts++;
+    else if (result !== "behind") return result;
+    else if (yield* catchUp(write)) isCaughtUp = true;
+    else return null;
+  }
+}

@@ -1,0 +1,258 @@
+/**
+ * The keys as the commands of one step see them. A step is a command, a `MULTI` or a script (`step.ts`).
+ *
+ * A key begins with the value that was read, and the commands change a working copy of it. The value that was read
+ * never changes. So a step that must be stopped needs no undo: its key space is thrown away.
+ */
+
+import { decodeLatin1, equalBytes } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { murmur3 } from "../../../storage/util/murmur3.ts";
+import { type CollectionOf, COLLECTIONS } from "../../../storage/collections/collections.ts";
+import { Entries, type WorkMeter } from "../../../storage/collections/entries.ts";
+import {
+  COLLECTION_CONTENT_TYPES,
+  type CollectionType,
+  redisTypeOf,
+} from "../../../storage/collections/key_value.ts";
+import { expiryOf, type KeyValue } from "../../../actors/dynamo/object/key_value.ts";
+import { type RedisReply, ReplyError, WRONG_TYPE } from "./reply.ts";
+
+/** Stops a step, so that none of its commands takes effect. Unlike a `ReplyError`, a script cannot catch it. */
+export class StepAborted extends Error {
+  override readonly name = "StepAborted";
+  /** @param code `unavailable` means that this node does not know the time, and that another node may */
+  constructor(readonly code: "too-large" | "bad-request" | "unavailable", message: string) {
+    super(message);
+  }
+}
+
+/** A script of EVAL, with its arguments. */
+export interface ScriptCall {
+  readonly source: Uint8Array;
+  readonly keys: readonly Uint8Array[];
+  readonly parameters: readonly Uint8Array[];
+  /** Whether the script was sent with EVAL_RO, so that it may not write. */
+  readonly isReadOnly: boolean;
+}
+
+/** Runs a script to its end. It passes the script's commands to `runCommand`. @throws {StepAborted} */
+export type ScriptRunner = (script: ScriptCall, space: KeySpace) => RedisReply;
+
+/** Everything that commands know besides their arguments. */
+export interface StepSetting {
+  /** The keys that the step may use, with their values. Null: the key does not exist. */
+  readonly keys: readonly (readonly [name: Uint8Array, value: KeyValue | null])[];
+  /** The cluster's time, in milliseconds since the Unix epoch; null if it is unknown. */
+  readonly nowMs: number | null;
+  /** Decides the choices of commands such as SPOP. From 0 to 2^32 - 1. */
+  readonly seed: number;
+  readonly mayWrite: boolean;
+  /** A lower limit of work than `LIMITS.stepWork`. */
+  readonly maxWork?: number;
+  /** Absent if the step can run no scripts. */
+  readonly runScript?: ScriptRunner | undefined;
+}
+
+export class KeySpace implements WorkMeter {
+  readonly #keys: readonly KeyState[];
+  #byName: ReadonlyMap<string, KeyState> | undefined;
+  #work: number;
+  #draws = 0;
+
+  constructor(readonly setting: StepSetting) {
+    this.#work = LIMITS.stepWork - (setting.maxWork ?? LIMITS.stepWork);
+    this.#keys = setting.keys.map(([name, value]) => new KeyState(this, name, value));
+  }
+
+  /** @throws {StepAborted} if the step may not use this key */
+  key(name: Uint8Array): KeyState {
+    const [first] = this.#keys;
+    if (first !== undefined && equalBytes(first.name, name)) return first;
+    this.spend(16 + name.length + (this.#byName === undefined ? 100 * this.#keys.length : 0));
+    this.#byName ??= new Map(this.#keys.map((key) => [decodeLatin1(key.name), key]));
+    const key = this.#byName.get(decodeLatin1(name));
+    if (key !== undefined) return key;
+    const message = "a script may use only one key, which must be passed in KEYS; nothing was changed";
+    throw new StepAborted("bad-request", message);
+  }
+
+  /** The cluster's time, in milliseconds since the Unix epoch. It stands still during a step. @throws {StepAborted} */
+  get nowMs(): number {
+    if (this.setting.nowMs !== null) return Math.trunc(this.setting.nowMs);
+    throw new StepAborted("unavailable", "this node does not know the cluster's time yet");
+  }
+
+  /** Returns an integer from 0 to `count - 1`. The same seed gives the same integers. */
+  random(count: number): number {
+    DRAW.setUint32(0, this.setting.seed);
+    DRAW.setUint32(4, this.#draws++);
+    return Math.floor(murmur3(DRAW_BYTES) / 0x1_0000_0000 * count);
+  }
+
+  /** How much the step may still {@link spend}. */
+  get workLeft(): number {
+    return LIMITS.stepWork - this.#work;
+  }
+
+  /** A node serves nobody else during a step, so its work has a limit. @throws {StepAborted} */
+  spend(units: number): void {
+    this.#work += units;
+    if (this.#work <= LIMITS.stepWork) return;
+    const message = "the commands need too much work in one step; nothing was changed. Ask for less at once";
+    throw new StepAborted("too-large", message);
+  }
+
+  /** Ends a command. @throws {StepAborted} if a collection has become too large */
+  settle(): void {
+    for (const key of this.#keys) key.settle();
+  }
+}
+
+const DRAW_BYTES = new Uint8Array(8);
+const DRAW = new DataView(DRAW_BYTES.buffer);
+const NO_BYTES = new Uint8Array(0);
+/** Copying so many bytes is one unit of work. */
+const BYTES_PER_UNIT = 32;
+
+export class KeyState {
+  /** Whether a command has written the key, even with the value that it had. */
+  isChanged = false;
+  /** Whether a command has overwritten or deleted the key. That also replaces the siblings which plain writes left. */
+  isOverwritten = false;
+  /** The bytes are out of date while `#opened` has changes. */
+  #held: KeyValue | null;
+  #opened: CollectionOf<CollectionType> | null = null;
+  /** The memory of a string that commands change in place. The string is its beginning, and the rest is zero. */
+  #buffer: Uint8Array | null = null;
+
+  constructor(readonly space: KeySpace, readonly name: Uint8Array, held: KeyValue | null) {
+    this.#held = held;
+  }
+
+  get type(): CollectionType | "string" | "none" {
+    return this.#held === null || this.#opened?.entries.length === 0 ? "none" : redisTypeOf(this.#held);
+  }
+
+  get exists(): boolean {
+    return this.type !== "none";
+  }
+
+  /** When the key expires, in milliseconds since the Unix epoch; undefined if it never does. */
+  get expiresMs(): number | undefined {
+    return this.#held?.expiresMs;
+  }
+
+  /** The size of the value, if the key exists. */
+  get sizeBytes(): number {
+    return this.#opened?.entries.sizeBytes ?? this.#held?.value.length ?? 0;
+  }
+
+  /** Returns the whole value; null if the key does not exist. The bytes of a string are valid until it changes. */
+  value(): KeyValue | null {
+    if (!this.exists) return null;
+    const held = this.#held!;
+    return this.#opened?.entries.isChanged ? { ...held, value: this.#opened.entries.encode() } : held;
+  }
+
+  /** Returns null if the key does not exist. @throws {ReplyError} if the key is a collection */
+  string(): Uint8Array | null {
+    if (!this.exists) return null;
+    if (this.type !== "string") throw new ReplyError(WRONG_TYPE);
+    return this.#held!.value;
+  }
+
+  /**
+   * Returns the key's collection, whose changes change the key. It is empty if the key does not exist.
+   *
+   * @throws {ReplyError} if the key has another type
+   */
+  collection<T extends CollectionType>(type: T): CollectionOf<T> {
+    if (this.exists && this.type !== type) throw new ReplyError(WRONG_TYPE);
+    if (!this.exists) {
+      this.settle();
+      this.#held = { value: NO_BYTES, contentType: COLLECTION_CONTENT_TYPES[type] };
+      this.#opened = new COLLECTIONS[type](Entries.empty(this.space));
+    } else if (this.#opened === null) {
+      const entries = Entries.decode(this.#held!.value, this.space, COLLECTIONS[type].minBytes);
+      if (!entries?.length) {
+        throw new ReplyError(`ERR the key has the content type of a ${type}, but holds none`);
+      }
+      this.#opened = new COLLECTIONS[type](entries);
+    }
+    return this.#opened as CollectionOf<T>;
+  }
+
+  /** Replaces the key, whatever its type. Null deletes it. @throws {ReplyError} if the value is too large */
+  overwrite(value: KeyValue | null): void {
+    if (value !== null) checkStringSize(value.value.length);
+    this.isChanged ||= value !== null || this.exists || this.#opened?.entries.isChanged === true;
+    this.isOverwritten = true;
+    this.#held = value;
+    this.#opened = this.#buffer = null;
+    if (value?.expiresMs !== undefined) this.expire(value.expiresMs);
+  }
+
+  /** Changes a string, and keeps its expiry time. */
+  setString(value: Uint8Array): void {
+    this.#held = { ...this.#attributes(), value };
+    this.#opened = this.#buffer = null;
+    this.isChanged = true;
+  }
+
+  /** Returns the string for changes in place. It is first padded with zeros to `minBytes`. @throws {ReplyError} */
+  mutableString(minBytes: number): Uint8Array {
+    const old = this.string() ?? NO_BYTES;
+    const sizeBytes = Math.max(old.length, minBytes);
+    checkStringSize(sizeBytes);
+    let buffer = this.#buffer;
+    if (buffer === null || buffer.length < sizeBytes) {
+      this.space.spend(sizeBytes / BYTES_PER_UNIT);
+      buffer = new Uint8Array(buffer === null ? sizeBytes : Math.min(2 * sizeBytes, LIMITS.valueBytes));
+      buffer.set(old);
+    }
+    const value = buffer.subarray(0, sizeBytes);
+    this.setString(value);
+    this.#buffer = buffer;
+    return value;
+  }
+
+  /** Sets when an existing key expires. Undefined means never, and a time that has come deletes the key. */
+  expire(expiresMs: number | undefined): void {
+    const { expiresMs: _, ...held } = this.#held!;
+    if (expiresMs === undefined) this.#held = held;
+    else if (expiresMs > this.space.nowMs) this.#held = { ...held, expiresMs };
+    // This is no overwrite: the siblings of plain writes stay, as they would if the time came a moment later.
+    else this.#held = this.#opened = this.#buffer = null;
+    this.isChanged = true;
+  }
+
+  /** Ends a command. A collection without members no longer exists. @throws {StepAborted} if it is too large */
+  settle(): void {
+    if (this.#opened === null) return;
+    const { length, sizeBytes, isChanged } = this.#opened.entries;
+    this.isChanged ||= isChanged;
+    if (length === 0) this.#held = this.#opened = null;
+    else if (sizeBytes > LIMITS.valueBytes) {
+      const limit = `the limit is ${LIMITS.valueBytes} (8 MiB)`;
+      const advice = "nothing was changed. Keep larger data in client.items of denamo's own client";
+      throw new StepAborted(
+        "too-large",
+        `the ${this.type} would have ${sizeBytes} bytes, ${limit}; ${advice}`,
+      );
+    }
+  }
+
+  #attributes(): Omit<KeyValue, "value"> {
+    if (!this.exists) return {};
+    const { contentType } = this.#held!;
+    return { ...expiryOf(this.#held), ...(contentType !== undefined && { contentType }) };
+  }
+}
+
+/** @throws {ReplyError} if a string cannot have this size */
+export function checkStringSize(sizeBytes: number): void {
+  if (sizeBytes <= LIMITS.valueBytes) return;
+  const sizes = `the value would have ${sizeBytes} bytes, the limit is ${LIMITS.valueBytes}`;
+  throw new ReplyError(`ERR string exceeds maximum allowed size: ${sizes}`);
+}

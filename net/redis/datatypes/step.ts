@@ -1,0 +1,147 @@
+/**
+ * Redis's commands as pure functions: a key is one value, and a step turns it into a new value and replies.
+ *
+ * The problem: six clients add the same member to a set, and exactly one must be told that it is new. Another client
+ * gives the set a time to live at the same moment, and that must hold for all members.
+ *
+ * The naive attempt: store each member as an object of its own, so that a change writes little. But then nothing holds
+ * the key together. Its type, its size and its time to live are spread over objects that change one by one.
+ *
+ * The idea: store the collection as one value, as Aerospike stores a record and DynamoDB an item. Each command is then
+ * a function of that value. A step is one command, or all commands of a `MULTI` or a script. A step that may write runs
+ * at the key's leader, as one atomic change (`actors/dynamo/atomic/leader.ts`). A step that only reads runs at the
+ * Redis port, on the result of a linearizable read. Both use the same functions, and no function knows of replicas.
+ *
+ * The price: a write stores the whole value, so a collection has at most 8 MiB. And a node serves nobody else during
+ * a step. So its commands, scripts and replies all pay at one meter, the key space, which stops the step at
+ * `LIMITS.stepWork`. `tests/budgets/counted_work_test.ts` finds a command that forgets to pay.
+ */
+
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { type Arguments, word, wrongArity } from "./arguments.ts";
+import { BIT_COMMANDS } from "./bit_commands.ts";
+import { type DataCommand, type DataCommands, fitsArity } from "./command.ts";
+import type { WorkMeter } from "../../../storage/collections/entries.ts";
+import { EXPIRY_COMMANDS } from "./expiry_commands.ts";
+import { GENERIC_COMMANDS } from "./generic_commands.ts";
+import { GEO_COMMANDS } from "./geo_commands.ts";
+import { HASH_COMMANDS } from "./hash_commands.ts";
+import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
+import { type KeySpace, StepAborted } from "./key_space.ts";
+import { LIST_COMMANDS } from "./list_commands.ts";
+import { type Double, type RedisReply, ReplyError, ReplyWriter } from "./reply.ts";
+import { SCRIPT_COMMANDS } from "./script_commands.ts";
+import { SET_COMMANDS } from "./set_commands.ts";
+import { SORT_COMMANDS } from "./sort_commands.ts";
+import { SORTED_SET_COMMANDS } from "./sorted_set_commands.ts";
+import { SORTED_SET_OPERATIONS } from "./sorted_set_operations.ts";
+import { STRING_COMMANDS } from "./string_commands.ts";
+import { LCS } from "./subsequence.ts";
+
+/** The commands, in the groups of Redis's documentation. */
+export const DATA_GROUPS = {
+  string: { ...STRING_COMMANDS, lcs: LCS },
+  bitmap: BIT_COMMANDS,
+  hyperloglog: HYPERLOGLOG_COMMANDS,
+  hash: HASH_COMMANDS,
+  set: SET_COMMANDS,
+  "sorted-set": { ...SORTED_SET_COMMANDS, ...SORTED_SET_OPERATIONS },
+  list: LIST_COMMANDS,
+  geo: GEO_COMMANDS,
+  generic: { ...GENERIC_COMMANDS, ...EXPIRY_COMMANDS, ...SORT_COMMANDS },
+  scripting: SCRIPT_COMMANDS,
+} as const satisfies Record<string, DataCommands>;
+
+/** The work of a command besides its arguments and the members that it looks at. */
+const COMMAND_UNITS = 64;
+/** The work of decoding an argument, and of reading it as a keyword or a number. */
+const ARGUMENT_UNITS = 16;
+/** An error records the stack. */
+const ERROR_UNITS = 600;
+
+const COMMANDS = new Map(Object.values(DATA_GROUPS).flatMap((group) => Object.entries(group)));
+
+/** Returns the command whose name is the first of `words`; undefined if there is none. */
+export function findDataCommand(words: Arguments): DataCommand | undefined {
+  return COMMANDS.get(word(words[0]));
+}
+
+/**
+ * Runs one command, whose name is the first of `words`. An error of the command is a reply, too.
+ *
+ * @throws {StepAborted} if the whole step must not take effect
+ */
+export function runCommand(space: KeySpace, words: Arguments): RedisReply {
+  const command = findDataCommand(words);
+  if (command === undefined) return new ReplyError(`ERR unknown command '${word(words[0])}'`);
+  if (!fitsArity(command, words)) return wrongArity(word(words[0]));
+  if (command.isWrite && !space.setting.mayWrite) {
+    return new ReplyError("NOPERM this user may not write this key");
+  }
+  space.spend(words.reduce((units, { length }) => units + ARGUMENT_UNITS + length / 32, COMMAND_UNITS));
+  let reply: RedisReply;
+  try {
+    reply = command.run(space, words.slice(1));
+  } catch (error) {
+    if (!(error instanceof ReplyError)) throw error;
+    reply = error;
+  }
+  space.settle();
+  return reply;
+}
+
+/**
+ * Runs commands one after the other. Returns the reply to each, in this version of the Redis protocol.
+ *
+ * @throws {StepAborted} if none of the commands may take effect
+ */
+export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 2 | 3): Uint8Array[] {
+  const writer = new StepWriter(space);
+  writer.protocol = protocol;
+  // Each reply is written at once, because the next command may change the bytes that it shows.
+  const ends = calls.map((words) => {
+    writer.write(runCommand(space, words));
+    return writer.length;
+  });
+  const { result } = writer;
+  return ends.map((end, index) => result.subarray(ends[index - 1] ?? 0, end));
+}
+
+/** Pays for the replies of a step, and stops the step before they become too large. */
+export class StepWriter extends ReplyWriter {
+  constructor(readonly meter: WorkMeter) {
+    super();
+  }
+
+  override write(reply: RedisReply): void {
+    this.meter.spend(reply instanceof ReplyError ? ERROR_UNITS + reply.message.length : 6);
+    super.write(reply);
+  }
+
+  override part(bytes: Uint8Array, from: number, to: number): void {
+    this.meter.spend(2);
+    super.part(bytes, from, to);
+  }
+
+  override double(reply: Double, isBulk?: boolean): void {
+    this.meter.spend(Number.isSafeInteger(reply.value) ? 6 : 11);
+    super.double(reply, isBulk);
+  }
+
+  protected override grow(sizeBytes: number): void {
+    const neededBytes = this.length + sizeBytes;
+    if (neededBytes > LIMITS.stepBytes) {
+      const message =
+        `the reply has more than ${LIMITS.stepBytes} bytes; nothing was changed. Ask for less at once`;
+      throw new StepAborted("too-large", message);
+    }
+    // The end of a line follows a large value, and must not double the buffer.
+    const targetBytes = Math.min(Math.max(neededBytes + 2, 2 * this.target.length), LIMITS.stepBytes);
+    this.meter.spend(targetBytes / 48);
+    const { result } = this;
+    this.target = new Uint8Array(targetBytes);
+    this.target.set(result);
+  }
+}
+
+export { decodeCalls, encodeCalls } from "../../../actors/messages/executor.ts";

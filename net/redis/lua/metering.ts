@@ -1,0 +1,123 @@
+/**
+ * Rewrites a WebAssembly binary so that it stops after a given amount of work.
+ *
+ * The problem: a node serves nobody else while a script runs, so every script must end soon.
+ *
+ * The naive attempt: Lua's hook, which is called after so many instructions of Lua. But one instruction can call C code
+ * that runs for years, such as `string.find` with a bad pattern. And `pcall` catches the error that the hook raises.
+ *
+ * The idea: count one level lower. WebAssembly can repeat code only by a loop or a call. So each loop and each function
+ * of the interpreter first takes one unit from the global `fuel`, and traps if none is left. Lua cannot catch a trap.
+ * The count does not depend on the machine, so a simulated run repeats exactly.
+ *
+ * The format of the binary: https://webassembly.github.io/spec/core/binary/
+ */
+
+import { ByteWriter } from "../../../storage/util/byte_writer.ts";
+import { concatBytes, encodeUtf8 } from "../../../storage/util/bytes.ts";
+
+const HEADER_BYTES = 8;
+const SECTION = { memory: 5, global: 6, export: 7, code: 10 };
+const LOOP = 0x03, BRANCH_TABLE = 0x0e, MEMORY_SIZE = 0x3f, INT32 = 0x41, FLOAT32 = 0x43, FLOAT64 = 0x44;
+/** A mutable 32-bit integer that begins at 0. */
+const FUEL_GLOBAL = [0x7f, 1, 0x41, 0, 0x0b];
+
+/**
+ * Returns a binary that exports the global `fuel`, and whose memory has `pages` pages of 64 KiB. The given binary
+ * must import no globals, and use only the instructions of WebAssembly 1.0, of which none copies or fills memory.
+ *
+ * The new binary believes that its memory is empty. So its allocator asks the host whenever the heap grows.
+ */
+export function addMetering(binary: Uint8Array, pages: number): Uint8Array<ArrayBuffer> {
+  const input = new Cursor(binary, HEADER_BYTES);
+  const parts = [binary.subarray(0, HEADER_BYTES)];
+  let fuel = 0;
+  while (!input.isAtEnd) {
+    const id = input.take(1)[0]!;
+    let content = input.take(input.integer());
+    if (id === SECTION.memory) content = Uint8Array.of(1, 0, ...leb128(pages));
+    else if (id === SECTION.global) {
+      fuel = new Cursor(content).integer();
+      content = withEntry(content, FUEL_GLOBAL);
+    } else if (id === SECTION.export) content = withEntry(content, [4, ...encodeUtf8("fuel"), 3, fuel]);
+    else if (id === SECTION.code) content = meterFunctions(content, fuel);
+    parts.push(Uint8Array.of(id), leb128(content.length), content);
+  }
+  return concatBytes(...parts);
+}
+
+function withEntry(section: Uint8Array, entry: readonly number[]): Uint8Array {
+  const input = new Cursor(section);
+  return concatBytes(leb128(input.integer() + 1), section.subarray(input.at), Uint8Array.from(entry));
+}
+
+function meterFunctions(section: Uint8Array, fuel: number): Uint8Array {
+  const decrement = [0x23, fuel, 0x41, 1, 0x6b, 0x24, fuel]; // fuel = fuel - 1
+  const check = [0x23, fuel, 0x41, 0, 0x48, 0x04, 0x40, 0x00, 0x0b]; // if (fuel < 0) trap
+  const toll = Uint8Array.from([...decrement, ...check]);
+  const input = new Cursor(section);
+  const output = new ByteWriter();
+  output.bytes(leb128(input.integer()));
+  while (!input.isAtEnd) {
+    const body = new Uint8Array(input.take(input.integer()));
+    const places = prepareBody(body);
+    output.bytes(leb128(body.length + places.length * toll.length));
+    places.forEach((place, index) => {
+      output.bytes(body.subarray(places[index - 1] ?? 0, place));
+      output.bytes(toll);
+    });
+    output.bytes(body.subarray(places.at(-1)));
+  }
+  return output.result;
+}
+
+/** Turns `memory.size` into 0. Returns the offsets of the first instruction of the function, and of each loop. */
+function prepareBody(body: Uint8Array): number[] {
+  const input = new Cursor(body);
+  input.skipIntegers(2 * input.integer()); // the local variables
+  const places = [input.at];
+  while (!input.isAtEnd) {
+    const opcode = body[input.at++]!;
+    if (opcode === MEMORY_SIZE) body[input.at - 1] = INT32;
+    if (opcode === BRANCH_TABLE) input.skipIntegers(input.integer() + 1);
+    else if (opcode === FLOAT32 || opcode === FLOAT64) input.at += opcode === FLOAT32 ? 4 : 8;
+    else input.skipIntegers(operandCountOf(opcode));
+    if (opcode === LOOP) places.push(input.at);
+  }
+  return places;
+}
+
+/** Returns how many integers follow an opcode. */
+function operandCountOf(opcode: number): number {
+  const isIn = (first: number, last: number) => opcode >= first && opcode <= last;
+  if (opcode === 0x11 || isIn(0x28, 0x3e)) return 2; // indirect calls, loads and stores
+  if (isIn(0x02, 0x04) || isIn(0x0c, 0x0d) || opcode === 0x10) return 1; // blocks, branches and calls
+  if (isIn(0x20, 0x24) || isIn(0x3f, 0x42)) return 1; // variables, the size of the memory, and constants
+  if (isIn(0x45, 0xc4) || [0x00, 0x01, 0x05, 0x0b, 0x0f, 0x1a, 0x1b].includes(opcode)) return 0;
+  throw new Error(`the binary has the unknown opcode ${opcode}`);
+}
+
+function leb128(value: number): Uint8Array {
+  return value < 128 ? Uint8Array.of(value) : Uint8Array.of(value & 127 | 128, ...leb128(value >>> 7));
+}
+
+class Cursor {
+  constructor(readonly bytes: Uint8Array, public at = 0) {}
+
+  get isAtEnd(): boolean {
+    return this.at >= this.bytes.length;
+  }
+
+  take(count: number): Uint8Array {
+    return this.bytes.subarray(this.at, this.at += count);
+  }
+
+  integer(): number {
+    const byte = this.bytes[this.at++]!;
+    return byte < 128 ? byte : byte - 128 + 128 * this.integer();
+  }
+
+  skipIntegers(count: number): void {
+    while (count-- > 0) this.integer();
+  }
+}

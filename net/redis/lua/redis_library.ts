@@ -1,0 +1,143 @@
+/** The library `redis`, through which a script runs commands. The texts of its errors are those of Redis 7. */
+
+import { createHash } from "node:crypto";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { type Arguments, word, wrongArity } from "../datatypes/arguments.ts";
+import { fitsArity } from "../datatypes/command.ts";
+import { type KeySpace, StepAborted } from "../datatypes/key_space.ts";
+import { bulk, type RedisReply, ReplyError } from "../datatypes/reply.ts";
+import { SCRIPT_COMMANDS } from "../datatypes/script_commands.ts";
+import { findDataCommand, runCommand, type StepWriter } from "../datatypes/step.ts";
+import { pushReply, toArgument } from "./conversions.ts";
+import type { ScriptRandom } from "./numbers.ts";
+import type { HostLibrary, LuaStack } from "./stack.ts";
+
+/** The script that runs at present. */
+export interface RunningScript {
+  readonly space: KeySpace;
+  readonly isReadOnly: boolean;
+  readonly random: ScriptRandom;
+  /** Writes the replies of its commands, in the version of the protocol that the script has chosen. */
+  readonly writer: StepWriter;
+}
+
+/** The fuel for a command, besides the work that the key space counts. */
+const COMMAND_FUEL = 500;
+const UNKNOWN_COMMAND = "Unknown Redis command called from script";
+const REPLICATE_ALL = 3;
+
+/** Returns the SHA-1 digest in hexadecimal digits. It is the name of a script. */
+export function sha1Hex(bytes: Uint8Array): string {
+  return createHash("sha1").update(bytes).digest("hex");
+}
+
+export function redisLibrary(running: () => RunningScript): HostLibrary {
+  const isOneString = (lua: LuaStack) => lua.top === 1 && lua.type(1) === "string";
+  return {
+    call: (lua) => callCommand(lua, running(), true),
+    pcall: (lua) => callCommand(lua, running(), false),
+    error_reply(lua) {
+      const text = isOneString(lua) ? lua.text(1).replace(/^-/, "") : "ERR wrong number or type of arguments";
+      return pushError(lua, text.includes(" ") ? text : `ERR ${text}`);
+    },
+    status_reply(lua) {
+      if (!isOneString(lua)) return pushError(lua, "ERR wrong number or type of arguments");
+      lua.pushRecord("ok", () => lua.pushCopy(1));
+      return 1;
+    },
+    sha1hex(lua) {
+      if (lua.top !== 1) raiseError(lua, "wrong number of arguments");
+      lua.machine.burn(2_000);
+      return lua.result(sha1Hex(["string", "number"].includes(lua.type(1)) ? lua.bytes(1) : bulk("")));
+    },
+    // The log of a node is not open to clients, so the message goes nowhere.
+    log(lua) {
+      if (lua.top < 2) raiseError(lua, "redis.log() requires two arguments or more.");
+      if (!lua.c.lua_isnumber(lua.state, 1)) raiseError(lua, "First argument must be a number (log level).");
+      if (!(lua.number(1) > -1 && lua.number(1) < 4)) raiseError(lua, "Invalid debug level.");
+      return 0;
+    },
+    setresp(lua) {
+      if (lua.top !== 1) raiseError(lua, "redis.setresp() requires one argument.");
+      const version = lua.c.lua_tonumber(lua.state, 1);
+      if (version !== 2 && version !== 3) raiseError(lua, "RESP version must be 2 or 3.");
+      running().writer.protocol = version;
+      return 0;
+    },
+    replicate_commands: (lua) => lua.result(true),
+    set_repl(lua) {
+      if (lua.c.lua_tonumber(lua.state, 1) === REPLICATE_ALL) return 0;
+      throw new StepAborted("bad-request", "redis.set_repl supports only REPL_ALL; nothing was changed");
+    },
+  };
+}
+
+function pushError(lua: LuaStack, message: string): number {
+  lua.pushRecord("err", () => lua.push(message));
+  return 1;
+}
+
+function raiseError(lua: LuaStack, message: string): never {
+  pushError(lua, `ERR ${message}`);
+  return lua.raise();
+}
+
+function callCommand(lua: LuaStack, script: RunningScript, raisesErrors: boolean): number {
+  lua.machine.burn(COMMAND_FUEL);
+  const words = Array.from({ length: lua.top }, (_, index) => toArgument(lua, index + 1));
+  const { space, writer } = script;
+  const reply = lua.machine.runOutside(space, () => {
+    const reply = words.every((one) => one !== null)
+      ? answer(script, words)
+      : new ReplyError("ERR Lua redis lib command arguments must be strings or integers");
+    writer.clear();
+    if (reply !== undefined) writer.write(reply);
+    return reply;
+  });
+  if (reply === undefined) {
+    if (!raisesErrors) return pushError(lua, `ERR ${UNKNOWN_COMMAND}`);
+    // Redis may know the command, and the script's author then does not expect to stop halfway.
+    const reason = `a script can use only commands on its key, and not '${word(words[0]!)}'`;
+    throw new StepAborted("bad-request", `${UNKNOWN_COMMAND}: ${reason}; nothing was changed`);
+  }
+  pushReply(lua, writer.result);
+  return raisesErrors && reply instanceof ReplyError ? lua.raise() : 1;
+}
+
+/** Returns the reply to a command; undefined if scripts do not have the command. */
+function answer({ space, isReadOnly }: RunningScript, words: Arguments): RedisReply | undefined {
+  if (words.length === 0) {
+    return new ReplyError("ERR Please specify at least one argument for this redis lib call");
+  }
+  if (words.some(({ length }) => length > LIMITS.valueBytes)) {
+    const message = `an argument in the script has more than ${LIMITS.valueBytes} bytes; nothing was changed`;
+    throw new StepAborted("too-large", message);
+  }
+  const name = word(words[0]);
+  const keyless = Object.hasOwn(KEYLESS, name) ? KEYLESS[name]! : undefined;
+  const command = keyless ?? findDataCommand(words);
+  if (command === undefined) return undefined;
+  if (!fitsArity({ summary: "", ...command }, words)) {
+    return new ReplyError("ERR Wrong number of args calling Redis command from script");
+  }
+  if (keyless !== undefined) return keyless.run(space, words);
+  if (Object.hasOwn(SCRIPT_COMMANDS, name)) {
+    return new ReplyError("ERR This Redis command is not allowed from script");
+  }
+  if (isReadOnly && "isWrite" in command && command.isWrite) {
+    return new ReplyError("ERR Write commands are not allowed from read-only scripts.");
+  }
+  return runCommand(space, words);
+}
+
+/** The commands without a key that scripts have. */
+const KEYLESS: Readonly<
+  Record<string, { arity: number; run(space: KeySpace, words: Arguments): RedisReply }>
+> = {
+  time: {
+    arity: 1,
+    run: ({ nowMs }) => [Math.floor(nowMs / 1000), nowMs % 1000 * 1000].map((part) => bulk(String(part))),
+  },
+  ping: { arity: -1, run: (_, words) => words.length > 2 ? wrongArity("ping") : words[1] ?? "PONG" },
+  echo: { arity: 2, run: (_, words) => words[1]! },
+};

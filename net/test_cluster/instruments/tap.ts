@@ -1,0 +1,309 @@
+/**
+ * Translates the data between machines into messages of the protocol.
+ *
+ * A unit is the data of one `write` call. So one message may take many units, and one unit may hold many messages.
+ * If this module read only what the receiver got, it would have to stop at the first lost unit. But a lost unit is
+ * usually a whole message, and the receiver reads on. So the units are read as the sender wrote them, including
+ * lost ones. This also shows which messages were lost.
+ *
+ * The module uses the frame reader and the message layouts of the nodes. If they cannot read a stream, the rest of
+ * it is shown as a number of bytes.
+ */
+
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
+import { type Frame, HEADER_BYTES, PREFIX_BYTES, TRACE_BYTES, WireError } from "../../wire/frames/frame.ts";
+import { FrameReader } from "../../wire/frames/frame_reader.ts";
+import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../../wire/messages/control.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../wire/messages/handshake_messages.ts";
+import { type Message, readMessage } from "../../wire/messages/message.ts";
+import {
+  APPLIED,
+  APPLY,
+  KEEP,
+  PROBE,
+  PROBED,
+  READ,
+  READ_ANSWER,
+  READ_HINT,
+  STORED,
+  WRITE,
+  WRITE_ANSWER,
+} from "../../wire/messages/replicas.ts";
+import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "../../wire/messages/key_messages.ts";
+
+/** The fate of a message on its way. */
+export type MessageFate =
+  /** It arrived in order. */
+  | "arrived"
+  /** It is still on its way, or its receiver no longer exists. */
+  | "under way"
+  /** It never arrives. */
+  | "lost"
+  /** It arrived out of order. */
+  | "stray"
+  /** It is a duplicate. */
+  | "again";
+
+/** One message, or one step of a connection. Times are true simulated milliseconds. */
+export interface Spoken {
+  /**
+   * The name of the message in `PROTOCOL.md`, or a step: `connect`, `accept`, `refuse`, `end` or `reset`. `bytes`
+   * if the message cannot be read.
+   */
+  readonly message: string;
+  /** The content, for people. */
+  readonly text: string;
+  /** The key of the message. An answer has the key of its question. Null if there is none. */
+  readonly key: string | null;
+  /** The number of the connection. */
+  readonly connection: number;
+  /** The sending machine. */
+  readonly from: string;
+  /** The receiving machine. */
+  readonly to: string;
+  /** The size on the wire, in bytes. */
+  readonly sizeBytes: number;
+  /** When it was sent. */
+  readonly sentMs: number;
+  /** When its last part arrived; null if it has not arrived. */
+  readonly arrivedMs: number | null;
+  /** Its fate on its way. */
+  readonly fate: MessageFate;
+  /** Whether a network partition held it back. */
+  readonly held: boolean;
+}
+
+/** The content of a message, in parts. */
+interface Said {
+  readonly text?: string;
+  readonly key?: string;
+  /**
+   * A question is remembered under `asks` and the number of its frame. An answer finds it by `answers`
+   * and its number.
+   */
+  readonly asks?: string;
+  readonly answers?: string;
+  /** The minor version that the connection uses from now on. */
+  readonly minor?: number;
+}
+
+/** The name of a message, and the function that reads its frame. */
+interface Reading {
+  readonly name: string;
+  readonly read: (frame: Frame) => Said;
+}
+
+/** The longest part of a value that is shown, in bytes. */
+const SHOWN = 24;
+
+function shown(value: Uint8Array): string {
+  const text = decodeUtf8(value.subarray(0, SHOWN));
+  return value.length <= SHOWN ? text : `${text}… (${value.length} bytes)`;
+}
+
+function reading<T>(message: Message<T>, say: (body: T, number: number) => Said): [number, Reading] {
+  const read = (frame: Frame) => say(readMessage(message, frame), frame.number);
+  return [message.number, { name: message.name, read }];
+}
+
+/** How to read each message, by its number. */
+export const READINGS: ReadonlyMap<number, Reading> = new Map([
+  reading(HELLO, (hello) => ({ text: hello.facts ? "as a peer" : "as a client" })),
+  reading(WELCOME, ({ version: { major, minor } }) => ({ text: `to ${major}.${minor}`, minor })),
+  reading(REFUSED, ({ code }) => ({ text: code })),
+  reading(PING, () => ({})),
+  reading(PONG, () => ({})),
+  reading(ABOUT, ({ refusing, members }) => ({ text: refusing ?? `${members.length} members` })),
+  reading(GET, ({ key, r }) => ({ key: decodeUtf8(key), text: r ? `R ${r}` : "", asks: "request" })),
+  reading(PUT, (put) => ({
+    key: decodeUtf8(put.key),
+    text: [
+      put.value ? `= ${shown(put.value)}` : "(delete)",
+      ...(put.w ? [`W ${put.w}`] : []),
+      ...(put.forwarded ? ["forwarded"] : []),
+      ...(put.kind === "put" ? [] : [put.kind]),
+      ...(put.attempt ? [`attempt ${put.attempt}`] : []),
+    ].join(", "),
+    asks: "request",
+  })),
+  reading(GOT, ({ values }) => ({
+    text: `[${values.map(({ value }) => shown(value)).join(", ")}]`,
+    answers: "request",
+  })),
+  reading(DONE, () => ({ answers: "request" })),
+  reading(FAILED, ({ code, definite, answered, needed }) => ({
+    text: `${code}${answered === undefined ? "" : ` (${answered} of ${needed})`}${
+      definite ? "" : ", in doubt"
+    }`,
+    answers: "request",
+  })),
+  reading(CHANGE, ({ key, change }) => ({ key: decodeUtf8(key), text: change.kind, asks: "request" })),
+  reading(CHANGED, ({ isWritten }) => ({ text: isWritten ? "written" : "not written", answers: "request" })),
+  reading(NOTICE, ({ key }) => ({ key: decodeUtf8(key) })),
+  reading(READ, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
+  reading(READ_ANSWER, (answer) => ({
+    text: answer.ok ? (answer.object ? "found" : "missing") : answer.code,
+    answers: "read",
+  })),
+  reading(WRITE, ({ key }, correlationId) => ({
+    key: decodeUtf8(key),
+    ...(correlationId === 0 ? { text: "(repair)" } : { asks: "write" }),
+  })),
+  reading(WRITE_ANSWER, (answer) => ({ text: answer.ok ? "ok" : answer.code, answers: "write" })),
+  reading(
+    KEEP,
+    ({ key, target }) => ({ key: decodeUtf8(key), text: `for ${target.slice(0, 8)}`, asks: "write" }),
+  ),
+  reading(READ_HINT, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
+  reading(STORED, ({ length }) => ({ text: `${length} writes` })),
+  reading(PROBE, () => ({})),
+  reading(PROBED, () => ({})),
+  reading(APPLY, ({ key, change }) => ({ key: decodeUtf8(key), text: change.kind, asks: "request" })),
+  reading(APPLIED, (outcome) => ({
+    text: outcome.ok ? (outcome.isWritten ? "written" : "not written") : `declined: ${outcome.declined}`,
+    answers: "request",
+  })),
+  reading(
+    CONTROL,
+    ({ to, kind }, number) => ({ text: `${to}.${kind}`, ...(number > 0 && { asks: "control" }) }),
+  ),
+  reading(CONTROL_REPLY, ({ failure }) => ({ text: failure ?? "", answers: "control" })),
+  reading(ADMIN, ({ kind }) => ({ text: kind, asks: "admin" })),
+  reading(ADMIN_REPLY, (reply) => ({ text: reply.ok ? "" : reply.code, answers: "admin" })),
+]);
+
+/** A message that was read from its frame. The fate of its units is added later. */
+type Named = Pick<Spoken, "message" | "text" | "key" | "sizeBytes">;
+
+/** Remembers questions, because an answer does not say which key it is about. */
+class Questions {
+  readonly #asked = new Map<string, Said>();
+
+  /** Add the key of its question to an answer. If the question has no key, add its text. */
+  complete(said: Said, number: number, from: string, to: string): Said {
+    const { asks, answers } = said;
+    if (asks !== undefined) this.#asked.set(`${asks} ${from} ${to} ${number}`, said);
+    const question = answers === undefined
+      ? undefined
+      : this.#asked.get(`${answers} ${to} ${from} ${number}`);
+    if (question?.key !== undefined) return { ...said, key: question.key };
+    return question?.text === undefined ? said : { text: `${question.text} ${said.text}`.trim() };
+  }
+}
+
+/** One direction of one connection. */
+class Stream {
+  readonly #reader = new FrameReader(LIMITS.frameBytes, LIMITS.messageBytes);
+  readonly #name: (frame: Frame) => Named;
+  /** The units of a message that is not complete yet. */
+  #pending: SeenMessage[] = [];
+  #broken = false;
+
+  constructor(name: (frame: Frame) => Named) {
+    this.#name = name;
+  }
+
+  /** Return the messages that end in this unit. */
+  read(unit: SeenMessage): Spoken[] {
+    if (this.#broken) return [spokenOf(bytesOf([unit]), [unit])];
+    const spoken: Spoken[] = [];
+    this.#pending.push(unit);
+    try {
+      for (let at = 0; at < unit.bytes.length;) {
+        const space = this.#reader.space();
+        const piece = unit.bytes.subarray(at, at + space.length);
+        space.set(piece);
+        this.#reader.fed(piece.length);
+        at += piece.length;
+        for (let frame = this.#reader.next(); frame !== null; frame = this.#reader.next()) {
+          spoken.push(spokenOf(this.#name(frame), this.#pending));
+          this.#pending = [unit];
+        }
+      }
+      if (this.#reader.waitingBytes === 0) this.#pending = [];
+    } catch (error) {
+      if (!(error instanceof WireError)) throw error;
+      this.#broken = true;
+      spoken.push(...this.rest());
+    }
+    return spoken;
+  }
+
+  /** Return the units that never became a complete message, as bytes. */
+  rest(): Spoken[] {
+    const pending = this.#pending.splice(0);
+    return pending.length === 0 ? [] : [spokenOf(bytesOf(pending), pending)];
+  }
+}
+
+function bytesOf(units: readonly SeenMessage[]): Named {
+  const sizeBytes = units.reduce((sum, { bytes }) => sum + bytes.length, 0);
+  return { message: "bytes", text: "", key: null, sizeBytes };
+}
+
+/** Combine a message with the units that carried it. */
+function spokenOf(named: Named, units: readonly SeenMessage[]): Spoken {
+  const [{ connection, from, to, sentMs }] = units as [SeenMessage];
+  const arrivedMs = Math.max(...units.map((unit) => unit.arrivedMs));
+  const has = (what: SeenMessage["what"]) => units.some((unit) => unit.what === what);
+  const fate = has("lost")
+    ? "lost"
+    : arrivedMs === Infinity
+    ? "under way"
+    : has("stray")
+    ? "stray"
+    : has("again")
+    ? "again"
+    : "arrived";
+  return {
+    ...named,
+    ...{ connection, from, to, sentMs },
+    arrivedMs: arrivedMs === Infinity ? null : arrivedMs,
+    fate,
+    held: units.some(({ held }) => held),
+  };
+}
+
+/** Other names for steps of a connection, because `welcome` is also the name of a message. */
+const STEPS: Readonly<Record<string, string>> = { welcome: "accept" };
+
+/** Return all messages, ordered by the time of sending. Tests can replace `readings`. */
+export function spokenIn(
+  seen: readonly SeenMessage[],
+  readings: ReadonlyMap<number, Reading> = READINGS,
+): Spoken[] {
+  const questions = new Questions();
+  const streams = new Map<string, Stream>();
+  const minors = new Map<number, number>();
+  const streamOf = ({ connection, from, to }: SeenMessage): Stream => {
+    const name = (frame: Frame): Named => {
+      const sizeBytes = PREFIX_BYTES + HEADER_BYTES + (frame.trace ? TRACE_BYTES : 0) + frame.left;
+      const found = readings.get(frame.message);
+      if (!found) throw new WireError("unexpected-message", `number ${frame.message}`);
+      const { number } = frame;
+      frame.minor = minors.get(connection) ?? 0;
+      const said = found.read(frame);
+      if (said.minor !== undefined) minors.set(connection, said.minor);
+      const { text = "", key = null } = questions.complete(said, number, from, to);
+      return { message: found.name, text, key, sizeBytes };
+    };
+    const id = `${connection} ${from} ${to}`;
+    const stream = streams.get(id) ?? new Stream(name);
+    streams.set(id, stream);
+    return stream;
+  };
+  let last: readonly Spoken[] = [];
+  const spoken = seen.flatMap((unit): readonly Spoken[] => {
+    if (unit.bytes.length === 0) {
+      const message = STEPS[unit.what] ?? unit.what;
+      return [spokenOf({ message, text: `#${unit.connection}`, key: null, sizeBytes: 0 }, [unit])];
+    }
+    // A duplicate follows immediately on its unit, and has the same content.
+    if (unit.what !== "again") return last = streamOf(unit).read(unit);
+    return (last.length > 0 ? last : [bytesOf([unit])]).map((named) => spokenOf({ ...named }, [unit]));
+  });
+  spoken.push(...[...streams.values()].flatMap((stream) => stream.rest()));
+  return spoken.sort((a, b) => a.sentMs - b.sentMs);
+}

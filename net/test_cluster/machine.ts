@@ -1,0 +1,172 @@
+import { hintsDirectory, journalDirectory } from "../../actors/node/data_directory.ts";
+import type { DiskSnapshot, SimulatedDisk } from "../../storage/env/simulated/disk.ts";
+import type { Fault } from "../../storage/env/simulated/faults.ts";
+import { hostOf } from "../../storage/env/simulated/network.ts";
+import type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
+import type { Node, NodeOptions } from "../server/node.ts";
+import { formatAddress } from "../../storage/env/address.ts";
+import type { Cluster } from "./cluster.ts";
+
+/** The data directory of a simulated node, on the disk of its machine. */
+export const SIMULATED_PATH = "data";
+const HINTS = hintsDirectory(SIMULATED_PATH), JOURNAL = journalDirectory(SIMULATED_PATH);
+/** The port of the first simulated node. The others have the next ports. */
+const FIRST_PORT = 3001;
+/** The fault `move` changes a node's port: it adds this number, and the next `move` subtracts it again. */
+const MOVED_PORTS = 1000;
+
+/** A machine and its node, which faults can stop or damage. The object stays the same when the node restarts. */
+export class Machine {
+  readonly name: string;
+  node: Node | null = null;
+  /** The id of the node; null before its first start. */
+  id: string | null = null;
+  /** The port of the node. Outside a simulation it is 0 until the first start, which takes a free port. */
+  port: number;
+  moves = 0;
+  /** The node's zone and weight for all later starts. The fault `rebalance` changes them, but moves no machine. */
+  placement: Pick<NodeOptions, "zone" | "weight"> = {};
+  /** Whether the node ended because it is no longer a member. */
+  isRemoved = false;
+  /** Whether the node must be started again if it is down, for example after a fault has killed it. */
+  isWanted = false;
+  /** Whether the node was killed or stopped, and has not started since. */
+  isEnded = false;
+  starting: Promise<void> | null = null;
+  #starts = 0;
+  #isStopping = false;
+  #isLost = false;
+  /** A snapshot of the disk, taken when this member was first killed. The fault `restore` resets the disk to it. */
+  #backup: DiskSnapshot | null = null;
+  /** A backup of the node's journal (its identity and ring), used if the journal is damaged. Null before joining. */
+  #journal: DiskSnapshot | null = null;
+
+  /** @param store the directory of the node's store, on the disk of the machine */
+  constructor(readonly cluster: Cluster, readonly index: number, readonly store: string) {
+    this.name = `node${index + 1}`;
+    this.port = cluster.simulation === null ? 0 : FIRST_PORT + index;
+  }
+
+  /** The address of the node, even while it does not run. */
+  get address(): string {
+    return formatAddress({
+      host: this.cluster.simulation ? hostOf(this.name) : "127.0.0.1",
+      port: this.port,
+    });
+  }
+
+  get disk(): SimulatedDisk {
+    return this.cluster.simulation!.disk(this.name);
+  }
+
+  get isUp(): boolean {
+    return this.cluster.simulation!.isAlive(this.name);
+  }
+
+  /** Whether the node is up, and is neither starting nor stopping. */
+  get isServing(): boolean {
+    return this.isUp && this.starting === null && !this.#isStopping;
+  }
+
+  get shouldRun(): boolean {
+    return !this.#isLost && !this.isRemoved && (this.isWanted || this.isUp);
+  }
+
+  /** Whether the node has joined the cluster. */
+  get isMember(): boolean {
+    return this.#journal !== null;
+  }
+
+  /** Start the node. If the start fails, kills the new process and rejects. */
+  async start(): Promise<void> {
+    const starts = ++this.#starts;
+    try {
+      await this.cluster.start(this.index);
+    } catch (error) {
+      this.#endProcess(starts);
+      throw error;
+    }
+  }
+
+  /** Kill the process that the node's start number `starts` created. Does nothing if the node has restarted since. */
+  #endProcess(starts: number): void {
+    if (this.#starts === starts) this.cluster.simulation!.killNode(this.name);
+  }
+
+  /** Stop the node. Resolves to false if it was not serving, or was killed before it had stopped. */
+  async stop(): Promise<boolean> {
+    if (!this.isServing) return false;
+    this.isWanted = true;
+    this.#isStopping = true;
+    const starts = this.#starts;
+    await this.cluster.stop(this.index).catch(() => {});
+    this.#endProcess(starts);
+    const hasStopped = this.#isStopping;
+    this.#isStopping = false;
+    return hasStopped;
+  }
+
+  /** Kill the node's process, with a power cut if `power` is true. Ignores a node that is not meant to be running. */
+  kill(power: boolean): void {
+    if (!this.shouldRun) return;
+    this.isWanted = true;
+    if (!this.isUp && power) this.disk.crash();
+    this.#end(power);
+    if (this.isMember) this.#backup ??= this.disk.snapshot();
+  }
+
+  lose(): void {
+    this.#isLost = true;
+    this.#end(true);
+  }
+
+  #end(power: boolean): void {
+    if (this.isUp) this.cluster.kill(this.index, { power });
+    this.starting = null;
+    this.#isStopping = false;
+  }
+
+  /** Change the node's port, which alternates between two numbers. This takes effect when the node next starts. */
+  move(): void {
+    this.port += this.moves++ % 2 === 0 ? MOVED_PORTS : -MOVED_PORTS;
+  }
+
+  /** Make a backup of the journal. The nemesis calls this when the node has become a member. */
+  copyJournal(): void {
+    this.#journal = new Map([...this.disk.snapshot()].filter(([path]) => isWithin(path, JOURNAL)));
+  }
+
+  /** Damage a stopped node's disk: `wipe` deletes the store, `restore` reverts the disk, `bit-rot` flips bits. */
+  harm({ kind, amount }: Fault, random: SimulatedRandom): void {
+    if (kind === "wipe") this.#replace(this.store, new Map());
+    if (kind === "restore" && this.#backup !== null) this.disk.restore(this.#backup);
+    if (kind !== "bit-rot") return;
+    const isOfStore = (path: string) => path.startsWith(`${this.store}/`);
+    const files = [...this.disk.snapshot()].filter(([path, bytes]) => bytes && isOfStore(path));
+    for (let flips = Math.round(amount); flips > 0 && files.length > 0; flips--) {
+      const [path, bytes] = random.pick(files);
+      if (bytes!.length > 0) this.disk.flipBit(path, random.integer(bytes!.length), random.integer(8));
+    }
+  }
+
+  /** Follow the repair advice in the error `message` of a failed start. Returns the action taken, or null. */
+  repair(message: string): string | null {
+    if (message.includes("move it away")) {
+      const isOfHints = message.includes(`${HINTS}/`);
+      this.#replace(isOfHints ? HINTS : this.store, new Map());
+      return isOfHints ? "its hints are moved away" : "its store is moved away";
+    }
+    if (!message.includes("from a backup") || this.#journal === null) return null;
+    this.#replace(JOURNAL, this.#journal);
+    return "its journal is brought back from a backup";
+  }
+
+  #replace(directory: string, files: DiskSnapshot): void {
+    const others = [...this.disk.snapshot()].filter(([path]) => !isWithin(path, directory));
+    this.disk.restore(new Map([...others, ...files]));
+  }
+}
+
+function isWithin(path: string, directory: string): boolean {
+  return `${path}/`.startsWith(`${directory}/`);
+}

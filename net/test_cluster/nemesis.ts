@@ -1,0 +1,338 @@
+/**
+ * The nemesis injects faults into a simulated cluster, at the times that a timetable lists. At the end it repairs
+ * everything.
+ *
+ * Faults overlap, and the end of one must not end another. So whenever a fault begins or ends, the nemesis computes the
+ * settings of all links, clocks and disks anew from all faults under way.
+ *
+ * A node is down while any fault keeps it down. A node that fails to start, for example because its disk is full, is
+ * started again and again. A node that exits by itself is started again, at the latest when the cluster is repaired.
+ */
+
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import type { Body } from "../../actors/runtime/messages.ts";
+import {
+  amountOf,
+  clockFaults,
+  cutsOf,
+  diskFaults,
+  linkFaults,
+  socketFaults,
+  type Way,
+} from "../../storage/env/simulated/conditions.ts";
+import { describeFault, type Fault, FAULTS, losersOf } from "../../storage/env/simulated/faults.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
+import type { Simulation } from "../../storage/env/simulated/simulation.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
+
+/** The fault `rebalance` gives a node one of these zones, and one of these weights. */
+const ZONES = ["east", "west"], WEIGHTS = [0.5, 1, 2, 3];
+
+const RESTART_MS = 300;
+/** The pause before a refused membership change is repeated. */
+const JOIN_MS = 700;
+/** Time limit for a node to accept or refuse a membership change. */
+const CHANGE_TIMEOUT_MS = 20_000;
+
+/** An entry in the log of the faults. */
+export type Trouble = {
+  /** The time of the log entry, in simulated milliseconds. */
+  readonly atMs: number;
+  /** The indexes of the affected nodes. */
+  readonly nodes: readonly number[];
+  readonly what: string;
+  /** The fault whose start this log entry records. Absent for other entries, such as a completed join. */
+  readonly fault?: Fault;
+};
+
+export class Nemesis {
+  readonly log: Trouble[] = [];
+  restarts = 0;
+  /** Whether {@link Nemesis.stop} or {@link Nemesis.heal} was called. */
+  isOver = false;
+  readonly #active = new Set<Fault>();
+  /** Machines that are lost for ever. They must be removed from the cluster. */
+  readonly #lost = new Set<Machine>();
+  #cuts: ReadonlyMap<string, Way> = new Map();
+
+  /** @param founders how many of `nodes`, counted from the first, form the initial cluster */
+  constructor(
+    readonly cluster: Cluster,
+    readonly nodes: readonly Machine[],
+    readonly founders: number,
+    readonly clock: Clock,
+    readonly clients: () => readonly string[],
+  ) {}
+
+  get #world(): Simulation {
+    return this.cluster.simulation!;
+  }
+
+  /** Cause each fault at its time. Resolves when all are over, or soon after {@link Nemesis.heal} was called. */
+  async play(faults: readonly Fault[]): Promise<void> {
+    const from = this.clock.now();
+    const ends: Promise<void>[] = [];
+    for (const node of this.nodes) if (node.shouldRun) node.copyJournal();
+    for (const fault of faults) {
+      const waitMs = from + fault.atMs - this.clock.now();
+      if (waitMs > 0) await sleep(this.clock, waitMs);
+      if (this.isOver) break;
+      ends.push(this.#begin(fault));
+    }
+    await Promise.all(ends);
+  }
+
+  /** End all faults. Nodes that are down stay down. */
+  stop(): void {
+    this.isOver = true;
+    this.#active.clear();
+    this.#world.heal();
+    this.#cuts = new Map();
+  }
+
+  /**
+   * End all faults, start all nodes that should run, and remove the members whose machines are lost for good. If a
+   * removal fails, calls `repairNodes` and retries, because a broken node may be unable to vote for the removal.
+   * Resolves to false after `limitMs`.
+   */
+  async heal(limitMs: number, repairNodes: () => Promise<void>): Promise<boolean> {
+    this.stop();
+    this.#say([], "everything heals");
+    if (!await this.#untilUp(limitMs)) return false;
+    for (const node of this.#lost) {
+      for (let waitedMs = 0; !await this.#remove(node); waitedMs += JOIN_MS) {
+        if (waitedMs >= limitMs) return false;
+        await repairNodes();
+        await sleep(this.clock, JOIN_MS);
+      }
+    }
+    return true;
+  }
+
+  /** Kill a node and restart it. If it fails to start, repair its files. Resolves to false if this takes too long. */
+  async restart(index: number, limitMs: number): Promise<boolean> {
+    this.nodes[index]!.kill(false);
+    return await this.#untilUp(limitMs);
+  }
+
+  /** Start all nodes that should run and are down. Resolves to false if some are still down after `limitMs`. */
+  async #untilUp(limitMs: number): Promise<boolean> {
+    for (let waitedMs = 0; this.nodes.some((node) => node.shouldRun && !node.isServing);) {
+      if (waitedMs >= limitMs) return false;
+      for (const node of this.nodes) this.#start(node);
+      await sleep(this.clock, RESTART_MS);
+      waitedMs += RESTART_MS;
+    }
+    return true;
+  }
+
+  #say(nodes: readonly Machine[], what: string, fault?: Fault): void {
+    const indexes = nodes.map(({ index }) => index);
+    this.log.push({ atMs: this.#world.now(), nodes: indexes, what, ...(fault && { fault }) });
+  }
+
+  async #begin(fault: Fault): Promise<void> {
+    const { kind, lastsMs } = fault;
+    const { on, loses, process, isMembership, unit } = FAULTS[kind];
+    const random = new SimulatedRandom(`fault/${fault.draw}`);
+    const nodes = kind === "all-power"
+      ? this.nodes.filter((node) => node.shouldRun)
+      : fault.nodes.flatMap((index) => this.nodes[index] ?? []);
+    if (nodes.length === 0 && on !== "all") return;
+    // Destroy data only on cluster members. A node outside the cluster has no replicas from which to recover.
+    if (loses && !losersOf({ kind, nodes }).every((node) => node.isMember)) return;
+    if (kind === "ring" && this.nodes.length < 4) return; // in a ring of up to 3 nodes, there is no link to cut
+    this.#say(nodes, describeFault(fault), fault);
+    // Add the fault to the statistics. Some kinds are left out, because the simulated network or disk counts them.
+    if (unit !== "chance" && kind !== "delay" && kind !== "no-space") this.#world.countFault(kind);
+    if (kind === "crash") return this.#crash(nodes[0]!, random);
+    if (kind === "rebalance") return await this.#rebalance(nodes[0]!, random);
+    if (isMembership) return await this.#change(kind, nodes[0]!, nodes[1]);
+    this.#active.add(fault);
+    this.#refresh();
+    for (const node of nodes) {
+      if (kind === "move" && node.shouldRun) node.move();
+      if (kind === "stop") this.#stop(node);
+      else if (process === "down" || process === "restarted first") node.kill(kind.endsWith("power"));
+      node.harm(fault, random);
+      if (kind === "pause") this.#world.pauseNode(node.name);
+      if (process === "restarted first") this.#start(node);
+    }
+    await sleep(this.clock, lastsMs);
+    this.#active.delete(fault);
+    if (this.isOver) return;
+    this.#refresh();
+    if (process === "restarted last") nodes[0]!.kill(false);
+    for (const node of nodes) this.#start(node);
+  }
+
+  #crash(node: Machine, random: SimulatedRandom): void {
+    if (!node.isServing) return;
+    const actor = random.pick(this.cluster.node(node.index).actors);
+    node.isWanted = true; // the crash may end the process, and then the node must be started again
+    this.#say([node], `${actor} crashes`);
+    this.cluster.node(node.index).crash(actor);
+  }
+
+  #isHeld({ index }: Machine): boolean {
+    return [...this.#active].some(({ kind, nodes }) =>
+      FAULTS[kind].process === "down" && (FAULTS[kind].on === "all" || nodes.includes(index))
+    );
+  }
+
+  #stop(node: Machine): void {
+    // A slow shutdown may end after the fault has ended. In that case, restart the node as soon as it has stopped.
+    void node.stop().then((hasStopped) => hasStopped && !this.isOver && this.#start(node));
+  }
+
+  /** Start a node that is down but should run. Retry until it runs. */
+  #start(node: Machine): void {
+    if (!node.shouldRun || node.isUp || this.#isHeld(node) || node.starting !== null) return;
+    const again = (error: unknown) => {
+      if (node.starting !== attempt) return;
+      node.starting = null;
+      if (error !== null) this.#repair(node, error);
+      if (!this.isOver) this.clock.after(RESTART_MS, () => this.#start(node));
+    };
+    this.restarts++;
+    const attempt = node.starting = node.start().then(() => again(null), again);
+    this.#refresh();
+  }
+
+  #repair(node: Machine, error: unknown): void {
+    this.#say([node], `does not start: ${error instanceof Error ? error.message : error}`);
+    // Do not repair files while a fault injects read errors: the start may have failed although the files are intact.
+    if ([...this.#active].some(({ kind }) => FAULTS[kind].process === "restarted first")) return;
+    const done = node.repair(`${error}`);
+    if (done !== null) this.#say([node], done);
+  }
+
+  /** Change the members of the cluster. Except for `cancel`, repeat the request until it is accepted. */
+  async #change(kind: Fault["kind"], node: Machine, heir: Machine | undefined): Promise<void> {
+    if (kind === "join") {
+      return await this.#join(node, async () => {
+        // Nodes join through different members, so that several members propose a new ring at the same time.
+        const other = this.nodes[node.index % this.founders]!;
+        const { address } = other.node ? other : this.#memberBut(node);
+        await this.#ask(node, "join", { known: address });
+      });
+    }
+    if (kind === "leave") {
+      if (await this.#askUntilAccepted(node, () => this.#ask(node, "leave", {}))) this.#say([node], "leaves");
+      return;
+    }
+    if (kind === "cancel") {
+      const isCancelled = await this.#ask(node, "cancel", {}).then(() => true, () => false);
+      if (isCancelled) this.#say([node], "gives up the change of members");
+      return;
+    }
+    const replace = async () => {
+      const { address } = this.#memberBut(node, heir!);
+      await this.#ask(heir!, "replace", { known: address, old: node.id ?? "" });
+    };
+    if (kind === "succeed" && heir) return await this.#join(heir, replace);
+    this.#lost.add(node);
+    node.lose();
+    if (kind === "replace" && heir) {
+      return await this.#join(heir, () =>
+        replace().catch(async (error) => {
+          // Cancel any other membership change that blocks this replacement. After `heal()`, cancel nothing: `heal()`
+          // removes lost nodes, and these removals must finish (seed 1760006807).
+          if (!this.isOver) await this.#cancelOther(error);
+          throw error;
+        }));
+    }
+    while (!this.isOver && !await this.#remove(node)) await sleep(this.clock, JOIN_MS);
+  }
+
+  /** Restart a node with another zone and weight. Then ask it to move the data, until it accepts. */
+  async #rebalance(node: Machine, random: SimulatedRandom): Promise<void> {
+    if (!node.shouldRun) return;
+    node.placement = { zone: random.pick(ZONES), weight: random.pick(WEIGHTS) };
+    node.kill(false);
+    const ask = () => this.#ask(node, "rebalance", {});
+    if (await this.#askUntilAccepted(node, ask, () => this.#start(node))) this.#say([node], "rebalances");
+  }
+
+  async #join(node: Machine, ask: () => Promise<void>): Promise<void> {
+    node.isWanted = true;
+    if (await this.#askUntilAccepted(node, ask, () => this.#start(node))) {
+      node.copyJournal();
+      this.#say([node], "is a member");
+    }
+  }
+
+  /** Ask for a membership change until it is accepted. Resolves to false if the nemesis stops or `node` is removed. */
+  async #askUntilAccepted(node: Machine, ask: () => Promise<void>, beforeEach = () => {}): Promise<boolean> {
+    while (!this.isOver && !node.isRemoved) {
+      beforeEach();
+      if (node.isServing && await ask().then(() => true, () => false)) return true;
+      await sleep(this.clock, JOIN_MS);
+    }
+    return false;
+  }
+
+  /** Ask the cluster to remove a dead member. If another membership change blocks this, cancel that change. */
+  async #remove(node: Machine): Promise<boolean> {
+    // The option `alive` forces the removal even if the other members still believe that the member is alive.
+    const remove = async () =>
+      await this.#ask(this.#memberBut(node), "forceRemove", { id: node.id ?? "", alive: true });
+    const error = await remove().then(() => null, (error: Error) => error);
+    if (error === null) this.#say([node], "is removed");
+    else await this.#cancelOther(error);
+    return error === null;
+  }
+
+  /** If `error` reports another membership change in progress, cancel that change. It may be stuck on a dead node. */
+  async #cancelOther(error: Error): Promise<void> {
+    if (!error.message.includes("another membership change")) return;
+    const other = this.nodes.find((node) => node.shouldRun && node.isServing);
+    if (other) await this.#ask(other, "cancel", {}).catch(() => {});
+  }
+
+  #memberBut(...others: readonly Machine[]): Machine {
+    const found = this.nodes.find((one) => one.node && one.isMember && !others.includes(one));
+    if (found === undefined) throw new Error("no other member is running");
+    return found;
+  }
+
+  /** Send a membership change to a node. Rejects if the node refuses the change. */
+  async #ask<K extends "join" | "leave" | "forceRemove" | "replace" | "cancel" | "rebalance">(
+    { index }: Machine,
+    kind: K,
+    body: Body<OperatorProtocol, K>,
+  ): Promise<void> {
+    await using client = await this.cluster.connect({ to: [index] });
+    const outcome: { ok: true } | Refusal = await client.admin(kind, body, { timeoutMs: CHANGE_TIMEOUT_MS });
+    if (!outcome.ok) throw new Error(outcome.message);
+  }
+
+  #refresh(): void {
+    const { network } = this.#world;
+    const active = [...this.#active];
+    Object.assign(network.faults, linkFaults(active));
+    this.#refreshCuts(active);
+    for (const { index, name, disk } of this.nodes) {
+      const own = active.filter(({ nodes }) => nodes.includes(index));
+      Object.assign(disk.faults, diskFaults(own, disk.usedBytes, disk.faults.capacityBytes));
+      Object.assign(network.sockets(name), socketFaults(own));
+      Object.assign(this.#world.clock(name), clockFaults(own));
+      this.#world.slowNode(name, amountOf(own, "slow-node"));
+      if (!own.some(({ kind }) => kind === "pause")) this.#world.resumeNode(name);
+    }
+  }
+
+  #refreshCuts(active: readonly Fault[]): void {
+    const { network } = this.#world;
+    const machines = this.nodes.map(({ name }) => name);
+    const ways = active.flatMap((fault) => cutsOf(fault, machines, this.clients()));
+    const cuts = new Map(ways.map((way) => [way.join(">"), way]));
+    for (const way of ways) network.cut(...way);
+    for (const [name, way] of this.#cuts) if (!cuts.has(name)) network.reconnect(...way);
+    this.#cuts = cuts;
+  }
+}

@@ -1,0 +1,150 @@
+/**
+ * A disk that fails as real disks do.
+ *
+ * The disk belongs to a machine and outlives the processes on it. If a process is killed, the next one finds everything
+ * that the killed one wrote. A power cut ({@link SimulatedDisk.crash}) may lose data that was not synced: see `file.ts`
+ * and `names.ts`.
+ */
+
+import { encodeUtf8 } from "../../util/bytes.ts";
+import { crc32c } from "../../util/crc32c.ts";
+import { type Disk, DiskError } from "../environment.ts";
+import { normalize, parentOf } from "../tree_disk.ts";
+import type { Events, Process } from "./events.ts";
+import { SimulatedFile } from "./file.ts";
+import { Names } from "./names.ts";
+import { type DiskOperation, ProcessDisk } from "./process_disk.ts";
+import type { SimulatedRandom } from "./random.ts";
+
+export type { DiskOperation };
+
+/** The faults of a disk. By default it has none. Rates are probabilities per call. */
+export class DiskFaults {
+  /** The probability that a read fails with `io`. */
+  readErrorRate = 0;
+  /** The probability that a write fails with `io` and writes nothing. */
+  writeErrorRate = 0;
+  /** The probability that a write stores only the first part of its bytes. */
+  shortWriteRate = 0;
+  /** The probability that a sync fails. A failed sync loses some unsynced data, but reads return it until a crash. */
+  syncErrorRate = 0;
+  /** The probability that a read returns data with one flipped bit. The data on the disk stays intact. */
+  bitFlipRate = 0;
+  /** The probability that a read returns data from another position in the file. */
+  misdirectedReadRate = 0;
+  /** The probability that a write goes to another position in the file. */
+  misdirectedWriteRate = 0;
+  /** The probability that `open`, `lock`, `list` or `syncDirectory` fails because no file descriptor is left. */
+  exhaustedRate = 0;
+  /** The size of the disk. Near the limit writes are short, and at the limit they fail with `no-space`. */
+  capacityBytes: number = Infinity;
+  /** Whether every change fails with `read-only`. */
+  readOnly = false;
+  /** The shortest time that a sync takes. */
+  syncMinMs = 0.1;
+  /** The longest time that a sync takes. */
+  syncMaxMs = 0.4;
+}
+
+/** Maps the path of each file to its bytes, and that of each directory to null. */
+export type DiskSnapshot = ReadonlyMap<string, Uint8Array | null>;
+
+/** The disk of one simulated machine. */
+export class SimulatedDisk {
+  /** Change these fields to inject faults. */
+  readonly faults: DiskFaults = new DiskFaults();
+  /** Runs before each disk operation. The hook may inject a fault: throw a {@link DiskError} or end the process. */
+  beforeEach: ((operation: DiskOperation, path: string) => void) | null = null;
+
+  readonly #events: Events;
+  readonly #random: SimulatedRandom;
+  readonly #locks = new Map<SimulatedFile, Process>();
+  #names = new Names();
+  #user: Process | null = null;
+
+  /** Create an empty disk. `random` decides which calls fail, and what a crash leaves. */
+  constructor(events: Events, random: SimulatedRandom) {
+    this.#events = events;
+    this.#random = random;
+  }
+
+  /** Cut the power. A random part of the changes that were not synced is lost. */
+  crash(): void {
+    this.#names.crash(this.#random);
+    for (const file of this.#names.files()) {
+      const fate = file.crash(this.#random);
+      if (fate !== "kept") this.#events.inject(`unsynced-${fate}`);
+    }
+  }
+
+  /** Delete everything on the disk. Throws while a process uses the disk. */
+  wipe(): void {
+    this.restore(new Map());
+  }
+
+  /** Copy the contents of the disk as a process would read them, including data that is not synced yet. */
+  snapshot(): DiskSnapshot {
+    const entries = [...this.#names.entries()];
+    return new Map(
+      entries.map(([path, entry]) => [path, entry === "directory" ? null : entry.view().slice()]),
+    );
+  }
+
+  /** Replace the contents of the disk. The new contents are durable at once. Throws while a process uses the disk. */
+  restore(snapshot: DiskSnapshot): void {
+    if (this.#user?.alive) throw new Error("a process uses this disk: kill it first");
+    this.#names = new Names();
+    for (const [path, bytes] of snapshot) {
+      this.#names.set(path, bytes ? SimulatedFile.of(bytes, this.#events.now) : "directory");
+    }
+    for (const directory of new Set([...snapshot.keys()].map(parentOf))) {
+      this.#names.synced(directory, this.#names.mark());
+    }
+  }
+
+  /** Flip one bit of a file, as a worn disk does. No disk call reports an error. */
+  flipBit(path: string, position: number, bit = 0): void {
+    const file = this.#names.get(normalize(path));
+    if (file instanceof SimulatedFile) file.flipBit(position, bit);
+  }
+
+  /** The files below a directory, with the bytes that are sure to survive a power cut. */
+  durableFiles(directory: string): Map<string, Uint8Array> {
+    return this.#names.durableFiles(normalize(directory));
+  }
+
+  /** The size of all files together. */
+  get usedBytes(): number {
+    let used = 0;
+    for (const file of this.#names.files()) used += file.view().length;
+    return used;
+  }
+
+  /** A checksum over all paths and file contents, including data that is not synced yet. */
+  checksum(): number {
+    let crc = 0;
+    for (const [path, bytes] of [...this.snapshot()].sort(([a], [b]) => a < b ? -1 : 1)) {
+      crc = crc32c(encodeUtf8(path), crc);
+      if (bytes) crc = crc32c(bytes, crc);
+    }
+    return crc;
+  }
+
+  /** The disk, as one process uses it. All calls fail once the process has ended. */
+  forProcess(process: Process): Disk {
+    this.#user = process;
+    const guard = (operation: DiskOperation, path: string) => {
+      if (process.alive) this.beforeEach?.(operation, path);
+      if (!process.alive) throw new DiskError("io", path, "the process has ended");
+    };
+    return new ProcessDisk({
+      names: this.#names,
+      locks: this.#locks,
+      faults: this.faults,
+      random: this.#random,
+      events: this.#events,
+      process,
+      guard,
+    });
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * The border between a simulation and the real world.
+ *
+ * The problem: simulated time races on while code waits for a real timer, a file or `crypto.subtle`. So the speed of
+ * the machine decides when that code goes on, and the seed no longer repeats the run.
+ *
+ * The naive attempt: replace or wrap the global functions. But their list has no end, `import()` is no function, and
+ * other tests in the same process need the real ones.
+ *
+ * The idea: the simulation runs in turns. A turn is one macrotask with all its microtasks, so all code that an event
+ * wakes runs within the turn. Code that uses the simulation between two turns was woken by something else. Work that
+ * the program announces is harmless: simulated time stands still until it ends, and its caller goes on in a turn.
+ *
+ * What remains: code that is woken between turns, and only changes a variable, goes unnoticed.
+ */
+
+import { macrotask } from "../real/clock.ts";
+
+const WOKEN = "the task has waited for something outside of the simulation, such as a real timer, a file, " +
+  "fetch, import() or crypto.subtle, so the seed cannot repeat this run; " +
+  "wait with cluster.sleep(ms), and wrap other work in cluster.outside(() => …)";
+const USED = "the simulation was used while outside() had stopped its time; " +
+  "the work in outside() must not sleep or use a client, and all other waits for the real world need outside(), too";
+const NESTED = "outside() was called while the work of another outside() ran; " +
+  "these calls do not nest, so do the inner work directly";
+
+/** The turns of a simulation, and the work that it waits for between them. */
+export class Outside {
+  #isInTurn = false;
+  #isSealed = false;
+  /** The first use between turns since the seal. Its stack shows the code that was woken. */
+  #breach: Error | null = null;
+  readonly #waiting: { readonly work: () => unknown; readonly resolve: (result: never) => void }[] = [];
+  /** Ends the wait for the work in flight; null if there is none. */
+  #stopWaiting: (() => void) | null = null;
+  readonly #endTurn = () => void (this.#isInTurn = false);
+
+  /** Resolves in the next turn in which no work waits. Rejects if the seal is broken. */
+  async nextTurn(): Promise<void> {
+    await this.#beginTurn();
+    while (this.#breach === null && this.#waiting.length > 0) await this.#doWork();
+    if (this.#breach !== null) throw this.#breach;
+  }
+
+  /** Runs `drive`, during which no code may use the simulation between turns. */
+  async sealed<T>(drive: () => Promise<T>): Promise<T> {
+    await this.#beginTurn();
+    this.#isSealed = true;
+    try {
+      return await drive();
+    } finally {
+      this.#isSealed = false;
+      this.#breach = null;
+      this.#waiting.length = 0; // only a failed run leaves work
+    }
+  }
+
+  /** Runs `work` before the next event, and after all earlier work. */
+  run<T>(work: () => T | PromiseLike<T>): Promise<T> {
+    this.onUse(NESTED);
+    return new Promise((resolve) => this.#waiting.push({ work, resolve }));
+  }
+
+  /**
+   * Called when code schedules an event or reads the monotonic clock of a process. A call that a client only queues
+   * schedules nothing, but reads the clock for its deadline. `duringWork` is the error's message if work is in flight.
+   */
+  onUse(duringWork = USED): void {
+    if (this.#isInTurn || !this.#isSealed) return;
+    this.#breach ??= new Error(this.#stopWaiting === null ? WOKEN : duringWork);
+    this.#stopWaiting?.(); // the work may wait for an event, which would never come
+  }
+
+  /** Called when code only looks at the time. Work may do that, because time stands still for it. */
+  onPeek(): void {
+    if (this.#stopWaiting === null) this.onUse();
+  }
+
+  async #beginTurn(): Promise<void> {
+    // The event loop runs nothing between these two macrotasks but the microtasks of the first.
+    const begun = macrotask();
+    void macrotask().then(this.#endTurn);
+    await begun;
+    this.#isInTurn = true;
+  }
+
+  async #doWork(): Promise<void> {
+    const { work, resolve } = this.#waiting.shift()!;
+    const result = macrotask().then(work);
+    await new Promise<void>((stop) => {
+      this.#stopWaiting = stop;
+      result.then(() => stop(), () => stop());
+    });
+    this.#stopWaiting = null;
+    await this.#beginTurn();
+    if (this.#breach === null) resolve(result as never);
+    await this.#beginTurn();
+  }
+}

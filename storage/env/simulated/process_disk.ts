@@ -1,0 +1,213 @@
+/** The simulated disk as one process uses it. */
+
+import { type Disk, DiskError, type DiskFile, type DiskSpace, type Lock } from "../environment.ts";
+import { TreeDisk } from "../tree_disk.ts";
+import type { DiskFaults } from "./disk.ts";
+import type { Events, Process } from "./events.ts";
+import { SimulatedFile } from "./file.ts";
+import type { Names } from "./names.ts";
+import type { SimulatedRandom } from "./random.ts";
+
+/** An operation on a disk or a file. */
+export type DiskOperation =
+  | keyof Disk
+  | Exclude<keyof DiskFile, "path" | "size" | "close" | typeof Symbol.dispose>;
+
+interface Parts {
+  readonly names: Names;
+  /** Maps each locked file to the process that holds the lock. */
+  readonly locks: Map<SimulatedFile, Process>;
+  readonly faults: DiskFaults;
+  readonly random: SimulatedRandom;
+  readonly events: Events;
+  readonly process: Process;
+  /** Called before each operation. Throws when the process has ended. */
+  readonly guard: (operation: DiskOperation, path: string) => void;
+}
+
+/** The operations that need a file descriptor. */
+const OPENING: ReadonlySet<DiskOperation> = new Set(["open", "list", "lock", "syncDirectory"]);
+const RENAMING: ReadonlySet<DiskOperation> = new Set(["rename", "link", "remove"]);
+
+export class ProcessDisk extends TreeDisk<SimulatedFile> {
+  constructor(readonly parts: Parts) {
+    super(parts.names);
+  }
+
+  override async syncDirectory(directory: string): Promise<void> {
+    const { names } = this.parts;
+    this.begin("syncDirectory", directory);
+    const target = this.directoryAt(directory);
+    const mark = names.mark();
+    const done = await deviceSync(this.parts, `sync directory ${directory}`);
+    if (!done) throw new DiskError("io", directory, "the sync failed");
+    names.synced(target, mark);
+  }
+
+  override lock(path: string): Lock {
+    const { locks, process } = this.parts;
+    this.begin("lock", path);
+    const file = this.fileAt(path, { write: true, create: true });
+    if (locks.get(file)?.alive) throw new DiskError("locked", path, "another process has locked this file");
+    locks.set(file, process);
+    let held = true;
+    const release = () => {
+      if (held && process.alive) locks.delete(file);
+      held = false;
+    };
+    return { release };
+  }
+
+  override space(): DiskSpace | null {
+    const { faults: { capacityBytes }, names } = this.parts;
+    if (capacityBytes === Infinity) return null;
+    let usedBytes = 0;
+    for (const file of names.files()) usedBytes += file.view().length;
+    const freeBytes = Math.max(0, Math.floor(capacityBytes) - usedBytes);
+    return { freeBytes, totalBytes: usedBytes + freeBytes };
+  }
+
+  protected override begin(operation: keyof Disk, path: string): void {
+    const { faults, random, events, guard } = this.parts;
+    guard(operation, path);
+    if (RENAMING.has(operation)) this.beginChange(path);
+    if (OPENING.has(operation) && events.occurs("no-descriptor", random, faults.exhaustedRate)) {
+      throw new DiskError("exhausted", path, "too many open files");
+    }
+  }
+
+  protected override beginChange(path: string): void {
+    refuseReadOnly(this.parts, path);
+  }
+
+  protected override createFile(): SimulatedFile {
+    return new SimulatedFile(this.parts.events.now);
+  }
+
+  protected override openFile(path: string, file: SimulatedFile, isWritable: boolean): DiskFile {
+    return new ProcessFile(this.parts, path, file, isWritable);
+  }
+}
+
+function refuseReadOnly({ faults }: Parts, path: string): void {
+  if (faults.readOnly) throw new DiskError("read-only", path, "the file system is read-only");
+}
+
+/** Wait as long as a sync takes. Resolves to false if the sync fails. */
+function deviceSync({ faults, random, events, process }: Parts, label: string): Promise<boolean> {
+  const delayMs = random.between(faults.syncMinMs, faults.syncMaxMs);
+  const works = !events.occurs("sync-error", random, faults.syncErrorRate);
+  return new Promise((resolve) => {
+    events.schedule(delayMs, process, works ? label : `${label}: fails`, () => resolve(works));
+  });
+}
+
+class ProcessFile implements DiskFile {
+  #open = true;
+
+  constructor(
+    readonly parts: Parts,
+    readonly path: string,
+    readonly file: SimulatedFile,
+    readonly writable: boolean,
+  ) {}
+
+  size(): number {
+    this.#check();
+    return this.file.view().length;
+  }
+
+  read(into: Uint8Array, position: number): number {
+    this.#begin("read");
+    const { faults, random, events } = this.parts;
+    if (events.occurs("read-error", random, faults.readErrorRate)) {
+      throw new DiskError("io", this.path, "input/output error");
+    }
+    const bytes = this.file.view();
+    const length = Math.max(0, Math.min(into.length, bytes.length - position));
+    if (length === 0) return 0;
+    let from = position;
+    if (events.occurs("misdirected-read", random, faults.misdirectedReadRate)) {
+      from = random.integer(bytes.length - length + 1);
+    }
+    into.set(bytes.subarray(from, from + length));
+    if (events.occurs("bit-flip", random, faults.bitFlipRate)) {
+      into[random.integer(length)]! ^= 1 << random.integer(8);
+    }
+    return length;
+  }
+
+  write(bytes: Uint8Array, position: number): number {
+    this.#beginChange("write");
+    const { faults, random, events } = this.parts;
+    if (events.occurs("write-error", random, faults.writeErrorRate)) {
+      throw new DiskError("io", this.path, "input/output error");
+    }
+    const length = Math.min(bytes.length, this.#room(position, bytes.length));
+    if (length < bytes.length) events.inject("no-space");
+    if (length === 0 && bytes.length > 0) {
+      throw new DiskError("no-space", this.path, "no space left on device");
+    }
+    let written = length;
+    if (length > 1 && events.occurs("short-write", random, faults.shortWriteRate)) {
+      written = 1 + random.integer(length - 1);
+    }
+    const end = this.file.view().length;
+    let to = position;
+    if (end > 0 && events.occurs("misdirected-write", random, faults.misdirectedWriteRate)) {
+      to = random.integer(end);
+    }
+    this.file.write(to, bytes.subarray(0, written));
+    return written;
+  }
+
+  truncate(sizeBytes: number): void {
+    this.#beginChange("truncate");
+    const length = this.file.view().length;
+    if (sizeBytes > length && this.#room(length, sizeBytes - length) < sizeBytes - length) {
+      throw new DiskError("no-space", this.path, "no space left on device");
+    }
+    this.file.truncate(sizeBytes);
+  }
+
+  async sync(): Promise<void> {
+    this.#begin("sync");
+    const mark = this.file.mark();
+    if (await deviceSync(this.parts, `sync ${this.path} ${mark}`)) return this.file.synced(mark);
+    this.file.syncFailed(mark, this.parts.random);
+    throw new DiskError("io", this.path, "the sync failed");
+  }
+
+  close(): void {
+    this.#open = false;
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  #begin(operation: DiskOperation): void {
+    this.#check();
+    this.parts.guard(operation, this.path);
+  }
+
+  #beginChange(operation: DiskOperation): void {
+    this.#begin(operation);
+    if (!this.writable) throw new DiskError("io", this.path, "the file is open for reading only");
+    refuseReadOnly(this.parts, this.path);
+  }
+
+  #check(): void {
+    if (!this.#open) throw new DiskError("io", this.path, "the file is closed");
+  }
+
+  /** How many of `length` new bytes at `position` still fit on the disk. */
+  #room(position: number, length: number): number {
+    const { faults, names } = this.parts;
+    if (faults.capacityBytes === Infinity) return length;
+    let used = 0;
+    for (const file of names.files().add(this.file)) used += file.view().length;
+    const inPlace = Math.max(0, Math.min(length, this.file.view().length - position));
+    return Math.min(length, inPlace + Math.max(0, Math.floor(faults.capacityBytes) - used));
+  }
+}
