@@ -16,8 +16,8 @@ const FLAGS = {
 };
 
 const USAGE = 2;
-/** Longest run of one of the two commands, before it is the turn of the other. */
-const TURN_MINUTES = 30;
+/** Longest run of one of the two commands, before the other one runs. */
+const SLICE_MINUTES = 30;
 
 /** Run a command line. Returns the exit code: 0 when nothing was found, 1 when something was, 2 for wrong usage. */
 export async function main(line: readonly string[], terminal: Terminal): Promise<number> {
@@ -33,10 +33,10 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
   }
   const { hours, out } = parsed.values;
   Deno.mkdirSync(out, { recursive: true });
-  const turnMinutes = Math.min(TURN_MINUTES, hours * 60 / 2);
+  const sliceMinutes = Math.min(SLICE_MINUTES, hours * 60 / 2);
   const commands = [
-    ["histories", "tests/sim/main.ts", "--time", (turnMinutes * 60).toFixed()],
-    ["mutants", "tests/mutate/main.ts", "--resume", "--minutes", turnMinutes.toFixed(3)],
+    ["histories", "tests/sim/main.ts", "--time", (sliceMinutes * 60).toFixed()],
+    ["mutants", "tests/mutate/main.ts", "--resume", "--minutes", sliceMinutes.toFixed(3)],
   ] as const;
   let isStopped = false;
   const unhook = terminal.onStop(() => isStopped = true); // the commands get the signal, too

@@ -17,7 +17,7 @@ import { backoffMs } from "../../storage/util/backoff.ts";
 const JOIN_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
 
 /** How often a command checks whether the attempt before it has ended. */
-const TURN_MS = 20;
+const POLL_INTERVAL_MS = 20;
 
 /**
  * Joins a cluster on an administrator's command. The node also asks its seeds and other nodes by itself, at any time.
@@ -32,7 +32,9 @@ export async function joinOnCommand(
   const { candidacy, context: { environment: { clock } } } = self;
   const until = clock.now() + CHANGE_MS;
   candidacy.waitingCommands++;
-  while ((candidacy.isAsking || candidacy.admitting > 0) && clock.now() < until) await sleep(clock, TURN_MS);
+  while ((candidacy.isAsking || candidacy.admitting > 0) && clock.now() < until) {
+    await sleep(clock, POLL_INTERVAL_MS);
+  }
   candidacy.waitingCommands--;
   return await attempt(self, known, replaces, planned);
 }

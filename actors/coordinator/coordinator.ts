@@ -239,7 +239,7 @@ class Coordinator {
   *#get(request: GetRequest, consistency: Consistency): Steps<GetOutcome> {
     if (request.isWatched) this.#askForNotices(request);
     const get = new GetOperation(this.messenger, request, consistency, this.options);
-    const outcome = yield* this.#admission.reading.inTurn(
+    const outcome = yield* this.#admission.reading.withPermit(
       request.maxBytes ?? 0,
       request.deadline,
       perform(get),
@@ -277,17 +277,25 @@ class Coordinator {
     );
     if (!isLarge(write.valueBytes)) return this.#serve(request, request, put(write));
     const { creating, forwarding } = this.#admission;
-    // A forwarded write has had its turn at its sender, which would soon try another creator if it waited again.
+    // A forwarded write has had a permit at its sender, which would soon try another creator if it waited again.
     if (request.forwarded) {
       return this.#serve(request, request, creating.atOnce(write.valueBytes, put(write)));
     }
     const lane = write.preferenceList.replicas.includes(this.messenger.self) ? creating : forwarding;
-    this.#serve(request, request, lane.inTurn(write.valueBytes, request.deadline - MIN_LEFT_MS, put(write)));
+    this.#serve(
+      request,
+      request,
+      lane.withPermit(write.valueBytes, request.deadline - MIN_LEFT_MS, put(write)),
+    );
   }
 
   #change(call: ChangeCall): Steps<AtomicOutcome> {
     const steps = this.#router.route(call, this.#router.local.stalls.tick());
-    return this.#admission.forwarding.inTurn(sizeOfChange(call.change), call.deadline - MIN_LEFT_MS, steps);
+    return this.#admission.forwarding.withPermit(
+      sizeOfChange(call.change),
+      call.deadline - MIN_LEFT_MS,
+      steps,
+    );
   }
 
   #consistencyOf(

@@ -837,7 +837,7 @@ Deno.test("coordinator: if a write succeeds because a stand-in stored a hint, th
   await system.stop();
 });
 
-Deno.test("coordinator: a large write that gets no turn is refused well before its deadline, and has changed nothing", async () => {
+Deno.test("coordinator: a large write that gets no permit is refused well before its deadline, and has changed nothing", async () => {
   const { put, said, outcomes, clock, system } = await begin();
   const value = new Uint8Array(LIMITS.valueBytes);
   for (let n = 0; n < 3; n++) await put("", { value, crc32c: crc32c(value) });

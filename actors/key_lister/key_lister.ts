@@ -105,7 +105,7 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
       const serve = async (
         { origin, correlationId, request }: ListingCall<{ readonly timeoutMs: number }>,
         lane: Lane,
-        read: (turn: ListingTurn) => Promise<Listed | ListedItems | Failure>,
+        read: (permit: ListingPermit) => Promise<Listed | ListedItems | Failure>,
       ) => {
         const deadline = clock.now() + request.timeoutMs;
         const begin = async () =>
@@ -121,9 +121,9 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
           serve(
             call,
             call.request.most > SHORT_KEYS ? lanes.long : lanes.short,
-            (turn) => lister.list(call.request, turn),
+            (permit) => lister.list(call.request, permit),
           ),
-        items: (call) => serve(call, lanes.items, (turn) => lister.items(call.request, turn)),
+        items: (call) => serve(call, lanes.items, (permit) => lister.items(call.request, permit)),
         peerLost: ({ node }) => lister.questions.onPeerLost(node),
       };
     },
@@ -136,12 +136,12 @@ interface Lane {
   readonly reads: Slices;
 }
 
-interface ListingTurn {
+interface ListingPermit {
   readonly lane: Lane;
   readonly deadline: number;
 }
 
-interface ReadTask extends ListingTurn {
+interface ReadTask extends ListingPermit {
   readonly partition: number;
   readonly range: KeyRange;
   readonly most: number;
@@ -165,12 +165,12 @@ class KeyLister {
 
   async items(
     { key, from, to, reverse, most }: ItemsRequest,
-    turn: ListingTurn,
+    permit: ListingPermit,
   ): Promise<ListedItems | Failure> {
     const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
     const ascending = itemRange(key, from, to);
     const range = reverse ? reversed(ascending) : ascending;
-    const task = { partition, range, most: Math.min(most, SLICE_KEYS), ...turn, withValues: true };
+    const task = { partition, range, most: Math.min(most, SLICE_KEYS), ...permit, withValues: true };
     const part = await this.#readExisting(task);
     if ("ok" in part) return part;
     const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!;
@@ -186,7 +186,7 @@ class KeyLister {
 
   async list(
     { place, prefix, database, within, consistency = "plain", most, share }: NarrowedRequest,
-    turn: ListingTurn,
+    permit: ListingPermit,
   ): Promise<Listed | Failure> {
     const { ring } = this.options;
     const keys: Named[] = [];
@@ -203,8 +203,8 @@ class KeyLister {
     for (let rounds = 0; next.partition < ring().partitions; rounds++) {
       const looked = next.partition - begin.partition;
       const missing = Math.min(most, MAX_LISTED) - keys.length;
-      const isOver = missing === 0 || looked >= MAX_PARTITIONS || this.#now() >= turn.deadline ||
-        rounds >= MAX_ROUNDS && turn.lane.requests.waiting > 0;
+      const isOver = missing === 0 || looked >= MAX_PARTITIONS || this.#now() >= permit.deadline ||
+        rounds >= MAX_ROUNDS && permit.lane.requests.waiting > 0;
       if (next !== begin && (isOver || failure !== null)) return { ok: true, keys: keys.map(listed), next };
       if (failure !== null) return failure;
       const { partition: from, after } = next;
@@ -219,7 +219,7 @@ class KeyLister {
           if (empty?.has(from + i) || share?.has(from + i) === false) return NOTHING;
           const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null, database));
           return this.#readAll(
-            { partition: from + i, most: perRead, ...turn },
+            { partition: from + i, most: perRead, ...permit },
             ranges,
             consistency,
           );

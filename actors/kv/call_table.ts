@@ -1,7 +1,7 @@
 /** The one table in which the calls of a port wait for their outcomes. One timer serves all their deadlines. */
 
 import type { Timer } from "../../storage/env/environment.ts";
-import type { Turn } from "../../storage/util/key_queue.ts";
+import type { QueueEntry } from "../../storage/util/key_queue.ts";
 import { NumberMap } from "../../storage/util/number_map.ts";
 import type { CallActor, KvProtocol } from "../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
@@ -27,7 +27,7 @@ export class PendingCall {
   /** Null until the call needs memory for its outcome. */
   memory: CallMemory | null = null;
   /** The call's place in the queue of its key, and the reads that share its outcome (`coalescer.ts`). */
-  turn: Turn<PendingCall> | null = null;
+  queueEntry: QueueEntry<PendingCall> | null = null;
   followers: PendingCall[] | null = null;
 
   constructor(

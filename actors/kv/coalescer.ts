@@ -8,7 +8,7 @@
  * The idea: a node sends such requests one after the other. While one is under way, the others wait. Of those that
  * wait, only one read is sent, and its outcome answers them all. This is correct, because that read is sent
  * after all waiting reads have arrived, so it sees every write that was acknowledged before any of them arrived. Writes
- * only take turns, because each of their clients needs a context of its own.
+ * only wait for each other, because each of their clients needs a context of its own.
  */
 
 import { KeyQueue } from "../../storage/util/key_queue.ts";
@@ -18,17 +18,17 @@ import { mayWrite } from "./kv_request.ts";
 /** Lets the calls of one kind run one at a time for each key. */
 export class Coalescer {
   // The next call begins in a microtask: a direct call would recurse deeply if many calls fail at once.
-  readonly #queue = new KeyQueue<PendingCall>((turn) =>
-    queueMicrotask(() => turn.state === "running" && this.onTurn(turn.value))
+  readonly #queue = new KeyQueue<PendingCall>((entry) =>
+    queueMicrotask(() => entry.state === "running" && this.onReady(entry.value))
   );
 
-  /** @param onTurn gets each call that has waited, and must now be sent */
-  constructor(readonly onTurn: (call: PendingCall) => void) {}
+  /** @param onReady gets each call that has waited, and must now be sent */
+  constructor(readonly onReady: (call: PendingCall) => void) {}
 
-  /** Returns true if the call may be sent at once. Otherwise it gets its turn later, or follows another read. */
+  /** Returns true if the call may be sent at once. Otherwise it is sent later, or follows another read. */
   join(key: Uint8Array, call: PendingCall): boolean {
-    call.turn = this.#queue.join(key, "write", call);
-    const before = call.turn.before?.value;
+    call.queueEntry = this.#queue.join(key, "write", call);
+    const before = call.queueEntry.before?.value;
     if (before === undefined) return true;
     if (before.actor !== null || mayWrite(call.request)) return false;
     // The read with the last deadline is sent, so that no read fails before its own deadline.
@@ -42,7 +42,7 @@ export class Coalescer {
   }
 
   leave(call: PendingCall): void {
-    if (call.turn !== null) this.#queue.leave(call.turn);
-    call.turn = null;
+    if (call.queueEntry !== null) this.#queue.leave(call.queueEntry);
+    call.queueEntry = null;
   }
 }

@@ -3,7 +3,7 @@
  * formats the outcome. In between, every kind of call has the same life:
  *
  *  1. `#admit` refuses the call while the node stops, validates it, checks the user's rights, and opens its context.
- *  2. The call waits in one table (`call_table.ts`): perhaps for its turn (`coalescer.ts`), and then for the answer of
+ *  2. The call waits in one table (`call_table.ts`): perhaps for its key (`coalescer.ts`), and then for the answer of
  *     the coordinator or the key lister (`dispatcher.ts`). Its deadline or a crash of that actor also ends the wait.
  *     If the outcome needs more memory than the client may take now, the call waits for that, and is sent again.
  *  3. `#finish` counts and times the call, ends its span, seals the context, and answers.
@@ -17,7 +17,13 @@ import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { type CallActor, definitely, type KvProtocol } from "../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
-import { firstReadBytes, memoryFailure, needsBytes, NO_TURN, withHeadroom } from "../messages/large_calls.ts";
+import {
+  firstReadBytes,
+  memoryFailure,
+  needsBytes,
+  NO_PERMIT,
+  withHeadroom,
+} from "../messages/large_calls.ts";
 import { LISTER_GRACE_MS, MEMORY_WAIT_MS, MIN_LEFT_MS, PORT_GRACE_MS } from "../messages/timeouts.ts";
 import { mayDo, type Role, type User } from "../messages/users.ts";
 import type { Handlers } from "../runtime/messages.ts";
@@ -83,18 +89,19 @@ export class Kv {
   readonly #dispatcher: Dispatcher;
   readonly #seal: ContextSeal;
   readonly #watchers = new WatchTable<NoticeReceiver>();
-  /** The kinds of call that take turns at this port. */
+  /** The kinds of call that queue by key at this port. */
   readonly #coalescers: ReadonlyMap<KvRequest["kind"], Coalescer>;
 
   constructor(readonly context: KvContext, readonly options: KvOptions) {
     this.#calls = new CallTable(context);
     this.#dispatcher = new Dispatcher(context, options);
     this.#seal = new ContextSeal(options.sealKeys);
-    const onTurn = (call: PendingCall) => this.#now() < call.deadline ? this.#send(call) : this.#expire(call);
+    const onReady = (call: PendingCall) =>
+      this.#now() < call.deadline ? this.#send(call) : this.#expire(call);
     const kinds: KvRequest["kind"][] = options.clientsManageCalls
       ? ["watch"]
       : ["watch", "get", "linearizable-get", "set"];
-    this.#coalescers = new Map(kinds.map((kind) => [kind, new Coalescer(onTurn)]));
+    this.#coalescers = new Map(kinds.map((kind) => [kind, new Coalescer(onReady)]));
   }
 
   /** The limit for the outcome of a new call (`actors/messages/large_calls.ts`). */
@@ -234,7 +241,7 @@ export class Kv {
   #begin(call: PendingCall, now: number): void {
     const { request } = call;
     if (request.kind === "watch") this.#watchers.add(request.key, request.watcher, now);
-    if (this.#takeTurn(call)) this.#send(call);
+    if (this.#joinKeyQueue(call)) this.#send(call);
     else this.#calls.waitUntil(call, call.deadline);
   }
 
@@ -279,7 +286,7 @@ export class Kv {
   }
 
   /** Returns false if the call must wait for another call of its key. A read with options of its own never waits. */
-  #takeTurn(call: PendingCall): boolean {
+  #joinKeyQueue(call: PendingCall): boolean {
     const { request } = call;
     const coalescer = this.#coalescers.get(request.kind);
     if (coalescer === undefined || request.kind === "list") return true;
@@ -319,7 +326,7 @@ export class Kv {
   // --- finish ----------------------------------------------------------------------------------------------
 
   #expire(call: PendingCall): void {
-    if (call.memory?.isWaiting) this.#finish(call, NO_TURN);
+    if (call.memory?.isWaiting) this.#finish(call, NO_PERMIT);
     else if (call.actor === null && mayWrite(call.request)) this.#finish(call, TOO_MANY_WRITES);
     else this.#fail(call, "timeout", "no answer before the deadline");
   }

@@ -8,7 +8,7 @@ import { fake } from "../runtime/testing/fake.ts";
 import { RequestMetrics } from "./request_metrics.ts";
 import { Kv, type KvContext, type KvOptions } from "./kv.ts";
 import { MemoryBudget, MemoryHold } from "../runtime/memory_budget.ts";
-import { NO_TURN } from "../messages/large_calls.ts";
+import { NO_PERMIT } from "../messages/large_calls.ts";
 
 /** Create the `Kv` of a port. `sent` are the requests that the coordinator got. */
 function created(options: Partial<KvOptions> = {}) {
@@ -76,7 +76,7 @@ const KEY = encodeUtf8("k");
 const PUT = { kind: "put", key: KEY, value: KEY } as const;
 const WRITTEN = { ok: true, context: Uint8Array.of(1) } as const;
 
-Deno.test("queued writes of a key take turns, and get no seal if their clients see no context", async () => {
+Deno.test("queued writes of a key run one at a time, and get no seal if their clients see no context", async () => {
   const { kv, clock, sent, metrics } = created({ sealKeys: () => [KEY] });
   const outcomes: unknown[] = [];
   const reply = { ignoresContext: true, answer: (outcome: unknown) => outcomes.push(outcome) };
@@ -226,11 +226,11 @@ Deno.test("a read that gets no memory fails as overloaded, and holds up no other
   stuck.account.setUnread(2 ** 23);
   const [refused, lost] = [stuck, healthy].map((hold) => kv.ask(null, { kind: "get", key: KEY }, hold));
   for (const index of [0, 1]) {
-    kv.onAnswer(sent[index]!.correlationId, { ...NO_TURN, neededBytes: 2 ** 20 });
+    kv.onAnswer(sent[index]!.correlationId, { ...NO_PERMIT, neededBytes: 2 ** 20 });
     await clock.advance(1);
   }
   assertEquals([sent.length, stuck.sizeBytes, healthy.sizeBytes], [3, 0, 2 ** 20]);
   await clock.advance(MEMORY_WAIT_MS + TICK_MS);
-  assertEquals([await refused, (await lost)!.ok], [NO_TURN, false]);
+  assertEquals([await refused, (await lost)!.ok], [NO_PERMIT, false]);
   assertEquals(budget.status(), { maxBytes: budget.maxBytes, usedBytes: 2 ** 23, waiting: 0, refused: 1 });
 });

@@ -1,11 +1,11 @@
 /**
- * Which calls are large. Large calls take turns, and small ones never wait for them.
+ * Which calls are large. Large calls need a permit, and small ones never wait for them.
  *
  * The problem: a request of ten bytes may read a value of 8 MiB. Nobody knows that before the read, and afterwards the
  * memory is taken already.
  *
  * The idea: a read first asks with a small limit, and a replica names only the size of a larger record. The call then
- * waits for its turn while it holds nothing, and reads again. So only large values pay a further round trip, and not
+ * waits for its permit while it holds nothing, and reads again. So only large values pay a further round trip, and not
  * even that if the node is one of their replicas. A step of Redis commands has such a limit for its replies.
  */
 
@@ -20,8 +20,8 @@ const FULL_READS = 64;
 /** The lowest limit of a first read. */
 export const MIN_READ_BYTES = 1024;
 
-/** The failure of a call that has not got its turn, or its memory, in time. */
-export const NO_TURN = definitely("overloaded", "this node has too many large requests; try again");
+/** The failure of a call that has not got its permit, or its memory, in time. */
+export const NO_PERMIT = definitely("overloaded", "this node has too many large requests; try again");
 
 /** Returns the failure of a request whose wait for memory has ended without the bytes. */
 export function memoryFailure({ account: { budget } }: MemoryHold, grant: MemoryGrant): Failure {

@@ -145,8 +145,8 @@ Deno.test("overview: in a large cluster, few members are asked at a time, and al
   const members = Array.from({ length: 40 }, (_, index) => member(`m${index}`));
   const reports = new Reports();
   const asked = new Set<string>();
-  for (let turn = 1; turn <= 4; turn++) {
-    const chosen = reports.choose(members, turn);
+  for (let round = 1; round <= 4; round++) {
+    const chosen = reports.choose(members, round);
     assert(chosen.length <= 10);
     chosen.forEach((id) => asked.add(id));
   }

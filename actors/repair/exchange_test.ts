@@ -232,7 +232,7 @@ Deno.test("anti-entropy: a failed request ends the exchange, and the result give
 
 /** Waits long enough for an exchange to continue, if nothing holds it up. */
 async function aWhile(): Promise<void> {
-  for (let turn = 0; turn < 100; turn++) await Promise.resolve();
+  for (let tick = 0; tick < 100; tick++) await Promise.resolve();
 }
 
 Deno.test("anti-entropy: if a replica is busy, objects are sent to it again after a pause", async () => {

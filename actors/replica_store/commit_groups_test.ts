@@ -32,7 +32,7 @@ function open() {
       group = Promise.withResolvers();
       if (error === undefined) settling.resolve();
       else settling.reject(error);
-      for (let turn = 0; turn < 5; turn++) await undefined;
+      for (let tick = 0; tick < 5; tick++) await undefined;
     },
   };
 }

@@ -26,7 +26,7 @@ import { TimeQueue } from "./time_queue.ts";
 import type { ExpiryStep } from "../messages/store_protocol.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner before it deletes an expired key. */
-const TURN_MS = 15_000;
+const DELAY_PER_RANK_MS = 15_000;
 /** If an expired key still exists after this time, its delete may have failed, and is repeated. */
 const DELETE_RETRY_MS = 30_000;
 /** A step ends after this many keys or bytes. */
@@ -60,7 +60,7 @@ export class ExpiryIndex {
   }
 
   /**
-   * Returns some expired keys of one partition, possibly none. Returns null if nothing is due. `turnOf` returns the
+   * Returns some expired keys of one partition, possibly none. Returns null if nothing is due. `rankOf` returns the
    * position of this node among the owners of a partition; -1 if this node is not an owner.
    *
    * @throws {EngineError} `io`
@@ -68,15 +68,15 @@ export class ExpiryIndex {
   async step(
     partitions: number,
     nowMs: number,
-    turnOf: (partition: number) => number,
+    rankOf: (partition: number) => number,
   ): Promise<ExpiryStep | null> {
     for (const [partition, keys] of this.#partitions) {
       const { queue, horizonMs, scan } = keys;
       if (partition >= partitions || scan === null && Math.min(queue.firstMs, horizonMs) > nowMs) continue;
-      const turn = turnOf(partition);
-      const times = { nowMs, dueMs: nowMs - TURN_MS * turn };
+      const rank = rankOf(partition);
+      const times = { nowMs, dueMs: nowMs - DELAY_PER_RANK_MS * rank };
       const isQueued = queue.firstMs <= times.dueMs;
-      if (turn < 0 || !isQueued && scan === null && horizonMs > times.dueMs) continue;
+      if (rank < 0 || !isQueued && scan === null && horizonMs > times.dueMs) continue;
       // The partition goes to the end of the map, so that a busy partition does not keep the others waiting.
       this.#partitions.delete(partition);
       this.#partitions.set(partition, keys);

@@ -4,7 +4,7 @@ import { ExpiryIndex } from "./expiry.ts";
 import { CountedRecords, keyOf, numberOf, objectOf, PARTITION } from "./testing/counted_records.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner. */
-const TURN_MS = 15_000;
+const DELAY_PER_RANK_MS = 15_000;
 /** If an expired key was not deleted, it is reported again after this time. */
 const AGAIN_MS = 30_000;
 
@@ -31,15 +31,15 @@ class Stage extends CountedRecords {
   }
 
   /**
-   * All keys that are due at this time. `turn` is the position of this node among the owners; -1 if it is not an owner.
+   * All keys that are due at this time. `rank` is the position of this node among the owners; -1 if it is not an owner.
    */
-  async dueAt(nowMs: number, turn = 0): Promise<number[]> {
+  async dueAt(nowMs: number, rank = 0): Promise<number[]> {
     const due: number[] = [];
     for (let steps = 0;; steps++) {
       assert(steps < 100, "it never ends");
       const step = await this.expiry.step(4, nowMs, (partition) => {
         assert(partition < 4, "there is no such partition");
-        return partition === 2 ? turn : -1;
+        return partition === 2 ? rank : -1;
       });
       if (step === null) return due;
       due.push(...step.due.map(numberOf));
@@ -78,8 +78,8 @@ Deno.test("expiry: the first owner of a key reports it as expired, and the secon
   stage.put(1, 1_000);
   stage.put(2, 5_000);
   assertEquals(await stage.dueAt(900_000, -1), []);
-  assertEquals(await stage.dueAt(1_000 + TURN_MS - 1, 1), []);
-  assertEquals(await stage.dueAt(1_000 + TURN_MS, 1), [1]);
+  assertEquals(await stage.dueAt(1_000 + DELAY_PER_RANK_MS - 1, 1), []);
+  assertEquals(await stage.dueAt(1_000 + DELAY_PER_RANK_MS, 1), [1]);
   stage.delete(1);
   assertEquals(await stage.dueAt(900_000, 1), [2]);
 });

@@ -64,7 +64,7 @@ export interface ActorContext<P extends Protocol, D extends Directory = Director
   /** Records the steps of traced requests. */
   readonly tracer: Tracer;
   /** Shares the time of the event loop among clients. */
-  readonly turns: Turns;
+  readonly scheduler: ClientScheduler;
   /** Return a ref with which this actor sends messages to `to`: an address, or the name of an actor of this node. */
   readonly ref: RefMaker<D>;
   /** Send this actor a message after `delayMs`, even if its mailbox is full. Cancelling the timer prevents it. */
@@ -85,18 +85,18 @@ export interface ActorContext<P extends Protocol, D extends Directory = Director
 }
 
 /** Shares the time of the event loop among clients. A number, such as that of its connection, names a client. */
-export interface Turns {
+export interface ClientScheduler {
   /**
    * Runs a short task outside a handler: at once if this turn of the event loop has time left, and otherwise later.
    * Clients with waiting tasks take turns.
    */
   inSlice<T>(client: number, task: () => T): T | Promise<Awaited<T>>;
-  /** Calls `onTurn` when the client may run one long step, perhaps at once. The caller must end the turn. */
-  askForLongTurn(client: number, onTurn: () => void): LongTurn;
+  /** Calls `onGranted` when the client may run one long step, perhaps at once. The caller must end the permit. */
+  askForPermit(client: number, onGranted: () => void): LongWorkPermit;
 }
 
 /** The right to run one long step, or a place in the queue for it. */
-export interface LongTurn {
-  /** Ends the turn, or leaves the queue. Ending it again does nothing. */
+export interface LongWorkPermit {
+  /** Returns the permit, or leaves the queue. Ending it again does nothing. */
   end(): void;
 }

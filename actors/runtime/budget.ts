@@ -148,7 +148,7 @@ export class Budget implements Throttle {
    */
   charge(sizeBytes: number): number {
     this.#tick();
-    // Give the node's own work a turn. Otherwise two receivers could keep the budget in debt for ever.
+    // Let the node's own work run. Otherwise two receivers could keep the budget in debt for ever.
     if (!this.#settings.isPaused && this.#waiting.length > 0) this.#grant();
     this.#take(sizeBytes);
     return Math.floor(Math.max(this.restMs, this.#debtMs));

@@ -162,7 +162,7 @@ Deno.test("budget: beside clients the pieces of a transfer are small, and they g
   }
 });
 
-Deno.test("budget: the receivers of a node rest for all bytes that it has sent, and its own work gets turns between them", async () => {
+Deno.test("budget: the receivers of a node rest for all bytes that it has sent, and its own work runs between them", async () => {
   const clock = new FakeClock();
   const budget = new Budget(clock);
   budget.set({ maxBytesPerS: 1_000, isPaused: false });

@@ -61,7 +61,7 @@ export class Instance {
       environment: this.host.environment,
       log: this.log,
       tracer: this.host.tracer,
-      turns: this.host.scheduler,
+      scheduler: this.host.scheduler,
       ref,
       announce: (actor, kind, body) => this.#announce(actor, kind, body),
       after: (delayMs, kind, body) => this.#tellLater(delayMs, kind, body),

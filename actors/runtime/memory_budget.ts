@@ -82,7 +82,7 @@ export class MemoryBudget {
   /** The bytes of the subscriptions of the Redis port. */
   subscriptionBytes = 0;
   readonly #accounts = new Set<MemoryAccount>();
-  /** The waits of each account. The account whose last turn is longest ago comes first. */
+  /** The waits of each account. The account whose last grant is longest ago comes first. */
   readonly #waits = new Map<MemoryAccount, MemoryWait[]>();
   /** The request that has the reserve. */
   #finisher: MemoryHold | null = null;
@@ -90,9 +90,9 @@ export class MemoryBudget {
   #accountBytes = 0;
   #messageBytes = 0;
   #refused = 0;
-  /** Whether the last round of turns has left a wait without room. New large requests must not overtake it. */
+  /** Whether the last round of grants has left a wait without room. New large requests must not overtake it. */
   #isContended = false;
-  #turnTimer: Timer | null = null;
+  #grantTimer: Timer | null = null;
   #checkTimer: Timer | null = null;
 
   constructor(readonly clock: Pick<Clock, "after">, readonly maxBytes: number = LIMITS.minRequestsBytes) {
@@ -122,7 +122,7 @@ export class MemoryBudget {
   /** Counts the bytes of published messages. A negative size gives bytes back. */
   addMessages(sizeBytes: number): void {
     this.#messageBytes += sizeBytes;
-    if (sizeBytes < 0) this.#planTurns();
+    if (sizeBytes < 0) this.#planGrants();
   }
 
   get maxSubscriptionBytes(): number {
@@ -140,7 +140,7 @@ export class MemoryBudget {
     this.#accountBytes += sizeBytes;
     if (sizeBytes > 0) return;
     if (account.isClosed && account.sizeBytes === 0) this.#accounts.delete(account);
-    this.#planTurns();
+    this.#planGrants();
   }
 
   /** Whether the common part has room for further bytes of an account. */
@@ -160,21 +160,21 @@ export class MemoryBudget {
   enqueue(wait: MemoryWait): void {
     const { account } = wait.hold;
     if (!this.#waits.get(account)?.push(wait)) this.#waits.set(account, [wait]);
-    this.#planTurns();
+    this.#planGrants();
     this.#checkTimer ??= this.clock.after(CHECK_MS, () => this.#check());
   }
 
   /** Ends a wait whose time is over. Its callback is not called. */
   giveUp(wait: MemoryWait): void {
     if (this.#remove(wait)) this.#refused++;
-    this.#planTurns();
+    this.#planGrants();
   }
 
   onClose(account: MemoryAccount): void {
     for (const wait of [...this.#waits.get(account) ?? []]) this.#end(wait, "closed");
   }
 
-  // --- turns -----------------------------------------------------------------------------------------------
+  // --- grants ----------------------------------------------------------------------------------------------
 
   get #finisherBytes(): number {
     const hold = this.#finisher;
@@ -203,16 +203,16 @@ export class MemoryBudget {
     return account.unreadBytes <= SMALL_BYTES || this.#accountBytes <= FIRST_SHARE * this.#largeBudgetBytes;
   }
 
-  /** The turns come later, so that no callback runs inside another client's request, and many releases share them. */
-  #planTurns(): void {
+  /** The grants come later, so that no callback runs in another client's request, and many releases share them. */
+  #planGrants(): void {
     if (this.#finisher !== null && this.#hasFinished(this.#finisher)) this.#finisher = null;
-    if (this.#waits.size > 0) this.#turnTimer ??= this.clock.after(0, () => this.#giveTurns());
+    if (this.#waits.size > 0) this.#grantTimer ??= this.clock.after(0, () => this.#grantWaiting());
   }
 
-  #giveTurns(): void {
-    this.#turnTimer = null;
+  #grantWaiting(): void {
+    this.#grantTimer = null;
     this.#grantSmallest();
-    // An account that had its turn moves to the end of the map, where this loop meets it again.
+    // An account that got a grant moves to the end of the map, where this loop meets it again.
     for (const [account, waits] of this.#waits) {
       const next = waits.find(({ hold }) => hold === this.#finisher) ??
         waits.find(({ hold }) => account.owner.isNext?.(hold) ?? true);

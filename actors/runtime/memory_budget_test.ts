@@ -29,19 +29,19 @@ Deno.test("a greedy connection leaves room for a large request of another, and l
 
 Deno.test("waiting accounts take turns, however many requests each has", async () => {
   const { clock, open } = setUp();
-  let turns = "";
+  let grants = "";
   for (const name of "abc") {
     const account = open();
     for (let i = 0; i < 3; i++) {
       const hold = new MemoryHold(account);
       hold.wait(30 * MIB, () => {
-        turns += name;
+        grants += name;
         clock.after(10, () => hold.resize(0));
       });
     }
   }
   await clock.advance(200);
-  assertEquals(turns, "abcabcabc");
+  assertEquals(grants, "abcabcabc");
 });
 
 Deno.test("while others wait, a client that trickles is disconnected, and one that sends 1 MiB/s is not", async () => {

@@ -12,13 +12,13 @@
  *
  * An actor handles at most `LIMITS.messagesPerSlice` messages, and then goes to the end of the queue. So no actor has
  * to wait for the backlog of another one. A port also works outside its handlers, and passes that work to
- * {@link Turns.inSlice}. Work that cannot fit into a slice waits in `long_turns.ts`.
+ * {@link ClientScheduler.inSlice}. Work that cannot fit into a slice waits in `long_work.ts`.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { LongTurn, Turns } from "./actor.ts";
-import { LongTurns } from "./long_turns.ts";
+import type { ClientScheduler, LongWorkPermit } from "./actor.ts";
+import { LongWorkQueue } from "./long_work.ts";
 import { Mailbox } from "./mailbox.ts";
 
 /** An actor that the scheduler can run. */
@@ -32,13 +32,13 @@ const MESSAGES_PER_READING = 8;
 const QUICK_MS = 0.5;
 
 /** The run queue of one actor system. */
-export class Scheduler implements Turns {
+export class Scheduler implements ClientScheduler {
   readonly #clock: Clock;
   /** The actors that are ready to run. Each is in the queue at most once, so the queue cannot grow without limit. */
   readonly #queue = new Mailbox<Runnable>(Infinity);
   /** The waiting tasks of each client. The first client is next. */
   readonly #tasks = new Map<number, (() => void)[]>();
-  readonly #longTurns: LongTurns;
+  readonly #longWork: LongWorkQueue;
   /** The messages and the time that this slice has used. */
   #handled = 0;
   #usedMs = 0;
@@ -51,7 +51,7 @@ export class Scheduler implements Turns {
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#longTurns = new LongTurns(clock);
+    this.#longWork = new LongWorkQueue(clock);
   }
 
   /**
@@ -68,7 +68,7 @@ export class Scheduler implements Turns {
   /** Counts a message. Returns whether the slice has time for another one. */
   onHandled(): boolean {
     this.#handled++;
-    if (--this.#untilReading <= 0 || this.#longTurns.isTaken) this.#readClock();
+    if (--this.#untilReading <= 0 || this.#longWork.isTaken) this.#readClock();
     return this.#hasTime;
   }
 
@@ -83,8 +83,8 @@ export class Scheduler implements Turns {
     }
   }
 
-  askForLongTurn(client: number, onTurn: () => void): LongTurn {
-    return this.#longTurns.ask(client, onTurn);
+  askForPermit(client: number, onGranted: () => void): LongWorkPermit {
+    return this.#longWork.ask(client, onGranted);
   }
 
   /** The clock that actors use. While actors run, `now` returns the scheduler's last reading. */
@@ -98,7 +98,7 @@ export class Scheduler implements Turns {
   /** Cancel the scheduler's timers. Called when the actor system has ended. */
   close(): void {
     this.#turnMark?.cancel();
-    this.#longTurns.close();
+    this.#longWork.close();
   }
 
   get #hasTime(): boolean {

@@ -18,11 +18,11 @@ import type { Clock } from "../../storage/env/environment.ts";
 /** A longer gap between two readings of the clock is a stall. */
 const MAX_GAP_MS = 2_000;
 /** Waking is counted in timers of this length. So a slow machine gets as many turns to read as a fast one. */
-const TURN_MS = 10;
+const INTERVAL_MS = 10;
 /** Waking ends after this many timers in a row without stale input. */
-const QUIET_TURNS = 3;
+const QUIET_INTERVALS = 3;
 /** Waking ends after this many timers at the latest, because new input may never pause. */
-const MAX_TURNS = 100;
+const MAX_INTERVALS = 100;
 
 /** All times are those of the monotonic clock. The owner must call {@link Stalls.tick} several times a second. */
 export class Stalls {
@@ -31,7 +31,7 @@ export class Stalls {
   #wokeAt = -Infinity;
   /** Input that was read before this time is stale. Infinite while the process wakes. */
   #freshFrom = -Infinity;
-  #quietTurns = 0;
+  #quietIntervals = 0;
 
   /** @param onStall gets the length of each stall */
   constructor(
@@ -49,7 +49,7 @@ export class Stalls {
     if (gapMs <= MAX_GAP_MS) return now;
     this.#wokeAt = now;
     this.#freshFrom = Infinity;
-    this.#quietTurns = 0;
+    this.#quietIntervals = 0;
     // Sockets that the event loop has not looked at yet only seem quiet.
     if (this.clock.afterPoll) this.clock.afterPoll(() => this.#awaitQuiet(now, 1));
     else this.#awaitQuiet(now, 1);
@@ -67,15 +67,16 @@ export class Stalls {
   isStale(readAt?: number): boolean {
     const now = this.tick();
     if ((readAt ?? now) >= this.#freshFrom) return false;
-    this.#quietTurns = 0;
+    this.#quietIntervals = 0;
     return true;
   }
 
-  #awaitQuiet(wokeAt: number, turn: number): void {
-    this.clock.after(TURN_MS, () => {
+  #awaitQuiet(wokeAt: number, interval: number): void {
+    this.clock.after(INTERVAL_MS, () => {
       if (this.hasStalledSince(wokeAt)) return; // the later stall has its own timers
-      if (++this.#quietTurns < QUIET_TURNS && turn < MAX_TURNS) this.#awaitQuiet(wokeAt, turn + 1);
-      else this.#freshFrom = this.#tickedAt;
+      if (++this.#quietIntervals < QUIET_INTERVALS && interval < MAX_INTERVALS) {
+        this.#awaitQuiet(wokeAt, interval + 1);
+      } else this.#freshFrom = this.#tickedAt;
     });
   }
 }

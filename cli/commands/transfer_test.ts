@@ -306,7 +306,7 @@ Deno.test("import: large values are written a few at a time, so that they do not
     const client = await connect(addresses);
     const set: NodeClient["set"] = async (...write) => {
       most = Math.max(most, ++running);
-      for (let turn = 0; turn < 200; turn++) await Promise.resolve();
+      for (let tick = 0; tick < 200; tick++) await Promise.resolve();
       running--;
       return await client.set(...write);
     };

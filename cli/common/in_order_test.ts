@@ -6,7 +6,7 @@ Deno.test("inOrder: the results keep the order of the items, and no more tasks t
   let most = 0;
   const task = async (n: number) => {
     most = Math.max(most, ++running);
-    for (let turns = 10 - n; turns > 0; turns--) await Promise.resolve(); // later items are faster
+    for (let ticks = 10 - n; ticks > 0; ticks--) await Promise.resolve(); // later items are faster
     running--;
     return n;
   };

@@ -2,14 +2,14 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { Load } from "./load.ts";
 import { CliWorld, FakeRequestError } from "../testing/world.ts";
 
-/** Let other tasks run, for this many turns of the microtask queue. */
-async function turns(count: number): Promise<void> {
-  for (let turn = 0; turn < count; turn++) await Promise.resolve();
+/** Let other tasks run, for this many ticks of the microtask queue. */
+async function ticks(count: number): Promise<void> {
+  for (let tick = 0; tick < count; tick++) await Promise.resolve();
 }
 
 async function loaded(world: CliWorld): Promise<Load> {
   const load = new Load(world, 2, ["a:1", "b:2"]);
-  await turns(500);
+  await ticks(500);
   await load.stop();
   assertEquals([world.addresses, world.open], [["a:1", "b:2"], 0]);
   return load;

@@ -41,7 +41,13 @@
  * @module
  */
 
-export type { ActorContext, ActorSpec, AnyActorSpec, LongTurn, Turns } from "../../actors/runtime/actor.ts";
+export type {
+  ActorContext,
+  ActorSpec,
+  AnyActorSpec,
+  ClientScheduler,
+  LongWorkPermit,
+} from "../../actors/runtime/actor.ts";
 export type { ActorStats } from "../../actors/runtime/cell.ts";
 export * from "../../storage/env/environment.ts";
 export * from "../../actors/runtime/messages.ts";

@@ -2,14 +2,14 @@
  * Runs the calls of `getMany`, `setMany` and `deleteMany`: one ordinary call for each key, a limited number at a time.
  *
  * All calls join the queues of their keys at once. So they keep their order among each other, and among the client's
- * other calls. A call begins when it has its turn and there is room, and its timeout counts only from then.
+ * other calls. A call begins when its key is free and there is room, and its timeout counts only from then.
  */
 
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import type { Clock } from "../../storage/env/environment.ts";
-import type { KeyQueue, TurnKind } from "../../storage/util/key_queue.ts";
+import type { AccessKind, KeyQueue } from "../../storage/util/key_queue.ts";
 import type { CallOptions } from "./client_options.ts";
 import { ABORTED, type ClientFailure, type Outcome } from "./errors.ts";
 import { onAbort } from "./on_abort.ts";
@@ -31,9 +31,9 @@ export interface BatchCall {
  * have not begun fail at once. Otherwise 100,000 calls would take an hour to find out that the cluster is down.
  */
 export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
-  turns: KeyQueue<() => void>,
+  keyQueue: KeyQueue<() => void>,
   clock: Clock,
-  kind: TurnKind,
+  kind: AccessKind,
   calls: readonly C[],
   options: CallOptions,
   run: (call: C, deadline: number) => Promise<Outcome<T>>,
@@ -43,7 +43,7 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
   return new Promise((resolve, reject) => {
     const timeoutMs = timeoutOf(options);
     const outcomes = new Array<Outcome<T>>(calls.length);
-    /** The positions of the calls that have not begun, and of those among them that have their turn. */
+    /** The positions of the calls that have not begun, and of those among them whose keys are free. */
     const unsent = new Set(calls.keys());
     const ready = new Mailbox<number>(Infinity);
     let [running, runningBytes] = [0, 0];
@@ -70,7 +70,7 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
       else if (clock.now() - servedAt >= 2 * timeoutMs) {
         giveUp(definitely(outcome.code, `not sent, because the keys before it failed: ${outcome.message}`));
       }
-      turns.leave(joined[at]!);
+      keyQueue.leave(joined[at]!);
       advance();
     };
     const giveUp = (failure: ClientFailure) => {
@@ -78,16 +78,16 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
       unsent.clear();
       for (const at of dropped) {
         outcomes[at] = failure;
-        turns.leave(joined[at]!);
+        keyQueue.leave(joined[at]!);
       }
       advance();
     };
 
     const stopListening = onAbort(options.signal, () => giveUp(ABORTED));
     const joined = calls.map(({ key }, at) => {
-      const turn = turns.join(key, kind, () => (ready.force(at), advance()));
-      if (turn.state === "running") ready.force(at);
-      return turn;
+      const entry = keyQueue.join(key, kind, () => (ready.force(at), advance()));
+      if (entry.state === "running") ready.force(at);
+      return entry;
     });
     advance();
   });

@@ -103,7 +103,7 @@ export class Link {
           channel.closed ?? "the node closed the connection after the handshake",
         );
       }
-      channel.takeTurns();
+      channel.enableFairReads();
       return new Link(address, channel, node, readMessage(ABOUT, frame), new Latency(clock.now() - since));
     } catch (error) {
       channel.close("the handshake failed");

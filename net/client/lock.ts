@@ -14,7 +14,7 @@
  *
  * Each call of `lock` has a random holder id. If a write is in doubt, the next read looks for that id.
  *
- * Waiters have no queue. They get their turns because a client that takes a lock in a loop pauses (`lock_turn.ts`).
+ * Waiters have no queue. They get the lock because a client that takes a lock in a loop pauses (`lock_streak.ts`).
  */
 
 import { LOCKS_DATABASE, storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
@@ -27,7 +27,7 @@ import { Recent } from "../../storage/util/recent.ts";
 import type { ClientChange } from "../wire/messages/key_messages.ts";
 import type { CallOptions, LockOptions } from "./client_options.ts";
 import { type ClientFailure, DenamoError, isTemporary, type Outcome } from "./errors.ts";
-import { type LockTurn, MAX_POLL_MS, pauseMsAfter, turnOf } from "./lock_turn.ts";
+import { type LockStreak, MAX_POLL_MS, pauseMsAfter, streakOf } from "./lock_streak.ts";
 import { decodeLock, encodeLock, type LockValue } from "./lock_value.ts";
 import type { RequestBuilder } from "./request_builder.ts";
 import { compareAndSetOf } from "./retrier.ts";
@@ -60,15 +60,15 @@ const TRUSTED_SHARE = 0.9;
 const REQUEST_MIN_MS = 1_000;
 /** The pause before a waiter reads again, and after a failed request. */
 const BACKOFF = { minMs: 10, maxMs: MAX_POLL_MS };
-/** For how many locks a client remembers its latest turn. */
-const MAX_TURNS = 1_024;
+/** For how many locks a client remembers its latest streak. */
+const MAX_STREAKS = 1_024;
 const CLOSED = definitely("closed", "the client was closed");
 const NO_TIME = definitely("unavailable", "the nodes do not know the cluster's time yet");
 
 /** The locks that one client holds or waits for. */
 export class Locks {
   readonly #claims = new Set<LockClaim>();
-  readonly #turns = new Recent<string, LockTurn>(MAX_TURNS);
+  readonly #streaks = new Recent<string, LockStreak>(MAX_STREAKS);
 
   constructor(readonly requests: RequestBuilder, readonly failFast: boolean) {}
 
@@ -78,12 +78,12 @@ export class Locks {
     this.#claims.add(claim);
     const { clock } = this.requests.environment;
     const id = toHex(name);
-    const [before, calledAt] = [this.#turns.get(id), clock.now()];
+    const [before, calledAt] = [this.#streaks.get(id), clock.now()];
     const maxOutageMs = this.failFast ? LIMITS.defaultDeadlineMs : Infinity;
     const failure = await claim.acquire(pauseMsAfter(before, calledAt), maxOutageMs);
     if (failure !== null) throw new DenamoError(failure);
     const use = { token: claim.token, calledAt, takenAt: clock.now() };
-    const remember = () => this.#turns.set(id, turnOf({ ...use, releasedAt: clock.now() }, before));
+    const remember = () => this.#streaks.set(id, streakOf({ ...use, releasedAt: clock.now() }, before));
     let released: Promise<void> | undefined;
     const release = () => released ??= claim.release().then(remember);
     return {

@@ -86,8 +86,8 @@ export class NodeChooser {
     let least = Infinity;
     let nearOwners = 0;
     const first = this.#chosen + 1;
-    for (let turn = 0; turn < open.length; turn++) {
-      const at = (first + turn) % open.length;
+    for (let offset = 0; offset < open.length; offset++) {
+      const at = (first + offset) % open.length;
       const link = open[at]!;
       if (link.isRetired || pending.wasSentTo(link)) continue;
       const fitness = this.fitnessOf(link);

@@ -29,7 +29,7 @@ import type {
 import { type KeyWrite, type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
 import { Retries } from "./pending.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
-import { KeyQueue, type Turn, type TurnKind } from "../../storage/util/key_queue.ts";
+import { type AccessKind, KeyQueue, type QueueEntry } from "../../storage/util/key_queue.ts";
 import type { ChangeAnswer, ClientChange } from "../wire/messages/key_messages.ts";
 import { type Encoded, encodeUpdated, refusePromise } from "./values.ts";
 import { waitFor } from "./wait_for.ts";
@@ -45,7 +45,7 @@ export class Retrier {
    * Orders the calls on each key. Otherwise two concurrent updates would both read the old value, and one change would
    * be lost or become a sibling.
    */
-  readonly #turns = new KeyQueue<() => void>(({ value: begin }) => begin());
+  readonly #keyQueue = new KeyQueue<() => void>(({ value: begin }) => begin());
 
   constructor(
     readonly requests: RequestBuilder,
@@ -55,33 +55,40 @@ export class Retrier {
 
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>> {
     const reader = (deadline: number) => () => this.#read(key, options, deadline);
-    return this.#inTurn(key, "read", options, "plain", reader);
+    return this.#inKeyOrder(key, "read", options, "plain", reader);
   }
 
   /** Write a key, or delete it when `value` is null. */
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>> {
     const writer = (deadline: number) => this.#writer(key, value, options, deadline);
-    return this.#inTurn(key, "write", options, "plain", writer);
+    return this.#inKeyOrder(key, "write", options, "plain", writer);
   }
 
   /** Read many keys. Resolves to one outcome for each. */
   getMany(keys: readonly Uint8Array[], options: GetOptions): Promise<Outcome<GetSuccess>[]> {
     const read = ({ key }: { key: Uint8Array }, deadline: number) =>
       this.loop.run("plain", deadline, options.signal, () => this.#read(key, options, deadline));
-    return runBatch(this.#turns, this.environment.clock, "read", keys.map((key) => ({ key })), options, read);
+    return runBatch(
+      this.#keyQueue,
+      this.environment.clock,
+      "read",
+      keys.map((key) => ({ key })),
+      options,
+      read,
+    );
   }
 
   /** Make many writes. Resolves to one outcome for each. Their own options must include `options`. */
   writeMany(writes: readonly KeyWrite[], options: CallOptions): Promise<Outcome<PutSuccess>[]> {
     const write = ({ key, value, options }: KeyWrite, deadline: number) =>
       this.loop.run("plain", deadline, options.signal, this.#writer(key, value, options, deadline));
-    return runBatch(this.#turns, this.environment.clock, "write", writes, options, write);
+    return runBatch(this.#keyQueue, this.environment.clock, "write", writes, options, write);
   }
 
   /** Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. */
   update<T>(key: Uint8Array, change: Updater<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>> {
     const { ttlMs, r, merge, ...shared } = options;
-    return this.#inTurn<PutSuccess>(key, "write", options, "update", (deadline) => {
+    return this.#inKeyOrder<PutSuccess>(key, "write", options, "update", (deadline) => {
       /** The function that writes the new value. Null until the key is read and `change` has run. */
       let write: (() => Promise<Outcome<PutSuccess>>) | null = null;
       return async () => {
@@ -114,7 +121,7 @@ export class Retrier {
     const kind = change.kind === "increment" ? "add" : "write";
     const changer = (deadline: number) => () =>
       this.requests.change(key, change, this.#until(deadline, options));
-    return this.#inTurn(key, kind, options, "atomic", changer);
+    return this.#inKeyOrder(key, kind, options, "atomic", changer);
   }
 
   /**
@@ -128,7 +135,7 @@ export class Retrier {
     change: Updater<T>,
     { ttlMs, merge, ...options }: UpdateAtomicallyOptions<T>,
   ): Promise<Outcome<Pick<ChangeAnswer, "ok" | "isWritten" | "got">>> {
-    return this.#inTurn(key, "write", options, "atomic", (deadline) => async () => {
+    return this.#inKeyOrder(key, "write", options, "atomic", (deadline) => async () => {
       const read = await this.#read(key, { ...options, linearizable: true }, deadline);
       if (!read.ok) return read;
       const found = new GetResult<T>(read, true);
@@ -203,9 +210,9 @@ export class Retrier {
   }
 
   /** Wait for earlier conflicting calls on the key, then run the call. */
-  async #inTurn<T extends { readonly ok: true }>(
+  async #inKeyOrder<T extends { readonly ok: true }>(
     key: Uint8Array,
-    kind: TurnKind,
+    kind: AccessKind,
     options: CallOptions,
     retryKind: RetryKind,
     begin: (deadline: number) => () => Promise<Outcome<T>>,
@@ -213,17 +220,17 @@ export class Retrier {
     const failure = validateTimeout(options.timeoutMs);
     if (failure) return failure;
     const deadline = this.environment.clock.now() + timeoutOf(options);
-    let turn!: Turn<() => void>;
+    let entry!: QueueEntry<() => void>;
     const end = await waitFor(this.environment.clock, deadline, options.signal, (begin) => {
-      turn = this.#turns.join(key, kind, begin);
-      return turn.state === "running" ? null : () => this.#turns.leave(turn);
+      entry = this.#keyQueue.join(key, kind, begin);
+      return entry.state === "running" ? null : () => this.#keyQueue.leave(entry);
     });
     if (end === "aborted") return ABORTED;
     if (end === "late") return definitely("timeout", "earlier calls on this key took too long");
     try {
       return await this.loop.run(retryKind, deadline, options.signal, begin(deadline));
     } finally {
-      this.#turns.leave(turn);
+      this.#keyQueue.leave(entry);
     }
   }
 }

@@ -83,7 +83,7 @@ Deno.test("calls on one key run one after the other, and calls on different keys
   const calls = [client.set("k", "1"), client.set("k", "2"), client.get("k"), client.set("other", "3")];
   await simulation.runFor(50);
   assertEquals([writes(node!).length, node!.heard("coordinator.get").length], [2, 0]);
-  for (let turn = 0; turn < 3; turn++) {
+  for (let round = 0; round < 3; round++) {
     for (const answer of open.splice(0)) answer();
     await simulation.runFor(50);
   }

@@ -71,8 +71,8 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
     query: { ...READ_OPTIONS, ...WRITE_OPTIONS },
     body: { description: "The operations.", content: describeJson("Operations") },
     answers: describeAnswer("Results"),
-    async answer({ request, turns, user, query: { r, w, ...both } }) {
-      const operations = await readJson({ request, turns }, parseOperations);
+    async answer({ request, scheduler, user, query: { r, w, ...both } }) {
+      const operations = await readJson({ request, scheduler }, parseOperations);
       const common = parseRequestOptions(both);
       let answerBytes = 0;
       const make = async ({ op, key, value, options }: BatchOperation): Promise<object | Uint8Array> => {
@@ -88,7 +88,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
           const found = await kv.ask(user, { kind: "get", key: storedKeyOf(key), ...all }, request.hold);
           if (!found.ok) return shownFailure(found);
           answerBytes += sizeOfOutcome(found);
-          if (answerBytes <= ANSWER_BYTES) return await formatValues({ request, turns }, found);
+          if (answerBytes <= ANSWER_BYTES) return await formatValues({ request, scheduler }, found);
         }
         const message =
           `the values of this answer have more than ${ANSWER_BYTES} bytes: read this key with another request`;

@@ -23,7 +23,7 @@ import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { accepts, refusal } from "./http_message.ts";
 import { parseJson } from "./node_routes.ts";
 import { isLarge } from "../../actors/messages/large_calls.ts";
-import { type ConvertingCall, inTurn } from "./conversion.ts";
+import { type ConvertingCall, scheduleConversion } from "./conversion.ts";
 
 /** The most commas and opening brackets in a body. Sorting more members would take longer than a step. */
 export const MAX_PARTS = 50_000;
@@ -75,7 +75,7 @@ export function fromBody(call: ConvertingCall, body: TypedBytes): TypedBytes | P
   const mediaType = body.contentType?.split(";")[0]?.trim().toLowerCase();
   const type = mediaType &&
     COLLECTION_TYPES.find((one) => `${COLLECTION_CONTENT_TYPES[one]}+json` === mediaType);
-  return type ? inTurn(call, body.value.length, () => parseCollection(type, body.value)) : body;
+  return type ? scheduleConversion(call, body.value.length, () => parseCollection(type, body.value)) : body;
 }
 
 function parseCollection(type: CollectionType, json: Uint8Array): TypedBytes {

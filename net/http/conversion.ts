@@ -4,12 +4,13 @@
  * The problem: a read pays only for the stored bytes. Their JSON may be six times as large, and may take as long as a
  * script. Many readers of one key get their values in the same turn of the event loop.
  *
- * The idea: conversions take turns, and an answer pays for its growth within its turn. If there is no room, the answer
+ * The idea: conversions run one at a time, and an answer pays for its growth at once. If there is no room, the answer
  * is dropped, and is made again when the request has got the bytes. So the node has at most one unpaid answer.
  */
 
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
-import type { Turns } from "../../actors/runtime/actor.ts";
+import type { ClientScheduler } from "../../actors/runtime/actor.ts";
+import { runLongWork } from "../../actors/runtime/long_work.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { HttpError, type HttpRequest } from "./http_message.ts";
@@ -19,25 +20,18 @@ const MAX_SHORT_BYTES = 256 * 1024;
 
 export interface ConvertingCall {
   readonly request: Pick<HttpRequest, "hold" | "remote">;
-  readonly turns: Turns;
+  readonly scheduler: ClientScheduler;
 }
 
-/** Runs `convert` in the kind of turn that its input needs. Requests from one address count as one client. */
-export async function inTurn<T>(
-  { request, turns }: ConvertingCall,
+/** Runs `convert` in a slice, or as long work if its input is large. Requests from one address are one client. */
+export async function scheduleConversion<T>(
+  { request, scheduler }: ConvertingCall,
   inputBytes: number,
   convert: () => T,
 ): Promise<T> {
   const client = crc32c(encodeUtf8(request.remote));
-  if (inputBytes <= MAX_SHORT_BYTES) return await turns.inSlice(client, convert);
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const turn = turns.askForLongTurn(client, resolve);
-  await promise;
-  try {
-    return await turns.inSlice(client, convert);
-  } finally {
-    turn.end();
-  }
+  if (inputBytes <= MAX_SHORT_BYTES) return await scheduler.inSlice(client, convert);
+  return await runLongWork(scheduler, client, convert);
 }
 
 /**
@@ -54,7 +48,7 @@ export async function formatPaid(
   let paidBytes = storedBytes;
   let lackingBytes = 0;
   while (true) {
-    const paid = await inTurn(call, storedBytes, () => {
+    const paid = await scheduleConversion(call, storedBytes, () => {
       if (hold.account.isClosed) throw new HttpError(memoryFailure(hold, "closed"));
       const bytes = format();
       lackingBytes = Math.max(0, bytes.length - paidBytes);

@@ -4,7 +4,7 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { batchRoute } from "./batch_route.ts";
 import { keyRoutes } from "./key_routes.ts";
-import { FakeStore, holdOf, IDLE_TURNS, sender, textOf } from "./testing/api.ts";
+import { FakeStore, holdOf, IDLE_SCHEDULER, sender, textOf } from "./testing/api.ts";
 import { simulatedHttp } from "./testing/simulated.ts";
 
 const headers = { accept: "application/json" };
@@ -38,15 +38,15 @@ Deno.test("reads, listings and watches pay for their JSON, and are refused if it
     assertMatch(heard, /^event: failure\n.*too-large/);
   }));
 
-Deno.test("large JSON is written and parsed in long turns, but stored bytes need none", async () => {
+Deno.test("large JSON is written and parsed with the permit for long work, but stored bytes need none", async () => {
   const store = new FakeStore();
   const { value, contentType } = encodeCollection({ type: "list", members: [new Uint8Array(300_000)] });
   await store.putAsync(null, encodeUtf8("k"), value, { contentType });
   let ended = 0;
   const send = sender([...keyRoutes(store, fake().environment), batchRoute(store)], {}, {
-    ...IDLE_TURNS,
-    askForLongTurn(_, onTurn) {
-      onTurn();
+    ...IDLE_SCHEDULER,
+    askForPermit(_, onGranted) {
+      onGranted();
       return { end: () => void ended++ };
     },
   });

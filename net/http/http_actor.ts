@@ -28,7 +28,7 @@ import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { NodeActor } from "../../actors/messages/directory.ts";
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
-import type { Turns } from "../../actors/runtime/actor.ts";
+import type { ClientScheduler } from "../../actors/runtime/actor.ts";
 
 export interface HttpActorOptions {
   readonly port: HttpPort;
@@ -103,7 +103,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         log: context.log,
       };
       port.memory = options.memory;
-      port.answer = (request) => answerTo(request, routes, admission, context.turns);
+      port.answer = (request) => answerTo(request, routes, admission, context.scheduler);
       context.onStop(() => {
         port.detach();
         kv.close();
@@ -130,7 +130,7 @@ export async function answerTo(
   request: HttpRequest,
   routes: Routes,
   admission: Admission,
-  turns: Turns,
+  scheduler: ClientScheduler,
 ): Promise<HttpAnswer> {
   try {
     const { path, query } = splitTarget(request.target);
@@ -139,7 +139,7 @@ export async function answerTo(
     await refuseUnread(request, route);
     const answer = await route.answer({
       request,
-      turns,
+      scheduler,
       user,
       item,
       query: readQuery(query, route.query ?? {}),

@@ -40,7 +40,7 @@ import { Stranger } from "./strangers.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 import { MemoryBudget, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { isLarge, NO_TURN } from "../../actors/messages/large_calls.ts";
+import { isLarge, NO_PERMIT } from "../../actors/messages/large_calls.ts";
 
 type Socket = IncomingMessage["socket"];
 
@@ -317,7 +317,7 @@ export class HttpPort {
       const sizeBytes = answer.body?.length ?? 0;
       // A read of keys has waited for its memory. Other large answers need room now, unless they tell of a write.
       const isUnpaid = method === "GET" && hold.sizeBytes === 0 && isLarge(sizeBytes);
-      return isUnpaid && !hold.tryTake(sizeBytes) ? failed(NO_TURN) : answer;
+      return isUnpaid && !hold.tryTake(sizeBytes) ? failed(NO_PERMIT) : answer;
     } catch (error) {
       if (error instanceof HttpError) return error.answer;
       // A bug in one answer must not crash the actor, which serves other clients too.

@@ -179,7 +179,7 @@ export function keyRoutes(
           headers: CONTEXT_ANSWER,
         },
       },
-      async answer({ request, turns, user, item, query: { linearizable, ...query } }) {
+      async answer({ request, scheduler, user, item, query: { linearizable, ...query } }) {
         if (linearizable) refuseQuorum("a linearizable read", "r", query.r, query.strict === false);
         const found = await kv.ask(user, {
           kind: linearizable ? "linearizable-get" : "get",
@@ -188,7 +188,7 @@ export function keyRoutes(
           ...readTraceHeader(request.headers),
         }, request.hold);
         return found.ok
-          ? await shown(found, { request, turns }, () => toHex(random.bytes(12)))
+          ? await shown(found, { request, scheduler }, () => toHex(random.bytes(12)))
           : failed(found);
       },
     }),
@@ -316,7 +316,7 @@ export function valuesJson({ context, values }: GetSuccess, before = "", after =
 /** Answer with the values of a key, in the form that the client accepts. */
 async function shown(
   found: GetSuccess,
-  call: Pick<RouteCall<Record<never, never>>, "request" | "turns">,
+  call: Pick<RouteCall<Record<never, never>>, "request" | "scheduler">,
   newBoundary: () => string,
 ): Promise<HttpAnswer> {
   const request = call.request.headers;

@@ -51,7 +51,7 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
       timeout: OPTIONS.timeout,
     },
     answers: describeAnswer("Keys"),
-    async answer({ request, turns, user, query }) {
+    async answer({ request, scheduler, user, query }) {
       const { prefix = new Uint8Array(0), cursor: place = null, limit: most = DEFAULT_LIMIT } = query;
       const { timeout: timeoutMs = LIMITS.defaultDeadlineMs } = query;
       const listed = await kv.ask(user, { kind: "list", place, prefix, most, timeoutMs }, request.hold);
@@ -66,7 +66,7 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
           cursor: next === null ? null : formatCursor(next),
         });
       const body = await formatPaid(
-        { request, turns },
+        { request, scheduler },
         sizeOfOutcome(listed),
         () => encodeUtf8(`${format()}\n`),
       );

@@ -14,7 +14,7 @@ import { describeAnswer, describeJson, MAX_OPERATIONS, type SCHEMAS } from "./op
 import { type Parameters, text, whole } from "./parameters.ts";
 import { type Route, route, type RouteCall } from "./route.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
-import { inTurn } from "./conversion.ts";
+import { scheduleConversion } from "./conversion.ts";
 
 /** The time limits for a request that only reads, and for one that changes something. */
 const QUESTION_MS = 5_000, CHANGE_MS = 30_000;
@@ -177,13 +177,13 @@ export const JSON_BYTES = 2 * LIMITS.valueBytes;
 /** The maximum number of commas and opening brackets in a JSON body. It bounds the parsing time. */
 const JSON_PARTS = 16 * MAX_OPERATIONS;
 
-/** Parses the body, and passes it to `read` in the same turn. */
+/** Parses the body, and passes it to `read` in the same time slice. */
 export async function readJson<T>(
-  call: Pick<RouteCall<Record<never, never>>, "request" | "turns">,
+  call: Pick<RouteCall<Record<never, never>>, "request" | "scheduler">,
   read: (parsed: unknown) => T,
 ): Promise<T> {
   const body = await call.request.body("body", JSON_BYTES);
-  const result = await inTurn(call, body.length, () => read(parseJson(body, JSON_PARTS)));
+  const result = await scheduleConversion(call, body.length, () => read(parseJson(body, JSON_PARTS)));
   call.request.refuseIfStale?.();
   return result;
 }

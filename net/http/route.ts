@@ -5,11 +5,11 @@ import { didYouMean } from "../../storage/util/suggest.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "./http_message.ts";
 import type { Parameters, ValuesOf } from "./parameters.ts";
 import type { JsonSchema } from "./openapi.ts";
-import type { Turns } from "../../actors/runtime/actor.ts";
+import type { ClientScheduler } from "../../actors/runtime/actor.ts";
 
 export interface RouteCall<P extends Parameters> {
   readonly request: HttpRequest;
-  readonly turns: Turns;
+  readonly scheduler: ClientScheduler;
   /** The user who sent the request. Null if no login is required: then everything is allowed. */
   readonly user: User | null;
   /** The last part of the path, percent-encoded. Empty if the path of the route is fixed. */

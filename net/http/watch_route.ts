@@ -35,7 +35,7 @@ export function watchRoute(
       "If the node cannot read a majority of the key's owners, it sends the event `failure` and ends the stream.",
     item: "The bytes of the key, percent-encoded: `/` is `%2F`.",
     answers: STREAM,
-    answer({ request, turns, user, item }) {
+    answer({ request, scheduler, user, item }) {
       const key = storedKeyOf(parseKey(item));
       const refusal = checkAccess(user, "read", key) ?? (open < LIMITS.httpWatches ? null : TOO_MANY);
       if (refusal !== null) return failed(refusal);
@@ -45,7 +45,7 @@ export function watchRoute(
           environment,
         );
         open++;
-        follow({ request, turns }, watch, send).then(end, crash);
+        follow({ request, scheduler }, watch, send).then(end, crash);
         return () => {
           open--;
           watch.stop();

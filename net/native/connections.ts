@@ -296,7 +296,7 @@ export class Connections {
   }
 
   async #serveClient(channel: Channel): Promise<void> {
-    channel.takeTurns();
+    channel.enableFairReads();
     channel.onBusy = () => channel.sayAlive();
     const session = new ClientSession(channel, this.context, this);
     channel.meter = session;

@@ -57,7 +57,7 @@ export class CommandRunner {
    * Run `work` after the earlier commands that use the same keys. If the client does not read its replies, `work` waits
    * for that too, so that replies do not fill the memory.
    */
-  inTurn(
+  inKeyOrder(
     keys: readonly Uint8Array[],
     work: () => RedisReply | Promise<RedisReply>,
   ): RedisReply | Promise<RedisReply> {
@@ -104,12 +104,12 @@ export class CommandRunner {
     return this.#session.transaction === null ? moved : this.#session.transaction.redirect(moved);
   }
 
-  /** Run a command in its turn. If the client has disconnected by then, a command that only reads keys is skipped. */
+  /** Run a command in key order. If the client has disconnected by then, a command that only reads keys is skipped. */
   #start(call: CommandCall): RedisReply | Promise<RedisReply> {
     if (call.command.publishes) return this.#run(call);
     const key = sharedKeyOf(call);
     if (key !== null) return this.#order.share(key, call, this.#runTogether);
-    return this.inTurn(
+    return this.inKeyOrder(
       call.keys,
       () => this.#session.isClosed && !call.command.isWrite ? null : this.#run(call),
     );

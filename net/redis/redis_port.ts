@@ -27,7 +27,7 @@ import { type PortAddress, PortDirectory } from "./port_directory.ts";
 import { SlotMap } from "./slot_map.ts";
 import { Session } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
-import { SUBSCRIBER_WRITES_PER_TURN } from "./turns.ts";
+import { SUBSCRIBER_WRITES_PER_TURN } from "./scheduling.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
@@ -230,7 +230,7 @@ export class RedisServer {
   async serve(connection: Connection): Promise<void> {
     if (this.stalls.isStale()) return connection.close();
     if (this.sessions.size >= LIMITS.connections && !this.makeRoom()) return connection.close();
-    connection.takeTurns?.();
+    connection.enableFairReads?.();
     const session = new Session(
       ++this.connectionCount,
       this.options.tls?.secure(connection) ?? connection,

@@ -18,7 +18,7 @@ export interface RedisCommand extends CommandSignature {
    */
   toData?(client: Session, words: Arguments): Arguments | Promise<Arguments>;
   /**
-   * Called in the order in which the commands of a client arrive, before the command waits for its turn or for EXEC.
+   * Called in the order in which the commands of a client arrive, before the command waits for its keys or for EXEC.
    * Returns `words`, or those of a command with the same keys that takes its place.
    */
   onArrival?(client: Session, words: Arguments): Arguments;

@@ -33,7 +33,7 @@ import { type CommandCall, findCommand } from "./command_table.ts";
 import type { Transaction, WatchedKey } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
 import { namedScriptBytes } from "./script_commands.ts";
-import { beginInTurn, inSubscribersTurn, writeInTurn } from "./turns.ts";
+import { inSubscribersSlice, scheduleCommand, scheduleWrite } from "./scheduling.ts";
 import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
@@ -300,7 +300,7 @@ export class Session {
     const room = publishes && !this.#hasPublished ? MAX_KEYS : keyCount;
     this.#hasPublished = publishes;
     const begin = () =>
-      beginInTurn(this, words.length + (ended?.wordCount ?? 0), () => {
+      scheduleCommand(this, words.length + (ended?.wordCount ?? 0), () => {
         if (this.#isClosed || this.#closeIfStale() || this.#phase !== "serving") return;
         const onSent = this.runner.observe(call, words, ended);
         this.#answer(this.runner.take(call, words), keyCount < MAX_KEYS ? keys : null, keyCount, onSent);
@@ -396,7 +396,7 @@ export class Session {
     try {
       while (this.unreadBytes > 0 && !this.#isClosed) {
         await (this.#output.sharedBytes > 0
-          ? inSubscribersTurn(this, () => this.#writeNext())
+          ? inSubscribersSlice(this, () => this.#writeNext())
           : this.#writeNext());
         this.#output.sent();
         this.#onOutput();
@@ -413,7 +413,7 @@ export class Session {
   async #writeNext(): Promise<void> {
     const bytes = this.#output.take();
     for (let at = 0; at < bytes.length;) {
-      const count = await writeInTurn(this, bytes.subarray(at));
+      const count = await scheduleWrite(this, bytes.subarray(at));
       at += count;
       this.account.movedBytes += count;
       this.#lastActiveAt = this.server.environment.clock.now();

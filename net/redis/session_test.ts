@@ -54,7 +54,7 @@ function served(
     ask(user, request).then(reply.answer);
   const server = {
     environment: fake().environment,
-    context: { turns: new Scheduler(fake().environment.clock) },
+    context: { scheduler: new Scheduler(fake().environment.clock) },
     options: {
       hasUsers: false,
       metrics: new RequestMetrics(),

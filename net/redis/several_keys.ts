@@ -32,7 +32,7 @@ import {
   type StepOptions,
   watch,
 } from "./store.ts";
-import { inSlice, MAX_SHORT_WORDS } from "./turns.ts";
+import { inSlice, MAX_SHORT_WORDS } from "./scheduling.ts";
 import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 const SOURCE_CHANGED =

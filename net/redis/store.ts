@@ -22,8 +22,8 @@ import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { bulk, EncodedReply, ReplyError } from "./datatypes/reply.ts";
 import type { RedisCommand } from "./resp_command.ts";
 import type { Session } from "./session.ts";
-import { clientNumberOf, inLongTurn, inSlice } from "./turns.ts";
-import { SHORT_STEP_WORK } from "../../actors/runtime/long_turns.ts";
+import { asLongWork, clientNumberOf, inSlice } from "./scheduling.ts";
+import { SHORT_STEP_WORK } from "../../actors/runtime/long_work.ts";
 import { memoryFailure, MIN_READ_BYTES } from "../../actors/messages/large_calls.ts";
 import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
@@ -191,7 +191,7 @@ async function runOnce(
   } catch (error) {
     if (!(error instanceof RequestFailed) || error.failure.code !== "too-large") throw error;
   }
-  return await inLongTurn(client, () => {
+  return await asLongWork(client, () => {
     client.refuseIfStale();
     return runWithin(LIMITS.stepWork, client, keys, calls);
   });

@@ -1,9 +1,9 @@
 import { equalBytes } from "../../storage/util/bytes.ts";
-import { KeyQueue, type Turn } from "../../storage/util/key_queue.ts";
+import { KeyQueue, type QueueEntry } from "../../storage/util/key_queue.ts";
 import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 
 interface Task<I, R> {
-  /** For how many of its turns the task still waits. */
+  /** For how many of its queue entries the task still waits. */
   waitsFor: number;
   /** Begins the task. Null if the task never had to wait. */
   begin: (() => void) | null;
@@ -23,10 +23,10 @@ export class TaskOrder<I, R> {
   /** Run a task after all earlier tasks that use the same tags. */
   run<T>(keys: readonly Uint8Array[], work: () => T | Promise<T>): T | Promise<T> {
     const task: Task<I, R> = { waitsFor: 0, begin: null, shared: null };
-    const turns = keys.map((key) => this.#keys.join(hashTagOf(key), "write", task));
+    const entries = keys.map((key) => this.#keys.join(hashTagOf(key), "write", task));
     // A task that names a tag twice must not wait for itself.
-    for (const turn of turns) if (turn.before?.value === task) this.#keys.leave(turn);
-    return this.#begin(task, turns, work);
+    for (const entry of entries) if (entry.before?.value === task) this.#keys.leave(entry);
+    return this.#begin(task, entries, work);
   }
 
   /**
@@ -35,17 +35,17 @@ export class TaskOrder<I, R> {
    */
   share(key: Uint8Array, item: I, work: (items: readonly I[]) => Promise<readonly R[]>): Promise<R> {
     const task: Task<I, R> = { waitsFor: 0, begin: null, shared: null };
-    const turn = this.#keys.join(hashTagOf(key), "write", task);
-    let shared = turn.before?.state === "waiting" ? turn.before.value.shared : null;
+    const entry = this.#keys.join(hashTagOf(key), "write", task);
+    let shared = entry.before?.state === "waiting" ? entry.before.value.shared : null;
     if (shared !== null && equalBytes(shared.key, key)) {
-      this.#keys.leave(turn);
+      this.#keys.leave(entry);
       shared.items.push(item);
     } else {
       const items = [item];
       shared = task.shared = {
         key,
         items,
-        results: Promise.resolve(this.#begin(task, [turn], () => work(items))),
+        results: Promise.resolve(this.#begin(task, [entry], () => work(items))),
       };
     }
     const index = shared.items.length - 1;
@@ -54,12 +54,12 @@ export class TaskOrder<I, R> {
 
   #begin<T>(
     task: Task<I, R>,
-    turns: readonly Turn<Task<I, R>>[],
+    entries: readonly QueueEntry<Task<I, R>>[],
     work: () => T | Promise<T>,
   ): T | Promise<T> {
-    for (const turn of turns) if (turn.state === "waiting") task.waitsFor++;
+    for (const entry of entries) if (entry.state === "waiting") task.waitsFor++;
     const leave = () => {
-      for (const turn of turns) this.#keys.leave(turn);
+      for (const entry of entries) this.#keys.leave(entry);
     };
     let done: T | Promise<T> | undefined;
     try {

@@ -19,7 +19,7 @@ import { checkCall, runOnKey } from "./data_commands.ts";
 import { gather, replyBytesOf } from "./gather.ts";
 import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 import type { Session } from "./session.ts";
-import { beginInTurn } from "./turns.ts";
+import { scheduleCommand } from "./scheduling.ts";
 import { distinct, RequestFailed, takeMemory, type WatchedVersion } from "./store.ts";
 import {
   type DatabaseKey,
@@ -123,7 +123,7 @@ export class Transaction {
     return "QUEUED";
   }
 
-  /** The keys whose turns EXEC takes. Null if EXEC must run alone, because a command has no keys or runs alone. */
+  /** The keys for which EXEC queues. Null if EXEC must run alone, because a command has no keys or runs alone. */
   keys(): readonly Uint8Array[] | null {
     if (this.#calls.some(({ command, keys }) => keys.length === 0 || command.runsAlone)) return null;
     return distinct(
@@ -134,7 +134,7 @@ export class Transaction {
   /** Runs the commands after the earlier commands of their keys, and returns the reply to EXEC. */
   execute(): Promise<RedisReply> {
     if (this.isBroken) throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
-    return Promise.resolve(this.#client.runner.inTurn(this.keys() ?? [], () => this.#run()));
+    return Promise.resolve(this.#client.runner.inKeyOrder(this.keys() ?? [], () => this.#run()));
   }
 
   async #run(): Promise<RedisReply> {
@@ -237,7 +237,7 @@ class Execution {
 
   async #runSingly(call: CommandCall): Promise<void> {
     const reply = await replyOf(() =>
-      beginInTurn(this.client, call.words.length, () => call.command.run(this.client, call.parameters))
+      scheduleCommand(this.client, call.words.length, () => call.command.run(this.client, call.parameters))
     );
     this.#replies.set(call, reply);
   }

@@ -11,7 +11,7 @@ import { Transaction, type WatchedKey } from "./transaction.ts";
 
 const SECOND_KEY = "WATCH is not supported for several keys: a transaction is atomic for one key";
 
-/** WATCH runs as soon as it arrives, so that it belongs to the next EXEC. Only its read waits for the key's turn. */
+/** WATCH runs as soon as it arrives, so that it belongs to the next EXEC. Only its read waits in the key's queue. */
 function beginWatch(client: Session, keys: Arguments): RedisReply | Promise<RedisReply> {
   if (client.transaction !== null) throw new ReplyError("ERR WATCH inside MULTI is not allowed");
   const { database, watched: earlier } = client;
@@ -24,7 +24,7 @@ function beginWatch(client: Session, keys: Arguments): RedisReply | Promise<Redi
     throw new ReplyError(`ERR ${SECOND_KEY}`);
   }
   if (earlier !== null) return "OK";
-  return client.runner.inTurn([key], async () => {
+  return client.runner.inKeyOrder([key], async () => {
     const atMs = client.server.environment.clock.now();
     try {
       watched.seen = { version: (await watch(client, key)).watched, atMs };

@@ -24,7 +24,7 @@ class RealConnection implements Connection {
   readonly remote: Endpoint;
   readonly #socket: Deno.Conn<Deno.NetAddr>;
   #open = true;
-  #takesTurns = false;
+  #readsFairly = false;
 
   constructor(socket: Deno.Conn<Deno.NetAddr>) {
     this.#socket = socket;
@@ -32,14 +32,14 @@ class RealConnection implements Connection {
     if ("setNoDelay" in socket) tune(socket as Deno.TcpConn);
   }
 
-  takeTurns(): void {
-    if (!this.#open || this.#takesTurns) return;
-    this.#takesTurns = true;
+  enableFairReads(): void {
+    if (!this.#open || this.#readsFairly) return;
+    this.#readsFairly = true;
     rounds.connections++;
   }
 
   read(into: Uint8Array): Promise<number | null> {
-    const round = this.#takesTurns ? rounds.onRead() : null;
+    const round = this.#readsFairly ? rounds.onRead() : null;
     return round === null ? this.#read(into) : round.then(() => this.#read(into));
   }
 
@@ -54,7 +54,7 @@ class RealConnection implements Connection {
   write(bytes: Uint8Array): Promise<number> {
     if (!this.#open) return Promise.reject(new NetworkError("closed", "the connection is closed"));
     const written = this.#socket.write(bytes);
-    if (this.#takesTurns) rounds.onWrite(written);
+    if (this.#readsFairly) rounds.onWrite(written);
     return written.catch((error) => {
       if (!this.#open) throw new NetworkError("closed", "the connection is closed");
       throw asNetworkError("send", error);
@@ -68,7 +68,7 @@ class RealConnection implements Connection {
   close(): void {
     if (!this.#open) return;
     this.#open = false;
-    if (this.#takesTurns) rounds.connections--;
+    if (this.#readsFairly) rounds.connections--;
     this.#socket.close();
     spareDescriptors.refill();
   }

@@ -35,8 +35,8 @@ export class OptionalTls implements Connection {
     return (this.#chosen ?? this.#raw).write(bytes);
   }
 
-  takeTurns(): void {
-    this.#raw.takeTurns?.();
+  enableFairReads(): void {
+    this.#raw.enableFairReads?.();
   }
 
   closeWrite(): void {

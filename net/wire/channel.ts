@@ -70,8 +70,8 @@ export class Channel {
   }
 
   /** Mark the channel as a client's. Under heavy load, clients' connections are read in turn, for fairness. */
-  takeTurns(): void {
-    this.#connection.takeTurns?.();
+  enableFairReads(): void {
+    this.#connection.enableFairReads?.();
   }
 
   /** The host of the other side, without the port: the same for all its connections. */

@@ -68,7 +68,7 @@ export class Pacer {
    * Compaction calls this after each slice of `workBytes`, for which it has written `spentBytes`. Resolves when the
    * next slice may begin. If other work has to run first, it calls `pause`, and rejects if `pause` rejects.
    */
-  async turn(workBytes: number, spentBytes: number, pause: () => Promise<void>): Promise<void> {
+  async endSlice(workBytes: number, spentBytes: number, pause: () => Promise<void>): Promise<void> {
     // A slice may do more than was owed, and later writes profit from that. Work within the budget earns no credit.
     if (this.owedBytes > 0) this.owedBytes -= workBytes;
     if (this.owedBytes > 0 && ++this.#slices < SLICES_PER_TURN) return;

@@ -108,7 +108,7 @@ Deno.test("pacer: owed work takes up to eight slices in a turn, and other work w
   let [isStopped, slices, pauses] = [false, 0, 0];
   const pause = () => (pauses++, sleep(clock, 0));
   const working = (async () => {
-    for (; !isStopped; slices++) await pacer.turn(100, 100, pause);
+    for (; !isStopped; slices++) await pacer.endSlice(100, 100, pause);
   })();
   await world.runFor(1000);
   assertEquals([slices, pauses], [0, 1]);

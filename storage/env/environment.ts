@@ -161,7 +161,7 @@ export interface Connection {
   /** Close both directions at once. Pending and later reads on this side return null. Closing again does nothing. */
   close(): void;
   /** Enable fair scheduling of reads for this client connection, so that no client starves under heavy load. */
-  takeTurns?(): void;
+  enableFairReads?(): void;
 }
 
 /** Accepts connections. */

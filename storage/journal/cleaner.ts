@@ -217,7 +217,7 @@ export class Cleaner {
     for (const { copiedBytes, fraction } of this.#owner.rewrite(oldest, SLICE_BYTES)) {
       this.#check();
       hasCopied ||= copiedBytes > 0;
-      await this.#pacer.turn(Math.max(0, fraction - done) * sizeBytes, copiedBytes, pause);
+      await this.#pacer.endSlice(Math.max(0, fraction - done) * sizeBytes, copiedBytes, pause);
       done = fraction;
     }
     this.#check();

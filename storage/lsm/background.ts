@@ -46,7 +46,7 @@ export class Background {
   readonly #pacer: Pacer;
   readonly #flushing = new Activity("flushing");
   readonly #compacting = new Activity("compacting");
-  /** Number of running calls that need the next turn to compact. While there are any, `wake` starts no compaction. */
+  /** Number of running calls that wait to compact next. While there are any, `wake` starts no compaction. */
   #callers = 0;
   /** Resolves when a write to the manifest fails because the disk is full. A new promise then replaces this one. */
   #full = Promise.withResolvers<EngineError>();
@@ -171,7 +171,7 @@ export class Background {
     this.#callers--;
     await this.#done(this.#run(this.#compacting, async () => {
       if (isUsable()) {
-        await tree.commit(await new Purge(tree, table).rewrite(() => this.#compactionTurn()));
+        await tree.commit(await new Purge(tree, table).rewrite(() => this.#endCompactionSlice()));
       }
     }));
   }
@@ -195,7 +195,7 @@ export class Background {
 
   async #salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
     const tree = this.#tree;
-    const salvaged = await salvage(tree, () => this.#compactionTurn());
+    const salvaged = await salvage(tree, () => this.#endCompactionSlice());
     const { removed, added, damage } = salvaged;
     if (removed.length === 0) return;
     const lost = lostPartitions(tree.version, salvaged);
@@ -232,7 +232,7 @@ export class Background {
     return this.#run(this.#compacting, async () => {
       const tree = this.#tree;
       for (const step of splitJob(tree.version, job, this.#roomBytes())) {
-        await tree.commit(await compact(tree, step, () => this.#compactionTurn()));
+        await tree.commit(await compact(tree, step, () => this.#endCompactionSlice()));
       }
       if (job.level > 0) this.#lastKeys[job.level] = job.tables.at(-1)!.last;
     });
@@ -289,9 +289,9 @@ export class Background {
     this.#refuse();
   }
 
-  async #compactionTurn(): Promise<void> {
+  async #endCompactionSlice(): Promise<void> {
     const { sliceBytes } = this.#tree.options;
-    await this.#pacer.turn(sliceBytes, sliceBytes, () => this.#pause());
+    await this.#pacer.endSlice(sliceBytes, sliceBytes, () => this.#pause());
     this.#refuse();
     while (this.#flushing.task !== null) {
       await this.#flushing.task;

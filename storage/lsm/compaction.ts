@@ -32,7 +32,7 @@ import { type Edit, splitIntoRuns, type TableMeta, type VersionChanges } from ".
 export type Yield = () => Promise<void>;
 
 /** Merge the tables of a job into new tables. Returns the changes that the caller has to commit to the manifest. */
-export async function compact(tree: LsmTree, job: CompactionJob, turn: Yield): Promise<VersionChanges> {
+export async function compact(tree: LsmTree, job: CompactionJob, pause: Yield): Promise<VersionChanges> {
   const { version } = tree;
   const { level, into, below, after, through } = job;
   const inputs = jobTables(job);
@@ -50,11 +50,11 @@ export async function compact(tree: LsmTree, job: CompactionJob, turn: Yield): P
   const age = Math.max(...inputs.map((table) => table.age));
   const tableBytes = into === 0 ? Infinity : tree.options.tableBytes;
   const run = { merge: new MergingCursor(cursors), keeps, age, level: into, tableBytes, through };
-  return { removed, added: await writeTables(tree, run, turn) };
+  return { removed, added: await writeTables(tree, run, pause) };
 }
 
 /** Write the oldest frozen memtables, up to `flushBytes`, to a new table of level 0. */
-export async function flush(tree: LsmTree, turn: Yield): Promise<void> {
+export async function flush(tree: LsmTree, pause: Yield): Promise<void> {
   const waiting = [...tree.waiting];
   if (waiting.length === 0) return;
   /** The oldest memtable that is not flushed. */
@@ -67,12 +67,12 @@ export async function flush(tree: LsmTree, turn: Yield): Promise<void> {
     for (const partition of memtable.drops) {
       drops.set(partition, Math.max(memtable.age - 1, drops.get(partition) ?? -1));
     }
-    for (const _ of memtable.sorting()) await turn();
+    for (const _ of memtable.sorting()) await pause();
   }
   const merge = new MergingCursor(waiting.map((memtable) => memtable.cursor()));
   const keeps = ({ key, age }: Cursor) => age > (drops.get(partitionOf(key)) ?? -1);
   const { age } = waiting[0]!;
-  const added = await writeTables(tree, { merge, keeps, age, level: 0, tableBytes: Infinity }, turn);
+  const added = await writeTables(tree, { merge, keeps, age, level: 0, tableBytes: Infinity }, pause);
   await tree.commit({ added, drops: [...drops], walFrom: next.walFrom, age: next.age }, waiting);
 }
 
@@ -107,7 +107,7 @@ const SYNC_BYTES = 2 * 1024 * 1024;
 const ENTRY_WORK_BYTES = 64;
 
 /** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */
-export async function writeTables(tree: LsmTree, run: Run, turn: Yield): Promise<Edit["added"]> {
+export async function writeTables(tree: LsmTree, run: Run, pause: Yield): Promise<Edit["added"]> {
   const { disk, directory, sliceBytes } = tree.options;
   const { merge, keeps, age, level, tableBytes, through } = run;
   const added: { level: number; table: TableMeta }[] = [];
@@ -115,7 +115,7 @@ export async function writeTables(tree: LsmTree, run: Run, turn: Yield): Promise
   let writer: TableWriter | null = null;
   let syncedBytes = 0;
   const end = async (full: TableWriter) => {
-    for (const _ of full.filtering()) await turn();
+    for (const _ of full.filtering()) await pause();
     const table = full.finish(age);
     await syncing(full.file.sync());
     full.file.close();
@@ -144,7 +144,7 @@ export async function writeTables(tree: LsmTree, run: Run, turn: Yield): Promise
         syncedBytes = writer.sizeBytes;
         await syncing(writer.file.sync());
       }
-      await turn();
+      await pause();
     }
     if (writer !== null) await end(writer);
     if (added.length > 0) await syncing(disk.syncDirectory(directory));

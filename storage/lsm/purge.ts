@@ -58,9 +58,9 @@ export class Purge {
 
   /**
    * Estimates how much of the table is dead, from the blocks at `samples` evenly spaced offsets. Returns null if a
-   * compaction has changed the tables meanwhile. @throws {EngineError} rejects with `corrupt`, `io`, or like `turn`
+   * compaction has changed the tables meanwhile. @throws {EngineError} rejects with `corrupt`, `io`, or like `pause`
    */
-  async estimate(samples: number, turn: Yield): Promise<DeadShares | null> {
+  async estimate(samples: number, pause: Yield): Promise<DeadShares | null> {
     const { tree } = this;
     const needed = [this.table, ...this.#newer.flat(), ...this.#older.flat()];
     const table = new Table(tree.tables, this.table);
@@ -79,14 +79,14 @@ export class Purge {
       readBytes += sizeBytes;
       if (readBytes < tree.options.sliceBytes / 8) continue; // the look-ups take much longer than the read
       readBytes = 0;
-      await turn();
+      await pause();
       if (!needed.every(({ number }) => tree.version.has(number))) return null;
     }
     return { now, afterFlush };
   }
 
   /** Writes the live entries to new tables, and returns the changes to commit. No compaction may run meanwhile. */
-  async rewrite(turn: Yield): Promise<VersionChanges> {
+  async rewrite(pause: Yield): Promise<VersionChanges> {
     const { tree, table } = this;
     // A table that has only dropped partitions is removed without being read.
     const isDropped = table.contents.every(({ partition }) =>
@@ -104,7 +104,7 @@ export class Purge {
       level,
       tableBytes,
     };
-    return { removed: [table.number], added: await writeTables(tree, run, turn) };
+    return { removed: [table.number], added: await writeTables(tree, run, pause) };
   }
 
   #sharesOfBlock(content: Uint8Array): DeadShares {

@@ -30,7 +30,7 @@ export interface Salvaged extends Pick<Edit, "added" | "removed"> {
 /** Copy all readable records of damaged SSTables to new ones. `lost` lists the SSTables that cannot be read at all. */
 export async function salvage(
   tree: LsmTree,
-  turn: Yield,
+  pause: Yield,
   lost: ReadonlyMap<number, Damage> = new Map(),
 ): Promise<Salvaged> {
   const { version } = tree;
@@ -48,7 +48,7 @@ export async function salvage(
         void holes.push({ kind: "corrupt", path, offset, detail: error.message });
       const rest = new TableCursor([meta], { open: () => table, aheadBytes: READ_AHEAD_BYTES, onHole });
       const run = { merge: new MergingCursor([rest]), keeps: () => true, age, level, tableBytes: Infinity };
-      added.push(...await writeTables(tree, run, turn));
+      added.push(...await writeTables(tree, run, pause));
       // This message is reported only if every record of the damaged SSTable could be read.
       const detail = "damage was found in this table earlier; all its records were saved";
       damage.push(...holes.length > 0 ? holes : [{ kind: "rebuilt", path, offset: 0, detail } as const]);

@@ -1,5 +1,5 @@
 /**
- * The queue per key. It is a fair readers-writer lock for each key: a write waits for all earlier turns on its key, and
+ * The queue per key. It is a fair readers-writer lock for each key: a write waits for earlier entries on its key, and
  * a read waits for the earlier writes and additions. Different keys never wait for each other.
  *
  * The client orders its calls with it, the Redis port the commands of a connection (`net/redis/task_order.ts`), and a
@@ -11,35 +11,35 @@ import { murmur3 } from "./murmur3.ts";
 import { NumberMap } from "./number_map.ts";
 
 /** Reads of a key may run at the same time, and so may additions, because they commute. A write runs alone. */
-export type TurnKind = "read" | "add" | "write";
+export type AccessKind = "read" | "add" | "write";
 
 /** A place in the queue of one key. */
-export interface Turn<T> {
+export interface QueueEntry<T> {
   readonly value: T;
   readonly state: "waiting" | "running" | "left";
-  /** The turn in front of this one; null for the first turn of the key. */
-  readonly before: Turn<T> | null;
+  /** The entry in front of this one; null for the first entry of the key. */
+  readonly before: QueueEntry<T> | null;
 }
 
-interface LinkedTurn<T> extends Turn<T> {
-  readonly kind: TurnKind;
+interface LinkedEntry<T> extends QueueEntry<T> {
+  readonly kind: AccessKind;
   readonly line: Line<T>;
-  state: Turn<T>["state"];
-  before: LinkedTurn<T> | null;
-  after: LinkedTurn<T> | null;
+  state: QueueEntry<T>["state"];
+  before: LinkedEntry<T> | null;
+  after: LinkedEntry<T> | null;
 }
 
-/** The turns of one key. The running turns stand in front of the waiting ones. */
+/** The entries of one key. The running entries stand in front of the waiting ones. */
 interface Line<T> {
   readonly key: Uint8Array;
   readonly hash: number;
-  last: LinkedTurn<T> | null;
+  last: LinkedEntry<T> | null;
   /** The line of another key with the same hash. */
   other: Line<T> | null;
 }
 
 /**
- * Keeps the turns on each key in order. Each turn carries a value of the type `T`.
+ * Keeps the entries on each key in order. Each entry carries a value of the type `T`.
  *
  * @example
  * ```ts
@@ -47,7 +47,7 @@ interface Line<T> {
  * import { assertEquals } from "@std/assert";
  *
  * const begun: string[] = [];
- * const queue = new KeyQueue<string>((turn) => begun.push(turn.value));
+ * const queue = new KeyQueue<string>((entry) => begun.push(entry.value));
  * const first = queue.join(Uint8Array.of(1), "write", "first");
  * const second = queue.join(Uint8Array.of(1), "read", "second");
  * assertEquals([first.state, second.state], ["running", "waiting"]);
@@ -58,15 +58,15 @@ interface Line<T> {
 export class KeyQueue<T> {
   readonly #lines = new NumberMap<Line<T>>();
 
-  /** @param onBegin is called from `leave`, for each turn that has waited and now runs */
-  constructor(readonly onBegin: (turn: Turn<T>) => void) {}
+  /** @param onBegin is called from `leave`, for each entry that has waited and now runs */
+  constructor(readonly onBegin: (entry: QueueEntry<T>) => void) {}
 
   get isEmpty(): boolean {
     return this.#lines.size === 0;
   }
 
-  /** Adds a turn behind the others of the key. If it need not wait, it runs at once, and `onBegin` is not called. */
-  join(key: Uint8Array, kind: TurnKind, value: T): Turn<T> {
+  /** Adds an entry behind the others of the key. If it need not wait, it runs at once, and `onBegin` is not called. */
+  join(key: Uint8Array, kind: AccessKind, value: T): QueueEntry<T> {
     const hash = murmur3(key) | 0;
     const first = this.#lines.get(hash) ?? null;
     let line = first;
@@ -74,14 +74,14 @@ export class KeyQueue<T> {
     if (line === null) this.#lines.set(hash, line = { key, hash, last: null, other: first });
     const before = line.last;
     const state = mayRun(kind, before) ? "running" : "waiting";
-    const turn: LinkedTurn<T> = { value, state, kind, line, before, after: null };
-    if (before !== null) before.after = turn;
-    return line.last = turn;
+    const entry: LinkedEntry<T> = { value, state, kind, line, before, after: null };
+    if (before !== null) before.after = entry;
+    return line.last = entry;
   }
 
-  /** Ends a running turn, or withdraws a waiting one. Does nothing if the turn has left already. */
-  leave(turn: Turn<T>): void {
-    const own = turn as LinkedTurn<T>;
+  /** Ends a running entry, or withdraws a waiting one. Does nothing if the entry has left already. */
+  leave(entry: QueueEntry<T>): void {
+    const own = entry as LinkedEntry<T>;
     if (own.state === "left") return;
     const { line, before, after } = own;
     own.state = "left";
@@ -107,6 +107,6 @@ export class KeyQueue<T> {
   }
 }
 
-function mayRun<T>(kind: TurnKind, before: LinkedTurn<T> | null): boolean {
+function mayRun<T>(kind: AccessKind, before: LinkedEntry<T> | null): boolean {
   return before === null || kind !== "write" && before.kind === kind && before.state === "running";
 }

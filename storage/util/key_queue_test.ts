@@ -1,19 +1,19 @@
 import fc from "fast-check";
 import { encodeUtf8 } from "./bytes.ts";
-import { KeyQueue, type Turn, type TurnKind } from "./key_queue.ts";
+import { type AccessKind, KeyQueue, type QueueEntry } from "./key_queue.ts";
 import { murmur3 } from "./murmur3.ts";
 import { assertEquals } from "./testing/assert.ts";
 
-/** Queue these turns on one key. `begun` lists the turns that have begun, in order. */
-function line(...kinds: readonly TurnKind[]) {
+/** Queue these entries on one key. `begun` lists the entries that have begun, in order. */
+function line(...kinds: readonly AccessKind[]) {
   const begun: string[] = [];
   const queue = new KeyQueue<string>(({ value }) => begun.push(value));
-  const turns = kinds.map((kind, index) => queue.join(encodeUtf8("k"), kind, `${kind}${index}`));
-  for (const { state, value } of turns) if (state === "running") begun.push(value);
-  return { queue, begun, leave: (index: number) => queue.leave(turns[index]!) };
+  const entries = kinds.map((kind, index) => queue.join(encodeUtf8("k"), kind, `${kind}${index}`));
+  for (const { state, value } of entries) if (state === "running") begun.push(value);
+  return { queue, begun, leave: (index: number) => queue.leave(entries[index]!) };
 }
 
-Deno.test("the turns of one key begin in order; reads may overlap, but a write runs exclusively", () => {
+Deno.test("the entries of one key begin in order; reads may overlap, but a write runs exclusively", () => {
   const { leave, begun } = line("read", "read", "write", "read", "read", "write");
   assertEquals(begun, ["read0", "read1"]);
   leave(0);
@@ -36,29 +36,32 @@ Deno.test("if a queued write is withdrawn, the reads queued behind it begin", ()
   assertEquals(begun, ["read0", "read2"]);
 });
 
-Deno.test("turns on different keys do not wait for each other", () => {
+Deno.test("entries on different keys do not wait for each other", () => {
   const { queue, begun } = line("write");
   assertEquals(queue.join(encodeUtf8("other"), "write", "other").state, "running");
   assertEquals(begun, ["write0"]);
 });
 
-Deno.test("a turn runs exactly if a plain list has no earlier turn that conflicts with it, also if keys have one hash", () => {
+Deno.test("an entry runs exactly if a plain list has no earlier entry that conflicts with it, also if keys have one hash", () => {
   const keys = ["user:21620", "user:32611", "other"];
   assertEquals(murmur3(encodeUtf8(keys[0]!)), murmur3(encodeUtf8(keys[1]!)));
-  const join = fc.record({ key: fc.constantFrom(...keys), kind: fc.constantFrom<TurnKind>("read", "write") });
+  const join = fc.record({
+    key: fc.constantFrom(...keys),
+    kind: fc.constantFrom<AccessKind>("read", "write"),
+  });
   fc.assert(fc.property(fc.array(fc.oneof(join, fc.nat()), { maxLength: 60, size: "max" }), (steps) => {
-    const begun = new Set<Turn<null>>();
-    const queue = new KeyQueue<null>((turn) => begun.add(turn));
-    const twin: { key: string; kind: TurnKind; turn: Turn<null> }[] = [];
+    const begun = new Set<QueueEntry<null>>();
+    const queue = new KeyQueue<null>((entry) => begun.add(entry));
+    const twin: { key: string; kind: AccessKind; entry: QueueEntry<null> }[] = [];
     for (const step of steps) {
       if (typeof step !== "number") {
-        const turn = queue.join(encodeUtf8(step.key), step.kind, null);
-        if (turn.state === "running") begun.add(turn);
-        twin.push({ ...step, turn });
-      } else if (twin.length > 0) queue.leave(twin.splice(step % twin.length, 1)[0]!.turn);
-      twin.forEach(({ key, kind, turn }, at) => {
+        const entry = queue.join(encodeUtf8(step.key), step.kind, null);
+        if (entry.state === "running") begun.add(entry);
+        twin.push({ ...step, entry });
+      } else if (twin.length > 0) queue.leave(twin.splice(step % twin.length, 1)[0]!.entry);
+      twin.forEach(({ key, kind, entry }, at) => {
         const waits = twin.slice(0, at).some((one) => one.key === key && [kind, one.kind].includes("write"));
-        assertEquals([turn.state, begun.has(turn)], [waits ? "waiting" : "running", !waits]);
+        assertEquals([entry.state, begun.has(entry)], [waits ? "waiting" : "running", !waits]);
       });
       assertEquals(queue.isEmpty, twin.length === 0);
     }

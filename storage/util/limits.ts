@@ -81,7 +81,7 @@ export const LIMITS = {
   replicas: 16,
   /** Default for the maximum number of messages in an actor's mailbox. */
   mailbox: 65536,
-  /** Messages that an actor handles before the next actor has its turn. */
+  /** Messages that an actor handles before the next actor runs. */
   messagesPerSlice: 64,
   /** How long actors and ports work before the event loop can serve sockets and timers again. */
   sliceMs: 5,

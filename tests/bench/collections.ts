@@ -91,7 +91,7 @@ class Rig {
     });
   }
 
-  /** Sends commands to the node whose turn it is. @throws {Error} if the last answer is not the expected one */
+  /** Sends commands to the next node. @throws {Error} if the last answer is not the expected one */
   async send(n: number, commands: readonly string[], expected?: Answer): Promise<void> {
     const answer = (await this.redis[n % NODES]!.pipeline(commands)).at(-1);
     if (/^-(TIMEOUT|TRYAGAIN|CLUSTERDOWN) /.test(`${answer}`)) return void this.failures++;

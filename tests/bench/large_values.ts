@@ -24,8 +24,8 @@ export async function largeValues(timeoutS: number): Promise<void> {
     let repeated = 0;
     const startedAt = performance.now();
     await Promise.all(connected.map(async (client, index) => {
-      for (const [turn, verb] of verbs.entries()) {
-        const key = verb === "set" ? `${index} 0` : `${index} ${turn}`;
+      for (const [round, verb] of verbs.entries()) {
+        const key = verb === "set" ? `${index} 0` : `${index} ${round}`;
         const failure = () =>
           client[verb](key, value, { timeoutMs: 1_000 * timeoutS }).then(() => null, codeOf);
         let code = await failure();

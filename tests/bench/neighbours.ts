@@ -147,20 +147,20 @@ export const NEIGHBOURS = {
   scan: async (run) => run.repeatCommand(await run.connect(1), 50, "SCAN", "0"),
   async locks(run) {
     const workers = await Promise.all(run.plan.addresses.map((address) => Client.connect(address)));
-    const turns = workers.map(() => 0);
-    // A worker that gets the lock only because the others have stopped has had no turn.
+    const acquisitions = workers.map(() => 0);
+    // A worker that gets the lock only because the others have stopped does not count.
     const signal = AbortSignal.timeout(1000 * run.plan.seconds);
     await run.repeat(workers, 0, async (worker, i) => {
       try {
         await using _lock = await worker.lock("contended", { signal });
-        turns[i]!++;
+        acquisitions[i]!++;
         await sleep(500);
       } catch (error) {
         if (!signal.aborted) throw error;
       }
     });
-    const isFair = 5 * Math.min(...turns) >= turns.reduce((sum, count) => sum + count);
-    return `turns: ${turns.join(", ")} (each at least a fifth: ${isFair ? "met" : "missed"})`;
+    const isFair = 5 * Math.min(...acquisitions) >= acquisitions.reduce((sum, count) => sum + count);
+    return `acquisitions: ${acquisitions.join(", ")} (each at least a fifth: ${isFair ? "met" : "missed"})`;
   },
   endless: async (run) => run.repeatCommand(await run.connect(1), 2_000, "EVAL", "while true do end", "0"),
   async sort(run) {

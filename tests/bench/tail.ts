@@ -116,12 +116,12 @@ async function measure(
   return { latencies, failures };
 }
 
-async function send(port: TailPort, data: Dataset, turn: number): Promise<void> {
+async function send(port: TailPort, data: Dataset, round: number): Promise<void> {
   const number = Math.floor(Math.random() * data.keys);
-  if (turn % 3 === 0) {
+  if (round % 3 === 0) {
     const { key, accepts } = data.beginRead(number);
     if (!accepts(await port.get(key))) throw new Error(`the key ${key} has a wrong value`);
-  } else if (turn % 3 === 1) {
+  } else if (round % 3 === 1) {
     const { key, value, acknowledge } = data.beginWrite(number);
     await port.set(key, value);
     acknowledge();

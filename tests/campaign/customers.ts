@@ -161,14 +161,14 @@ export class Customers implements AsyncDisposable {
   /** The loop of one client. It reads all keys. It writes every `of`-th key, and no other client writes those. */
   async #work(client: Client, number: number, of: number): Promise<void> {
     const { keys } = this.#ledger;
-    const turnMs = 1000 * of * 3 / this.#perSecond; // a turn has three requests
+    const roundMs = 1000 * of * 3 / this.#perSecond; // a round has three requests
     while (!this.#isStopping) {
       const startedAt = performance.now();
       const index = Math.floor(Math.random() * keys);
       const own = index - index % of + number;
       if (own < keys) await this.#write(client, own);
       await this.#read(client, index);
-      const restMs = turnMs * (0.5 + Math.random()) - (performance.now() - startedAt);
+      const restMs = roundMs * (0.5 + Math.random()) - (performance.now() - startedAt);
       if (restMs > 1) await sleep(restMs);
     }
     await client.close();

@@ -97,7 +97,7 @@ class Fates {
   readonly #random: SimulatedRandom;
   readonly #calls: readonly SystemCall[];
   readonly #most = new Map<SystemCall, number>();
-  #turn = 0;
+  #rotation = 0;
 
   constructor(seed: number, calls: readonly SystemCall[]) {
     this.#calls = calls;
@@ -114,7 +114,7 @@ class Fates {
   /** Half of the numbers are drawn evenly. The others are mostly small, because a victim begins with a recovery. */
   next(): { call: SystemCall; n: number } {
     const calls = [...this.#most.keys()];
-    const call = calls[this.#turn++ % calls.length]!;
+    const call = calls[this.#rotation++ % calls.length]!;
     const most = this.#most.get(call)!;
     const draw = this.#random.next();
     return { call, n: Math.floor(this.#random.chance(0.5) ? 1 + most * draw : (most + 1) ** draw) };

@@ -145,10 +145,10 @@ async function record({ scenario, nodes, seconds, flags }: LinearizableRun) {
   try {
     const end = performance.now() + seconds * 1_000;
     await rest();
-    for (let turn = 0; turn === 0 || performance.now() < end; turn++) {
+    for (let round = 0; round === 0 || performance.now() < end; round++) {
       const victim = pick([...members]);
       const other = pick([...members].filter((place) => place !== victim));
-      const durationMs = FAULTS_MS[turn % FAULTS_MS.length]!;
+      const durationMs = FAULTS_MS[round % FAULTS_MS.length]!;
       await FAULTS[scenario]({ fleet, members, faults, victim, other, durationMs });
       await rest();
     }

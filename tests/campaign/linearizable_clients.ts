@@ -20,7 +20,7 @@ const AGAIN_MS = 50;
 const HOT_KEYS = 3;
 const RESTING_KEYS = 30;
 /** A hot key rests after about this many calls. */
-const CALLS_PER_TURN = 40;
+const CALLS_PER_ROTATION = 40;
 /** A key is retired after this many calls, or this many calls in doubt. */
 const MAX_CALLS = 1_000;
 const MAX_DOUBTS = 3;
@@ -151,7 +151,7 @@ export class RecordingClients implements AsyncDisposable {
   #hotKey(): UsedKey {
     const active = this.#active;
     const hot = Math.floor(Math.random() * HOT_KEYS);
-    if (Math.random() < 1 / CALLS_PER_TURN) {
+    if (Math.random() < 1 / CALLS_PER_ROTATION) {
       const resting = HOT_KEYS + Math.floor(Math.random() * RESTING_KEYS);
       [active[hot], active[resting]] = [active[resting]!, active[hot]!];
     }
@@ -176,8 +176,8 @@ export class RecordingClients implements AsyncDisposable {
   async #probe(probe: number): Promise<void> {
     let changedAt = performance.now();
     const measure = () => this.longestStallMs = Math.max(this.longestStallMs, performance.now() - changedAt);
-    for (let turn = probe; !this.#isStopping; turn++) {
-      using line = this.#lineTo([...this.members][turn % this.members.size]!);
+    for (let round = probe; !this.#isStopping; round++) {
+      using line = this.#lineTo([...this.members][round % this.members.size]!);
       while (!this.#isStopping && await line.open()) {
         if (typeof await line.ask([`INCR probe-${probe}`], PROBE_TIMEOUT_MS) !== "number") break;
         measure();

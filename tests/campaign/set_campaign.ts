@@ -121,10 +121,10 @@ class Wired implements AsyncDisposable {
     await server.serving();
   }
 
-  /** Begin a fault. `turn` decides which nodes it hits. */
-  async befall(trouble: SetTrouble, turn: number): Promise<void> {
+  /** Begin a fault. `round` decides which nodes it hits. */
+  async befall(trouble: SetTrouble, round: number): Promise<void> {
     const places = this.doors.map((_, place) => place);
-    const victim = turn % places.length;
+    const victim = round % places.length;
     const apart = (some: readonly WireEnd[]) => {
       for (const a of some) {
         for (const b of places.filter((place) => !some.includes(place))) {
@@ -138,7 +138,7 @@ class Wired implements AsyncDisposable {
         return apart([victim]);
       case "majority":
         return apart(
-          places.map((place) => (place + turn) % places.length).slice(0, Math.floor(places.length / 2)),
+          places.map((place) => (place + round) % places.length).slice(0, Math.floor(places.length / 2)),
         );
       case "ring": // each node reaches only its neighbours
         for (const a of places) {

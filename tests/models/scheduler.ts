@@ -145,7 +145,7 @@ function kindOf(what: string): string {
   return space < 0 ? what : what.slice(0, space);
 }
 
-/** Runs the model through the given steps. Skips each step that is not offered when its turn comes. */
+/** Runs the model through the given steps. Skips each step that is not offered when it is next. */
 function replay(model: Model, seed: number, schedule: readonly ModelStep[]): Counterexample | null {
   return run(model, seed, function* (world) {
     for (const step of schedule) if (world.isOffered(step)) yield step;

@@ -25,9 +25,9 @@ Deno.test("if any actor crashes under load, requests fail for 1 s at most, and s
     assert(names.includes(name), name);
   }
   const workloads: ClientWorkload[] = [];
-  for (const [turn, name] of names.entries()) {
+  for (const [round, name] of names.entries()) {
     await t.step(name, async () => {
-      const victim = turn % 3;
+      const victim = round % 3;
       await using workload = ClientWorkload.at(trio.addresses(), CLIENTS);
       workloads.push(workload);
       await workload.progress(100);

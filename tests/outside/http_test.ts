@@ -620,7 +620,7 @@ Deno.test("an HTTP body waits for its memory, and a client that holds it without
   };
   using stuck = await Deno.connect({ hostname: "127.0.0.1", port });
   await stuck.write(new TextEncoder().encode("GET /a HTTP/1.1\r\nHost: a\r\n\r\n"));
-  await until("the read waits for its turn", () => memory.status().waiting === 1);
+  await until("the read waits for memory", () => memory.status().waiting === 1);
   await clock.advance(1);
   const answer = fetch(`http://127.0.0.1:${port}/a`, { method: "PUT", body: large });
   await until("the body waits", () => memory.status().waiting === 1);

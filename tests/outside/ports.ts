@@ -3,7 +3,7 @@
  *
  * A port stays unused for a while after it was chosen: until its node has started, and while its node is down. So a
  * port that is free now may belong to another test. All tests on this machine therefore take their ports in turn from
- * one counter in a file. It comes back to a port only after {@link PORTS_IN_TURN} other ports.
+ * one counter in a file. It comes back to a port only after {@link PORT_COUNT} other ports.
  */
 
 import { tmpdir } from "node:os";
@@ -13,7 +13,7 @@ const FIRST = 10_000;
 /** The ports just above a port stay unused, because `denamo cluster` counts upwards from its port. */
 const STEP = 5;
 /** How many different ports the counter gives. */
-const PORTS_IN_TURN = 2_000;
+const PORT_COUNT = 2_000;
 
 /** Find free ports of 127.0.0.1 that no other test has got. Throws if all ports are in use. */
 export function freePorts(count: number): number[] {
@@ -21,14 +21,14 @@ export function freePorts(count: number): number[] {
   using counter = Deno.openSync(path, { read: true, write: true, create: true });
   counter.lockSync(true); // closing the file unlocks it
   // A new counter starts anywhere, because containers may share their ports without sharing their files.
-  const turn = Uint32Array.of(Math.random() * PORTS_IN_TURN);
-  const bytes = new Uint8Array(turn.buffer);
+  const cursor = Uint32Array.of(Math.random() * PORT_COUNT);
+  const bytes = new Uint8Array(cursor.buffer);
   counter.readSync(bytes);
   const ports: number[] = [];
-  for (let left = PORTS_IN_TURN; ports.length < count; left--) {
+  for (let left = PORT_COUNT; ports.length < count; left--) {
     if (left === 0) throw new Error(`fewer than ${count} ports are free`);
-    turn[0] = (turn[0]! + 1) % PORTS_IN_TURN;
-    const port = FIRST + STEP * turn[0];
+    cursor[0] = (cursor[0]! + 1) % PORT_COUNT;
+    const port = FIRST + STEP * cursor[0];
     if (isFree(port)) ports.push(port);
   }
   counter.seekSync(0, Deno.SeekMode.Start);

@@ -63,7 +63,7 @@ class Counters implements AsyncDisposable {
 /** Sends each request once, over a keep-alive connection, to a node that was ready when it was last asked. */
 class Balancer {
   readonly ready = new Set<number>();
-  #turn = 0;
+  #rotation = 0;
 
   constructor(readonly https?: { client: Deno.HttpClient; headers: Record<string, string> }) {}
 
@@ -84,7 +84,7 @@ class Balancer {
   }
 
   async ask(path: string, init: RequestInit = {}) {
-    const port = [...this.ready][this.#turn++ % this.ready.size];
+    const port = [...this.ready][this.#rotation++ % this.ready.size];
     const response = await this.#fetch(port!, `/v1/keys/${path}`, init);
     const text = await response.text();
     if (!response.ok) throw new Error(`${response.status} ${text}`);

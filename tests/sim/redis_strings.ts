@@ -18,18 +18,18 @@ const GRACE_MS = 250;
 export class RedisStrings {
   readonly #environment: Pick<Environment, "clock" | "network">;
   readonly #hosts: () => readonly string[];
-  #turn: number;
+  #hostIndex: number;
   #client: RedisClient | null = null;
 
-  /** @param hosts returns the hosts of all running nodes @param turn the index of the first host to use */
+  /** @param hosts returns the hosts of all running nodes @param hostIndex the index of the first host to use */
   constructor(
     environment: Pick<Environment, "clock" | "network">,
     hosts: () => readonly string[],
-    turn: number,
+    hostIndex: number,
   ) {
     this.#environment = environment;
     this.#hosts = hosts;
-    this.#turn = turn;
+    this.#hostIndex = hostIndex;
   }
 
   /** Read a string. Redis clients get no context. */
@@ -83,7 +83,7 @@ export class RedisStrings {
     const timer = clock.after(REDIS_TIMEOUT_MS + GRACE_MS, () => reject(new Error("no answer in time")));
     const answers = await Promise.race([asked(), late]).catch((error: Error) => {
       this.close();
-      this.#turn++;
+      this.#hostIndex++;
       throw failure(error.message, !isSent);
     }).finally(() => timer.cancel());
     return answers.map(checked);
@@ -91,7 +91,7 @@ export class RedisStrings {
 
   #connect(): Promise<RedisClient> {
     const hosts = this.#hosts();
-    const host = hosts[this.#turn % hosts.length];
+    const host = hosts[this.#hostIndex % hosts.length];
     if (host === undefined) throw new Error("no node runs");
     return RedisClient.connect(this.#environment.network, { host, port: REDIS_PORT });
   }

@@ -10,11 +10,11 @@ import { judge, VERDICT } from "./checkers/verdict.ts";
 // Ignore Ctrl-C and SIGTERM. The parent process handles them, and ends this process.
 for (const signal of STOPS) Deno.addSignalListener(signal, () => {});
 
-let turn = Promise.resolve();
+let previous = Promise.resolve();
 await eachLine(Deno.stdin.readable, (line) => {
-  turn = turn.then(async () => say(`${VERDICT}${JSON.stringify(await judge(JSON.parse(line)))}`));
+  previous = previous.then(async () => say(`${VERDICT}${JSON.stringify(await judge(JSON.parse(line)))}`));
 });
-await turn;
+await previous;
 
 function say(line: string): void {
   const bytes = new TextEncoder().encode(`${line}\n`);

@@ -5,7 +5,7 @@
  */
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
-import { KeyQueue, type Turn } from "../../../storage/util/key_queue.ts";
+import { KeyQueue, type QueueEntry } from "../../../storage/util/key_queue.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { CreatedChange } from "../../dynamo/atomic/batch.ts";
 import {
@@ -35,10 +35,10 @@ import { isItemKey, termKeyOf } from "../../dynamo/object/stored_key.ts";
 import type { Term } from "../../dynamo/object/winner.ts";
 import { commandNames, type SlowLog } from "../../kv/slow_log.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../../messages/coordinator_protocol.ts";
-import { firstReadBytes, isLarge, needsBytes, NO_TURN, withHeadroom } from "../../messages/large_calls.ts";
+import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "../../messages/large_calls.ts";
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../messages/timeouts.ts";
-import type { LongTurn } from "../../runtime/actor.ts";
-import { SHORT_STEP_WORK } from "../../runtime/long_turns.ts";
+import type { LongWorkPermit } from "../../runtime/actor.ts";
+import { SHORT_STEP_WORK } from "../../runtime/long_work.ts";
 import { Stalls } from "../../runtime/stalls.ts";
 import type { CallAdmission } from "../common/admission.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
@@ -83,10 +83,10 @@ export class Leader {
   readonly types: DataTypes;
   readonly messenger: Messenger;
   /** A batch that has begun is empty here, and so takes no further changes. */
-  readonly #batches = new KeyQueue<QueuedChange[]>((turn) => this.operations.run(this.#decide(turn)));
+  readonly #batches = new KeyQueue<QueuedChange[]>((entry) => this.operations.run(this.#decide(entry)));
   readonly #leaderships: (Leadership | undefined)[] = [];
-  /** The steps that have a long turn, or wait for one outside the batches. */
-  readonly #longSteps = new Map<AtomicChange, LongTurn>();
+  /** The steps that have the permit for long work, or wait for it outside the batches. */
+  readonly #longSteps = new Map<AtomicChange, LongWorkPermit>();
 
   constructor(
     readonly options: CoordinatorOptions,
@@ -99,7 +99,7 @@ export class Leader {
     this.stalls = new Stalls(clock);
     const types = options.executor.types((change, input) => this.#maxWorkOf(change, input));
     this.types = timed(types, options.slow);
-    this.messenger.context.onStop(() => this.#longSteps.forEach((turn) => turn.end()));
+    this.messenger.context.onStop(() => this.#longSteps.forEach((permit) => permit.end()));
   }
 
   /** Whether a change may write, and this node has stalled since `begunAt`. Its client may have given up. */
@@ -119,7 +119,7 @@ export class Leader {
         change.kind !== "commands"
       ) {
         done(outcome);
-      } else this.operations.run(this.#repeatInLongTurn(routed, change.client ?? 0, queuedAt), done);
+      } else this.operations.run(this.#repeatWithPermit(routed, change.client ?? 0, queuedAt), done);
     };
     this.#enqueue(new QueuedChange(this, routed, onOutcome, queuedAt));
   }
@@ -130,19 +130,19 @@ export class Leader {
     return SHORT_STEP_WORK + Math.floor(sizeBytes / BYTES_PER_FREE_UNIT);
   }
 
-  /** Repeats a step that was stopped (`actors/runtime/long_turns.ts`). Other changes of its key pass it meanwhile. */
-  *#repeatInLongTurn(routed: RoutedChange, client: number, queuedAt: number): Steps<AtomicOutcome> {
+  /** Repeats a step that was stopped (`actors/runtime/long_work.ts`). Other changes of its key pass it meanwhile. */
+  *#repeatWithPermit(routed: RoutedChange, client: number, queuedAt: number): Steps<AtomicOutcome> {
     const { operations, messenger, messenger: { context } } = this;
     const { change, createBy, deadline } = routed;
-    let hasTurn = false;
-    const turn = context.turns.askForLongTurn(client, () => {
-      hasTurn = true;
+    let hasPermit = false;
+    const permit = context.scheduler.askForPermit(client, () => {
+      hasPermit = true;
       context.self.tell("recheck", {});
     });
-    this.#longSteps.set(change, turn);
-    yield* until(() => hasTurn, Math.min(createBy, deadline - MIN_LEFT_MS));
+    this.#longSteps.set(change, permit);
+    yield* until(() => hasPermit, Math.min(createBy, deadline - MIN_LEFT_MS));
     let outcome: AtomicOutcome | undefined;
-    if (hasTurn) {
+    if (hasPermit) {
       const done = (result: AtomicOutcome) => {
         outcome = result;
         operations.recheck();
@@ -151,29 +151,29 @@ export class Leader {
       yield* until(() => outcome !== undefined, Infinity);
     }
     this.#longSteps.delete(change);
-    turn.end();
-    return outcome ?? (messenger.now() >= createBy ? LATE : NO_TURN);
+    permit.end();
+    return outcome ?? (messenger.now() >= createBy ? LATE : NO_PERMIT);
   }
 
   #enqueue(queued: QueuedChange): void {
-    const turn = this.#batches.join(queued.routed.key, "write", [queued]);
-    const last = turn.before?.value;
-    if (last === undefined) this.operations.run(this.#decide(turn));
+    const entry = this.#batches.join(queued.routed.key, "write", [queued]);
+    const last = entry.before?.value;
+    if (last === undefined) this.operations.run(this.#decide(entry));
     else if (last.length > 0 && last.length < BATCH_CHANGES) {
-      this.#batches.leave(turn);
+      this.#batches.leave(entry);
       last.push(queued);
     }
   }
 
-  *#decide(turn: Turn<QueuedChange[]>): Steps<void> {
-    const { messenger } = this, { key, epoch } = turn.value[0]!.routed;
+  *#decide(entry: QueueEntry<QueuedChange[]>): Steps<void> {
+    const { messenger } = this, { key, epoch } = entry.value[0]!.routed;
     if (epoch > messenger.ring.epoch && !messenger.leadersOf(key).includes(messenger.self)) {
       yield* this.ringHandover.awaitRing(epoch);
     }
     if (this.held === "batches") yield* until(() => this.held !== "batches", Infinity);
     const { partition, replicas } = messenger.preferenceListOf(key);
     const batch: QueuedChange[] = [];
-    for (const queued of turn.value.splice(0)) {
+    for (const queued of entry.value.splice(0)) {
       if (this.hasHandedOver(queued.routed)) queued.done(HANDED_OVER);
       else batch.push(queued);
     }
@@ -186,11 +186,11 @@ export class Leader {
       else {
         const host = new BatchHost(this, partition, leadership, batch);
         yield* decideBatch(host, leadership, batch);
-        host.endTurn();
+        host.releasePermit();
       }
       if (--this.batchesInFlight === 0 && this.held === "batches") this.operations.recheck();
     }
-    this.#batches.leave(turn);
+    this.#batches.leave(entry);
   }
 
   /** Whether the sender of a change has chosen this node only because it has not heard of its handicap yet. */
@@ -217,7 +217,7 @@ export class Leader {
 }
 
 /**
- * Carries out the steps of one batch. A batch with a large object waits for its turn before it reads, so it holds no
+ * Carries out the steps of one batch. A batch with a large object waits for a permit before it reads, so it holds no
  * value while it waits.
  */
 class BatchHost implements LeaderHost {
@@ -227,7 +227,7 @@ class BatchHost implements LeaderHost {
   readonly types: DataTypes;
   readonly #messenger: Messenger;
   readonly #call: KeyCall & { readonly patient: boolean };
-  /** The bytes for which the batch needs a turn, and those for which it has one. */
+  /** The bytes for which the batch needs a permit, and those for which it has one. */
   #neededBytes = 0;
   #admittedBytes = 0;
 
@@ -276,7 +276,7 @@ class BatchHost implements LeaderHost {
   *read(term: Term): Steps<StepResult<MajorityReading>> {
     const { key, deadline, patient, trace } = this.#call;
     for (;;) {
-      const setback = this.#neededBytes > this.#admittedBytes ? yield* this.#awaitTurn() : null;
+      const setback = this.#neededBytes > this.#admittedBytes ? yield* this.#awaitPermit() : null;
       if (setback !== null) return setback;
       const maxBytes = this.#admittedBytes || firstReadBytes(this.leader.batchesInFlight);
       const call = this.#messenger.context.tracer.follow("read", { key, deadline, patient, trace, maxBytes });
@@ -328,11 +328,11 @@ class BatchHost implements LeaderHost {
     return perform(new StoreStep<Replicable & CreatedChange>(this.#call.deadline, send));
   }
 
-  /** A large version needs a turn. It then waits for room in the journal, which other leaders fill, too. */
+  /** A large version needs a permit. It then waits for room in the journal, which other leaders fill, too. */
   *#createLarge(draft: ChangeDraft, createBy: number, sizeBytes: number): Steps<Created> {
     const { stalls, admission } = this.leader;
     if (sizeBytes > this.#admittedBytes) {
-      this.endTurn();
+      this.releasePermit();
       this.#neededBytes = withHeadroom(sizeBytes);
       // After `LATE` the batch drops its draft, and begins again with the read.
       if (!admission.creating.tryEnter(this.#neededBytes)) return LATE;
@@ -344,21 +344,21 @@ class BatchHost implements LeaderHost {
       if (created.ok || created.isLate || created.code !== "overloaded") return created;
       yield* pauseUntil(this.now() + RETRY_MS);
     } while (this.now() < this.#call.deadline - MIN_LEFT_MS);
-    return NO_TURN;
+    return NO_PERMIT;
   }
 
-  *#awaitTurn(): Steps<Setback | null> {
-    this.endTurn();
+  *#awaitPermit(): Steps<Setback | null> {
+    this.releasePermit();
     const createBy = Math.max(...this.batch.map(({ createBy }) => createBy));
     const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);
     if (!(yield* this.leader.admission.creating.enter(this.#neededBytes, deadline))) {
-      return this.now() >= createBy ? LATE : NO_TURN;
+      return this.now() >= createBy ? LATE : NO_PERMIT;
     }
     this.#admittedBytes = this.#neededBytes;
     return null;
   }
 
-  endTurn(): void {
+  releasePermit(): void {
     if (this.#admittedBytes > 0) this.leader.admission.creating.leave(this.#admittedBytes);
     this.#admittedBytes = 0;
   }

@@ -1,5 +1,5 @@
 /**
- * Lets large calls take turns, whether they are plain or atomic (`actors/messages/large_calls.ts`).
+ * Gives permits to large calls, whether they are plain or atomic (`actors/messages/large_calls.ts`).
  *
  * The problem: twenty clients each send 8 MiB, or each append one byte to a value of that size. If the coordinator
  * began all these writes at once, their copies would overflow the queues to the replicas, and the backlog of its own
@@ -14,7 +14,7 @@
  */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { isLarge, NO_TURN } from "../../messages/large_calls.ts";
+import { isLarge, NO_PERMIT } from "../../messages/large_calls.ts";
 import { type Operations, perform, type Steps } from "./operation.ts";
 
 export class CallAdmission {
@@ -37,22 +37,22 @@ export class AdmissionLane {
   /** A call that exceeds `maxBytes` runs alone. */
   constructor(readonly operations: Pick<Operations, "end">, readonly maxBytes: number) {}
 
-  /** Takes a turn if that needs no waiting. If it returns true, the caller must `leave` later. */
+  /** Takes a permit if that needs no waiting. If it returns true, the caller must `leave` later. */
   tryEnter(sizeBytes: number): boolean {
     return this.#waiting.size === 0 && this.#take(sizeBytes);
   }
 
-  /** Waits for a turn, at most until `deadline`. If it returns true, the caller must `leave` later. */
+  /** Waits for a permit, at most until `deadline`. If it returns true, the caller must `leave` later. */
   *enter(sizeBytes: number, deadline: number): Steps<boolean> {
     if (this.tryEnter(sizeBytes)) return true;
     let correlationId = 0;
-    const hasTurn = yield* perform({
+    const hasPermit = yield* perform({
       deadline,
       start: (id) => void this.#waiting.set(correlationId = id, sizeBytes),
       expire: () => !this.#waiting.delete(correlationId),
     });
-    if (!hasTurn) this.#admit();
-    return hasTurn;
+    if (!hasPermit) this.#admit();
+    return hasPermit;
   }
 
   leave(sizeBytes: number): void {
@@ -60,9 +60,9 @@ export class AdmissionLane {
     this.#admit();
   }
 
-  /** Runs `steps` when it is their turn. */
-  inTurn<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_TURN> {
-    return isLarge(sizeBytes) ? this.#inTurn(sizeBytes, deadline, steps) : steps;
+  /** Runs `steps` with a permit, if the call is large. */
+  withPermit<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_PERMIT> {
+    return isLarge(sizeBytes) ? this.#withPermit(sizeBytes, deadline, steps) : steps;
   }
 
   /** Runs `steps` without waiting. Their bytes count, so later writes wait for them. */
@@ -73,8 +73,8 @@ export class AdmissionLane {
     return result;
   }
 
-  *#inTurn<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_TURN> {
-    if (!(yield* this.enter(sizeBytes, deadline))) return NO_TURN;
+  *#withPermit<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_PERMIT> {
+    if (!(yield* this.enter(sizeBytes, deadline))) return NO_PERMIT;
     const result = yield* steps;
     this.leave(sizeBytes);
     return result;

@@ -3,7 +3,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { CallAdmission } from "./admission.ts";
 import { until } from "./operation.ts";
 import { operationStage } from "../testing/operation_stage.ts";
-import { NO_TURN } from "../../messages/large_calls.ts";
+import { NO_PERMIT } from "../../messages/large_calls.ts";
 
 const HALF = LIMITS.largeWriteBytes / 2;
 
@@ -20,8 +20,8 @@ function begin() {
   return {
     add(sizes: Record<string, number>, deadline = Infinity, lane: keyof CallAdmission = "creating") {
       for (const [name, sizeBytes] of Object.entries(sizes)) {
-        const steps = admission[lane].inTurn(sizeBytes, deadline, write(name));
-        operations.run(steps, (result) => result === NO_TURN && events.push(`${name} refused`));
+        const steps = admission[lane].withPermit(sizeBytes, deadline, write(name));
+        operations.run(steps, (result) => result === NO_PERMIT && events.push(`${name} refused`));
       }
       return events.splice(0);
     },

@@ -31,7 +31,7 @@ export class Messenger {
   /** The owners and stand-ins of each partition. An entry is computed when it is first used. */
   #preferenceLists: (PreferenceList | undefined)[] = [];
   readonly #refs = new Map<NodeId, NodeRefs>();
-  #turn = 0;
+  #rotation = 0;
 
   constructor(readonly peers: PeerTable, readonly context: NodeContext<CoordinatorProtocol>, ring: Ring) {
     this.self = peers.self;
@@ -57,9 +57,9 @@ export class Messenger {
   }
 
   /** The replicas in the order in which the next request asks them. Equally fast ones take turns. */
-  inTurn({ orders }: PreferenceList): readonly NodeId[] {
-    const order = orders[this.#turn % orders.length]!;
-    this.#turn = (this.#turn + 1) % 0x1_0000;
+  nextOrder({ orders }: PreferenceList): readonly NodeId[] {
+    const order = orders[this.#rotation % orders.length]!;
+    this.#rotation = (this.#rotation + 1) % 0x1_0000;
     return this.peers.rank(order);
   }
 

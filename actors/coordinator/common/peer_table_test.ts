@@ -19,7 +19,7 @@ Deno.test("peers: this node ranks first, and then the others by their speed", ()
 Deno.test("peers: equally fast nodes share the requests, and a slow one gets none", () => {
   const { messenger } = begin({ b: 20, c: 25, d: 140 });
   const list = messenger.preferenceListOf(Uint8Array.of(1));
-  assertEquals(new Set(Array.from({ length: 6 }, () => messenger.inTurn(list)[1])), new Set("bc"));
+  assertEquals(new Set(Array.from({ length: 6 }, () => messenger.nextOrder(list)[1])), new Set("bc"));
 });
 
 Deno.test("peers: a fast node ranks last while it is down, lost, disconnected, handicapped or silent", () => {

@@ -83,7 +83,7 @@ export function chooseCreator(write: PlainWrite): NodeId | undefined {
   const isLeft = (id: NodeId) => !tried.includes(id);
   const standIns = () => healthyStandIns(write).filter(isLeft);
   if (request.forwarded) return request.asStandIn && standIns().includes(self) ? self : undefined;
-  const owners = messenger.inTurn(preferenceList).filter(isLeft);
+  const owners = messenger.nextOrder(preferenceList).filter(isLeft);
   const isHeard = (id: NodeId) => write.heard?.includes(id);
   const answering = write.heard && (replicas.some(isHeard) ? owners : standIns()).find(isHeard);
   return answering ?? owners.find((id) => !peers.isDown(id)) ?? standIns()[0] ?? owners[0];

@@ -24,7 +24,7 @@ import { catchUp, countReplicas, readVersions } from "./read_versions.ts";
 
 const NO_OWNER = definitely("unavailable", "no owner of the key can be reached");
 const NOT_OWNER = definitely("unavailable", "this node is not an owner of the key");
-const TOO_LATE = definitely("overloaded", "the write waited too long for its turn; try again");
+const TOO_LATE = definitely("overloaded", "the write waited too long in a queue; try again");
 const IN_DOUBT: Failure = {
   ok: false,
   code: "timeout",

@@ -123,7 +123,7 @@ export const LATE: Setback = {
   ok: false,
   isLate: true,
   code: "overloaded",
-  message: "the change waited too long for its turn; try again",
+  message: "the change waited too long in a queue; try again",
   definite: true,
 };
 const NO_TIME: Setback = {

@@ -100,8 +100,8 @@ export function hintHoldersOf(ring: Ring, partition: number): NodeId[] {
   for (const member of ring.members) seen.add(member);
   const countOwners = (zone: string) => owners.filter((owner) => owner.zone === zone).length;
   return [...Map.groupBy([...seen].slice(primaries), ({ zone }) => zone)]
-    .flatMap(([zone, members]) => members.map(({ id }, turn) => ({ id, turn, copies: countOwners(zone) })))
-    .sort((a, b) => a.turn - b.turn || a.copies - b.copies)
+    .flatMap(([zone, members]) => members.map(({ id }, round) => ({ id, round, copies: countOwners(zone) })))
+    .sort((a, b) => a.round - b.round || a.copies - b.copies)
     .map(({ id }) => id);
 }
 

@@ -286,7 +286,7 @@ function ears(heard: string[], answers: ReadAnswer[], steps: ((result: never) =>
 
 /** Waits until all messages are handled for which no time has to pass. */
 export async function settled(): Promise<void> {
-  for (let turn = 0; turn < 50; turn++) await undefined;
+  for (let tick = 0; tick < 50; tick++) await undefined;
 }
 
 /** An encoded object with one version. */

@@ -67,7 +67,7 @@ export const rebalance = experiment({
           "node4 joins. Ann reads all keys at once, and again and again for a second.",
           async () => {
             await lab.join(3);
-            for (let turn = 0; turn < 10; turn++) {
+            for (let round = 0; round < 10; round++) {
               missing = Math.max(missing, await readAll());
               await lab.cluster.sleep(100);
             }

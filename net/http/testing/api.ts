@@ -17,7 +17,7 @@ import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
 import { type Route, Routes } from "../route.ts";
 import { MemoryBudget, MemoryHold } from "../../../actors/runtime/memory_budget.ts";
-import type { Turns } from "../../../actors/runtime/actor.ts";
+import type { ClientScheduler } from "../../../actors/runtime/actor.ts";
 
 /** A value, and the number of the write that made it. */
 interface Kept {
@@ -147,11 +147,11 @@ export function textOf(body: string | Uint8Array): string {
   return typeof body === "string" ? body : decodeUtf8(body);
 }
 
-/** Gives every turn at once. */
-export const IDLE_TURNS: Turns = {
+/** Gives every permit at once. */
+export const IDLE_SCHEDULER: ClientScheduler = {
   inSlice: (_, task) => task(),
-  askForLongTurn(_, onTurn) {
-    onTurn();
+  askForPermit(_, onGranted) {
+    onGranted();
     return { end() {} };
   },
 };
@@ -160,7 +160,7 @@ export const IDLE_TURNS: Turns = {
 export function sender(
   all: readonly Route[],
   admission: Partial<Admission> = {},
-  turns: Turns = IDLE_TURNS,
+  scheduler: ClientScheduler = IDLE_SCHEDULER,
 ): (method: string, target: string, more?: Asked) => Promise<TextAnswer> {
   const routes = new Routes(all);
   const rules: Admission = {
@@ -172,7 +172,7 @@ export function sender(
     ...admission,
   };
   return async (method, target, more = {}) => {
-    const answer = await answerTo(requestWith({ ...more, method, target }), routes, rules, turns);
+    const answer = await answerTo(requestWith({ ...more, method, target }), routes, rules, scheduler);
     const { body = "", headers = {} } = answer;
     return { ...answer, headers, text: textOf(body) };
   };

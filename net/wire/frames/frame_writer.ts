@@ -69,7 +69,7 @@ export class FrameWriter extends ByteWriter implements InstantWriter {
     trace?: Uint8Array,
   ): void {
     const headBytes = PREFIX_BYTES + HEADER_BYTES + TRACE_BYTES;
-    if (this.next + headBytes > this.target.length) this.#turnOver(headBytes, false);
+    if (this.next + headBytes > this.target.length) this.#switchBuffer(headBytes, false);
     this.#chunksBefore = this.#chunks.length;
     this.#prefix = this.target;
     this.#prefixAt = this.next;
@@ -181,14 +181,14 @@ export class FrameWriter extends ByteWriter implements InstantWriter {
   }
 
   protected override grow(sizeBytes: number): void {
-    this.#turnOver(sizeBytes, true);
+    this.#switchBuffer(sizeBytes, true);
   }
 
   /**
    * Make room when the buffer is full. If the buffer holds little pending output, copy that output to a larger buffer.
    * Otherwise queue the output as a finished chunk, and continue in a new buffer.
    */
-  #turnOver(sizeBytes: number, inFrame: boolean): void {
+  #switchBuffer(sizeBytes: number, inFrame: boolean): void {
     const filled = this.next - this.#chunkAt;
     const moved = filled + sizeBytes <= LARGEST_BUFFER_BYTES;
     if (!moved && inFrame) this.#sum();

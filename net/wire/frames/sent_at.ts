@@ -43,7 +43,7 @@ const DRIFT = 0.001;
  */
 const DECAY = 0.25;
 /** Timestamps in frame headers wrap around after this many milliseconds, which is about 50 days. */
-const TURN_MS = 2 ** 32 - 1;
+const CLOCK_PERIOD_MS = 2 ** 32 - 1;
 
 /** Converts the send times of frames at one side of a connection. `nowMs` is this side's own monotonic time. */
 export interface SendTimes {
@@ -101,7 +101,7 @@ export class DiallingEnd implements SendTimes {
     // Network delay can only make a measured clock offset too small. So keep the larger of the old and new offsets.
     const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, least) > 0 ? found : least;
-    // The decay may exceed a turn of the clock, so it must stay out of `difference`.
+    // The decay may exceed a period of the clock, so it must stay out of `difference`.
     const gainMs = difference(this.#minAheadMs ?? found, found) - DECAY * (nowMs - this.#heardAt);
     this.#minAheadMs = found + Math.max(0, gainMs);
     this.#heardAt = nowMs;
@@ -121,13 +121,13 @@ export function fromWire(stamp: number, nowMs: number): number {
 
 /** Converts a time to a timestamp for a frame header. Timestamps start at 1, because 0 means "unknown". */
 function toWire(ms: number): number {
-  const isFirstTurn = ms >= 0 && ms < TURN_MS; // the usual case, in which no slow division is needed
-  return 1 + Math.floor(isFirstTurn ? ms : ((ms % TURN_MS) + TURN_MS) % TURN_MS);
+  const isFirstPeriod = ms >= 0 && ms < CLOCK_PERIOD_MS; // the usual case, in which no slow division is needed
+  return 1 + Math.floor(isFirstPeriod ? ms : ((ms % CLOCK_PERIOD_MS) + CLOCK_PERIOD_MS) % CLOCK_PERIOD_MS);
 }
 
-/** Returns how much later `a` is than `b`. Both are times of a clock that starts again from 0 after {@link TURN_MS}. */
+/** Returns how much later `a` is than `b`. Both are times of a clock that wraps to 0 after {@link CLOCK_PERIOD_MS}. */
 function difference(a: number, b: number): number {
-  if (Math.abs(a - b) < TURN_MS / 2) return a - b;
-  const ms = (((a - b) % TURN_MS) + TURN_MS) % TURN_MS;
-  return ms > TURN_MS / 2 ? ms - TURN_MS : ms;
+  if (Math.abs(a - b) < CLOCK_PERIOD_MS / 2) return a - b;
+  const ms = (((a - b) % CLOCK_PERIOD_MS) + CLOCK_PERIOD_MS) % CLOCK_PERIOD_MS;
+  return ms > CLOCK_PERIOD_MS / 2 ? ms - CLOCK_PERIOD_MS : ms;
 }

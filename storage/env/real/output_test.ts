@@ -3,7 +3,7 @@ import { decodeUtf8 } from "../../util/bytes.ts";
 import { Output } from "./output.ts";
 
 Deno.test("output: a text is not lost if it arrives just when the previous write ends", async () => {
-  for (let turns = 0; turns < 12; turns++) {
+  for (let ticks = 0; ticks < 12; ticks++) {
     let written = "";
     const output = new Output({
       write(bytes) {
@@ -12,9 +12,9 @@ Deno.test("output: a text is not lost if it arrives just when the previous write
       },
     });
     output.write("one");
-    for (let turn = 0; turn < turns; turn++) await Promise.resolve();
+    for (let tick = 0; tick < ticks; tick++) await Promise.resolve();
     output.write(" two");
     await output.flushed();
-    assertEquals(written, "one two", `${turns} turns of the event loop's microtasks between them`);
+    assertEquals(written, "one two", `${ticks} ticks of the event loop's microtasks between them`);
   }
 });

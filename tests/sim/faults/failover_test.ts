@@ -114,10 +114,10 @@ testWithSubstitutes(
   "a forwarded put is not forwarded again, even if the nodes disagree about its owners",
   () => {
     // Every call returns other owners, so no two coordinators agree.
-    let turn = 0;
+    let rotation = 0;
     changeOwners(() => {
-      turn++;
-      return [0, 1, 2].map((i) => (turn + i) % 5);
+      rotation++;
+      return [0, 1, 2].map((i) => (rotation + i) % 5);
     });
     return onStage({ nodes: 5 }, async ({ cluster }) => {
       const clients = await Promise.all(others(5).map((index) => cluster.connect({ to: [index] })));

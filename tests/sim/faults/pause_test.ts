@@ -53,10 +53,10 @@ function pauses(lengths: readonly number[]): Promise<Watched> {
         await sleep(100);
       }
     });
-    for (const [turn, lengthMs] of lengths.entries()) {
-      world.pauseNode(machine(turn % 3));
+    for (const [round, lengthMs] of lengths.entries()) {
+      world.pauseNode(machine(round % 3));
       await sleep(lengthMs);
-      world.resumeNode(machine(turn % 3));
+      world.resumeNode(machine(round % 3));
       await sleep(1_700);
     }
     isOver = true;

@@ -38,15 +38,15 @@ async function wrongUnderJumps(): Promise<number> {
   let wrong = 0;
   await onStage({ nodes: 3 }, async ({ cluster, world }) => {
     const clients = await Promise.all([0, 1, 2].map((index) => cluster.connect({ to: [index] })));
-    for (let turn = 0; turn < 24; turn++) {
-      world.clock(machine(turn % 3)).skewMs = [DECADE_MS, -DECADE_MS, 0, 1_000][turn % 4]!;
-      const client = clients[(turn >> 1) % 3]!;
+    for (let round = 0; round < 24; round++) {
+      world.clock(machine(round % 3)).skewMs = [DECADE_MS, -DECADE_MS, 0, 1_000][round % 4]!;
+      const client = clients[(round >> 1) % 3]!;
       const { context } = await client.get("k");
-      const isGone = turn % 5 === 4;
-      const written = isGone ? client.delete("k", { context }) : client.put("k", `v${turn}`, { context });
+      const isGone = round % 5 === 4;
+      const written = isGone ? client.delete("k", { context }) : client.put("k", `v${round}`, { context });
       await written.catch(() => wrong++);
-      const values = (await clients[(turn + 1) % 3]!.get("k", { r: 3 })).texts();
-      if (JSON.stringify(values) !== JSON.stringify(isGone ? [] : [`v${turn}`])) wrong++;
+      const values = (await clients[(round + 1) % 3]!.get("k", { r: 3 })).texts();
+      if (JSON.stringify(values) !== JSON.stringify(isGone ? [] : [`v${round}`])) wrong++;
     }
     const { clusterId } = await clients[0]!.admin("clusterState", {});
     const { context } = await clients[0]!.get("k", { r: 3 });

@@ -74,11 +74,11 @@ function misled(plan: Plan, random: SimulatedRandom): Plan {
     amount,
     draw,
   }];
-  for (let turn = 1; turn * RESTART_EVERY_MS < plan.forMs; turn++) {
-    const node = (wrong + 1 + turn % (nodes - 1)) % nodes;
+  for (let round = 1; round * RESTART_EVERY_MS < plan.forMs; round++) {
+    const node = (wrong + 1 + round % (nodes - 1)) % nodes;
     faults.push({
       kind: "kill",
-      atMs: turn * RESTART_EVERY_MS,
+      atMs: round * RESTART_EVERY_MS,
       lastsMs: DOWN_MS,
       nodes: [node],
       amount: 0,

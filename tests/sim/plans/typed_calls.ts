@@ -23,8 +23,8 @@ const TIMEOUT_MS = 5_000;
 
 /** Give each key of a plan a type, and change its calls to calls for this type. */
 export function withTypes(plan: Plan, random: SimulatedRandom): Plan {
-  const turn = random.integer(TYPES.length);
-  const types = Array.from({ length: plan.keys }, (_, key) => TYPES[(key + turn) % TYPES.length]!);
+  const offset = random.integer(TYPES.length);
+  const types = Array.from({ length: plan.keys }, (_, key) => TYPES[(key + offset) % TYPES.length]!);
   let amounts = 0;
   const clients = plan.clients.map((calls, index) => {
     const own = random.fork(`client${index}`);

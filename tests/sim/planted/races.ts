@@ -208,7 +208,7 @@ function putClockAhead({ stage, owners }: Race): void {
 /** Two sets get the same write time. A appends to one of them, and its change arrives after a read of the other. */
 export async function tiedSets(race: Race): Promise<void> {
   putClockAhead(race);
-  // The writer ids decide which set wins, so both get their turn.
+  // The writer ids decide which set wins, so both orders are tried.
   for (const [first, second] of [["B", "C"], ["C", "B"]] as const) {
     await race.set("A"); // the next sets get the millisecond after this one
     race.limit(second, { sets: second });

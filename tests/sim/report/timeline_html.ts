@@ -194,7 +194,7 @@ function legend(): string {
       names.map((name) => `<span class="key">${swatch(name)}${name}</span>`).join("")
     }<span class="gap"></span>`
   );
-  const lines = "arrows: dashed, held by a partition; dotted, out of turn or again; cross, lost";
+  const lines = "arrows: dashed, held by a partition; dotted, out of order or again; cross, lost";
   const hands = "wheel: zoom; drag: move; click: keep the words; keys: + - 0 and arrows";
   return `<div class="row">${parts.join("")}<span class="key">${lines}. ${hands}</span></div>`;
 }

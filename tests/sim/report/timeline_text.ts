@@ -132,7 +132,7 @@ function chooseRecovery({ fate, held }: Pick<MessageSent, "fate" | "held">): str
     arrived: [],
     "under way": ["never arrived"],
     lost: ["LOST"],
-    stray: ["out of turn"],
+    stray: ["out of order"],
     again: ["again"],
   };
   return [...words[fate], ...(held ? ["held by a partition"] : [])];

@@ -114,8 +114,8 @@ export class Counting {
     const { world, sleep } = this.stage;
     const random = world.random.fork(`${by} ${this.counts.length}`);
     const loop = async () => {
-      for (let turn = 0; !this.#isOver; turn++) {
-        const key = turn % 2 === 0 ? this.keys[0]! : random.pick(this.keys);
+      for (let round = 0; !this.#isOver; round++) {
+        const key = round % 2 === 0 ? this.keys[0]! : random.pick(this.keys);
         const begunMs = world.now();
         const outcome = await increment(key);
         this.counts.push({ by, key, begunMs, endedMs: world.now(), outcome });

@@ -169,7 +169,7 @@ Deno.test("with one owner down, a sloppy write reaches the other two owners, and
     const [away, ...left] = primaries;
     await take(stage, [away!], [...left, ...strangers]);
     const client = await cluster.connect({ to: strangers });
-    for (let turn = 0; turn < 10; turn++) await client.put("k", `v${turn}`, await client.get("k"));
+    for (let round = 0; round < 10; round++) await client.put("k", `v${round}`, await client.get("k"));
     for (const index of strangers) cluster.kill(index);
     await cluster.start(away!);
     const reader = await cluster.connect({ to: left });

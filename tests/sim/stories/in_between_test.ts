@@ -127,7 +127,7 @@ Deno.test("64 concurrent writes of 4 MiB succeed, and so does a one-byte APPEND 
   }));
 
 Deno.test(
-  "calls that wait for their turn have not fetched their large values yet",
+  "calls that wait for a permit have not fetched their large values yet",
   () =>
     simulated(1, async (connect) => {
       const clients = await Promise.all(Array.from({ length: 48 }, () => connect(0)));

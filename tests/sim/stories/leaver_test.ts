@@ -147,8 +147,8 @@ Deno.test("new hints are kept by other members, and not by a member that is leav
     const leaver = await cluster.connect({ to: [keeper] });
     await leaver.admin("background", { set: PAUSED });
     assert((await leaver.admin("leave", {})).ok);
-    for (let turn = 0; turn < 5; turn++) {
-      await until(() => leaver.put("k", `v${turn}`).then(() => true, () => false));
+    for (let round = 0; round < 5; round++) {
+      await until(() => leaver.put("k", `v${round}`).then(() => true, () => false));
     }
     assertEquals(await hintsAt(stage, keeper), 1);
     const kept = await Promise.all(rest.map((index) => hintsAt(stage, index)));

@@ -22,8 +22,8 @@ async function annAndBob(cluster: Cluster): Promise<[Client, Client]> {
   return [await connect("ann"), await connect("bob")];
 }
 
-/** Four clients take one lock in turns. Checks that no two hold it at once, and that the tokens count up. */
-function takeTurns(): Promise<void> {
+/** Four clients take one lock in turn. Checks that no two hold it at once, and that the tokens count up. */
+function lockInTurn(): Promise<void> {
   return onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
     const tokens: number[] = [];
     let holders = 0;
@@ -45,7 +45,7 @@ function takeTurns(): Promise<void> {
   });
 }
 
-Deno.test("a lock has one holder at a time, and each holder gets the next token", takeTurns);
+Deno.test("a lock has one holder at a time, and each holder gets the next token", lockInTurn);
 
 Deno.test("planted bug: a lock ignores that its compare-and-set has failed; two clients hold it", async () => {
   substituteMethod(
@@ -57,7 +57,7 @@ Deno.test("planted bug: a lock ignores that its compare-and-set has failed; two 
         return outcome.ok ? { ...outcome, isWritten: change.kind !== "read" } : outcome;
       },
   );
-  await assertRejects(() => takeTurns().finally(removeSubstitutes), Error, "several holders");
+  await assertRejects(() => lockInTurn().finally(removeSubstitutes), Error, "several holders");
 });
 
 Deno.test("a lock renews itself, whatever the clients' wall clocks say; a waiter times out or is aborted", () =>
@@ -223,23 +223,23 @@ Deno.test("a key with another value is no lock, and stays as it is; a holder not
 function loop({ world, sleep }: Stage, workers: Client[], holdMs: number, forMs: number): Promise<number[]> {
   const endsAt = world.now() + forMs;
   return Promise.all(workers.map(async (client) => {
-    for (let turns = 0;; turns++) {
+    for (let acquisitions = 0;; acquisitions++) {
       await using _ = await client.lock("l");
-      if (world.now() >= endsAt) return turns;
+      if (world.now() >= endsAt) return acquisitions;
       await sleep(holdMs);
     }
   }));
 }
 
 for (const isShared of [false, true]) {
-  Deno.test(`three workers with ${isShared ? "one client" : "three clients"} each get a fifth of a lock's turns`, () =>
+  Deno.test(`three workers with ${isShared ? "one client" : "three clients"} each get a fifth of a lock's acquisitions`, () =>
     onStage({ nodes: 3 }, async (stage) => {
       const clients = await Promise.all(others(3).map(() => stage.cluster.connect()));
       if (isShared) clients.fill(clients[0]!);
       for (const [holdMs, forMs] of [[500, 25_000], [10, 8_000], [100, 40_000], [2_000, 80_000]] as const) {
-        const turns = await loop(stage, clients, holdMs, forMs);
-        const all = turns.reduce((sum, count) => sum + count);
-        assert(Math.min(...turns) >= all / 5, `${turns} turns of ${holdMs} ms`);
+        const acquisitions = await loop(stage, clients, holdMs, forMs);
+        const all = acquisitions.reduce((sum, count) => sum + count);
+        assert(Math.min(...acquisitions) >= all / 5, `${acquisitions} acquisitions of ${holdMs} ms`);
       }
     }));
 }
@@ -247,8 +247,8 @@ for (const isShared of [false, true]) {
 Deno.test("a worker that is alone with a lock rarely pauses, and a latecomer still gets the lock", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const [ann, bob] = await annAndBob(stage.cluster);
-    const [turns] = await loop(stage, [ann], 200, 20_000);
-    assert(turns! >= 85, `${turns} turns`);
+    const [acquisitions] = await loop(stage, [ann], 200, 20_000);
+    assert(acquisitions! >= 85, `${acquisitions} acquisitions`);
     const looping = loop(stage, [ann], 200, 6_000);
     await stage.sleep(500);
     await (await bob.lock("l", { timeoutMs: 5_000 })).release();

@@ -153,8 +153,8 @@ function drawTip(ctx, theme, { events: [event], x1, y1, x2, y2 }, pxPerMs) {
   const angle = Math.atan2(y2 - y1, x2 - x1);
   ctx.beginPath();
   ctx.moveTo(x2, y2);
-  for (const turn of [0.42, -0.42]) {
-    ctx.lineTo(x2 - ARROW_PX * Math.cos(angle + turn), y2 - ARROW_PX * Math.sin(angle + turn));
+  for (const spread of [0.42, -0.42]) {
+    ctx.lineTo(x2 - ARROW_PX * Math.cos(angle + spread), y2 - ARROW_PX * Math.sin(angle + spread));
   }
   ctx.closePath();
   ctx.fill();

@@ -123,7 +123,7 @@ testWithSubstitutes(
 );
 
 testWithSubstitutes(
-  "a coordinator that crashes gives its long turns back",
+  "a coordinator that crashes gives its permits for long work back",
   () =>
     simulated(3, async (connect, cluster) => {
       const { clock } = cluster.simulation!.environment("harness");

@@ -8,36 +8,54 @@
  * sync, and would wait for another step at each of them.
  *
  * The idea: long steps wait in one queue, and after each of them the queue rests for as long as the step has taken. So
- * they get at most half of the time, and small requests finish in the other half. After its turn a client moves back in
- * the queue, and further after a longer turn (Zhang, "VirtualClock", SIGCOMM 1990).
+ * they get at most half of the time, and small requests finish in the other half. After its step a client moves back in
+ * the queue, and further after a longer step (Zhang, "VirtualClock", SIGCOMM 1990).
  *
  * Nobody knows in advance whether a step is long. But a step that is stopped changes nothing. So each step first runs
- * with {@link SHORT_STEP_WORK}. If that is too little, it asks for a turn here, and then runs again.
+ * with {@link SHORT_STEP_WORK}. If that is too little, it asks for the permit here, and then runs again.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Recent } from "../../storage/util/recent.ts";
-import type { LongTurn } from "./actor.ts";
+import type { ClientScheduler, LongWorkPermit } from "./actor.ts";
 
-/** The work that a step may do without a long turn. It fits into a slice. */
+/** The work that a step may do without the permit. It fits into a slice. */
 export const SHORT_STEP_WORK = LIMITS.stepWork / 64;
-/** Limits the rest. A longer turn has waited for other nodes, which has left the event loop free. */
+/** Limits the rest. A longer step has waited for other nodes, which has left the event loop free. */
 const MAX_REST_MS = 500;
-/** After its turn, a client lets newcomers go first for this many times the length of the turn. */
+/** After its long step, a client lets newcomers go first for this many times the length of the step. */
 const SETBACK_FACTOR = 64;
 
-interface TurnRequest {
-  readonly client: number;
-  readonly askedAt: number;
-  onTurn(): void;
+/** Runs a long task of a port when the client has the permit. The permit ends when `task` returns or throws. */
+export async function runLongWork<T>(
+  scheduler: ClientScheduler,
+  client: number,
+  task: () => T,
+): Promise<Awaited<T>> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const permit = scheduler.askForPermit(client, resolve);
+  await promise;
+  return await scheduler.inSlice(client, () => {
+    try {
+      return task();
+    } finally {
+      permit.end();
+    }
+  });
 }
 
-export class LongTurns {
-  readonly #waiting = new Set<TurnRequest>();
+interface PermitRequest {
+  readonly client: number;
+  readonly askedAt: number;
+  onGranted(): void;
+}
+
+export class LongWorkQueue {
+  readonly #waiting = new Set<PermitRequest>();
   /** The requests of a client count as if they had not arrived before this time. */
   readonly #notBefore = new Recent<number, number>(LIMITS.connections);
-  #holder: TurnRequest | null = null;
+  #holder: PermitRequest | null = null;
   #takenAt = 0;
   #rest: Timer | null = null;
 
@@ -47,9 +65,9 @@ export class LongTurns {
     return this.#holder !== null;
   }
 
-  /** Implements `Turns.askForLongTurn`. */
-  ask(client: number, onTurn: () => void): LongTurn {
-    const request = { client, askedAt: this.clock.now(), onTurn };
+  /** Implements `ClientScheduler.askForPermit`. */
+  ask(client: number, onGranted: () => void): LongWorkPermit {
+    const request = { client, askedAt: this.clock.now(), onGranted };
     this.#waiting.add(request);
     if (this.#holder === null && this.#rest === null) this.#grant();
     return { end: () => this.#end(request) };
@@ -60,7 +78,7 @@ export class LongTurns {
     this.#holder = null;
   }
 
-  #end(request: TurnRequest): void {
+  #end(request: PermitRequest): void {
     this.#waiting.delete(request);
     if (request !== this.#holder) return;
     const now = this.clock.now();
@@ -73,12 +91,12 @@ export class LongTurns {
   #grant(): void {
     this.#rest = null;
     if (this.#waiting.size === 0) return;
-    const rank = ({ client, askedAt }: TurnRequest) =>
+    const rank = ({ client, askedAt }: PermitRequest) =>
       Math.max(askedAt, this.#notBefore.get(client) ?? askedAt);
     const next = this.#waiting.values().reduce((first, one) => rank(one) < rank(first) ? one : first);
     this.#waiting.delete(next);
     this.#holder = next;
     this.#takenAt = this.clock.now();
-    next.onTurn();
+    next.onGranted();
   }
 }

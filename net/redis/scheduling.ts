@@ -1,6 +1,7 @@
 /** Shares the event loop among the connections of the Redis port (`actors/runtime/scheduler.ts`). */
 
 import { isLarge } from "../../actors/messages/large_calls.ts";
+import { runLongWork } from "../../actors/runtime/long_work.ts";
 import type { Session } from "./session.ts";
 
 /** A command with more words may need more than a slice to check its keys. */
@@ -9,7 +10,7 @@ export const MAX_SHORT_WORDS = 4_096;
 /** The operating system copies the bytes during a write. So longer output is written in pieces. */
 const PIECE_BYTES = 128 * 1024;
 
-/** The writes to all subscribers take turns as this one client, so that a command waits for at most one of them. */
+/** The writes to all subscribers count as this one client, so that a command waits for at most one of them. */
 const SUBSCRIBERS = -1;
 
 /**
@@ -25,36 +26,31 @@ export function clientNumberOf({ id, server }: Session): number {
 
 /** Runs a short task of a connection, at once if the slice has time left. */
 export function inSlice<T>(client: Session, task: () => T): T | Promise<Awaited<T>> {
-  return client.server.context.turns.inSlice(clientNumberOf(client), task);
+  return client.server.context.scheduler.inSlice(clientNumberOf(client), task);
 }
 
-/** Runs a long task of a connection, when it has the node's long turn. The turn ends when `task` returns. */
-export async function inLongTurn<T>(client: Session, task: () => T): Promise<Awaited<T>> {
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const turn = client.server.context.turns.askForLongTurn(clientNumberOf(client), resolve);
-  await promise;
-  return await inSlice(client, () => {
-    try {
-      return task();
-    } finally {
-      turn.end();
-    }
-  });
+/** Runs a long task of a connection, when it has the node's permit for long work. */
+export function asLongWork<T>(client: Session, task: () => T): Promise<Awaited<T>> {
+  return runLongWork(client.server.context.scheduler, clientNumberOf(client), task);
 }
 
-/** Calls `begin`, which begins the command with so many words, in the kind of turn that the command needs. */
-export function beginInTurn<T>(client: Session, wordCount: number, begin: () => T): T | Promise<Awaited<T>> {
-  return wordCount > MAX_SHORT_WORDS ? inLongTurn(client, begin) : inSlice(client, begin);
+/** Calls `begin`, which begins the command with so many words, in a slice or as long work. */
+export function scheduleCommand<T>(
+  client: Session,
+  wordCount: number,
+  begin: () => T,
+): T | Promise<Awaited<T>> {
+  return wordCount > MAX_SHORT_WORDS ? asLongWork(client, begin) : inSlice(client, begin);
 }
 
-/** Writes a part of the bytes to the client, and returns its length. Large output of many clients takes turns. */
-export function writeInTurn(client: Session, bytes: Uint8Array): Promise<number> {
+/** Writes a part of the bytes to the client, and returns its length. Large output waits for a time slice. */
+export function scheduleWrite(client: Session, bytes: Uint8Array): Promise<number> {
   if (!isLarge(bytes.length)) return client.connection.write(bytes);
   return inSlice(client, () => client.connection.write(bytes.subarray(0, PIECE_BYTES)));
 }
 
 /** Runs a task that writes published messages. Further messages gather while it waits, and share the write. */
-export async function inSubscribersTurn<T>({ server }: Session, task: () => T): Promise<T> {
+export async function inSubscribersSlice<T>({ server }: Session, task: () => T): Promise<T> {
   await server.subscriberWrites.take(1);
-  return await server.context.turns.inSlice(SUBSCRIBERS, task);
+  return await server.context.scheduler.inSlice(SUBSCRIBERS, task);
 }
