@@ -57,8 +57,17 @@ export const LAYERS: readonly (readonly string[])[] = [
   ["cli/"],
 ];
 
+/** The order of the subfolders of some layers, by the same rule. A file belongs to its longest entry. */
+const SUBLAYERS: readonly (typeof LAYERS)[] = [
+  [["storage/env/"], ["storage/env/real/", "storage/env/simulated/"]],
+  [["actors/coordinator/common/"], ["actors/coordinator/plain/", "actors/coordinator/atomic/"], [
+    "actors/coordinator/",
+  ]],
+  [["net/redis/datatypes/"], ["net/redis/lua/"], ["net/redis/"]],
+];
+
 /** These layers know nothing of databases, although the list has them after the paper. */
-const GENERAL = ["actors/runtime/", "storage/env/simulated/"];
+const GENERAL = ["actors/runtime/"];
 
 /** Whether a file is test code, which may import across layers. */
 export function isTest(path: string): boolean {
@@ -66,12 +75,12 @@ export function isTest(path: string): boolean {
 }
 
 /** The layer of a product file; undefined outside all layers. */
-function layerOf(path: string): string | undefined {
-  return LAYERS.flat().find((layer) => path.startsWith(layer));
+function layerOf(path: string, layers = LAYERS): string | undefined {
+  return layers.flat().filter((layer) => path.startsWith(layer)).sort().at(-1);
 }
 
-function mayImport(from: string, to: string): boolean {
-  const lineOf = (layer: string) => LAYERS.findIndex((line) => line.includes(layer));
+function mayImport(from: string, to: string, layers: typeof LAYERS): boolean {
+  const lineOf = (layer: string) => layers.findIndex((line) => line.includes(layer));
   if (GENERAL.includes(from) && to.startsWith("actors/dynamo/")) return false;
   return from === to || lineOf(to) < lineOf(from);
 }
@@ -88,9 +97,10 @@ export function layeringProblems(graph: ImportGraph): TidyProblem[] {
         if (to.startsWith("cli/") && !own) problems.push(`${path} imports ${to}: nobody imports cli`);
         continue;
       }
-      const [from, target] = [layerOf(path), layerOf(to)];
       if (isTest(to)) problems.push(`${path} imports ${to}: nobody imports tests`);
-      else if (from && target && !mayImport(from, target)) {
+      for (const layers of isTest(to) ? [] : [LAYERS, ...SUBLAYERS]) {
+        const [from, target] = [layerOf(path, layers), layerOf(to, layers)];
+        if (!from || !target || mayImport(from, target, layers)) continue;
         problems.push(`${path} imports ${to}: ${from} may not know ${target} (see LAYERS in tests/tidy.ts)`);
       }
     }
@@ -202,7 +212,7 @@ const PEER_FILES = /^net\/native\/(peer|peers|peer_checks|peer_session)\.ts$/;
 const BEHIND_KV = new RegExp(
   [
     /["'](coordinator|leader|key_lister|replica_store|hint_store)["']|\bref\(`|\bstoreOf\b/.source,
-    /\/(coordinator\/\w+|kv\/(dispatcher|context_seal|rights|validate))\.ts"/.source,
+    /\/((coordinator|key_lister)\/[\w/]+|kv\/(dispatcher|context_seal|rights|validate))\.ts"/.source,
   ].join("|"),
   "g",
 );

@@ -182,14 +182,11 @@ Deno.test("a program that imports the client alone loads no node, no storage eng
     "@std/text/levenshtein-distance",
   ];
   const isForeign = (path: string) =>
-    /^(storage\/(?!util|env)|actors\/(simulated|node|replica_store)\/|net\/(server|cluster|native|http))/
+    /^(storage\/(?!util|collections|env\/(?!simulated))|actors\/(coordinator|node|replica_store)\/)/
       .test(path) ||
+    /^net\/(server|test_cluster|native|http|redis)\//.test(path) ||
     /^(npm:|@std)/.test(path) && !small.includes(path);
   assertEquals(loaded.filter(isForeign), []);
-  assert(
-    !loaded.includes("net/redis/datatypes/command.ts"),
-    "it shows collections without the Redis commands",
-  );
   assert(loadedBy("mod.ts").some(isForeign), "the whole package loads them");
 });
 
@@ -207,7 +204,7 @@ Deno.test("`denamo help` and `denamo version` load no client, no node and no lar
   ]);
   assert(help.includes("cli/commands/server.ts"), "the modules of the commands are listed");
   assertEquals(
-    help.filter((path) => /^(cli\/learn|net\/cluster)\//.test(path)),
+    help.filter((path) => /^(cli\/learn|net\/test_cluster)\//.test(path)),
     [],
     "nor does a server load experiments",
   );
@@ -318,6 +315,8 @@ Deno.test("planted bug is caught: a file imports a higher layer, a layer beside 
     ["actors/dynamo/quorum/a.ts", of("actors/runtime/actor.ts", "actors/dynamo/ring/a.ts")],
     ["actors/runtime/a.ts", of("actors/dynamo/object/a.ts")],
     ["net/redis/a.ts", of("net/http/a.ts", "tests/help.ts", "actors/node/tree.ts")],
+    ["actors/coordinator/plain/a.ts", of("actors/coordinator/atomic/a.ts", "actors/coordinator/common/a.ts")],
+    ["actors/kv/a.ts", of("net/redis/lua/a.ts")],
     ["net/tcp.ts", of()],
     ["actors/node_test.ts", of("cli/run.ts", "mod.ts")],
   ]);
@@ -327,6 +326,9 @@ Deno.test("planted bug is caught: a file imports a higher layer, a layer beside 
     "actors/runtime/a.ts imports actors/dynamo/object/a.ts: actors/runtime/ may not know actors/dynamo/object/",
     "net/redis/a.ts imports net/http/a.ts: net/redis/ may not know net/http/",
     "net/redis/a.ts imports tests/help.ts: nobody imports tests",
+    "actors/coordinator/plain/a.ts imports actors/coordinator/atomic/a.ts: " +
+    "actors/coordinator/plain/ may not know actors/coordinator/atomic/",
+    "actors/kv/a.ts imports net/redis/lua/a.ts: actors/kv/ may not know net/redis/",
     "net/tcp.ts is in no layer",
     "actors/node_test.ts imports cli/run.ts: nobody imports cli",
   ]);

@@ -2,9 +2,9 @@
  * The coordinator handles every read, write and atomic change that reaches this node, from a port or from another
  * coordinator, until the sender has an answer.
  *
- * `get_operation.ts`, `put.ts` and `leader_router.ts` define what a call does. The actor here admits each call, runs
- * it, and answers it once. It never waits: replies arrive as messages, and go to the table of operations
- * (`operation.ts`). They also keep the table of peers up to date, which only this actor writes.
+ * `plain/` has the paper's get and put, and `atomic/` has the leader. The actor here admits each call, runs it, and
+ * answers it once. It never waits: replies arrive as messages, and go to the table of operations
+ * (`common/operation.ts`). They also keep the table of peers up to date, which only this actor writes.
  */
 
 import { crc32c } from "../../storage/util/crc32c.ts";

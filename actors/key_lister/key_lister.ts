@@ -24,6 +24,7 @@ import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { type ReadKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import { type BugCounter, reportBug } from "../messages/bugs.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { Questions } from "./questions.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
@@ -74,6 +75,8 @@ export interface KeyListerOptions {
   readonly r: number;
   readonly conflicts: ConflictPolicy;
   readonly wallMs: () => number | null;
+  /** Counts the calls that fail because of a bug. */
+  readonly metrics?: BugCounter;
 }
 
 /** A listing of at most this many keys is short. */
@@ -102,6 +105,8 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
         reads: new Slices(clock, SLICE_KEYS),
       });
       const lanes = { items: laneOf(32), short: laneOf(8), long: laneOf(4) };
+      // A listing only reads, so one that throws has damaged nothing.
+      const onBug = (error: unknown) => reportBug(error, context.log, options.metrics);
       const serve = async (
         { origin, correlationId, request }: ListingCall<{ readonly timeoutMs: number }>,
         lane: Lane,
@@ -109,7 +114,7 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
       ) => {
         const deadline = clock.now() + request.timeoutMs;
         const begin = async () =>
-          clock.now() > deadline + LIST_RETRY_FOR_MS ? TOO_MANY : await read({ lane, deadline });
+          clock.now() > deadline + LIST_RETRY_FOR_MS ? TOO_MANY : await read({ lane, deadline }).catch(onBug);
         const outcome = lane.requests.waiting < MAX_WAITING ? await lane.requests.run(begin) : TOO_MANY;
         context.ref(origin).tell("answer", { correlationId, outcome });
       };

@@ -15,6 +15,7 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
+import { reportBug } from "../messages/bugs.ts";
 import { type CallActor, definitely, type KvProtocol } from "../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
 import {
@@ -118,7 +119,12 @@ export class Kv {
     const call = new PendingCall(request, reply, now, deadline, this.#beginSpan(request, reply));
     this.#calls.add(call);
     call.maxBytes = this.firstReadBytes;
-    const refusal = this.#admit(user, call);
+    let refusal: Failure | null;
+    try {
+      refusal = this.#admit(user, call);
+    } catch (error) {
+      refusal = reportBug(error, this.context.environment.log, this.options.metrics);
+    }
     if (refusal !== null) return this.#finish(call, refusal);
     if (request.kind === "items") this.#awaitMemory(call, ITEMS_BYTES);
     else this.#begin(call, now);

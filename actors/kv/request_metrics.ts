@@ -33,6 +33,8 @@ export class RequestMetrics {
   siblings = 0;
   /** The number of keys that this node has deleted because they had expired. */
   expiredKeys = 0;
+  /** The number of calls that have failed at this node because of a bug. */
+  internalErrors = 0;
   /** How long each call took, from its arrival at `Kv` to its outcome. */
   readonly durations: Histogram = new Histogram();
   readonly misfits: Misfits = new Misfits();

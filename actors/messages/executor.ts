@@ -1,13 +1,31 @@
-/** All that the actors know of Redis's commands. */
+/**
+ * The seam between the actors and Redis. To the actors, Redis commands are bytes in an atomic change of the kind
+ * `commands`. The node's wiring passes in an executor that understands them. Any node may lead a key, so a node without
+ * a Redis port needs the executor, too.
+ */
 
 import { encodeEntries, Entries } from "../../storage/collections/entries.ts";
-import type { AtomicChange, ChangeInput, DataTypes } from "../dynamo/atomic/change.ts";
+import type { AtomicChange, ChangeEffect, ChangeInput } from "../dynamo/atomic/change.ts";
 
 type Arguments = readonly Uint8Array[];
 
+/** Runs Redis commands for a leader. Its functions are pure, so one that throws has changed nothing. */
 export interface CommandExecutor {
-  types(maxWorkOf: (change: AtomicChange, input: ChangeInput) => number): DataTypes;
-  needsNoSpace(change: AtomicChange): boolean;
+  /**
+   * Runs the commands of a change on its key. `maxWork` has the units of `LIMITS.stepWork`.
+   *
+   * @throws {ImpossibleChange} with the code `too-large` if they need more work. Any other kind of error is a bug.
+   */
+  runStep(change: AtomicChange & { kind: "commands" }, input: ChangeInput, maxWork: number): ChangeEffect;
+  /** Whether a command may write a new value. Otherwise it only reads or deletes. */
+  needsSpace(words: Arguments): boolean;
+}
+
+/** Whether a change writes no new value, so that a node with a full disk may still make it. */
+export function needsNoSpace(change: AtomicChange, executor: CommandExecutor): boolean {
+  if (change.kind === "compareAndSet") return change.value === null;
+  if (change.kind !== "commands") return change.kind === "read";
+  return !decodeCalls(change.calls)?.some((words) => executor.needsSpace(words));
 }
 
 /** Encodes commands for the message to a leader. */

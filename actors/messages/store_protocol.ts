@@ -124,6 +124,7 @@ export type VersionAnswer =
     readonly code:
       | WriteRefusal
       | "bad-context"
+      | "bad-request"
       | "too-many-siblings"
       | "too-large"
       | "superseded"

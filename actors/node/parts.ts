@@ -1,9 +1,9 @@
 /** Connects the actors of a node with each other and with its journal. */
 
-import type { CommandExecutor } from "../messages/executor.ts";
 import { Access } from "../admin/access.ts";
 import { PeerTable } from "../coordinator/common/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
+import type { CommandExecutor } from "../messages/executor.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
 import { divideMemory, largeWriteBytes } from "./memory.ts";
@@ -159,6 +159,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     access,
     coordinator: {
       executor: networkActors.executor,
+      metrics: services.metrics,
       peers: services.peers,
       largeWriteBytes: largeWriteBytes(settings.memoryBytes),
       isReady: () => state.hasMetCluster(),
@@ -172,7 +173,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       quorum,
       onReach: (reached, needed) => state.isCutOff = reached < needed,
     },
-    keyLister: { peers: services.peers, ring, r: quorum.r, conflicts, wallMs },
+    keyLister: { peers: services.peers, ring, r: quorum.r, conflicts, wallMs, metrics: services.metrics },
     operator: operatorOptions(services, networkActors),
   };
 }
@@ -180,11 +181,11 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
 function storeOptions(
   services: NodeServices,
 ): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
-  const { settings: { conflicts }, journal, state, system } = services;
+  const { settings: { conflicts }, journal, metrics, state, system } = services;
   const { register, wallMs, facts: { nodeId: node } } = state;
   const { gcRounds } = register;
   const trust = trustRef(register, system);
-  const common = { node, conflicts, wallMs, gcRounds, current: () => register.current, trust };
+  const common = { node, conflicts, wallMs, gcRounds, current: () => register.current, trust, metrics };
   let reclaimer: Reclaimer | null = null;
   return {
     ringManager: {

@@ -3,6 +3,7 @@
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
+import type { BugCounter } from "../messages/bugs.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { GcRoundsView } from "../dynamo/recovery/gc_rounds.ts";
 import type { Space } from "./commit_groups.ts";
@@ -24,6 +25,8 @@ export interface ReplicaStoreOptions {
   /** Returns the newest ring, and whether client writes must wait until the members have agreed on the next ring. */
   readonly current: () => CurrentRing;
   readonly conflicts: ConflictPolicy;
+  /** Counts the calls that fail because of a bug. */
+  readonly metrics?: BugCounter;
   /** The wall-clock time on which the members have agreed; null while this node does not know it. */
   readonly wallMs: () => number | null;
   /** The average number of keys in a leaf of a hash tree: a power of two, the same on all nodes. Default 32. */

@@ -8,7 +8,6 @@ import { createChange } from "../dynamo/atomic/draft.ts";
 import { LATE, type Replicable, type Setback, type StepResult } from "../dynamo/atomic/leader.ts";
 import { comesLate } from "../dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, laterTerm, termOf } from "../dynamo/atomic/term.ts";
-import { encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import { ownersOf } from "../dynamo/ring/ring.ts";
@@ -22,7 +21,7 @@ import type { Incoming } from "./merger.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 import type { Partitions } from "./partitions.ts";
-import type { CreatedVersion } from "./version_creator.ts";
+import { type CreatedVersion, encodeVersion } from "./version_creator.ts";
 
 /** A key in its partition. */
 interface StoredKey {
@@ -122,7 +121,7 @@ export class Terms {
       return { ok: true, term, object: held.object!, gcRound: this.options.gcRounds.announced };
     }
     if (!mayUseReserve && this.#isUnfit()) return FULL;
-    const created = this.#store(at, held, createTerm(held.object, least, dots.next(), this.#wallMs()));
+    const created = this.#store(at, held, () => createTerm(held.object, least, dots.next(), this.#wallMs()));
     return created.ok ? { ...created, term: termOf(created.object) } : created;
   }
 
@@ -138,7 +137,7 @@ export class Terms {
     if (term !== draft.term || !isTermOf(term, dots.writerId)) {
       return { ...decline("another term has begun"), otherTerm: term };
     }
-    return this.#store(request, held, createChange(held.object, draft, dots.next(), this.#wallMs()));
+    return this.#store(request, held, () => createChange(held.object, draft, dots.next(), this.#wallMs()));
   }
 
   /** Returns why this store cannot serve a leader now; null if it can. */
@@ -153,18 +152,22 @@ export class Terms {
     return decline("this node's copy of the key may be incomplete");
   }
 
-  #store(at: StoredKey, held: HeldRecord, created: VersionOutcome): StepResult<Replicable & CreatedChange> {
+  #store(
+    at: StoredKey,
+    held: HeldRecord,
+    create: () => VersionOutcome,
+  ): StepResult<Replicable & CreatedChange> {
+    const created = encodeVersion(this.#objects.log, this.options.metrics, create);
     if (!created.ok) {
       const { code, message } = created;
-      if (code === "too-large" || code === "too-many-siblings") {
+      if (code === "too-large" || code === "too-many-siblings" || code === "bad-request") {
         return { ok: false, code, message, definite: true };
       }
       this.#objects.renewIfAhead(held.object?.vector ?? []);
       return decline(message);
     }
-    const { object, dot } = created;
+    const { object, dot, record } = created;
     this.#objects.dots.issued++;
-    const record = encodeObject(object);
     const refusal = this.write(at, { object, record, before: held.record });
     if (refusal === null) return { ok: true, object, record, dot, gcRound: this.options.gcRounds.announced };
     if (refusal !== "overloaded") {

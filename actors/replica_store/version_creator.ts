@@ -6,15 +6,17 @@
  * one message, so that no other write comes in between.
  */
 
+import { isFailedAssertion } from "../../storage/util/assert.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { covers, descends, EMPTY_VECTOR } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { replacedBy, unseen } from "../dynamo/object/conflicts.ts";
 import { type CausalContext, decodeSeen } from "../dynamo/object/context.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { createVersion, seenAfter, type StoredObject } from "../dynamo/object/object.ts";
+import { createVersion, seenAfter, type StoredObject, type VersionOutcome } from "../dynamo/object/object.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
-import type { Clock as Time } from "../../storage/env/environment.ts";
+import type { Clock as Time, Log } from "../../storage/env/environment.ts";
+import { type BugCounter, type INTERNAL_ERROR, reportBug } from "../messages/bugs.ts";
 import type { Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
@@ -47,8 +49,8 @@ export interface CreatedVersion {
 }
 
 export interface CreatorOptions
-  extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "refusing" | "space"> {
-  readonly store: Pick<ObjectStore, "dots" | "decode" | "renewIfAhead" | "answerCreated">;
+  extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "refusing" | "space" | "metrics"> {
+  readonly store: Pick<ObjectStore, "dots" | "decode" | "renewIfAhead" | "answerCreated" | "log">;
   readonly clock: Time;
   ring(): Ring;
   /** Whether client writes are refused until the members have agreed on the next ring. */
@@ -73,10 +75,14 @@ export class VersionCreator {
   create(body: VersionRequest, storage: KeyStorage): void | Promise<void> {
     const refused = this.#refusalOf(body);
     if (refused !== null) return this.#refuse(body, ...refused);
-    const { store, ring } = this.options;
-    const seen = body.context === null
-      ? { vector: EMPTY_VECTOR }
-      : decodeSeen(body.context, body.key, ring().clusterId);
+    const { store, ring, metrics } = this.options;
+    let seen: CausalContext | null = { vector: EMPTY_VECTOR };
+    try {
+      if (body.context !== null) seen = decodeSeen(body.context, body.key, ring().clusterId);
+    } catch (error) {
+      const { code, message } = reportBug(error, store.log, metrics);
+      return this.#refuse(body, code, message);
+    }
     if (seen === null) {
       const message = "the context is damaged, or belongs to another key or cluster";
       return this.#refuse(body, "bad-context", message);
@@ -130,27 +136,27 @@ export class VersionCreator {
     if (expiresMs === null) {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");
     }
-    const created = createVersion(held, {
-      context: replacedBy(conflicts, context, held),
-      own,
-      afterMs: replacesHeld ? 0 : body.afterMs,
-      value: body.value,
-      crc32c: body.crc32c,
-      requestId,
-      attempt,
-      wallMs: this.options.wallMs() ?? clock.wall(),
-      expiresMs,
-      contentType: body.contentType,
-      isImport: body.kind === "import",
-      dot: dots.next(),
-    });
+    const created = encodeVersion(store.log, this.options.metrics, () =>
+      createVersion(held, {
+        context: replacedBy(conflicts, context, held),
+        own,
+        afterMs: replacesHeld ? 0 : body.afterMs,
+        value: body.value,
+        crc32c: body.crc32c,
+        requestId,
+        attempt,
+        wallMs: this.options.wallMs() ?? clock.wall(),
+        expiresMs,
+        contentType: body.contentType,
+        isImport: body.kind === "import",
+        dot: dots.next(),
+      }));
     if (!created.ok) {
       if (created.code === "future-dot") store.renewIfAhead(held?.vector ?? context);
       return this.#refuse(body, created.code, created.message, created.code !== "superseded");
     }
     dots.issued++;
-    const { object, dot } = created;
-    const record = encodeObject(object);
+    const { object, dot, record } = created;
     const refusal = storage.write(body, { object, record, before: local }, {
       correlationId,
       from: node,
@@ -185,5 +191,21 @@ export class VersionCreator {
   ): void {
     span?.end(code);
     this.options.store.answerCreated(correlationId, { ok: false, code, message, definite });
+  }
+}
+
+/** Creates a version and encodes its object. Both are pure, so a bug in them fails only this write. */
+export function encodeVersion(
+  log: Log,
+  metrics: BugCounter | undefined,
+  create: () => VersionOutcome,
+): VersionOutcome & ({ ok: false } | { ok: true; record: EncodedObject }) | typeof INTERNAL_ERROR {
+  try {
+    const created = create();
+    if (!created.ok) return created;
+    return { ok: true, object: created.object, dot: created.dot, record: encodeObject(created.object) };
+  } catch (error) {
+    if (isFailedAssertion(error)) throw error; // it says that the store's own state is wrong
+    return reportBug(error, log, metrics);
   }
 }

@@ -68,6 +68,7 @@ async function createAt(
     store: {
       dots,
       decode: (record) => record.length > 9 ? decodeObject(record) : null,
+      log: SILENT_LOG,
       renewIfAhead: (clock) => dots.isAhead(clock) && told.push("future dot") > 0,
       answerCreated: (_, answer) => void answers.push(answer),
     },

@@ -1,6 +1,6 @@
 import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
+import type { ChangeLeases } from "../../actors/messages/change_leases.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
-import type { ChangeLeases } from "../../actors/coordinator/common/resend.ts";
 import { carryMs } from "../../actors/messages/timeouts.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";

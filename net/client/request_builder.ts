@@ -1,5 +1,6 @@
 /** Sends the client's requests and decodes the answers. For speed, `get` and `put` use callbacks, not promises. */
 
+import { ChangeLeases } from "../../actors/messages/change_leases.ts";
 import {
   definitely,
   type GetSuccess,
@@ -20,7 +21,6 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
-import { ChangeLeases } from "../../actors/coordinator/common/resend.ts";
 import type { Router } from "./router.ts";
 import { onAbort } from "./on_abort.ts";
 import { adminCall, ChangeRetries, type ClientCall, Retries } from "./pending.ts";

@@ -38,6 +38,10 @@ export function portMetrics(requests: RequestMetrics, delays: Histogram): Metric
       "Reads that found several values, because writes were made at the same time.",
       requests.siblings,
     ],
+    denamo_internal_errors_total: [
+      "Calls that failed because of a bug in denamo. The log of this node has the details.",
+      requests.internalErrors,
+    ],
     denamo_event_loop_delay_seconds: [
       "How late timers have run, because the node was busy. Ten timers run each second.",
       delays,

@@ -1,31 +1,49 @@
-/** Runs Redis's commands for a leader. A step works on a copy, so a step that throws has changed nothing. */
+/** Runs Redis's commands for a leader. This is all that the actors get of this folder. */
 
-import { needsNoSpace, redisTypes } from "./datatypes/redis_types.ts";
-import { ImpossibleChange } from "../../actors/dynamo/atomic/change.ts";
-import { runScript } from "./lua/engine.ts";
-import type { CommandExecutor } from "../../actors/messages/executor.ts";
-import type { Log } from "../../storage/env/environment.ts";
+import {
+  type AtomicChange,
+  type ChangeEffect,
+  type ChangeInput,
+  ImpossibleChange,
+} from "../../actors/dynamo/atomic/change.ts";
+import { type CommandExecutor, decodeCalls } from "../../actors/messages/executor.ts";
+import { encodeEntries } from "../../storage/collections/entries.ts";
+import { KeySpace, type ScriptRunner, StepAborted } from "./datatypes/key_space.ts";
+import { findDataCommand, runStep } from "./datatypes/step.ts";
+import { runScript as runLua } from "./lua/engine.ts";
 
-export function redisExecutor(log: Pick<Log, "error">): CommandExecutor {
+export function redisExecutor(runScript: ScriptRunner = runLua): CommandExecutor {
   return {
-    needsNoSpace,
-    types(maxWorkOf) {
-      const types = redisTypes(runScript, maxWorkOf);
-      return {
-        ...types,
-        runStep(change, input) {
-          try {
-            return types.runStep(change, input);
-          } catch (error) {
-            if (error instanceof ImpossibleChange) throw error;
-            log.error("a Redis command failed because of a bug", { error });
-            throw new ImpossibleChange(
-              "bad-request",
-              "internal error; the log of the leader has the details",
-            );
-          }
-        },
-      };
+    runStep: (change, input, maxWork) => decideStep(change, input, runScript, maxWork),
+    needsSpace(words) {
+      const command = findDataCommand(words);
+      return command?.isWrite === true && !command.mayDelete;
     },
   };
+}
+
+function decideStep(
+  change: AtomicChange & { kind: "commands" },
+  input: ChangeInput,
+  runScript: ScriptRunner,
+  maxWork: number,
+): ChangeEffect {
+  const { name, current, hasSiblings, nowMs } = input;
+  const { protocol, seed, mayWrite, inputs = [] } = change;
+  const calls = decodeCalls(change.calls);
+  if (calls === null) throw new ImpossibleChange("bad-request", "the commands are damaged");
+  const keys = [[name, current] as const, ...inputs.map((one) => [one.name, one.held] as const)];
+  const space = new KeySpace({ keys, nowMs, seed, mayWrite, runScript, maxWork });
+  try {
+    const answer = encodeEntries(runStep(space, calls, protocol as 2 | 3));
+    const key = space.key(name);
+    const { isChanged, isOverwritten: replacesAll } = key;
+    return isChanged || replacesAll && hasSiblings
+      ? { next: key.value(), replacesAll, answer }
+      : { replacesAll, answer };
+  } catch (error) {
+    throw error instanceof StepAborted ? new ImpossibleChange(error.code, error.message) : error;
+  } finally {
+    input.onWork?.(maxWork - space.workLeft);
+  }
 }

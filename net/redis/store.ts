@@ -3,6 +3,7 @@
  * change. Every write goes through the key's leader, also SET, so that one node orders them all.
  */
 
+import { encodeCalls } from "../../actors/messages/executor.ts";
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
@@ -10,7 +11,7 @@ import type { Arguments } from "./datatypes/arguments.ts";
 import { Entries } from "../../storage/collections/entries.ts";
 import { KeySpace, StepAborted, type StepSetting } from "./datatypes/key_space.ts";
 import { expiryOf, type KeyValue } from "../../actors/dynamo/object/key_value.ts";
-import { encodeCalls, findDataCommand, runStep } from "./datatypes/step.ts";
+import { findDataCommand, runStep } from "./datatypes/step.ts";
 import { commandNames } from "../../actors/kv/slow_log.ts";
 import { runScript } from "./lua/engine.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";

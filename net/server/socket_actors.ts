@@ -75,7 +75,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
     return why === null ? null : { code: NOT_REACHED, message: notReached(facts.address, address, why) };
   };
   return {
-    executor: redisExecutor(env.log),
+    executor: redisExecutor(),
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
     others: otherNodes,
     chores: [state.settings.advertise === undefined ? null : watchOwnAddress(state, system), traces].filter((

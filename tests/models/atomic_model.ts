@@ -7,7 +7,6 @@
  * unused entries from version vectors.
  */
 
-import { encodeCalls } from "../../net/redis/datatypes/step.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome, StepResult, Steps } from "../../actors/dynamo/atomic/leader.ts";
 import { isFinal, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
@@ -16,6 +15,7 @@ import { decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts
 import { NOTHING, type SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { clientKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
+import { encodeCalls } from "../../actors/messages/executor.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { applyCall, type AtomicCall, checkHistory, type ModelValue } from "./atomic_checker.ts";

@@ -22,6 +22,7 @@ import {
   type MajorityReading,
 } from "../../actors/dynamo/atomic/reading.ts";
 import { laterTerm } from "../../actors/dynamo/atomic/term.ts";
+import { redisTypes } from "../../actors/dynamo/atomic/testing/commands.ts";
 import { newestWriteMs, type StoredObject } from "../../actors/dynamo/object/object.ts";
 import { descends, join } from "../../actors/dynamo/object/version_vector.ts";
 import { NO_TERM, type Term } from "../../actors/dynamo/object/winner.ts";
@@ -35,7 +36,6 @@ import {
   TERM_KEY,
 } from "./atomic_store.ts";
 import { type ModelStart, msOf, type TimedWorld, waitFor } from "./atomic_world.ts";
-import { redisTypes } from "../../net/redis/datatypes/redis_types.ts";
 
 export const CLUSTER_ID = "c".repeat(32);
 export const KEYS = [Uint8Array.of(0), Uint8Array.of(1)];

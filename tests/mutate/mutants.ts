@@ -22,6 +22,8 @@ export const FOLDERS = [
   "actors/dynamo",
   "actors/replica_store",
   "actors/coordinator",
+  "actors/key_lister",
+  "actors/messages/change_leases",
   "actors/kv/kv",
   "actors/repair",
   "actors/membership",

@@ -187,7 +187,7 @@ export class Coverage {
   /** The version of the simulator. When it changes, the histories change as well. */
   #versionOfSimulator(): number {
     const isPart = (file: string) =>
-      /^(tests\/sim|actors\/simulated)\/(?:\w+\/)?\w+\.ts$/.test(file) && !file.endsWith("_test.ts");
+      /^(tests\/sim|storage\/env\/simulated)\/(?:\w+\/)?\w+\.ts$/.test(file) && !file.endsWith("_test.ts");
     return this.#copy.versionOf(...this.#copy.files.filter(isPart));
   }
 }

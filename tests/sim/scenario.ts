@@ -3,6 +3,7 @@
  * is read from all replicas, through every node. The checkers judge what clients saw, and the final state.
  */
 
+import { CALL_HIT_BUG } from "../../actors/messages/bugs.ts";
 import { ASSERTION_FAILED } from "../../storage/util/assert.ts";
 import { TWO_RINGS } from "../../actors/membership/gossiper.ts";
 import { VOTED } from "../../actors/membership/rebalancer.ts";
@@ -183,7 +184,7 @@ function evidenceOf(
 
 /**
  * The violations that a log line proves. An assertion failed, or an actor crashed without a fault: the checkers cannot
- * see this, because a supervisor restarts the actor. Or one vote chose two rings.
+ * see this, because a supervisor restarts the actor. Or a call hit a bug, or one vote chose two rings.
  */
 function convictedBy({ at, node, message, fields }: LogLine): Violation[] {
   const say = (checker: string, what: string) => [{ checker, detail: `${at.toFixed(1)} ${node}: ${what}` }];
@@ -194,6 +195,7 @@ function convictedBy({ at, node, message, fields }: LogLine): Violation[] {
   if (message === CRASHED && fields["error"] !== "a test made this actor crash") {
     return say("an actor crashed by itself", `${fields["actor"]}: ${fields["error"]}`);
   }
+  if (message === CALL_HIT_BUG) return say(message, `${fields["error"]}`);
   return message === TWO_RINGS ? say(message, `epoch ${fields["epoch"]}`) : [];
 }
 

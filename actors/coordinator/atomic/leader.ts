@@ -4,6 +4,7 @@
  * `leader_router.ts` finds the node that leads.
  */
 
+import { redisTypeOf } from "../../../storage/collections/key_value.ts";
 import { backoffMs } from "../../../storage/util/backoff.ts";
 import { KeyQueue, type QueueEntry } from "../../../storage/util/key_queue.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -12,6 +13,7 @@ import {
   type AtomicChange,
   type ChangeInput,
   type DataTypes,
+  ImpossibleChange,
   sizeOfChange,
 } from "../../dynamo/atomic/change.ts";
 import type { ChangeDraft } from "../../dynamo/atomic/draft.ts";
@@ -34,6 +36,7 @@ import type { NodeId } from "../../dynamo/object/ids.ts";
 import { isItemKey, termKeyOf } from "../../dynamo/object/stored_key.ts";
 import type { Term } from "../../dynamo/object/winner.ts";
 import { commandNames, type SlowLog } from "../../kv/slow_log.ts";
+import { reportBug } from "../../messages/bugs.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../../messages/coordinator_protocol.ts";
 import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "../../messages/large_calls.ts";
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../messages/timeouts.ts";
@@ -97,8 +100,9 @@ export class Leader {
     this.ringHandover = new RingHandover(this.messenger, operations);
     const { clock } = this.messenger.context.environment;
     this.stalls = new Stalls(clock);
-    const types = options.executor.types((change, input) => this.#maxWorkOf(change, input));
-    this.types = timed(types, options.slow);
+    const runStep: DataTypes["runStep"] = (change, input) =>
+      options.executor.runStep(change, input, this.#maxWorkOf(change, input));
+    this.types = timed({ runStep, typeOf: redisTypeOf }, options.slow);
     this.messenger.context.onStop(() => this.#longSteps.forEach((permit) => permit.end()));
   }
 
@@ -254,6 +258,11 @@ class BatchHost implements LeaderHost {
 
   now(): number {
     return this.#messenger.now();
+  }
+
+  onBug(error: unknown): ImpossibleChange {
+    const { code, message } = reportBug(error, this.#messenger.context.log, this.leader.options.metrics);
+    return new ImpossibleChange(code, message);
   }
 
   wallMs(): number | null {

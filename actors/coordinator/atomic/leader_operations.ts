@@ -5,7 +5,6 @@
 
 import type { Setback, StepResult } from "../../dynamo/atomic/leader.ts";
 import {
-  areEqual,
   countsForRead,
   countsForWrite,
   type MajorityReading,
@@ -19,31 +18,16 @@ import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definitely, type KeyCall, type ReadCall } from "../../messages/coordinator_protocol.ts";
 import type { TellResult } from "../../runtime/messages.ts";
 import { KeyRead } from "../common/key_read.ts";
+import { summarizeRead, uncounted } from "../common/majority_read.ts";
 import type { Messenger } from "../common/messenger.ts";
 import type { Operation, OperationReply } from "../common/operation.ts";
 import { Replication } from "../common/replication.ts";
 
-const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 const OTHER_TERM: WriteAnswer = { ok: false, code: "other-term", definite: false };
 const NO_STORE = "the store of the leader has not answered";
 
 /** How the message of a failure begins if too few owners can be reached. */
 export const NEEDS_MAJORITY = "an atomic call needs a majority of the key's owners";
-
-/** What a read records in place of an answer that does not count. The object of such an answer is not merged. */
-export function uncounted(answer: ReadAnswer): ReadAnswer {
-  return "object" in answer ? SILENT : answer;
-}
-
-/** Summarizes a read that has its majority. `term` is the highest term that the answers have named. */
-export function summarizeRead(
-  { quorum, preferenceList }: KeyRead,
-  term: Term,
-): MajorityReading & { ok: true } {
-  const { gcRound, hasLateCopy, isUnanimous } = quorum;
-  const isEqual = areEqual(isUnanimous, preferenceList.others.length > 0);
-  return { ok: true, object: quorum.response(), gcRound, term, isEqual, hasLateCopy };
-}
 
 /** Waits for the result of a message to this node's store. */
 export class StoreStep<T> implements Operation<StepResult<T>> {

@@ -17,7 +17,9 @@
 import { sizeOfChange } from "../../dynamo/atomic/change.ts";
 import type { AtomicOutcome, Setback } from "../../dynamo/atomic/leader.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
+import { ChangeLeases } from "../../messages/change_leases.ts";
 import { type ChangeCall, definitely, type RoutedChange } from "../../messages/coordinator_protocol.ts";
+import { needsNoSpace } from "../../messages/executor.ts";
 import {
   carryMs,
   LEADER_GRACE_MS,
@@ -37,7 +39,6 @@ import {
   type Steps,
   until,
 } from "../common/operation.ts";
-import { ChangeLeases } from "../common/resend.ts";
 
 /** How many other members are asked whether they reach an owner. */
 const RELAYS = 3;
@@ -144,7 +145,9 @@ export class LeaderRouter {
       // The next owner of the old ring would take the term from the leader of the new one.
       if (outcome.declined === "newer-ring") yield* this.local.ringHandover.awaitRing(epoch + 1);
       // All disks are full. If each owner tried the value, each would first take the term from the last one.
-      if (mayUseReserve && outcome.declined === "full" && !this.local.options.executor.needsNoSpace(change)) {
+      if (
+        mayUseReserve && outcome.declined === "full" && !needsNoSpace(change, this.local.options.executor)
+      ) {
         return outcome;
       }
       if (

@@ -1,12 +1,16 @@
-import type { CommandExecutor } from "../../messages/executor.ts";
 import type { ConflictPolicy } from "../../dynamo/object/conflicts.ts";
 import type { GcRounds } from "../../dynamo/recovery/gc_rounds.ts";
 import type { SlowLog } from "../../kv/slow_log.ts";
+import type { BugCounter } from "../../messages/bugs.ts";
+import type { CommandExecutor } from "../../messages/executor.ts";
 import type { Budget } from "../../runtime/budget.ts";
 import type { PeerTable } from "./peer_table.ts";
 
 export interface CoordinatorOptions {
+  /** Runs the Redis commands of the keys that this node leads. */
   readonly executor: CommandExecutor;
+  /** Counts the calls that fail because of a bug. */
+  readonly metrics?: BugCounter;
   /** The coordinator writes this table, and other actors read it. */
   readonly peers: PeerTable;
   /** Whether this node has heard enough from the other members since its start to lead. */

@@ -7,31 +7,9 @@
  */
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
-import { carryMs, PEER_TIMEOUT_MS, RESEND_MS } from "../../messages/timeouts.ts";
+import { carryMs, RESEND_MS } from "../../messages/timeouts.ts";
 
 const RESEND_BACKOFF = { minMs: RESEND_MS, maxMs: Infinity };
-
-/**
- * Chooses the leases of one sender's atomic changes. If a node dies, callers wait for the end of their leases, so a
- * lease is short. But on a slow network each change would then spend its time on an attempt that comes too late. So
- * after one such attempt, leases end at their deadlines, until a change succeeds quickly again.
- */
-export class ChangeLeases {
-  #isSlow = false;
-
-  /** The length of the next lease for a change of this size, in milliseconds. Infinity: until its deadline. */
-  leaseMs(sizeBytes: number): number {
-    return this.#isSlow ? Infinity : PEER_TIMEOUT_MS + carryMs(sizeBytes);
-  }
-
-  onLate(): void {
-    this.#isSlow = true;
-  }
-
-  onSuccess(tookMs: number): void {
-    if (tookMs < PEER_TIMEOUT_MS / 2) this.#isSlow = false;
-  }
-}
 
 /** The retry schedule of one request. Callers pass the current time, in monotonic milliseconds. */
 export class Resend {

@@ -9,6 +9,7 @@ import { encodeContext } from "../../dynamo/object/context.ts";
 import { NO_REPLY } from "../../messages/key_requests.ts";
 import { LINGER_MS } from "../../messages/timeouts.ts";
 import type { Consistency } from "../common/consistency.ts";
+import { summarizeRead, uncounted } from "../common/majority_read.ts";
 import type { Messenger } from "../common/messenger.ts";
 import type { Operation, OperationReply, Operations } from "../common/operation.ts";
 import type { CoordinatorOptions } from "../common/options.ts";
@@ -17,7 +18,6 @@ import { definitely, type GetCall, type GetOutcome } from "../../messages/coordi
 import { countsForRead, isFinal, needsTombstone } from "../../dynamo/atomic/reading.ts";
 import { laterTerm } from "../../dynamo/atomic/term.ts";
 import { NO_TERM } from "../../dynamo/object/winner.ts";
-import { summarizeRead, uncounted } from "../atomic/leader_operations.ts";
 
 const NO_CONTEXT = new Uint8Array(0);
 const NOTHING: GetOutcome = { ok: true, values: [], context: NO_CONTEXT };

@@ -7,7 +7,7 @@ import { PeerTable } from "../common/peer_table.ts";
 /** The options of a healthy node's coordinator, with strict quorums of two. */
 export function testOptions(self: NodeId, clock: Pick<Clock, "now">): CoordinatorOptions {
   return {
-    executor: redisExecutor({ error() {} }),
+    executor: redisExecutor(),
     peers: new PeerTable(self, clock),
     isReady: () => true,
     isDiskSlow: () => false,

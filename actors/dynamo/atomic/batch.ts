@@ -57,6 +57,8 @@ export interface BatchKey {
   readonly clusterId: string;
   readonly conflicts: ConflictPolicy;
   readonly types: DataTypes;
+  /** Reports that a change has thrown by mistake, and returns its answer. Default: the whole batch throws. */
+  onBug?(error: unknown): ImpossibleChange;
 }
 
 /** A version that the leader's store has created, and the object that holds it. */
@@ -135,10 +137,29 @@ export class ChangeBatch {
   }
 
   #apply(change: AtomicChange): ChangeEffect | ImpossibleChange {
+    const effect = this.#decide(change);
+    if (effect instanceof ImpossibleChange) {
+      this.#writtenBytes += effect.neededBytes ?? 0;
+      return effect;
+    }
+    this.#writtenBytes += effect.answer?.length ?? 0;
+    const { next, replacesAll = false } = effect;
+    this.#replacesAll ||= replacesAll;
+    if (next === undefined) return effect;
+    this.#writtenBytes += next?.value.length ?? 0;
+    const isLive = next !== null && (next.expiresMs ?? Infinity) > (this.nowMs ?? -Infinity);
+    this.#state = {
+      current: isLive ? next : null,
+      others: replacesAll ? [] : this.#keptValues(),
+      writes: this.#state.writes + 1,
+    };
+    return effect;
+  }
+
+  #decide(change: AtomicChange): ChangeEffect | ImpossibleChange {
     const { current, others, writes } = this.#state;
-    const nowMs = this.nowMs ?? -Infinity;
     try {
-      const effect = decideEffect(change, {
+      return decideEffect(change, {
         name: clientKeyOf(this.of.key),
         current,
         hasSiblings: others.length > 0,
@@ -148,22 +169,10 @@ export class ChangeBatch {
         matches: (context) => this.#matches(this.#decode(context)),
         isUnwritten: (context) => hasSeenAll(this.#decode(context), this.#read) && writes === 0,
       });
-      this.#writtenBytes += effect.answer?.length ?? 0;
-      const { next, replacesAll = false } = effect;
-      this.#replacesAll ||= replacesAll;
-      if (next === undefined) return effect;
-      this.#writtenBytes += next?.value.length ?? 0;
-      const isLive = next !== null && (next.expiresMs ?? Infinity) > nowMs;
-      this.#state = {
-        current: isLive ? next : null,
-        others: replacesAll ? [] : this.#keptValues(),
-        writes: writes + 1,
-      };
-      return effect;
     } catch (error) {
-      if (!(error instanceof ImpossibleChange)) throw error;
-      this.#writtenBytes += error.neededBytes ?? 0;
-      return error;
+      if (error instanceof ImpossibleChange) return error;
+      if (this.of.onBug === undefined) throw error;
+      return this.of.onBug(error);
     }
   }
 

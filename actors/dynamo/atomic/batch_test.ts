@@ -9,9 +9,8 @@ import type { StoredObject } from "../object/object.ts";
 import { type BatchKey, ChangeBatch, type ChangeSuccess } from "./batch.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
-import { commands } from "./testing/commands.ts";
+import { commands, redisTypes } from "./testing/commands.ts";
 import { change, expire, newDot, put, rewrite, set, termNumber, textsOf } from "./testing/versions.ts";
-import { redisTypes } from "../../../net/redis/datatypes/redis_types.ts";
 
 const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings", types: redisTypes() };
 const READ = { kind: "read" } as const;

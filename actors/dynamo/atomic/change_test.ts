@@ -1,11 +1,12 @@
+import { redisExecutor } from "../../../net/redis/executor.ts";
+import { needsNoSpace } from "../../messages/executor.ts";
 import fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import type { KeyValue } from "../object/key_value.ts";
 import { type AtomicChange, type ChangeInput, decideEffect, ImpossibleChange, needsTime } from "./change.ts";
-import { commands, repliesOf } from "./testing/commands.ts";
-import { needsNoSpace, redisTypes } from "../../../net/redis/datatypes/redis_types.ts";
+import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
 
 const OLD = { value: encodeUtf8("old"), expiresMs: 7_000 };
 const NEW = encodeUtf8("new");
@@ -112,7 +113,7 @@ Deno.test("reads and deletes need no disk space, and only a time to live needs t
     { ...swap, value: NEW, ttlMs: 1 },
     commands("SET k v"),
   ] as const;
-  assertEquals(changes.map(needsNoSpace), [true, true, true, false, false]);
+  assertEquals(changes.map((one) => needsNoSpace(one, redisExecutor())), [true, true, true, false, false]);
   assertEquals(changes.map(needsTime), [false, false, false, true, false]);
 });
 

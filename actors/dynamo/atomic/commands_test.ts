@@ -1,5 +1,7 @@
 /** Tests the kind `commands` in a batch: WATCH, siblings, rights, time, inputs, and steps that are aborted. */
 
+import { redisExecutor } from "../../../net/redis/executor.ts";
+import { needsNoSpace } from "../../messages/executor.ts";
 import fc from "fast-check";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -12,9 +14,8 @@ import type { StoredObject } from "../object/object.ts";
 import { type BatchKey, ChangeBatch, type ChangeSuccess } from "./batch.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
-import { commands, repliesOf } from "./testing/commands.ts";
+import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, rewrite, termNumber, textsOf } from "./testing/versions.ts";
-import { needsNoSpace, redisTypes } from "../../../net/redis/datatypes/redis_types.ts";
 
 const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", conflicts: "siblings", types: redisTypes() };
 const NOW_MS = 100;
@@ -221,7 +222,7 @@ Deno.test("an error of one command does not undo the other commands of its step"
 Deno.test("damaged `calls` from a peer fail alone, and never crash the leader", () => {
   const step = commands("HSET k f v", "GET k");
   const repliesTo = (calls: Uint8Array) => {
-    needsNoSpace({ ...step, calls });
+    needsNoSpace({ ...step, calls }, redisExecutor());
     return run(put(null, "v"), [{ ...step, calls }, "PTTL k"]).replies;
   };
   for (const calls of [step.calls.subarray(0, -1), encodeEntries([Uint8Array.of(9, 9, 9)])]) {
@@ -240,6 +241,6 @@ Deno.test("damaged `calls` from a peer fail alone, and never crash the leader", 
 Deno.test("a step needs no disk space if each of its commands reads or may delete", () => {
   const free = [["GET k"], ["DEL k"], ["GETDEL k"], ["EXPIRE k 0"], ["HLEN k", "HDEL k f"], ["LPOP k"]];
   const writing = [["SET k v"], ["HSET k f v"], ["INCR k"], ["DEL k", "RPUSH k a"]];
-  assertEquals(free.filter((lines) => !needsNoSpace(commands(...lines))), []);
-  assertEquals(writing.filter((lines) => needsNoSpace(commands(...lines))), []);
+  assertEquals(free.filter((lines) => !needsNoSpace(commands(...lines), redisExecutor())), []);
+  assertEquals(writing.filter((lines) => needsNoSpace(commands(...lines), redisExecutor())), []);
 });

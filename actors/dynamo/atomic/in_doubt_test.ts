@@ -9,7 +9,7 @@ import { createVersion, type StoredObject } from "../object/object.ts";
 import { chooseWinner } from "../object/winner.ts";
 import { ChangeBatch } from "./batch.ts";
 import { createChange } from "./draft.ts";
-import { redisTypes } from "../../../net/redis/datatypes/redis_types.ts";
+import { redisTypes } from "./testing/commands.ts";
 
 const KEY = {
   key: Uint8Array.of(1),

@@ -12,9 +12,8 @@ import { NOTHING, type StoredObject } from "../object/object.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
 import { decideBatch, LATE, type LeaderHost, Leadership, type Setback, type Steps } from "./leader.ts";
-import { commands, repliesOf } from "./testing/commands.ts";
+import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
-import { redisTypes } from "../../../net/redis/datatypes/redis_types.ts";
 
 const READ = { kind: "read" } as const;
 const ADD = { kind: "increment", amount: "1", isWhole: true } as const;

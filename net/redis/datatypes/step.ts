@@ -143,5 +143,3 @@ export class StepWriter extends ReplyWriter {
     this.target.set(result);
   }
 }
-
-export { decodeCalls, encodeCalls } from "../../../actors/messages/executor.ts";

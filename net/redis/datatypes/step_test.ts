@@ -1,3 +1,4 @@
+import { decodeCalls, encodeCalls } from "../../../actors/messages/executor.ts";
 import { decodeLatin1, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
@@ -5,7 +6,7 @@ import { encodeEntries } from "../../../storage/collections/entries.ts";
 import { StepAborted } from "./key_space.ts";
 import { COLLECTION_CONTENT_TYPES } from "../../../storage/collections/key_value.ts";
 import { Double } from "./reply.ts";
-import { decodeCalls, encodeCalls, runStep } from "./step.ts";
+import { runStep } from "./step.ts";
 import { adding, call, lastReply, repeatedCommands, spaceOf, valueAfter } from "./testing/heavy_steps.ts";
 
 Deno.test("a step that repeats a command on a large value is stopped", () => {

@@ -1,9 +1,13 @@
 /** Short ways to make changes of the kind `commands` and to read their answers, for tests. */
 
+import type { ScriptRunner } from "../../../../net/redis/datatypes/key_space.ts";
+import { redisExecutor } from "../../../../net/redis/executor.ts";
+import { redisTypeOf } from "../../../../storage/collections/key_value.ts";
 import { decodeUtf8, encodeUtf8 } from "../../../../storage/util/bytes.ts";
 import { Entries } from "../../../../storage/collections/entries.ts";
-import { encodeCalls } from "../../../../net/redis/datatypes/step.ts";
-import type { AtomicChange } from "../change.ts";
+import { LIMITS } from "../../../../storage/util/limits.ts";
+import { encodeCalls } from "../../../messages/executor.ts";
+import type { AtomicChange, DataTypes } from "../change.ts";
 
 /** One step. Each line is a command whose words are separated by spaces, such as `HSET k f v`. */
 export function commands(...lines: readonly string[]): AtomicChange & { readonly kind: "commands" } {
@@ -15,4 +19,13 @@ export function commands(...lines: readonly string[]): AtomicChange & { readonly
 export function repliesOf(answer: Uint8Array): string {
   return Entries.decode(answer)!.slice().map((reply) => decodeUtf8(reply).trim().replaceAll("\r\n", " "))
     .join(", ");
+}
+
+/** Redis's data types with the full limit of work. A bug in a command fails the test. */
+export function redisTypes(runScript?: ScriptRunner): DataTypes {
+  const executor = redisExecutor(runScript);
+  return {
+    runStep: (change, input) => executor.runStep(change, input, LIMITS.stepWork),
+    typeOf: redisTypeOf,
+  };
 }

@@ -1,0 +1,32 @@
+/**
+ * A bug in a pure function of a client's input fails only that call.
+ *
+ * Usually an actor that throws is restarted, because its state may be damaged. But failover then carries the same input
+ * to the next node, and the client sends it again. So one input would crash the actor on every node, until the
+ * supervisors give up. A pure function damages no state, so its caller catches the error and reports it here.
+ */
+
+import type { Log } from "../../storage/env/environment.ts";
+
+/** The message of the log line. A simulated history fails if a node logs it. */
+export const CALL_HIT_BUG = "a call failed because of a bug";
+
+/** No sender tries another node after `bad-request`, and clients of every release know that code. */
+export const INTERNAL_ERROR = {
+  ok: false,
+  code: "bad-request",
+  message: "internal error: this is a bug in denamo, and the logs of the nodes have the details",
+  definite: true,
+} as const;
+
+/** Counts the calls that a bug has failed, for the metric `denamo_internal_errors_total`. */
+export interface BugCounter {
+  internalErrors: number;
+}
+
+/** Logs and counts an unexpected error. Returns the failure of a call that has changed nothing. */
+export function reportBug(error: unknown, log: Log, counter: BugCounter | undefined): typeof INTERNAL_ERROR {
+  if (counter) counter.internalErrors++;
+  log.error(CALL_HIT_BUG, { error: String(error), stack: (error as Error | null)?.stack });
+  return INTERNAL_ERROR;
+}
