@@ -398,7 +398,7 @@ export function longFunctions(path: string, source: string): TidyProblem[] {
  */
 const LINE_WIDTH = 120;
 
-// The patterns are put together from pieces. Otherwise this file would break its own rules.
+// The patterns are put together from fragments. Otherwise this file would break its own rules.
 const MARKS = new RegExp(`\\b(${["TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK"].join("|")})\\b`);
 const PLACES = new RegExp(
   ["registry\\." + "npmjs", "jsr\\." + "io", "np\\." + "jsr", "/wo" + "rk/", "/ro" + "ot/", "/ho" + "me/"]

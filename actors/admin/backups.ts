@@ -9,8 +9,8 @@
 import { DiskError, type Environment } from "../../storage/env/environment.ts";
 import type {
   BackupBegun,
+  BackupChunk,
   BackupOutcome,
-  BackupPiece,
   BackupProgress,
 } from "../messages/operator_protocol.ts";
 
@@ -18,7 +18,7 @@ import type {
 export interface BackupFiles {
   /** Makes a backup in a directory, or a snapshot if it is null. Resolves to an outcome even if the backup fails. */
   make(directory: string | null, onProgress: (fraction: number) => void): Promise<BackupOutcome>;
-  /** Reads a piece of a file of the snapshot; null if the snapshot has no such file. Throws a `DiskError`. */
+  /** Reads a chunk of a file of the snapshot; null if the snapshot has no such file. Throws a `DiskError`. */
   readSnapshot(path: string, offset: number): Uint8Array | null;
   clearSnapshot(): void;
 }
@@ -65,7 +65,7 @@ export class Backups {
     return job === null ? unknown(number) : { ok: true, fraction: job.fraction, outcome: job.outcome };
   }
 
-  read(number: number, path: string, offset: number): BackupPiece {
+  read(number: number, path: string, offset: number): BackupChunk {
     if (this.#renew(number) === null) return unknown(number);
     try {
       const bytes = this.#hasSnapshot ? this.files.readSnapshot(path, offset) : null;

@@ -149,7 +149,7 @@ export class Health {
   }
 
   /**
-   * A store answers nothing while a step of tombstone collection waits for the disk. So if the disk is slow, the
+   * A store answers nothing while a phase of tombstone collection waits for the disk. So if the disk is slow, the
    * stores' last answers replace those that do not come.
    */
   #describeStores(): Promise<Stores> {

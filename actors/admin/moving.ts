@@ -30,7 +30,7 @@ const LATER_MS = 3_000;
 const REBALLOT_MS = 300;
 const IN_FLIGHT = "change-under-way";
 /** The estimated time for the votes on all steps of a membership change. Copying the data takes extra time. */
-const STEPS_MS = 3_000;
+const VOTES_MS = 3_000;
 const WEIGH = { timeoutMs: 1_000 };
 const SETTINGS = { timeoutMs: 1_000 };
 
@@ -308,7 +308,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
     members: planned.next.members.length,
     moves: planned.moves,
     bytes,
-    estimateMs: STEPS_MS + Math.ceil(1000 * bytes / Math.max(1, bytesPerS) / Math.max(1, receivers)),
+    estimateMs: VOTES_MS + Math.ceil(1000 * bytes / Math.max(1, bytesPerS) / Math.max(1, receivers)),
     ...(updates.length > 0 && { updates }),
     violations: [...planned.violations.map(inWords), ...obstacles],
   };

@@ -99,7 +99,7 @@ function emptyNodeCommand(
 const PRODUCTION_ONLY = /^(resp|http|tracing)-/;
 
 /** The ports of a trial differ from those of production by a multiple of this number. */
-const TRIAL_PORT_STEP = 1_000;
+const TRIAL_PORT_STRIDE = 1_000;
 
 /**
  * Returns the flags that start a restored member for a trial, beside production. `flags` are the member's own, and
@@ -107,13 +107,13 @@ const TRIAL_PORT_STEP = 1_000;
  * machines print fit together.
  */
 export function trialFlags(flags: ServerFlags, production: readonly string[]): ServerFlags {
-  let distance = TRIAL_PORT_STEP;
+  let distance = TRIAL_PORT_STRIDE;
   const move = (portOrAddress: string) =>
     portOrAddress.replace(/\d+$/, (text) => {
       const port = Number(text);
       return String(port + distance > 65_535 ? port - distance : port + distance);
     });
-  while (production.some((address) => production.includes(move(address)))) distance += TRIAL_PORT_STEP;
+  while (production.some((address) => production.includes(move(address)))) distance += TRIAL_PORT_STRIDE;
   return {
     ...Object.fromEntries(Object.entries(flags).filter(([name]) => !PRODUCTION_ONLY.test(name))),
     ...flags.port !== undefined && { port: move(flags.port) },

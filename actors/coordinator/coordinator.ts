@@ -40,10 +40,10 @@ import { DeliveryOperation } from "./plain/delivery.ts";
 import { GetOperation } from "./plain/get_operation.ts";
 import { Handover } from "./atomic/handover.ts";
 import { Leader } from "./atomic/leader.ts";
-import { StoreStep } from "./atomic/leader_operations.ts";
+import { StorePhase } from "./atomic/leader_operations.ts";
 import { LeaderRouter } from "./atomic/leader_router.ts";
 import { Messenger } from "./common/messenger.ts";
-import { type OperationReply, Operations, perform, type Steps } from "./common/operation.ts";
+import { type OperationReply, Operations, perform, type Procedure } from "./common/operation.ts";
 import type { CoordinatorOptions } from "./common/options.ts";
 import { PlainWrite } from "./plain/plain_write.ts";
 import { put } from "./plain/put.ts";
@@ -122,7 +122,8 @@ class Coordinator {
     const { messenger, messenger: { self, peers } } = this;
     const { tracer } = this.#context;
     const operations = this.#operations;
-    const promise = <T>(steps: Steps<T>) => new Promise<T>((resolve) => operations.run(steps, resolve));
+    const promise = <T>(procedure: Procedure<T>) =>
+      new Promise<T>((resolve) => operations.run(procedure, resolve));
     const onReply = (correlationId: number, from: NodeId, reply: OperationReply) => {
       if (from !== self) peers.onHeard(from);
       operations.onReply(correlationId, from, reply);
@@ -153,8 +154,8 @@ class Coordinator {
         onReply(correlationId, replica, { kind: "write", answer }),
       created: ({ correlationId, answer }) =>
         operations.onReply(correlationId, self, { kind: "created", answer }),
-      stepDone: ({ correlationId, answer }) =>
-        operations.onReply(correlationId, self, { kind: "step", answer }),
+      phaseDone: ({ correlationId, answer }) =>
+        operations.onReply(correlationId, self, { kind: "phase", answer }),
       answer: ({ correlationId, outcome }, from) =>
         from && onReply(correlationId, from.node, { kind: "outcome", answer: outcome }),
       probed: ({ from, sentAtUs }) => {
@@ -176,7 +177,7 @@ class Coordinator {
       peerLost: ({ node }) => this.#onPeerLost(node),
       restarted: (_, from) => from && operations.onPeerLost(from.node),
       storeReset: () => operations.onPeerLost(self),
-      storeStopped: () => operations.expire((operation) => operation instanceof StoreStep),
+      storeStopped: () => operations.expire((operation) => operation instanceof StorePhase),
       drain: () => this.#onDrain(),
       recheck: () => operations.recheck(),
       tick: () => operations.onTick(),
@@ -187,17 +188,17 @@ class Coordinator {
 
   // --- calls -----------------------------------------------------------------------------------------------
 
-  /** Admits a call, runs its steps, and answers it. */
+  /** Admits a call, runs its procedure, and answers it. */
   #serve(
     sender: Origin,
     call: KeyCall & Partial<Pick<ChangeCall, "change">>,
-    steps: Steps<KeyOutcome>,
+    procedure: Procedure<KeyOutcome>,
   ): void {
     const begunAt = this.messenger.now();
     if (begunAt >= call.deadline) return this.#answer(sender, call, TOO_LATE);
     if (this.#callsInFlight >= LIMITS.requestsInFlight) return this.#answer(sender, call, TOO_MANY);
     this.#callsInFlight++;
-    this.#operations.run(steps, (outcome) => {
+    this.#operations.run(procedure, (outcome) => {
       this.#callsInFlight--;
       // `Kv` times the calls of this node's clients. A forwarded `read` may come from an expirer.
       if (sender.origin.actor === "coordinator" && call.change?.kind !== "read") {
@@ -236,7 +237,7 @@ class Coordinator {
   }
 
   /** Usually the owners agree. Otherwise only the leader can answer a linearizable read. */
-  *#get(request: GetRequest, consistency: Consistency): Steps<GetOutcome> {
+  *#get(request: GetRequest, consistency: Consistency): Procedure<GetOutcome> {
     if (request.isWatched) this.#askForNotices(request);
     const get = new GetOperation(this.messenger, request, consistency, this.options);
     const outcome = yield* this.#admission.reading.withPermit(
@@ -248,7 +249,7 @@ class Coordinator {
     return outcome === "not-final" ? yield* this.#readAtLeader(request) : outcome;
   }
 
-  *#readAtLeader(call: KeyCall): Steps<GetOutcome> {
+  *#readAtLeader(call: KeyCall): Procedure<GetOutcome> {
     const outcome = yield* this.#change({ ...call, change: { kind: "read" }, createBy: call.deadline });
     if (!outcome.ok) return { ...outcome, definite: true };
     // The ports tell the outcome of a read from that of a change by its fields.
@@ -289,12 +290,12 @@ class Coordinator {
     );
   }
 
-  #change(call: ChangeCall): Steps<AtomicOutcome> {
-    const steps = this.#router.route(call, this.#router.local.stalls.tick());
+  #change(call: ChangeCall): Procedure<AtomicOutcome> {
+    const procedure = this.#router.route(call, this.#router.local.stalls.tick());
     return this.#admission.forwarding.withPermit(
       sizeOfChange(call.change),
       call.deadline - MIN_LEFT_MS,
-      steps,
+      procedure,
     );
   }
 

@@ -8,9 +8,9 @@ import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import { type Ballot, ballotAbove } from "../dynamo/ring/paxos.ts";
 import {
   Proposal,
+  type ProposalAction,
   type ProposalInput,
   type ProposalOutcome,
-  type ProposalStep,
 } from "../dynamo/ring/proposal.ts";
 import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
@@ -46,19 +46,19 @@ export function propose(
   const askAll = <K extends "prepare" | "accept">(
     kind: K,
     request: Body<RingManagerProtocol, K>,
-    onReply: (from: NodeId, reply: Reply<RingManagerProtocol, K>) => ProposalStep,
+    onReply: (from: NodeId, reply: Reply<RingManagerProtocol, K>) => ProposalAction,
   ) =>
     Promise.all(
       managers.map(({ id, manager }) =>
         askMember(context, manager, kind, request).then((reply) => reply && take(onReply(id, reply)))
       ),
     );
-  const take = (step: ProposalStep): void => {
-    if (step.kind === "done") {
-      if (step.learn !== null) spread(context, input.ring, step.learn);
-      resolve(step.outcome);
-    } else if (step.kind === "accept") {
-      askAll("accept", step.request, (...reply) => proposal.onAcceptReply(...reply))
+  const take = (action: ProposalAction): void => {
+    if (action.kind === "done") {
+      if (action.learn !== null) spread(context, input.ring, action.learn);
+      resolve(action.outcome);
+    } else if (action.kind === "accept") {
+      askAll("accept", action.request, (...reply) => proposal.onAcceptReply(...reply))
         .then(() => take(proposal.giveUp())).catch(reject);
     }
   };

@@ -11,14 +11,14 @@ const runId = text(64);
 const report = record({ epoch: integer(1), isWell: flag, announced: integer(0), runId, listed: integer(0) });
 
 /**
- * A request to take one step of tombstone collection. A member refuses it if its ring has changed since the collection
+ * A request to enter a phase of tombstone collection. A member refuses it if its ring has changed since the collection
  * began, or if its store has restarted or lost data.
  */
-const step = {
+const phaseMessage = {
   body: record({ round: integer(1), epoch: integer(1), runId }),
   reply: record({ ok: flag }),
 };
-export type GcStep = Infer<typeof step.body>;
+export type GcPhaseRequest = Infer<typeof phaseMessage.body>;
 
 /** The part of the node's status report about tombstone collection. */
 export type CollectionStatus = RoundsReport & {
@@ -33,13 +33,13 @@ export type CollectionStatus = RoundsReport & {
 export const COLLECTOR_MESSAGES = {
   list: { body: record({ epoch: integer(1) }), reply: report },
   /** Start a round of tombstone collection. Objects that are read or created from now on carry the round's number. */
-  announce: step,
+  announce: phaseMessage,
   /** Make the hint store refuse objects that were read or created before this round of tombstone collection. */
-  close: step,
+  close: phaseMessage,
   /** Make the replica store refuse objects that were read or created before this round of tombstone collection. */
-  seal: step,
-  /** Make all owners remove the tombstones and old metadata found by the step `list`. Counts the changed copies. */
-  collect: { body: step.body, reply: record({ removed: integer(0) }) },
+  seal: phaseMessage,
+  /** Make all owners remove the tombstones and old metadata found by the phase `list`. Counts the changed copies. */
+  collect: { body: phaseMessage.body, reply: record({ removed: integer(0) }) },
 };
 
 export type CollectorProtocol = ProtocolOf<typeof COLLECTOR_MESSAGES> & {

@@ -43,7 +43,7 @@ import type { Suitability } from "../dynamo/gossip/suitability.ts";
 import { type Failure, FAILURE_CODES } from "../dynamo/quorum/failure.ts";
 import type { Listed, ListedItems } from "./listing_protocol.ts";
 import type { ReplyAddress } from "./directory.ts";
-import type { AtomicOutcome, StepResult } from "../dynamo/atomic/leader.ts";
+import type { AtomicOutcome, PhaseResult } from "../dynamo/atomic/leader.ts";
 
 /** A read that met its quorum. If `values` is empty, the key does not exist. */
 export interface GetSuccess extends Shown {
@@ -291,7 +291,7 @@ export type CoordinatorProtocol = OriginProtocol & ProtocolOf<typeof COORDINATOR
   /** Let the key's leader delete its value if that has expired. False if no leader could. Never sent to a peer. */
   expire: [KeyCall, boolean];
   /** The result of `replica_store.claimTerm` or `createChange`. Never sent to a peer. */
-  stepDone: [{ correlationId: number; answer: StepResult<object> }, void];
+  phaseDone: [{ correlationId: number; answer: PhaseResult<object> }, void];
   /** The answer to `replica_store.probe`. */
   probed: [PeerProbe, void];
   /** A replica's answer to `replica_store.read`. */

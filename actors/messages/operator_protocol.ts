@@ -274,7 +274,7 @@ export type OperatorProtocol = {
   backup: [{ directory: string | null }, BackupBegun];
   backupProgress: [{ number: number }, BackupProgress];
   /** Reads from `backup.json`, or from a file that it lists. `offset` is in bytes. */
-  readBackup: [{ number: number; path: string; offset: number }, BackupPiece];
+  readBackup: [{ number: number; path: string; offset: number }, BackupChunk];
   /** Removes the backup that the node keeps for `readBackup`. A minute without a request for it does the same. */
   endBackup: [{ number: number }, { readonly ok: true }];
   /** Returns the trace spans that this node has kept for the request with this trace id. */
@@ -352,7 +352,7 @@ export type BackupOutcome = {
 export type BackupBegun = { readonly ok: true; readonly number: number } | Refusal;
 
 /** Answer to `readBackup`: 1 MiB of the file, or less at its end. */
-export type BackupPiece = { readonly ok: true; readonly bytes: Uint8Array } | Refusal;
+export type BackupChunk = { readonly ok: true; readonly bytes: Uint8Array } | Refusal;
 
 /** Answer to `backupProgress`: the completed part, from 0 to 1, and the outcome once the backup has ended. */
 export type BackupProgress =

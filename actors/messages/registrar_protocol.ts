@@ -28,8 +28,8 @@ export type RegistrarProtocol = {
     FoundStore & { facts: readonly (readonly [name: string, bytes: Uint8Array])[] },
     StoreTrust & Saving,
   ];
-  /** Take a step of tombstone collection. `saved` says whether it was taken. */
-  step: [{ step: "announce" | "close" | "seal"; round: number }, Saving<boolean>];
+  /** Enter a phase of tombstone collection. `saved` says whether it was entered. */
+  phase: [{ phase: "announce" | "close" | "seal"; round: number }, Saving<boolean>];
   /** A member has admitted this node, and has reported its progress in tombstone collection. */
   admitted: [RoundsReport, void];
   heard: [GossipNews, void];

@@ -61,7 +61,8 @@ export type GcTagged = RecordOf<typeof gcTagged>;
 /** The longest rest that a sender of objects can ask for. */
 export const REST_MAX_MS = 15_000;
 /** A request field: the answer should have about this many bytes at most, and counts as background work. */
-export const piece = { pieceBytes: optional(integer(1)) };
+// The name `pieceBytes` travels on the wire, so it cannot change.
+export const chunkLimit = { pieceBytes: optional(integer(1)) };
 /** An answer field: the receiver should wait this long before it asks for more objects. */
 export const rest = { restMs: optional(integer(0, REST_MAX_MS)) };
 
@@ -170,11 +171,11 @@ export const REPLICA_STORE_MESSAGES = {
     }),
   },
   /**
-   * Return the objects of small partitions, as many as fit into one piece. `done` is the number of partitions handled.
+   * Return the objects of small partitions, as many as fit into one chunk. `done` is the number of partitions handled.
    * The store skips a partition that it may not send, and may send only a part of a large one.
    */
   readSmall: {
-    body: record({ epoch: integer(1), partitions: list(partition, PAGE_ENTRIES), ...piece }),
+    body: record({ epoch: integer(1), partitions: list(partition, PAGE_ENTRIES), ...chunkLimit }),
     reply: record({
       entries: list(partitionEntry, PAGE_ENTRIES),
       done: integer(0, PAGE_ENTRIES),
@@ -201,10 +202,10 @@ export type ReplicaStoreProtocol = ControlProtocol & WatchProtocol & {
   createVersion: [VersionRequest, void];
   /**
    * See `LeaderHost.claimTerm`. With `mayUseReserve`, a full or slow disk takes the term, too. Answered with
-   * `coordinator.stepDone`. Never sent to a peer.
+   * `coordinator.phaseDone`. Never sent to a peer.
    */
   claimTerm: [{ correlationId: number; partition: number; least: Term; mayUseReserve: boolean }, void];
-  /** See `LeaderHost.create`. Answered with `coordinator.stepDone`. Never sent to a peer. */
+  /** See `LeaderHost.create`. Answered with `coordinator.phaseDone`. Never sent to a peer. */
   createChange: [
     { correlationId: number; partition: number; key: Uint8Array; draft: ChangeDraft; createBy: number },
     void,
@@ -243,7 +244,7 @@ export type ReplicaStoreProtocol = ControlProtocol & WatchProtocol & {
     { copied: Promise<EngineStats> },
   ];
   /** Return the next batch of expired keys; null if the store has none. Never sent to a peer. */
-  expired: [{ nowMs: number }, ExpiryStep | null];
+  expired: [{ nowMs: number }, ExpiryChunk | null];
   describe: [Record<never, never>, ReplicaStoreStatus];
 };
 
@@ -273,7 +274,7 @@ export type ReplicaStoreStatus = {
 };
 
 /** Some expired keys of one partition, and the number of bytes read. */
-export interface ExpiryStep {
+export interface ExpiryChunk {
   readonly due: readonly Uint8Array[];
   readonly readBytes: number;
 }

@@ -11,12 +11,12 @@
 
 import { type Cut, DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
 import {
+  chunkLimit,
   FIELD,
   gcTagged,
   PAGE_ENTRIES,
   type PartitionEntry,
   partitionEntry,
-  piece,
   placement,
   rest,
 } from "./store_protocol.ts";
@@ -77,7 +77,7 @@ export const TREE_MESSAGES = {
       most: optional(integer(1)),
       /** Whether to return `objects` in place of `keys`. */
       withObjects: optional(flag),
-      ...piece,
+      ...chunkLimit,
     }),
     reply: record({
       ok: flag,
@@ -119,7 +119,7 @@ export const TREE_MESSAGES = {
   },
   /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */
   treeObjects: {
-    body: record({ ...placement, keys: FIELD.keys, ...piece }),
+    body: record({ ...placement, keys: FIELD.keys, ...chunkLimit }),
     reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...gcTagged, ...rest }),
   },
   /**
@@ -139,14 +139,14 @@ export type MergeAnswer = Infer<typeof TREE_MESSAGES.treeMerge.reply>;
 
 /** The empty replies that a store sends when it refuses a request. */
 export const NO_DIGESTS: Digests = { ok: false, digests: [] };
-export const NO_PIECES: CutDigests = { ok: false, digests: [], cuts: [] };
+export const NO_CHUNKS: CutDigests = { ok: false, digests: [], cuts: [] };
 export const NO_KEYS: KeyPage = { ok: false, keys: [], next: null, isDamaged: false };
 export const NO_LISTING: StoreListing = { ok: false, keys: [], next: null, hasSkipped: false, root: null };
 export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, gcRound: 0 };
 
 export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
   /** Split a key range into at most `most` subranges, and return the digest of each subrange. */
-  treePieces: [Stretch & { most: number }, CutDigests];
+  treeChunks: [Stretch & { most: number }, CutDigests];
   /** Continue building the hash trees: read the next batch of keys. Sent by the store's own timer. */
   survey: [Record<never, never>, void];
 };

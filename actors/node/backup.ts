@@ -70,8 +70,8 @@ export function backupFiles(source: BackupSource): BackupFiles {
     readSnapshot(path, offset) {
       if (!readable.has(path)) return null;
       using file = disk.open(`${snapshot}/${path}`);
-      const piece = new Uint8Array(Math.max(0, Math.min(LIMITS.backupPieceBytes, file.size() - offset)));
-      return piece.subarray(0, file.read(piece, offset));
+      const chunk = new Uint8Array(Math.max(0, Math.min(LIMITS.backupChunkBytes, file.size() - offset)));
+      return chunk.subarray(0, file.read(chunk, offset));
     },
     clearSnapshot: () => clearSnapshot(source),
   };

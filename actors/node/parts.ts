@@ -35,7 +35,7 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import type { Tuning } from "./tuning.ts";
 import { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
-import type { TakeStep } from "../dynamo/recovery/gc_rounds.ts";
+import type { EnterPhase } from "../dynamo/recovery/gc_rounds.ts";
 import { openRegister, trustRef } from "./registrar.ts";
 import { MemoryBudget } from "../runtime/memory_budget.ts";
 import { requestsBytes } from "./memory.ts";
@@ -127,8 +127,8 @@ export function createServices(
   };
 }
 
-function stepTaker({ system }: NodeServices): TakeStep<"announce" | "close" | "seal"> {
-  return async (step, round) => await (await system.call("registrar", "step", { step, round })).saved;
+function enterPhaseAtRegistrar({ system }: NodeServices): EnterPhase<"announce" | "close" | "seal"> {
+  return async (phase, round) => await (await system.call("registrar", "phase", { phase, round })).saved;
 }
 
 export function createParts(services: NodeServices, networkActors: NetworkActors): NodeParts {
@@ -144,15 +144,15 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     listeners: networkActors.listeners,
     gossiper: gossiperOptions(services),
     expirer: { wallMs, budget: expiryBudget(budget, reserve, env.clock) },
-    refiller: { node, budget, exchangeSteps: tuning.exchangeSteps },
-    antiEntropy: { node, ring, budget, exchangeSteps: tuning.exchangeSteps },
+    refiller: { node, budget, exchangeSizes: tuning.exchangeSizes },
+    antiEntropy: { node, ring, budget, exchangeSizes: tuning.exchangeSizes },
     handoff: { node, ring, budget },
     rebalancer: { node, ring },
     collector: {
       node,
       ring,
       gcRounds,
-      takeStep: stepTaker(services),
+      enterPhase: enterPhaseAtRegistrar(services),
       gcEveryMs: tuning.gcEveryMs,
       gcWaitMs: tuning.gcWaitMs,
     },
@@ -216,7 +216,7 @@ function storeOptions(
       ...common,
       hintBytes: services.tuning.hintBytes,
       open: (owner) => openHintStore(services, owner),
-      takeStep: stepTaker(services),
+      enterPhase: enterPhaseAtRegistrar(services),
       space: services.reserve,
     },
   };

@@ -145,7 +145,7 @@ class Registrar implements Register {
         const found = trustInStore(trust.now, store);
         return { ...found, saved: trust.note({ kind: "storeChecked", ...found }, facts) };
       },
-      step: ({ step, round }) => ({ saved: gcRounds[step](round) }),
+      phase: ({ phase, round }) => ({ saved: gcRounds[phase](round) }),
       admitted: (report) => gcRounds.learnFrom(report),
       heard: (heard) => this.#onHeard(heard),
       located: (announcement) => addresses.onIntroduced(announcement),

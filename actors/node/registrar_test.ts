@@ -114,7 +114,7 @@ function _backDoors({ state: { register, clocks } }: NodeServices, parts: NodePa
   // @ts-expect-error only the gossiper sets the cluster's time
   clocks.hear;
   // @ts-expect-error only the hint store closes a round
-  void parts.collector.takeStep("close", 1);
+  void parts.collector.enterPhase("close", 1);
   // @ts-expect-error only the registrar finds that the node knows the GC rounds
   void parts.replicaStore.trust.note({ kind: "learnedRounds" });
 }

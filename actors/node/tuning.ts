@@ -13,4 +13,4 @@ export type Tuning =
   & Pick<ReplicaStoreOptions, "leafKeys" | "longHistory">
   & Pick<HintStoreOptions, "hintBytes">
   & Pick<CollectorOptions, "gcEveryMs" | "gcWaitMs">
-  & Pick<AntiEntropyOptions, "exchangeSteps">;
+  & Pick<AntiEntropyOptions, "exchangeSizes">;

@@ -23,7 +23,7 @@ import { equalBytes } from "../../storage/util/bytes.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
-import { askForRoots, between, exchange, type ExchangeSteps, isEqual } from "./exchange.ts";
+import { askForRoots, between, exchange, type ExchangeSizes, isEqual } from "./exchange.ts";
 import type { AntiEntropyProtocol, PartitionHealth, RepairStatus } from "../messages/repair_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
@@ -38,7 +38,7 @@ export interface AntiEntropyOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
   readonly budget: Throttle;
-  readonly exchangeSteps?: ExchangeSteps | undefined;
+  readonly exchangeSizes?: ExchangeSizes | undefined;
 }
 
 /** The pause between two rounds of anti-entropy. It varies at random by up to a quarter. */
@@ -196,10 +196,10 @@ export class AntiEntropy {
   }
 
   async #exchange(epoch: number, { partition, owner, name }: Pair): Promise<void> {
-    const { budget, exchangeSteps } = this.options;
+    const { budget, exchangeSizes } = this.options;
     const startedAt = this.context.environment.clock.now();
     const { ok, ...figures } = await exchange({
-      ...exchangeSteps,
+      ...exchangeSizes,
       placement: { partition, epoch },
       ...between(this.context, owner, budget),
     });

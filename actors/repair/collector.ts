@@ -14,7 +14,7 @@
  * last round that the sender had announced when it read or created the object. Members announce round E only when all
  * owners hold the tombstone. So any remaining copy of the deleted value was read earlier, and has a GC round lower than
  * E. Once all members refuse such stamps, the value cannot come back, and the tombstone can be removed. The member with
- * the lowest id leads the rounds. The steps are:
+ * the lowest id leads the rounds. The phases are:
  *
  * 1. **list.** The first owner of each partition asks all owners for the hashes of keys that hold nothing but
  *    tombstones. It lists the keys whose hashes are the same everywhere and on disk.
@@ -24,29 +24,29 @@
  * 3. **wait.** The leader waits until all earlier requests and their retries have ended. Otherwise replicas would
  *    refuse these requests for their old GC round.
  * 4. **close.** Every hint store confirms that it has no hints with a lower GC round, and accepts none from now on. If
- *    a store has such a hint, the round is abandoned: after step 5 the owner would refuse this acknowledged write.
+ *    a store has such a hint, the round is abandoned: after phase 5 the owner would refuse this acknowledged write.
  * 5. **seal.** Every replica store refuses objects with a lower GC round.
  * 6. **collect.** The first owner of each partition asks all owners to remove the listed keys. Keys that have changed
- *    since step 1 stay.
+ *    since phase 1 stay.
  *
- * All members must take part in all steps, with the same ring and with complete stores. If a store restarts or loses
+ * All members must take part in all phases, with the same ring and with complete stores. If a store restarts or loses
  * data during the round, the round is abandoned, which does no harm. While a member does not answer, no tombstones are
  * collected, until it returns or is removed (FAULTS 61).
  *
  * Keys that are not deleted also accumulate metadata that is needed only while older copies exist: old version vector
  * entries, among them retry markers (`actors/dynamo/object/history.ts`). The same rounds remove this metadata and keep
- * the value. If such a key has changed since step 1, it loses only the metadata that it had in step 1. `refiller.ts`
+ * the value. If such a key has changed since phase 1, it loses only the metadata that it had in phase 1. `refiller.ts`
  * handles old copies in a restored directory or a damaged store.
  */
 
 import { assert } from "../../storage/util/assert.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { GcRoundsView, TakeStep } from "../dynamo/recovery/gc_rounds.ts";
+import type { EnterPhase, GcRoundsView } from "../dynamo/recovery/gc_rounds.ts";
 import { type Hashes, NO_HASHES, type RemovableKey } from "../messages/removal_protocol.ts";
 import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { sleep } from "../../storage/env/sleep.ts";
-import type { CollectionStatus, CollectorProtocol, GcStep } from "../messages/collector_protocol.ts";
+import type { CollectionStatus, CollectorProtocol, GcPhaseRequest } from "../messages/collector_protocol.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import {
   chooseLeader,
@@ -62,7 +62,7 @@ export interface CollectorOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
   readonly gcRounds: GcRoundsView;
-  readonly takeStep: TakeStep<"announce" | "seal">;
+  readonly enterPhase: EnterPhase<"announce" | "seal">;
   /** The pause between two rounds. Default: {@link GC_EVERY_MS}. */
   readonly gcEveryMs?: number | undefined;
   /** How long a round waits for earlier requests. Default: {@link GC_WAIT_MS}. */
@@ -70,7 +70,7 @@ export interface CollectorOptions {
 }
 
 const ASK = { timeoutMs: 5_000 };
-/** The timeout for those steps of tombstone collection in which a member must ask other members before it answers. */
+/** The timeout for those phases of tombstone collection in which a member must ask other members before it answers. */
 const LONG = { timeoutMs: 20_000 };
 const MAX_LISTED = 16_384;
 /** A store serves no client while it looks up the keys of one message. */
@@ -82,16 +82,16 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
     // Make the actor reentrant, so that a request that times out fails only its handler and does not crash the actor.
     reentrant: true,
     start(context) {
-      const { gcEveryMs = GC_EVERY_MS, takeStep } = options;
+      const { gcEveryMs = GC_EVERY_MS, enterPhase } = options;
       const one = new Collector(options, context);
       const pauseMs = () => gcEveryMs * (0.75 + context.environment.random.next() / 2);
       return {
         look: periodic(context, "look", () => one.lead(), pauseMs),
         list: ({ epoch }) => one.list(epoch),
-        announce: (step) => one.step(step, () => takeStep("announce", step.round)),
-        close: (step) => one.step(step, () => one.close(step.round)),
-        seal: (step) => one.step(step, () => takeStep("seal", step.round)),
-        collect: (step) => one.collect(step),
+        announce: (request) => one.enter(request, () => enterPhase("announce", request.round)),
+        close: (request) => one.enter(request, () => one.close(request.round)),
+        seal: (request) => one.enter(request, () => enterPhase("seal", request.round)),
+        collect: (request) => one.collect(request),
         describe: () => one.describe(),
       };
     },
@@ -145,16 +145,16 @@ export class Collector {
     if (count === 0) return "there is nothing to collect";
     const round = nextRound(reports.values());
     assert([...reports.values()].every(({ announced }) => announced < round), "a GC round is used twice");
-    const stepOf = (id: NodeId): GcStep => ({
+    const requestOf = (id: NodeId): GcPhaseRequest => ({
       round,
       epoch: ring.epoch,
       runId: reports.get(id)?.runId ?? "",
     });
-    /** Makes all members take the next step of tombstone collection. Abandons the round if a member cannot. */
+    /** Makes all members enter the next phase of tombstone collection. Abandons the round if a member cannot. */
     const takeAll = async (kind: "announce" | "close" | "seal") => {
-      const answers = await this.#ofAll(ring, kind, stepOf, ASK);
+      const answers = await this.#ofAll(ring, kind, requestOf, ASK);
       const taking = new Map([...reports].filter(([id]) => answers.get(id)?.ok === true));
-      this.requireAll(ring, taking, `not all members completed the step "${kind}"`);
+      this.requireAll(ring, taking, `not all members completed the phase "${kind}"`);
     };
     const { clock } = this.context.environment;
     this.#says = `waiting ${1.5 * waitMs / 1_000} s for old requests to end, then collecting ${count} keys`;
@@ -163,7 +163,7 @@ export class Collector {
     await sleep(clock, waitMs);
     await takeAll("close");
     await takeAll("seal");
-    const collected = await this.#ofAll(ring, "collect", stepOf, LONG);
+    const collected = await this.#ofAll(ring, "collect", requestOf, LONG);
     const removed = [...collected.values()].reduce((sum, one) => sum + one.removed, 0);
     this.context.log.info("tombstones and long histories were collected", { round, copies: removed });
     return `tombstones and long histories of ${removed} copies were collected`;
@@ -191,7 +191,7 @@ export class Collector {
     return answers;
   }
 
-  /** Lists the keys whose tombstones or old metadata all owners can remove: step 1 of tombstone collection. */
+  /** Lists the keys whose tombstones or old metadata all owners can remove: phase 1 of tombstone collection. */
   async list(asked: number): Promise<GcReport> {
     const { gcRounds, ring: ringOf } = this.options;
     const ring = ringOf();
@@ -222,14 +222,14 @@ export class Collector {
     return await Promise.all(preferenceList(ring, partition).map(hashesOf));
   }
 
-  /** Takes a step of tombstone collection, unless this node's ring or store has changed since the round began. */
-  async step(step: GcStep, take: () => Promise<boolean>): Promise<{ ok: boolean }> {
-    return { ok: await this.#isSame(step) && await take() };
+  /** Enters a phase of tombstone collection, unless this node's ring or store has changed since the round began. */
+  async enter(request: GcPhaseRequest, take: () => Promise<boolean>): Promise<{ ok: boolean }> {
+    return { ok: await this.#isSame(request) && await take() };
   }
 
-  async #isSame(step: GcStep): Promise<boolean> {
+  async #isSame(request: GcPhaseRequest): Promise<boolean> {
     const { runId, isWell } = await storeOf(this.context, null).ask("describeRun", {}, ASK);
-    return isWell && runId === step.runId && this.options.ring().epoch === step.epoch;
+    return isWell && runId === request.runId && this.options.ring().epoch === request.epoch;
   }
 
   async close(round: number): Promise<boolean> {
@@ -237,14 +237,14 @@ export class Collector {
     return (await hints.ask("close", { round }, ASK)).isClosed;
   }
 
-  async collect(step: GcStep): Promise<{ removed: number }> {
+  async collect(request: GcPhaseRequest): Promise<{ removed: number }> {
     const { gcRounds, ring } = this.options;
     const listed = this.#listed;
     this.#listed = [];
     let removed = 0;
-    if (gcRounds.sealed !== step.round || !await this.#isSame(step)) return { removed };
+    if (gcRounds.sealed !== request.round || !await this.#isSame(request)) return { removed };
     for (const [partition, keys] of listed) {
-      const asked = { partition, epoch: step.epoch, keys };
+      const asked = { partition, epoch: request.epoch, keys };
       const removeAt = ({ id }: Member) =>
         storeOf(this.context, id).ask("remove", asked, ASK).catch(() => ({ removed: 0 }));
       const answers = await Promise.all(preferenceList(ring(), partition).map(removeAt));

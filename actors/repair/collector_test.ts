@@ -15,7 +15,7 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
-import type { CollectorProtocol, GcStep } from "../messages/collector_protocol.ts";
+import type { CollectorProtocol, GcPhaseRequest } from "../messages/collector_protocol.ts";
 import { collector } from "./collector.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import type { Envelope } from "../runtime/messages.ts";
@@ -29,7 +29,7 @@ const members = IDS.map((id, index) => ({ id, address: `127.0.0.1:${index}`, zon
 const seed = { clusterId: "00".repeat(16), cluster: "c", n: 3, partitions: 2, member: members[0]! };
 const RING: Ring = { ...createRing(seed), members, owners: [[0, 1, 2], [0, 1, 2]] };
 const KEY = encodeUtf8("deleted");
-/** How long a round waits between the steps `announce` and `close`. */
+/** How long a round waits between the phases `announce` and `close`. */
 const WAIT_MS = 10_000;
 /** The average time between two checks of a member whether it must lead a round. */
 const LOOK_MS = 5_000;
@@ -119,7 +119,7 @@ async function begin(
           node,
           ring: () => world.ring,
           gcRounds,
-          takeStep: (step, round) => gcRounds[step](round),
+          enterPhase: (phase, round) => gcRounds[phase](round),
           gcEveryMs: LOOK_MS,
           gcWaitMs: WAIT_MS,
         }),
@@ -182,7 +182,7 @@ Deno.test("tombstone collector: no tombstone is removed while a member keeps old
   await stop();
 });
 
-Deno.test("tombstone collector: no tombstone is removed if a store restarts during the collection, even in its last step", async () => {
+Deno.test("tombstone collector: no tombstone is removed if a store restarts during the collection, even in its last phase", async () => {
   for (const [node, kind] of [[LAST, "hashes"], [SECOND, "collect"]]) {
     const { pass, stop } = await begin((envelope, to) => {
       if (envelope.to.node === node && envelope.kind === kind) to.runId++;
@@ -203,8 +203,11 @@ Deno.test("tombstone collector: no tombstone is removed if a member's store cras
 Deno.test("tombstone collector: a request to remove tombstones is ignored if it belongs to another round of collection", async () => {
   const { pass, stop } = await begin(({ to, kind, body }, member) => {
     if (to.node !== SECOND || kind !== "announce") return;
-    const step = body as GcStep;
-    member.system.ref<CollectorProtocol>("collector").tell("collect", { ...step, round: step.round + 1 });
+    const request = body as GcPhaseRequest;
+    member.system.ref<CollectorProtocol>("collector").tell("collect", {
+      ...request,
+      round: request.round + 1,
+    });
   });
   assertEquals(await pass(WAIT_MS), 6);
   await stop();

@@ -2,15 +2,15 @@
  * An exchange finds and repairs the differences between two replicas of a partition. Afterwards, both replicas have
  * everything that either of them had at the beginning.
  *
- * This node divides the partition into pieces of its hash tree, and the other owner sends its digests of these pieces.
- * Pieces with equal digests are skipped. The others are divided again, down to a single leaf. Then both owners list the
+ * This node divides the partition into chunks of its hash tree, and the other owner sends its digests of these chunks.
+ * Chunks with equal digests are skipped. The others are divided again, down to a single leaf. Then both owners list the
  * keys of the leaf, with a hash of each object. This node fetches the objects that differ, merges them into its own,
  * and sends the results back.
  *
  * If this node lacks most of a partition, comparing would only cost time. Then the other owner sends the objects
  * together with their keys, so that each record is read and sent only once.
  *
- * Objects travel in pieces. Both nodes limit the size of a piece and the rate, each by its own budget (`sender.ts`).
+ * Objects travel in chunks. Both nodes limit the size of a chunk and the rate, each by its own budget (`sender.ts`).
  *
  * Nothing is locked, and clients go on writing. If a write has reached only one side yet, its object is transferred
  * once more than necessary. That does no harm, because merging is idempotent (FAULTS 62). A failure of any kind ends
@@ -136,15 +136,15 @@ export function between(
   };
 }
 
-/** The size of the steps of an exchange. */
-export interface ExchangeSteps {
-  /** Into how many pieces a range is divided. Default: 16. */
+/** How much an exchange compares and fetches at a time. */
+export interface ExchangeSizes {
+  /** Into how many chunks a range is divided. Default: 16. */
   readonly fanOut?: number;
   /** How many objects are exchanged at a time. Default: 250. */
   readonly batchKeys?: number;
 }
 
-export interface ExchangeOptions extends ExchangeSteps {
+export interface ExchangeOptions extends ExchangeSizes {
   readonly placement: Placement;
   readonly mine: Side;
   readonly theirs: Side;
@@ -221,7 +221,7 @@ class Exchange {
     do {
       await this.#pay();
       const request: KeyRequest = { ...placement, after, upTo: null, most: batchKeys, withObjects: true };
-      const page = await theirs.ask("treeKeys", { ...request, ...this.#piece() });
+      const page = await theirs.ask("treeKeys", { ...request, ...this.#chunkLimit() });
       const { ok, objects, next, isDamaged, gcRound } = page;
       this.#restMs = page.restMs ?? 0;
       const entries = objects ? unpackEntries(objects) : null;
@@ -238,10 +238,10 @@ class Exchange {
   async #divide(whole: Difference): Promise<readonly Difference[]> {
     const { after, upTo, isUnknown } = whole;
     // One of the replicas could not give a hash for this range, so the range may be equal. Compare it again first.
-    if (isUnknown && (await this.#compare(await this.#pieces(whole, 1))).length === 0) return [];
-    const pieces = await this.#pieces(whole, this.options.fanOut ?? 16);
-    if (pieces.digests.length > 1) {
-      const found = await this.#compare(pieces);
+    if (isUnknown && (await this.#compare(await this.#chunks(whole, 1))).length === 0) return [];
+    const chunks = await this.#chunks(whole, this.options.fanOut ?? 16);
+    if (chunks.digests.length > 1) {
+      const found = await this.#compare(chunks);
       // If the whole range comes back as different, splitting made no progress. Then compare the keys one by one.
       const [only] = found;
       if (only === undefined || !isSameCut(only.after, after) || !isSameCut(only.upTo, upTo)) return found;
@@ -250,16 +250,16 @@ class Exchange {
     return [];
   }
 
-  /** Divides a range of this node's tree into at most `most` pieces. */
-  async #pieces({ after, upTo }: Difference, most: number): Promise<CutDigests> {
+  /** Divides a range of this node's tree into at most `most` chunks. */
+  async #chunks({ after, upTo }: Difference, most: number): Promise<CutDigests> {
     const { placement, mine } = this.options;
     await this.#pay();
-    const pieces = await mine.ask("treePieces", { ...placement, after, upTo, most });
-    check(pieces.ok, "this node's hash tree is not available");
-    return pieces;
+    const chunks = await mine.ask("treeChunks", { ...placement, after, upTo, most });
+    check(chunks.ok, "this node's hash tree is not available");
+    return chunks;
   }
 
-  /** Asks the other owner for its digests of the given pieces of the hash tree. Returns the ranges that differ. */
+  /** Asks the other owner for its digests of the given chunks of the hash tree. Returns the ranges that differ. */
   async #compare({ cuts, digests }: CutDigests): Promise<readonly Difference[]> {
     const { placement, theirs } = this.options;
     const other = await theirs.ask("treeDigests", { ...placement, cuts });
@@ -320,8 +320,8 @@ class Exchange {
     let read = 0;
     for (let rest = keys; rest.length > 0;) {
       await this.#pay();
-      const piece = from === this.options.theirs && this.#piece();
-      const page = await from.ask("treeObjects", { ...placement, keys: rest, ...piece });
+      const chunkLimit = from === this.options.theirs && this.#chunkLimit();
+      const page = await from.ask("treeObjects", { ...placement, keys: rest, ...chunkLimit });
       this.#restMs = page.restMs ?? 0;
       check(page.ok && page.done > 0, "an owner cannot read its objects");
       read += page.entries.length;
@@ -347,7 +347,7 @@ class Exchange {
     }
   }
 
-  #piece(): { readonly pieceBytes?: number } {
+  #chunkLimit(): { readonly pieceBytes?: number } {
     const pieceBytes = this.options.pieceBytes?.();
     return pieceBytes === undefined ? {} : { pieceBytes };
   }

@@ -201,7 +201,7 @@ Deno.test("anti-entropy: if an answer contains only some of the keys, the next r
 Deno.test("anti-entropy: a failed request ends the exchange, and the result gives the reason", async () => {
   const fails = { ok: false };
   const cases: [at: "mine" | "theirs", kind: string, change: object | string, why: string][] = [
-    ["mine", "treePieces", fails, "this node's hash tree is not available"],
+    ["mine", "treeChunks", fails, "this node's hash tree is not available"],
     ["theirs", "treeDigests", fails, "the other hash tree is not available"],
     ["theirs", "treeDigests", { digests: [] }, "the other hash tree is not available"],
     ["mine", "treeKeys", fails, "this node cannot list its keys"],

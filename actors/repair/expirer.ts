@@ -37,11 +37,11 @@ async function lookAll(
   const store = context.ref("replica_store");
   for (;;) {
     const nowMs = options.wallMs();
-    const step = nowMs === null ? null : await store.ask("expired", { nowMs }, ASK).catch(() => null);
-    if (step === null) return;
-    await options.budget.spend(step.readBytes);
-    for (let from = 0; from < step.due.length; from += KEYS_IN_FLIGHT) {
-      await Promise.all(step.due.slice(from, from + KEYS_IN_FLIGHT).map((key) => expire(context, key)));
+    const chunk = nowMs === null ? null : await store.ask("expired", { nowMs }, ASK).catch(() => null);
+    if (chunk === null) return;
+    await options.budget.spend(chunk.readBytes);
+    for (let from = 0; from < chunk.due.length; from += KEYS_IN_FLIGHT) {
+      await Promise.all(chunk.due.slice(from, from + KEYS_IN_FLIGHT).map((key) => expire(context, key)));
     }
   }
 }

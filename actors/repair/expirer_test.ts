@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ExpiryStep } from "../messages/store_protocol.ts";
+import type { ExpiryChunk } from "../messages/store_protocol.ts";
 import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
@@ -15,9 +15,9 @@ import { expirer } from "./expirer.ts";
 const NODE = "ab".repeat(16);
 const LOOK_MS = 1_000;
 
-type Store = { expired: [{ nowMs: number }, ExpiryStep | null] };
+type Store = { expired: [{ nowMs: number }, ExpiryChunk | null] };
 
-const stepOf = (...keys: string[]): ExpiryStep => ({
+const chunkOf = (...keys: string[]): ExpiryChunk => ({
   due: keys.map((key) => encodeUtf8(key)),
   readBytes: 10 * (1 + keys.length),
 });
@@ -29,9 +29,9 @@ interface World {
   read: () => boolean | Promise<boolean>;
 }
 
-/** Starts an expirer. Its store answers with `steps`, one after the other, and then that nothing has expired. */
+/** Starts an expirer. Its store answers with `chunks`, one after the other, and then that nothing has expired. */
 async function begin(
-  steps: ExpiryStep[],
+  chunks: ExpiryChunk[],
   given: Partial<World> = {},
 ) {
   const world: World = { wallMs: 7, isPaid: true, read: () => false, ...given };
@@ -41,7 +41,7 @@ async function begin(
     start: () => ({
       expired({ nowMs }) {
         done.push(`look at ${nowMs}`);
-        return steps.shift() ?? null;
+        return chunks.shift() ?? null;
       },
     }),
   };
@@ -75,7 +75,7 @@ async function begin(
 }
 
 Deno.test("expirer: every second it lets the leader read all expired keys, if the budget for background work allows it", async () => {
-  const { look, system } = await begin([stepOf("a", "b"), stepOf(), stepOf("c")]);
+  const { look, system } = await begin([chunkOf("a", "b"), chunkOf(), chunkOf("c")]);
   assertEquals(await look(), [
     ...["look at 7", "pay 30", "read a", "read b"],
     ...["look at 7", "pay 10"],
@@ -88,7 +88,7 @@ Deno.test("expirer: every second it lets the leader read all expired keys, if th
 });
 
 Deno.test("expirer: nothing expires while the time of the cluster is unknown", async () => {
-  const { look, world, system } = await begin([stepOf("a")], { wallMs: null });
+  const { look, world, system } = await begin([chunkOf("a")], { wallMs: null });
   assertEquals(await look(), []);
   world.wallMs = 8;
   assertEquals(await look(), ["look at 8", "pay 20", "read a", "look at 8"]);
@@ -96,14 +96,14 @@ Deno.test("expirer: nothing expires while the time of the cluster is unknown", a
 });
 
 Deno.test("expirer: it asks no leader before the budget for background work allows it", async () => {
-  const { look, system } = await begin([stepOf("a")], { isPaid: false });
+  const { look, system } = await begin([chunkOf("a")], { isPaid: false });
   assertEquals([await look(), await look()], [["look at 7", "pay 20"], []]);
   await system.stop();
 });
 
 Deno.test("expirer: if the leader gives no answer, it goes on with the other keys", async () => {
   const silence = Promise.withResolvers<boolean>();
-  const { look, system } = await begin([stepOf("a"), stepOf("b")], { read: () => silence.promise });
+  const { look, system } = await begin([chunkOf("a"), chunkOf("b")], { read: () => silence.promise });
   const done: string[] = [];
   for (let second = 0; second < 20; second++) done.push(...await look());
   assertEquals(done.filter((one) => one.startsWith("read")), ["read a", "read b"]);
@@ -114,7 +114,7 @@ Deno.test("expirer: if the leader gives no answer, it goes on with the other key
 Deno.test("expirer: it has at most 64 keys in flight, so that clients do not wait behind all of them", async () => {
   const silence = Promise.withResolvers<boolean>();
   const keys = Array.from({ length: 200 }, (_, at) => `${at}`);
-  const { look, system } = await begin([stepOf(...keys)], { read: () => silence.promise });
+  const { look, system } = await begin([chunkOf(...keys)], { read: () => silence.promise });
   const countReads = async () => (await look()).filter((one) => one.startsWith("read")).length;
   assertEquals(await countReads(), 64);
   silence.resolve(false);

@@ -38,7 +38,7 @@ import {
   askForRoots,
   between,
   exchange,
-  type ExchangeSteps,
+  type ExchangeSizes,
   fetchSmall,
   isEqual,
   isSmall,
@@ -50,7 +50,7 @@ import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 export interface RefillerOptions {
   readonly node: NodeId;
   readonly budget: Throttle;
-  readonly exchangeSteps?: ExchangeSteps | undefined;
+  readonly exchangeSizes?: ExchangeSizes | undefined;
 }
 
 const REFILL_MS = 1_000;
@@ -178,9 +178,9 @@ export class Refill {
     const roots = (await askForRoots(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
     if (isEqual(roots)) return await this.#hasKeptAll(owner, source.runId);
     if (this.#isFull && lacksMost(roots)) return false;
-    const { budget, exchangeSteps } = this.options;
+    const { budget, exchangeSizes } = this.options;
     const { isThrough, bytes } = await exchange({
-      ...exchangeSteps,
+      ...exchangeSizes,
       placement: { partition, epoch },
       isOneWay: true,
       fetchesAll: lacksMost(roots),

@@ -140,7 +140,7 @@ export class CommitGroups {
 
   #wait(waiter: Waiter, { waiting }: CommitGroup): void {
     if (waiter.correlationId === 0) return;
-    waiter.span?.beginLastStep("sync the journal");
+    waiter.span?.beginLastChild("sync the journal");
     waiting.push(waiter);
   }
 

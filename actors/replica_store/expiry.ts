@@ -23,15 +23,15 @@ import { isDeleted } from "../dynamo/object/history.ts";
 import { readHead, scanHeads } from "./heads.ts";
 import type { Records } from "./records.ts";
 import { TimeQueue } from "./time_queue.ts";
-import type { ExpiryStep } from "../messages/store_protocol.ts";
+import type { ExpiryChunk } from "../messages/store_protocol.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner before it deletes an expired key. */
 const DELAY_PER_RANK_MS = 15_000;
 /** If an expired key still exists after this time, its delete may have failed, and is repeated. */
 const DELETE_RETRY_MS = 30_000;
-/** A step ends after this many keys or bytes. */
-const STEP_KEYS = 256;
-const STEP_BYTES = 512 * 1024;
+/** A chunk ends after this many keys or bytes. */
+const CHUNK_KEYS = 256;
+const CHUNK_BYTES = 512 * 1024;
 
 class ExpiringKeys {
   readonly queue = new TimeQueue();
@@ -65,11 +65,11 @@ export class ExpiryIndex {
    *
    * @throws {EngineError} `io`
    */
-  async step(
+  async nextChunk(
     partitions: number,
     nowMs: number,
     rankOf: (partition: number) => number,
-  ): Promise<ExpiryStep | null> {
+  ): Promise<ExpiryChunk | null> {
     for (const [partition, keys] of this.#partitions) {
       const { queue, horizonMs, scan } = keys;
       if (partition >= partitions || scan === null && Math.min(queue.firstMs, horizonMs) > nowMs) continue;
@@ -85,10 +85,10 @@ export class ExpiryIndex {
     return null;
   }
 
-  #takeDue(partition: number, queue: TimeQueue, times: Times): ExpiryStep {
+  #takeDue(partition: number, queue: TimeQueue, times: Times): ExpiryChunk {
     const due: Uint8Array[] = [];
     let readBytes = 0;
-    for (let n = 0; n < STEP_KEYS && readBytes < STEP_BYTES && queue.firstMs <= times.dueMs; n++) {
+    for (let n = 0; n < CHUNK_KEYS && readBytes < CHUNK_BYTES && queue.firstMs <= times.dueMs; n++) {
       const key = fromHex(queue.firstName)!;
       const record = this.records.read(partition, key);
       if (typeof record === "string") {
@@ -102,7 +102,7 @@ export class ExpiryIndex {
     return { due, readBytes };
   }
 
-  async #scan(partition: number, keys: ExpiringKeys, times: Times): Promise<ExpiryStep> {
+  async #scan(partition: number, keys: ExpiringKeys, times: Times): Promise<ExpiryChunk> {
     if (keys.scan === null) keys.horizonMs = Infinity;
     const scan = keys.scan ??= { after: null };
     const scanned = scanHeads(this.records, partition, scan.after);
@@ -116,7 +116,7 @@ export class ExpiryIndex {
       if (found !== null) this.#judge(partition, entry.key, found.object, times, due);
       else this.#schedule(partition, entry.key, times.nowMs + DELETE_RETRY_MS);
       scan.after = entry.key;
-      if (readBytes >= STEP_BYTES) return { due, readBytes };
+      if (readBytes >= CHUNK_BYTES) return { due, readBytes };
     }
     if (done) keys.scan = null;
     return { due, readBytes };

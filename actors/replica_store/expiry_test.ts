@@ -35,14 +35,14 @@ class Stage extends CountedRecords {
    */
   async dueAt(nowMs: number, rank = 0): Promise<number[]> {
     const due: number[] = [];
-    for (let steps = 0;; steps++) {
-      assert(steps < 100, "it never ends");
-      const step = await this.expiry.step(4, nowMs, (partition) => {
+    for (let chunks = 0;; chunks++) {
+      assert(chunks < 100, "it never ends");
+      const chunk = await this.expiry.nextChunk(4, nowMs, (partition) => {
         assert(partition < 4, "there is no such partition");
         return partition === 2 ? rank : -1;
       });
-      if (step === null) return due;
-      due.push(...step.due.map(numberOf));
+      if (chunk === null) return due;
+      due.push(...chunk.due.map(numberOf));
     }
   }
 }
@@ -129,7 +129,7 @@ Deno.test("expiry: if the keys do not fit into the index, one scan serves many o
 Deno.test("expiry: a value that is written behind a scan is still found", async () => {
   const stage = new Stage(2);
   for (let key = 1; key < 600; key++) stage.put(key, key < 590 ? Infinity : 1_000);
-  while (stage.reads < 256) await stage.expiry.step(4, 1_000, () => 0);
+  while (stage.reads < 256) await stage.expiry.nextChunk(4, 1_000, () => 0);
   stage.put(0, 2_000);
   for (const key of await stage.dueAt(1_000)) stage.delete(key);
   assertEquals((await stage.dueAt(2_000)).includes(0), true);

@@ -23,7 +23,7 @@ import { encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
-import { isStale, type TakeStep } from "../dynamo/recovery/gc_rounds.ts";
+import { type EnterPhase, isStale } from "../dynamo/recovery/gc_rounds.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { ObjectStore } from "./object_store.ts";
 import type { EngineOwner, ReplicaStoreOptions } from "./options.ts";
@@ -58,7 +58,7 @@ type Shared = "metrics" | "node" | "current" | "conflicts" | "wallMs" | "gcRound
 
 export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
   readonly trust: TrustView;
-  readonly takeStep: TakeStep<"close">;
+  readonly enterPhase: EnterPhase<"close">;
   /** Opens the storage engine. `lossy` is true if hints that were acknowledged earlier may be missing. */
   open(owner: EngineOwner): Promise<{ readonly engine: Engine; readonly lossy: boolean }>;
   /** Limits the bytes of all hints together. Default: `LIMITS.hintBytes`. */
@@ -94,7 +94,7 @@ class HintStore {
   readonly #objects: ObjectStore;
   readonly #creator: VersionCreator;
   readonly #hints: KeptHints;
-  /** The current step of recovery from disk damage: first damaged files are rewritten, then the hints are counted. */
+  /** The current phase of recovery from disk damage: first damaged files are rewritten, then the hints are counted. */
   #mending: "no" | "rewriting" | "counting" = "no";
   readonly #counts = { taken: 0, delivered: 0, outdated: 0, refused: 0 };
 
@@ -140,9 +140,9 @@ class HintStore {
       },
       left: () => ({ epoch: this.#ring.epoch, count: this.#hints.usage?.count ?? null }),
       close: async ({ round }) => {
-        // This actor takes no hint between the check and the end of the step.
+        // This actor takes no hint from the check until the phase is saved.
         const hasOlder = await this.#hints.hasAny(({ gcRound }) => isStale(gcRound, round));
-        return { isClosed: !hasOlder && await this.options.takeStep("close", round) };
+        return { isClosed: !hasOlder && await this.options.enterPhase("close", round) };
       },
       describe: () => this.#describe(),
     };

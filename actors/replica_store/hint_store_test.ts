@@ -72,7 +72,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     wallMs: () => null,
     trust: testTrust(),
     gcRounds,
-    takeStep: (_, round) => gcRounds.close(round),
+    enterPhase: (_, round) => gcRounds.close(round),
     ...more,
   });
   const ears: ActorSpec<Ears> = {

@@ -12,7 +12,7 @@ import type { StoredObject } from "../dynamo/object/object.ts";
 import type { Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Space, type Waiter } from "./commit_groups.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
-import type { StepResult } from "../dynamo/atomic/leader.ts";
+import type { PhaseResult } from "../dynamo/atomic/leader.ts";
 import { NO_REPLY, type PeerProbe, type ReplicaRead, type ReplicaWrite } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
 import { Records } from "./records.ts";
@@ -121,9 +121,9 @@ export class ObjectStore extends Records {
     this.#coordinator(this.node).tell("created", { correlationId, answer });
   }
 
-  /** Gives this node's coordinator the result of a leader's step. */
-  answerStep(correlationId: number, answer: StepResult<object>): void {
-    this.#coordinator(this.node).tell("stepDone", { correlationId, answer });
+  /** Gives this node's coordinator the result of a leader's phase. */
+  answerPhase(correlationId: number, answer: PhaseResult<object>): void {
+    this.#coordinator(this.node).tell("phaseDone", { correlationId, answer });
   }
 
   answerProbe({ from, sentAtUs }: PeerProbe): void {

@@ -44,13 +44,13 @@ Deno.test("recent records: an overwrite looks its key up once, at its creator an
 
 Deno.test("recent records: the store of a leader looks the key of a change up once, and its term not again", async () => {
   const stage = await storeStage();
-  const claimed = await stage.step("claimTerm", { partition: 0, least: NO_TERM, mayUseReserve: false });
+  const claimed = await stage.phase("claimTerm", { partition: 0, least: NO_TERM, mayUseReserve: false });
   assert(claimed.ok);
   const counts = countLookups(stage);
   await stage.read(Infinity, 1, { isAtomic: true });
   const draft = { term: claimed.term, read: null, next: { value: KEY }, replacesAll: false, nowMs: 0 };
   const at = { partition: 0, key: KEY };
-  const created = await stage.step("createChange", { ...at, draft, createBy: Infinity });
+  const created = await stage.phase("createChange", { ...at, draft, createBy: Infinity });
   assert(created.ok);
   const write = {
     ...at,

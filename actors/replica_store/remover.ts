@@ -1,8 +1,8 @@
 /**
  * Removes history from the objects of a replica store. History is the data that serves only to recognise older copies
- * of an object, such as tombstones (`actors/dynamo/object/history.ts`). There are three steps: list the keys with
+ * of an object, such as tombstones (`actors/dynamo/object/history.ts`). There are three phases: list the keys with
  * removable history, report the hashes of their durable objects, and remove the history if all owners have the same
- * hashes. `actors/repair/collector.ts` decides when each step happens.
+ * hashes. `actors/repair/collector.ts` decides when each phase happens.
  */
 
 import { encodeObject } from "../dynamo/object/codec.ts";

@@ -21,7 +21,7 @@ import { UpkeepKeys } from "./upkeep_index.ts";
 import { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 import { Partitions } from "./partitions.ts";
-import type { ExpiryStep, ReplicaStoreProtocol, ReplicaStoreStatus } from "../messages/store_protocol.ts";
+import type { ExpiryChunk, ReplicaStoreProtocol, ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import {
   NO_REPLY,
   type ReplicaRead,
@@ -36,11 +36,11 @@ import { Remover } from "./remover.ts";
 import { Sender } from "./sender.ts";
 import { partitionOf } from "../dynamo/ring/ring.ts";
 import {
+  NO_CHUNKS,
   NO_DIGESTS,
   NO_KEYS,
   NO_LISTING,
   NO_OBJECTS,
-  NO_PIECES,
   type TreeProtocol,
 } from "../messages/tree_protocol.ts";
 import { type KeyStorage, VersionCreator } from "./version_creator.ts";
@@ -145,8 +145,8 @@ class ReplicaStore {
       read: (body) => this.#onRead(tracer.follow("read the replica", body)),
       write: (body) => this.#onWrite(tracer.follow("write the replica", body)),
       createVersion: (body) => this.#creator.create(tracer.follow("create the version", body), this.#storage),
-      claimTerm: (body) => this.#objects.answerStep(body.correlationId, this.#terms.claim(body)),
-      createChange: (body) => this.#objects.answerStep(body.correlationId, this.#terms.createChange(body)),
+      claimTerm: (body) => this.#objects.answerPhase(body.correlationId, this.#terms.claim(body)),
+      createChange: (body) => this.#objects.answerPhase(body.correlationId, this.#terms.createChange(body)),
       probe: (probe) => this.#objects.answerProbe(probe),
       ring: ({ ring }) => partitions.takeRing(ring),
       inspect: ({ key, partition }) => this.#inspect(partition, key),
@@ -205,7 +205,7 @@ class ReplicaStore {
           partitions.mayCompare({ partition, epoch }) ? trees.root(partition) : null;
         return { ok: true, digests: asked.map(rootOf) };
       },
-      treePieces: (body) => partitions.mayCompare(body) ? trees.pieces(body, body.most) : NO_PIECES,
+      treeChunks: (body) => partitions.mayCompare(body) ? trees.chunks(body, body.most) : NO_CHUNKS,
       treeDigests: (body) =>
         partitions.mayCompare(body) ? trees.digests(body.partition, body.cuts) : NO_DIGESTS,
       treeKeys: (body) => partitions.mayCompare(body) ? sender.keys(body, gcRounds.announced) : NO_KEYS,
@@ -269,7 +269,7 @@ class ReplicaStore {
     };
   }
 
-  async #expired(nowMs: number): Promise<ExpiryStep | null> {
+  async #expired(nowMs: number): Promise<ExpiryChunk | null> {
     const objects = this.#objects;
     const partitions = this.#partitions;
     if (objects.isClosed) return null;
@@ -277,7 +277,7 @@ class ReplicaStore {
     const positionIn = (partition: number) =>
       partitions.may("write", partition) ? partitions.positionIn(partition) : -1;
     try {
-      return await this.#index.expiry.step(partitions.ownership.ring.partitions, nowMs, positionIn);
+      return await this.#index.expiry.nextChunk(partitions.ownership.ring.partitions, nowMs, positionIn);
     } catch (error) {
       if (!objects.isClosed) objects.unreadable("the search for expired keys failed", error);
       return null;

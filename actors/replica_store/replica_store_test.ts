@@ -453,8 +453,8 @@ Deno.test("replica store: no key expires in a copy that may be outdated (simulat
   for (const suspects of [[], [0]]) {
     const stage = await storeStage({ others: ["cd".repeat(16)], held, suspects });
     await stage.advance(10_000); // the survey reads the record
-    const step = await stage.store.ask("expired", { nowMs: 5_000 }, ASK);
-    assertEquals(step?.due.length ?? 0, suspects.length === 0 ? 1 : 0);
+    const chunk = await stage.store.ask("expired", { nowMs: 5_000 }, ASK);
+    assertEquals(chunk?.due.length ?? 0, suspects.length === 0 ? 1 : 0);
     await stage.stop();
   }
 });

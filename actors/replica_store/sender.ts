@@ -1,6 +1,6 @@
 /**
- * Sends objects to another node that copies or repairs a partition. The store serves no client while it reads a piece,
- * so a piece is as small as the busier of the two nodes wants it. The store charges each piece to its own budget for
+ * Sends objects to another node that copies or repairs a partition. The store serves no client while it reads a chunk,
+ * so a chunk is as small as the busier of the two nodes wants it. The store charges each chunk to its own budget for
  * background work, and tells the receiver how long to rest. It does not wait itself, because clients would wait too.
  */
 
@@ -68,7 +68,7 @@ export class Sender {
       if (Math.max(done, entries.length) >= limits.most || sizeBytes >= limits.pieceBytes) break;
       done++;
       if (!maySend(partition)) continue;
-      // The last partition may overfill the piece. Otherwise its rest would need an exchange of its own.
+      // The last partition may overfill the chunk. Otherwise its rest would need an exchange of its own.
       const most = PAGE_ENTRIES - entries.length;
       const whole = { partition, epoch, after: null, upTo: null, withObjects: true };
       const { keys } = await this.trees.keys({ ...whole, ...limits, most });

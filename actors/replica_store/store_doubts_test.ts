@@ -108,13 +108,13 @@ Deno.test("replica store: a request to block client writes with `ifEmpty` takes 
 });
 
 Deno.test("replica store: a store with only a term counts as empty, and a block of client writes ends the term", async () => {
-  const { store, step, stop } = await storeStage({ others: OTHERS });
+  const { store, phase, stop } = await storeStage({ others: OTHERS });
   const createUnder = (term: string) => {
     const draft = { term, read: null, next: null, replacesAll: true, nowMs: 0 };
-    return step("createChange", { partition: 0, key: KEY, draft, createBy: Infinity });
+    return phase("createChange", { partition: 0, key: KEY, draft, createBy: Infinity });
   };
   const claim = async () => {
-    const claimed = await step("claimTerm", { partition: 0, least: NO_TERM, mayUseReserve: false });
+    const claimed = await phase("claimTerm", { partition: 0, least: NO_TERM, mayUseReserve: false });
     assert(claimed.ok);
     return claimed.term;
   };

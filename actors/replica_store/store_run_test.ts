@@ -61,7 +61,7 @@ Deno.test("replica store: damage that was found when the engine was opened is co
   assertEquals([await open([]), await open([damage])], [[0, 0], [1, 1]]);
 });
 
-Deno.test("replica store: after a start it reads all records in small steps, and serves clients in between", async () => {
+Deno.test("replica store: after a start it reads all records in small chunks, and serves clients in between", async () => {
   const stage = await storeStage({ held: heldOf(600, objectOf("v")) });
   const { store } = stage;
   const unknown = async () => (await store.ask("describe", {}, ASK)).trees.unknown;
@@ -125,9 +125,9 @@ Deno.test("replica store: it stops only after its engine is closed", async () =>
   await stopping;
 });
 
-Deno.test("replica store: after a crash it tells the coordinator, whose steps would otherwise wait for their deadlines", async () => {
-  const { step, crash, stop } = await storeStage();
-  const lost = step("claimTerm", { partition: 0, least: "00".repeat(24), mayUseReserve: false });
+Deno.test("replica store: after a crash it tells the coordinator, whose operations would otherwise wait for their deadlines", async () => {
+  const { phase, crash, stop } = await storeStage();
+  const lost = phase("claimTerm", { partition: 0, least: "00".repeat(24), mayUseReserve: false });
   await crash();
   assertEquals((await lost).ok, false);
   await stop();

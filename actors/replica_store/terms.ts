@@ -5,7 +5,7 @@
 
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
 import { createChange } from "../dynamo/atomic/draft.ts";
-import { LATE, type Replicable, type Setback, type StepResult } from "../dynamo/atomic/leader.ts";
+import { LATE, type PhaseResult, type Replicable, type Setback } from "../dynamo/atomic/leader.ts";
 import { comesLate } from "../dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, laterTerm, termOf } from "../dynamo/atomic/term.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
@@ -109,7 +109,7 @@ export class Terms {
 
   claim(
     { partition, least, mayUseReserve }: ReplicaStoreProtocol["claimTerm"][0],
-  ): StepResult<Replicable & { term: Term }> {
+  ): PhaseResult<Replicable & { term: Term }> {
     const refusal = this.#refusalOf(partition);
     if (refusal !== null) return refusal;
     const at = { partition, key: termKeyOf(partition) };
@@ -125,7 +125,7 @@ export class Terms {
     return created.ok ? { ...created, term: termOf(created.object) } : created;
   }
 
-  createChange(request: ReplicaStoreProtocol["createChange"][0]): StepResult<Replicable & CreatedChange> {
+  createChange(request: ReplicaStoreProtocol["createChange"][0]): PhaseResult<Replicable & CreatedChange> {
     const { partition, draft, createBy } = request;
     const { dots } = this.#objects;
     if (this.#now() >= createBy) return LATE;
@@ -156,7 +156,7 @@ export class Terms {
     at: StoredKey,
     held: HeldRecord,
     create: () => VersionOutcome,
-  ): StepResult<Replicable & CreatedChange> {
+  ): PhaseResult<Replicable & CreatedChange> {
     const created = encodeVersion(this.#objects.log, this.options.metrics, create);
     if (!created.ok) {
       const { code, message } = created;

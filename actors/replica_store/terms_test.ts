@@ -2,7 +2,7 @@ import { EngineError } from "../../storage/engine/engine.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { ChangeDraft } from "../dynamo/atomic/draft.ts";
-import { LATE, type StepResult } from "../dynamo/atomic/leader.ts";
+import { LATE, type PhaseResult } from "../dynamo/atomic/leader.ts";
 import { createTerm, termOf } from "../dynamo/atomic/term.ts";
 import { change, put, termNumber } from "../dynamo/atomic/testing/versions.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -22,12 +22,12 @@ function rival(number: number) {
   return { term: termOf(created.object), record: encodeObject(created.object) };
 }
 
-const say = (result: StepResult<object>) => result.ok ? "ok" : result.declined ?? result.code;
+const say = (result: PhaseResult<object>) => result.ok ? "ok" : result.declined ?? result.code;
 
 async function begin(options: StageOptions = {}) {
   const stage = await storeStage(options);
   const claim = (least = NO_TERM, mayUseReserve = false) =>
-    stage.step("claimTerm", { partition: 0, least, mayUseReserve });
+    stage.phase("claimTerm", { partition: 0, least, mayUseReserve });
   return {
     ...stage,
     claim,
@@ -45,7 +45,7 @@ async function begin(options: StageOptions = {}) {
         nowMs: 0,
         ...over,
       };
-      return stage.step("createChange", { partition: 0, key: KEY, draft, createBy });
+      return stage.phase("createChange", { partition: 0, key: KEY, draft, createBy });
     },
     /** Sends the write of a leader. Returns the answers since the last call. */
     async send(key: Uint8Array, object: Uint8Array) {

@@ -164,8 +164,8 @@ export class Trees {
     return tree === undefined ? EMPTY : encoded(tree.digest());
   }
 
-  pieces({ partition, after, upTo }: Stretch, most: number): CutDigests {
-    const { cuts, digests } = this.#of(partition).pieces(after, upTo, most);
+  chunks({ partition, after, upTo }: Stretch, most: number): CutDigests {
+    const { cuts, digests } = this.#of(partition).chunks(after, upTo, most);
     return { ok: true, cuts, digests: digests.map(encoded) };
   }
 
@@ -176,7 +176,7 @@ export class Trees {
   async keys(request: KeyRequest, gcRound = 0): Promise<KeyPage> {
     const { partition, after, upTo, most = PAGE_ENTRIES, withObjects } = request;
     const tree = this.#of(partition);
-    const expected = tree.pieces(after, upTo, 1).digests[0]?.keys ?? UNKNOWN_ENTRIES;
+    const expected = tree.chunks(after, upTo, 1).digests[0]?.keys ?? UNKNOWN_ENTRIES;
     const limit = Math.min(PAGE_ENTRIES, most, expected + 1);
     const slice = await this.#read(partition, after, { limit, limitBytes: request.pieceBytes ?? PAGE_BYTES });
     if (slice === null) return NO_KEYS;

@@ -25,7 +25,7 @@ const MAX = 65_536;
 /** It remembers fewer long keys: their hex strings have about this size together. */
 const MAX_BYTES = 8 * 1024 * 1024;
 
-/** The least pause between two steps of building the hash trees. A failed step is retried after `SURVEY_RETRY_MS`. */
+/** The least pause between two slices of building the hash trees. A failed slice is retried after `SURVEY_RETRY_MS`. */
 const SURVEY_PAUSE_MS = 1;
 const SURVEY_RETRY_MS = 1_000;
 

@@ -61,7 +61,7 @@ export interface ActorContext<P extends Protocol, D extends Directory = Director
   readonly environment: Environment;
   /** The node's log. Every line also has the actor's name. */
   readonly log: Log;
-  /** Records the steps of traced requests. */
+  /** Records the spans of traced requests. */
   readonly tracer: Tracer;
   /** Shares the time of the event loop among clients. */
   readonly scheduler: ClientScheduler;
@@ -91,11 +91,11 @@ export interface ClientScheduler {
    * Clients with waiting tasks take turns.
    */
   inSlice<T>(client: number, task: () => T): T | Promise<Awaited<T>>;
-  /** Calls `onGranted` when the client may run one long step, perhaps at once. The caller must end the permit. */
+  /** Calls `onGranted` when the client may run one long task, perhaps at once. The caller must end the permit. */
   askForPermit(client: number, onGranted: () => void): LongWorkPermit;
 }
 
-/** The right to run one long step, or a place in the queue for it. */
+/** The right to run one long task, or a place in the queue for it. */
 export interface LongWorkPermit {
   /** Returns the permit, or leaves the queue. Ending it again does nothing. */
   end(): void;

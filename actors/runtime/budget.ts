@@ -42,10 +42,10 @@ export type BudgetStatus = BudgetSettings & {
 const CLIENTS = { requests: 8, withinMs: 1_000 };
 /** A slice counts as at most this long. A longer turn has had a long step, or the process was suspended. */
 const MAX_SLICE_MS = 50;
-/** One piece of a transfer has this part of the bytes of a second, within the bounds below. */
-const PIECES_PER_S = 128;
-const MAX_PIECE_BYTES = 512 * 1024;
-const MIN_PIECE_BYTES = 32 * 1024;
+/** One chunk of a transfer has this part of the bytes of a second, within the bounds below. */
+const CHUNKS_PER_S = 128;
+const MAX_CHUNK_BYTES = 512 * 1024;
+const MIN_CHUNK_BYTES = 32 * 1024;
 
 interface Waiting {
   readonly sizeBytes: number;
@@ -56,7 +56,7 @@ interface Waiting {
 export interface Throttle {
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
-  /** The size of one piece of a transfer. A node serves no client while it reads or merges a piece. Default: any. */
+  /** The size of one chunk of a transfer. A node serves no client while it reads or merges a chunk. Default: any. */
   readonly pieceBytes?: number;
 }
 
@@ -92,7 +92,7 @@ export class Budget implements Throttle {
   }
 
   get pieceBytes(): number {
-    return Math.min(MAX_PIECE_BYTES, Math.max(MIN_PIECE_BYTES, Math.floor(this.#bytesPerS / PIECES_PER_S)));
+    return Math.min(MAX_CHUNK_BYTES, Math.max(MIN_CHUNK_BYTES, Math.floor(this.#bytesPerS / CHUNKS_PER_S)));
   }
 
   /** How long the next slice should wait because of the time that earlier ones have taken. */

@@ -149,7 +149,7 @@ Deno.test("budget: requests within the rate limit are granted at once, and close
   assertEquals(gone, 7);
 });
 
-Deno.test("budget: beside clients the pieces of a transfer are small, and they grow when the clients have gone", () => {
+Deno.test("budget: beside clients the chunks of a transfer are small, and they grow when the clients have gone", () => {
   for (const quietMs of [500, 600_000]) {
     const clock = new FakeClock();
     const budget = new Budget(clock);

@@ -161,7 +161,7 @@ export class Tracer {
         attributes,
         error,
       });
-    }, (step) => this.#open(step, trace));
+    }, (child) => this.#open(child, trace));
   }
 
   #record(span: Span): void {
@@ -197,7 +197,7 @@ export class OpenSpan {
   readonly #onEnd: OnEnd;
   readonly #open: (name: string) => OpenSpan;
   readonly #attributes: Record<string, Attribute> = {};
-  #lastStep: OpenSpan | null = null;
+  #lastChild: OpenSpan | null = null;
   #isOver = false;
 
   /** Create a span. Only {@link Tracer} calls this constructor. */
@@ -218,15 +218,15 @@ export class OpenSpan {
   }
 
   /** Begin a child span that needs no `end` call of its own: it ends when this span ends. */
-  beginLastStep(name: string): void {
-    this.#lastStep = this.#open(name);
+  beginLastChild(name: string): void {
+    this.#lastChild = this.#open(name);
   }
 
   /** End the span. `error` says why the step failed; null if it succeeded. Further calls are ignored. */
   end(error: string | null = null): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    this.#lastStep?.end(error);
+    this.#lastChild?.end(error);
     this.#onEnd(this.#attributes, error);
   }
 }

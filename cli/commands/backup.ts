@@ -93,7 +93,7 @@ function showClusterBackup(backup: ClusterBackup, directory: string, paint: Pain
 
 const POLL_MS = 100;
 /** Many members share the link to this machine. The timeout is shorter than the time for which a node waits. */
-const PIECE = { timeoutMs: 45_000 };
+const CHUNK_CALL = { timeoutMs: 45_000 };
 
 export type ClusterBackup = ReturnType<typeof combine>;
 
@@ -197,7 +197,7 @@ async function backUpMember(
       const after = await client.admin("status", {});
       advance(0, outcome.sizeBytes);
       await downloadBackup(disk, directory, async (path, offset) => {
-        const { bytes } = accepted(await client.admin("readBackup", { number, path, offset }, PIECE));
+        const { bytes } = accepted(await client.admin("readBackup", { number, path, offset }, CHUNK_CALL));
         advance(bytes.length, 0);
         return bytes;
       });

@@ -21,7 +21,7 @@ import "../../actors/node/offline/restore.ts";
 const HERE = "operator";
 const NODES = [0, 1, 2];
 
-/** Runs before each request for a piece. If it returns bytes, they replace the node's answer. */
+/** Runs before each request for a chunk. If it returns bytes, they replace the node's answer. */
 type OnRead = (read: { node: number; path: string; world: CliWorld }) => Uint8Array | void;
 
 async function denamo(stage: Stage, line: string, onRead: OnRead = () => {}) {
@@ -69,15 +69,15 @@ function test(name: string, play: (stage: Stage, client: Client) => Promise<void
     }));
 }
 
-test("files of several pieces arrive whole, and nothing stays on the members", async (stage, client) => {
-  await client.set("large", stage.world.environment(HERE).random.bytes(1.2 * LIMITS.backupPieceBytes), {
+test("files of several chunks arrive whole, and nothing stays on the members", async (stage, client) => {
+  await client.set("large", stage.world.environment(HERE).random.bytes(1.2 * LIMITS.backupChunkBytes), {
     w: 3,
   });
   assertEquals(await backUp(stage, "/b"), [0, "ok", "ok", "ok"]);
   assertEquals(snapshots(stage), []);
   assertEquals(NODES.filter((node) => diskOf(stage, machine(node)).exists("/b")), []);
   assert(
-    filesBelow(diskOf(stage, HERE), "/b").some(({ sizeBytes }) => sizeBytes > LIMITS.backupPieceBytes),
+    filesBelow(diskOf(stage, HERE), "/b").some(({ sizeBytes }) => sizeBytes > LIMITS.backupChunkBytes),
   );
   const { code, said } = await denamo(stage, "storage verify /b");
   assertEquals([code, said.backups.length, said.missing], [0, 3, []]);
@@ -192,8 +192,8 @@ test(
     const begun = await client.admin("backup", { directory: null });
     assert(begun.ok);
     const read = async (path: string, number = begun.number) => {
-      const piece = await client.admin("readBackup", { number, path, offset: 0 });
-      return piece.ok ? "ok" : piece.code;
+      const chunk = await client.admin("readBackup", { number, path, offset: 0 });
+      return chunk.ok ? "ok" : chunk.code;
     };
     await stage.until(async () => await read("backup.json") === "ok");
     const [own] = filesBelow(diskOf(stage, machine(0)), "data/node");

@@ -6,14 +6,14 @@
  * by lines, and also reports EAGAIN after it has written or buffered a part of the bytes. So this module makes the pipe
  * block. Deno's own API cannot ask for that, but the handle of a socket of `node:net` can.
  *
- * The other process may undo this while a write waits. So bytes are written in pieces that Linux takes completely or
- * not at all. Deno does not buffer a piece that ends a line or has the full length, so such a piece can be repeated.
+ * The other process may undo this while a write waits. So bytes are written in chunks that Linux takes completely or
+ * not at all. Deno does not buffer a chunk that ends a line or has the full length, so such a chunk can be repeated.
  */
 
 import { Socket } from "node:net";
 
 /** Linux writes up to this many bytes to a pipe atomically (PIPE_BUF). */
-const PIECE_BYTES = 4096;
+const CHUNK_BYTES = 4096;
 const NEWLINE = 10;
 
 export interface SyncWriter {
@@ -50,12 +50,12 @@ export function blockingStream(descriptor: 1 | 2): SyncWriter {
   return {
     writeSync(bytes) {
       if (!makeBlocking(descriptor) || Deno.build.os !== "linux") return stream.writeSync(bytes);
-      const most = bytes.subarray(0, PIECE_BYTES);
-      const piece = most.subarray(0, most.lastIndexOf(NEWLINE) + 1 || most.length);
+      const most = bytes.subarray(0, CHUNK_BYTES);
+      const chunk = most.subarray(0, most.lastIndexOf(NEWLINE) + 1 || most.length);
       try {
-        return stream.writeSync(piece);
+        return stream.writeSync(chunk);
       } catch (error) {
-        const isRepeatable = piece.at(-1) === NEWLINE || piece.length === PIECE_BYTES;
+        const isRepeatable = chunk.at(-1) === NEWLINE || chunk.length === CHUNK_BYTES;
         if (isRepeatable && error instanceof Deno.errors.WouldBlock) return 0;
         throw error;
       }

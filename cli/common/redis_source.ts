@@ -2,9 +2,9 @@
  * Reads the keys of a running Redis, for `denamo import --from`. No other command loads this module and ioredis.
  *
  * The problem: a key may be far larger than a value of denamo, and than the memory of this process. Reading it in
- * pieces would bound the memory, but the pieces of a key that changes meanwhile make a value that never existed.
+ * chunks would bound the memory, but the chunks of a key that changes meanwhile make a value that never existed.
  *
- * So a key is first measured, in pieces if it may be too large. If it fits, one `MULTI` reads it whole with its time to
+ * So a key is first measured, in chunks if it may be too large. If it fits, one `MULTI` reads it whole with its time to
  * live. The copy of each key is thus a state that the key has had. The source gets no command that writes.
  */
 
@@ -20,7 +20,7 @@ import { CommandError, EXIT, reasonOf } from "./command.ts";
 /** The import fails if the source sends nothing for this long while a command waits. */
 const SILENT_MS = 60_000;
 /** The number of keys or members that one command asks for. */
-const PIECE = 500;
+const CHUNK_MEMBERS = 500;
 /** A key that changes its type more often between measuring and reading is not copied. */
 const ATTEMPTS = 5;
 /** The least size of a member in a value of denamo. */
@@ -30,7 +30,7 @@ const MAX_OVERHEAD_BYTES = 256;
 /** About the memory that this process needs for a member, besides its bytes. */
 const OWN_OVERHEAD_BYTES = 128;
 
-/** For each type: the command that counts its bytes or members, reads it whole, and reads a piece of it. */
+/** For each type: the command that counts its bytes or members, reads it whole, and reads a chunk of it. */
 const COMMANDS = {
   string: { count: "strlen", read: ["get"], scan: null },
   hash: { count: "hlen", read: ["hgetall"], scan: "hscan" },
@@ -197,15 +197,15 @@ export class RedisSource implements Disposable {
     // Some providers refuse this command.
     let sizeBytes = await this.#ask<number | null>("memory", "usage", key, "samples", 0)
       .catch(nullIfRefused(/^/));
-    // Even one piece of such a key may be huge. The factor allows for memory that Redis has reserved.
+    // Even one chunk of such a key may be huge. The factor allows for memory that Redis has reserved.
     if (sizeBytes !== null && sizeBytes > 4 * LIMITS.valueBytes + count * MAX_OVERHEAD_BYTES) {
       return TOO_LARGE;
     }
     if (sizeBytes === null || sizeBytes > LIMITS.valueBytes) {
       sizeBytes = 0;
-      for await (const piece of this.#pieces(key, type, count)) {
+      for await (const chunk of this.#chunks(key, type, count)) {
         // A score has 8 bytes in denamo, whatever its digits.
-        piece.forEach(({ length }, at) => sizeBytes! += type === "zset" && at % 2 === 1 ? 8 : length);
+        chunk.forEach(({ length }, at) => sizeBytes! += type === "zset" && at % 2 === 1 ? 8 : length);
         if (sizeBytes > 2 * LIMITS.valueBytes) return TOO_LARGE; // a scan may return members twice
       }
     }
@@ -236,32 +236,32 @@ export class RedisSource implements Disposable {
 
   /** Whether a field of a hash has a time to live. `reply` is that of HGETALL. */
   async #expiresInParts(key: Uint8Array, reply: readonly Uint8Array[]): Promise<boolean> {
-    for (let at = 0; at < reply.length; at += 2 * PIECE) {
-      const fields = pairsOf(reply.slice(at, at + 2 * PIECE)).map(([field]) => field);
+    for (let at = 0; at < reply.length; at += 2 * CHUNK_MEMBERS) {
+      const fields = pairsOf(reply.slice(at, at + 2 * CHUNK_MEMBERS)).map(([field]) => field);
       const ttls = await this.#ask<number[]>("hpttl", key, "fields", fields.length, ...fields);
       if (ttls.some((ttlMs) => ttlMs >= 0)) return true;
     }
     return false;
   }
 
-  async *#pieces(key: Uint8Array, type: CollectionType, count: number): AsyncGenerator<Uint8Array[], void> {
+  async *#chunks(key: Uint8Array, type: CollectionType, count: number): AsyncGenerator<Uint8Array[], void> {
     if (type !== "list") return yield* this.#scan(COMMANDS[type].scan, key);
-    for (let at = 0; at < count; at += PIECE) {
-      yield await this.#ask<Uint8Array[]>("lrange", key, at, at + PIECE - 1);
+    for (let at = 0; at < count; at += CHUNK_MEMBERS) {
+      yield await this.#ask<Uint8Array[]>("lrange", key, at, at + CHUNK_MEMBERS - 1);
     }
   }
 
   async *#scan(command: string, ...key: Uint8Array[]): AsyncGenerator<Uint8Array[], void> {
     let cursor = "0";
     do {
-      const [next, piece] = await this.#ask<[Uint8Array, Uint8Array[]]>(
+      const [next, chunk] = await this.#ask<[Uint8Array, Uint8Array[]]>(
         command,
         ...key,
         cursor,
         "count",
-        PIECE,
+        CHUNK_MEMBERS,
       );
-      yield piece;
+      yield chunk;
       cursor = decodeUtf8(next);
     } while (cursor !== "0");
   }

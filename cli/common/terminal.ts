@@ -90,7 +90,7 @@ export class RealTerminal {
     }
   }
 
-  /** Create a file to be written piece by piece. Throws a {@link CommandError} if it exists or cannot be created. */
+  /** Create a file to be written chunk by chunk. Throws a {@link CommandError} if it exists or cannot be created. */
   createFile(path: string): NewFile {
     if (this.hasFile(path)) throw new CommandError(`${path} exists: remove it first`, EXIT.usage);
     try {

@@ -3,7 +3,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Lines } from "./text_files.ts";
 
-/** A stream that delivers the bytes in pieces of `size`. */
+/** A stream that delivers the bytes in chunks of `size`. */
 function streamOf(bytes: Uint8Array, size: number): ReadableStream<Uint8Array> {
   const count = Math.ceil(bytes.length / size);
   return ReadableStream.from(

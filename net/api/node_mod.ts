@@ -29,8 +29,8 @@ export type { Liveness } from "../../actors/dynamo/gossip/rumour.ts";
 export type { Explanation, ReplicaExplanation } from "../../actors/messages/explain_answer.ts";
 export type {
   BackupBegun,
+  BackupChunk,
   BackupOutcome,
-  BackupPiece,
   BackupProgress,
 } from "../../actors/messages/operator_protocol.ts";
 export type {

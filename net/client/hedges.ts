@@ -16,7 +16,7 @@ const MIN_MS = 15;
 const PERCENT = 5;
 const BURST = 10;
 /** Each slow call raises the estimated 99th percentile of the latency by about this fraction. */
-const STEP = 0.1;
+const GAIN = 0.1;
 
 /** Measures how long calls take, and keeps the budget for reads that are sent to a second node. */
 export class Hedges {
@@ -27,7 +27,7 @@ export class Hedges {
 
   /** Record how long a call took. For a call without an answer, pass the time until the client gave up. */
   observe(elapsedMs: number): void {
-    this.#slowMs *= 1 + STEP * (elapsedMs > this.#slowMs ? 0.99 : -0.01);
+    this.#slowMs *= 1 + GAIN * (elapsedMs > this.#slowMs ? 0.99 : -0.01);
     // The average latency rises faster than it falls, so that the client adapts quickly if all nodes become slow.
     this.usualMs += (elapsedMs - this.usualMs) / (elapsedMs > this.usualMs ? 4 : 8);
     this.#budget = Math.min(BURST, this.#budget + PERCENT / 100);

@@ -1,4 +1,4 @@
-import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
+import { Attempts, CLIENT_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
 import type { ChangeLeases } from "../../actors/messages/change_leases.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
 import { carryMs } from "../../actors/messages/timeouts.ts";
@@ -42,7 +42,7 @@ export class Retries extends Attempts {
 
   /** @param isReplacing whether the write replaces all values of its key, also those that the client has not seen */
   constructor(readonly valueBytes: number, readonly isReplacing = false) {
-    super(0, CLIENT_STEP);
+    super(0, CLIENT_STRIDE);
   }
 
   /**

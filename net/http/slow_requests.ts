@@ -1,4 +1,4 @@
-/** Shows the slow requests (`actors/kv/slow_log.ts`). Those that were traced have the steps that each node took. */
+/** Shows the slow requests (`actors/kv/slow_log.ts`). Those that were traced have the spans of each node. */
 
 import type { SlowEntry, SlowLog } from "../../actors/kv/slow_log.ts";
 import { mayDo } from "../../actors/messages/users.ts";
@@ -20,7 +20,7 @@ const ASK = { timeoutMs: 2_000 };
 
 export class SlowRequests {
   /** The spans of traced requests from all nodes, once they are collected. */
-  readonly #steps = new WeakMap<SlowEntry, readonly Span[]>();
+  readonly #spans = new WeakMap<SlowEntry, readonly Span[]>();
   #wantedUntil = -Infinity;
   /** Whether the node exports traces to a tool such as Jaeger. If so, this class leaves the sampling rate alone. */
   readonly #isExporting: boolean;
@@ -60,7 +60,7 @@ export class SlowRequests {
     const now = clock.now();
     this.#wantedUntil = now + WANTED_MS;
     const entries = this.log?.entries() ?? [];
-    const fresh = entries.filter((one) => one.trace && !this.#steps.has(one) && one.endedAt + LATE_MS <= now);
+    const fresh = entries.filter((one) => one.trace && !this.#spans.has(one) && one.endedAt + LATE_MS <= now);
     if (fresh.length > 0) await this.#collect(fresh);
     return entries.map((entry) => this.#spansOf(entry));
   }
@@ -71,9 +71,9 @@ export class SlowRequests {
     const { number, cause, durationMs, endedAt, trace, names: { command, ...names } } = entry;
     const id = number.toString(16).padStart(16, "0");
     const traceId = trace ? traceIdOf(trace) : id.padStart(32, "0");
-    const steps = trace ? this.#steps.get(entry) ?? tracer.spansOf(traceId) : [];
-    const ids = new Set<string | null>(steps.map((span) => span.id));
-    const first = steps.find(({ parentId }) => !ids.has(parentId));
+    const spans = trace ? this.#spans.get(entry) ?? tracer.spansOf(traceId) : [];
+    const ids = new Set<string | null>(spans.map((span) => span.id));
+    const first = spans.find(({ parentId }) => !ids.has(parentId));
     const whole: Span = {
       traceId,
       id,
@@ -85,7 +85,7 @@ export class SlowRequests {
       attributes: { cause, ...names },
       error: first?.error ?? null,
     };
-    return [whole, ...steps.map((span) => ids.has(span.parentId) ? span : { ...span, parentId: id })];
+    return [whole, ...spans.map((span) => ids.has(span.parentId) ? span : { ...span, parentId: id })];
   }
 
   /** Fetch the trace spans of the given requests from all live members. */
@@ -99,12 +99,12 @@ export class SlowRequests {
         await using client = await Client.connect(address, { environment, discover: false, clusterId });
         return await Promise.all(ids.map((id) => client.admin("trace", { id }, ASK)));
       } catch (error) {
-        if (error instanceof DenamoError) return []; // the result then lacks the steps of this member
+        if (error instanceof DenamoError) return []; // the result then lacks the spans of this member
         throw error;
       }
     }));
     for (const [at, request] of requests.entries()) {
-      this.#steps.set(request, [...tracer.spansOf(ids[at]!), ...theirs.flatMap((lists) => lists[at] ?? [])]);
+      this.#spans.set(request, [...tracer.spansOf(ids[at]!), ...theirs.flatMap((lists) => lists[at] ?? [])]);
     }
   }
 }

@@ -4,7 +4,7 @@
  * A user's request may have large headers and a large body, and many requests may wait on one connection. A stranger
  * gets a few KiB, a few seconds, and one answer. That is enough for a probe, for the metrics, or for a login.
  *
- * The parser of `node:http` would read all that arrives, and make objects for each request and each chunk in it. So
+ * The parser of `node:http` would read all that arrives, and make objects for each request and HTTP chunk in it. So
  * this file stands between the socket and the parser, and stops reading at the limit until the login.
  */
 
@@ -15,8 +15,8 @@ import { RealClock } from "../../storage/env/real/clock.ts";
 
 /** The most that a client may send before its login. It leaves room for a long key, and for a browser's cookies. */
 const STRANGER_BYTES = 16 * 1024;
-/** The parser gets a stranger's bytes in pieces of this size, so that it stops soon after the socket was closed. */
-const PIECE_BYTES = 1024;
+/** The parser gets a stranger's bytes in chunks of this size, so that it stops soon after the socket was closed. */
+const CHUNK_BYTES = 1024;
 /** How often a stranger's limits are checked. */
 const LOOK_MS = 100;
 /** How long a stranger who is still sending a body has to read the answer. */
@@ -82,7 +82,7 @@ export class Stranger {
 
   /** Called when the headers of a request have arrived. Its body has to wait for the login, unless it is tiny. */
   onRequest(): void {
-    this.#leftBytes = Math.min(this.#leftBytes, PIECE_BYTES);
+    this.#leftBytes = Math.min(this.#leftBytes, CHUNK_BYTES);
   }
 
   onLogin(): void {
@@ -96,7 +96,7 @@ export class Stranger {
 
   #onData(bytes: Uint8Array, parse: (bytes: Uint8Array) => void): void {
     if (this.isLoggedIn) return parse(bytes);
-    const count = Math.min(bytes.length, this.#leftBytes, PIECE_BYTES);
+    const count = Math.min(bytes.length, this.#leftBytes, CHUNK_BYTES);
     this.#leftBytes -= count;
     if (count === 0) this.#stopReading();
     else parse(bytes.subarray(0, count));

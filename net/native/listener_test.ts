@@ -160,12 +160,12 @@ Deno.test("FAULTS 11: a node gives the same answers however the bytes of a sessi
     bytesOf(GET, 2, { key, r: 1 }),
     bytesOf(PING, 3, null),
   );
-  const answers = async (pieces: readonly Uint8Array[]) => {
+  const answers = async (chunks: readonly Uint8Array[]) => {
     const { simulation, nodes } = await cluster(1);
     const connection = await dial(simulation, 1);
     const all = readAll(connection);
-    for (const piece of pieces) {
-      await writeAll(connection, piece);
+    for (const chunk of chunks) {
+      await writeAll(connection, chunk);
       await simulation.runFor(0.1);
     }
     await simulation.runFor(100);

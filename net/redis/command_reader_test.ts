@@ -5,17 +5,17 @@ import { assert, assertEquals, assertThrows } from "../../storage/util/testing/a
 import { CommandReader, ProtocolError } from "./command_reader.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
 
-/** Feed a stream in pieces that end at the given positions. Returns the commands, one character for each byte. */
+/** Feed a stream in chunks that end at the given positions. Returns the commands, one character for each byte. */
 function read(bytes: Uint8Array, ends: readonly number[] = [], reader = new CommandReader()): string[][] {
   const commands: string[][] = [];
   let at = 0;
   for (const end of [...[...ends].sort((a, b) => a - b), bytes.length]) {
     while (at < end) {
       const space = reader.space();
-      const piece = bytes.subarray(at, Math.min(end, at + space.length));
-      space.set(piece);
-      reader.fed(piece.length);
-      at += piece.length;
+      const chunk = bytes.subarray(at, Math.min(end, at + space.length));
+      space.set(chunk);
+      reader.fed(chunk.length);
+      at += chunk.length;
       for (let words = reader.next(); words !== null; words = reader.next()) {
         commands.push(words.map(decodeLatin1));
       }
@@ -24,7 +24,7 @@ function read(bytes: Uint8Array, ends: readonly number[] = [], reader = new Comm
   return commands;
 }
 
-/** How many streams of random pieces the reader gets. `RESP_FUZZ_RUNS` sets another number. */
+/** How many streams of random chunks the reader gets. `RESP_FUZZ_RUNS` sets another number. */
 const RUNS = Number(Deno.env.get("RESP_FUZZ_RUNS") ?? 2_000);
 
 const command = fc.array(fc.uint8Array({ maxLength: 200 }), { minLength: 1, maxLength: 5 });
@@ -88,7 +88,7 @@ Deno.test("FAULTS 3: before the login, only small commands are accepted", () => 
 });
 
 Deno.test("whatever arrives, the reader returns commands or throws a ProtocolError, and its memory is bounded", () => {
-  const piece = fc.oneof(
+  const chunk = fc.oneof(
     fc.constantFrom(
       "*",
       "$",
@@ -108,10 +108,10 @@ Deno.test("whatever arrives, the reader returns commands or throws a ProtocolErr
     fc.string({ maxLength: 8 }),
   );
   fc.assert(
-    fc.property(fc.array(piece, { maxLength: 60 }), (pieces) => {
+    fc.property(fc.array(chunk, { maxLength: 60 }), (chunks) => {
       const reader = new CommandReader();
       try {
-        read(encodeUtf8(pieces.join("")), [], reader);
+        read(encodeUtf8(chunks.join("")), [], reader);
       } catch (error) {
         assert(error instanceof ProtocolError, String(error));
       }
@@ -125,12 +125,12 @@ Deno.test("whatever arrives, the reader returns commands or throws a ProtocolErr
 
 Deno.test("arguments of any size stay intact, and afterwards the reader waits with a small buffer", () => {
   const size = fc.oneof(fc.nat(70_000), fc.nat(3_000), fc.constantFrom(4_094, 16_382, 16_384, 16_385));
-  fc.assert(fc.property(fc.array(size), fc.integer({ min: 500, max: 70_000 }), (sizes, pieceBytes) => {
+  fc.assert(fc.property(fc.array(size), fc.integer({ min: 500, max: 70_000 }), (sizes, chunkBytes) => {
     const sent = sizes.map((size, i) => [new Uint8Array(size).fill(i), new Uint8Array(size).fill(100 + i)]);
     const [reader, received] = [new CommandReader(), [] as Uint8Array[][]];
     for (let rest = concatBytes(...sent.map(encodeCommand)); rest.length > 0;) {
       const space = reader.space();
-      const count = Math.min(space.length, pieceBytes, rest.length);
+      const count = Math.min(space.length, chunkBytes, rest.length);
       space.set(rest.subarray(0, count));
       reader.fed(count);
       rest = rest.subarray(count);

@@ -6,7 +6,7 @@
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { matches, maxStepsOf, prefixOf } from "./datatypes/glob.ts";
+import { matches, maxWorkOf, prefixOf } from "./datatypes/glob.ts";
 import { type ListedKey, type ListPosition, MAX_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
@@ -58,7 +58,7 @@ export async function listPage(
   if (pattern !== undefined) {
     await slices.each(listed.keys, (one) => {
       if (matches(pattern, one.key)) wanted.push(one);
-      return maxStepsOf(pattern, one.key);
+      return maxWorkOf(pattern, one.key);
     });
   }
   const keys: ExistingKey[] = wanted.flatMap(({ key, database = 0, agreed }) =>

@@ -7,26 +7,26 @@ import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { SharedBytes, unpinned } from "./shared_bytes.ts";
 
-/** Small pieces go to the socket together, until they have this size. */
+/** Small chunks go to the socket together, until they have this size. */
 const WRITE_BYTES = 16 * 1024;
 
-type Piece = Uint8Array | SharedBytes;
+type Chunk = Uint8Array | SharedBytes;
 
-const bytesOf = (piece: Piece) => piece instanceof SharedBytes ? piece.bytes : piece;
+const bytesOf = (chunk: Chunk) => chunk instanceof SharedBytes ? chunk.bytes : chunk;
 
 export class ReplyOutput extends ReplyWriter {
   /** The part of {@link ReplyOutput.unreadBytes} that is shared with other clients. */
   sharedBytes = 0;
-  /** The pieces that come before the contents of the buffer. */
-  readonly #pieces = new Mailbox<Piece>(Infinity);
-  #piecesBytes = 0;
-  /** The piece that the socket has. */
-  #sending: Piece | null = null;
+  /** The chunks that come before the contents of the buffer. */
+  readonly #chunks = new Mailbox<Chunk>(Infinity);
+  #chunksBytes = 0;
+  /** The chunk that the socket has. */
+  #sending: Chunk | null = null;
   /** The socket sends from one buffer while later replies fill the other. */
   #spare = new Uint8Array(256);
 
   get unreadBytes(): number {
-    return this.#piecesBytes + this.length;
+    return this.#chunksBytes + this.length;
   }
 
   override bytes(bytes: Uint8Array): void {
@@ -42,12 +42,12 @@ export class ReplyOutput extends ReplyWriter {
 
   /** Returns the next bytes for the socket. They count as unread until {@link ReplyOutput.sent} is called. */
   take(): Uint8Array {
-    const first = this.#pieces.peek();
+    const first = this.#chunks.peek();
     if (first !== undefined && bytesOf(first).length >= WRITE_BYTES) {
-      return bytesOf(this.#sending = this.#pieces.take()!);
+      return bytesOf(this.#sending = this.#chunks.take()!);
     }
     const bytes = this.#sending = first === undefined ? this.#swap() : this.#joinSmall();
-    this.#piecesBytes += bytes.length;
+    this.#chunksBytes += bytes.length;
     return bytes;
   }
 
@@ -60,7 +60,7 @@ export class ReplyOutput extends ReplyWriter {
 
   override clear(): void {
     this.sent();
-    while (this.#pieces.length > 0) this.#drop(this.#pieces.take()!);
+    while (this.#chunks.length > 0) this.#drop(this.#chunks.take()!);
     super.clear();
   }
 
@@ -79,35 +79,35 @@ export class ReplyOutput extends ReplyWriter {
 
   #joinSmall(): Uint8Array {
     const parts: Uint8Array[] = [];
-    for (let sizeBytes = 0; sizeBytes < WRITE_BYTES && this.#pieces.length > 0;) {
-      const bytes = bytesOf(this.#pieces.peek()!);
+    for (let sizeBytes = 0; sizeBytes < WRITE_BYTES && this.#chunks.length > 0;) {
+      const bytes = bytesOf(this.#chunks.peek()!);
       if (bytes.length >= WRITE_BYTES) break;
       parts.push(bytes);
       sizeBytes += bytes.length;
-      this.#drop(this.#pieces.take()!);
+      this.#drop(this.#chunks.take()!);
     }
     return parts.length === 1 ? parts[0]! : concatBytes(...parts);
   }
 
-  #append(piece: Piece): void {
+  #append(chunk: Chunk): void {
     this.#cut();
-    this.#pieces.force(piece);
-    this.#piecesBytes += bytesOf(piece).length;
+    this.#chunks.force(chunk);
+    this.#chunksBytes += bytesOf(chunk).length;
   }
 
-  /** Turns the contents of the buffer into a piece. */
+  /** Turns the contents of the buffer into a chunk. */
   #cut(): void {
     if (this.length === 0) return;
-    this.#pieces.force(this.result.slice());
-    this.#piecesBytes += this.length;
+    this.#chunks.force(this.result.slice());
+    this.#chunksBytes += this.length;
     this.next = 0;
   }
 
-  #drop(piece: Piece): void {
-    this.#piecesBytes -= bytesOf(piece).length;
-    if (!(piece instanceof SharedBytes)) return;
-    this.sharedBytes -= piece.bytes.length;
-    piece.release();
+  #drop(chunk: Chunk): void {
+    this.#chunksBytes -= bytesOf(chunk).length;
+    if (!(chunk instanceof SharedBytes)) return;
+    this.sharedBytes -= chunk.bytes.length;
+    chunk.release();
   }
 }
 

@@ -39,8 +39,8 @@ const SWEEP_MS = 250;
 const RECALL_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
-/** How many steps of matching patterns make a slice. They take about 2 ms. */
-const SLICE_STEPS = 250_000;
+/** How many work units of matching patterns make a slice. They take about 2 ms. */
+const SLICE_WORK = 250_000;
 
 export interface RedisPortOptions {
   readonly endpoint: Endpoint;
@@ -176,7 +176,7 @@ export class RedisServer {
         })
           .then(({ after }) => after, () => null),
     });
-    this.slices = new Slices(environment.clock, SLICE_STEPS);
+    this.slices = new Slices(environment.clock, SLICE_WORK);
     this.subscriberWrites = new Slices(environment.clock, SUBSCRIBER_WRITES_PER_TURN);
     this.subscriptions = new Subscriptions(
       this.slices,

@@ -7,8 +7,8 @@ import type { Session } from "./session.ts";
 /** A command with more words may need more than a slice to check its keys. */
 export const MAX_SHORT_WORDS = 4_096;
 
-/** The operating system copies the bytes during a write. So longer output is written in pieces. */
-const PIECE_BYTES = 128 * 1024;
+/** The operating system copies the bytes during a write. So longer output is written in chunks. */
+const CHUNK_BYTES = 128 * 1024;
 
 /** The writes to all subscribers count as this one client, so that a command waits for at most one of them. */
 const SUBSCRIBERS = -1;
@@ -46,7 +46,7 @@ export function scheduleCommand<T>(
 /** Writes a part of the bytes to the client, and returns its length. Large output waits for a time slice. */
 export function scheduleWrite(client: Session, bytes: Uint8Array): Promise<number> {
   if (!isLarge(bytes.length)) return client.connection.write(bytes);
-  return inSlice(client, () => client.connection.write(bytes.subarray(0, PIECE_BYTES)));
+  return inSlice(client, () => client.connection.write(bytes.subarray(0, CHUNK_BYTES)));
 }
 
 /** Runs a task that writes published messages. Further messages gather while it waits, and share the write. */

@@ -82,7 +82,7 @@ const SUBCOMMANDS: Commands = {
   },
   kill: keyless(
     2,
-    "Answers `NOTBUSY`, because the limit on steps ends every script.",
+    "Answers `NOTBUSY`, because the limit on work ends every script.",
     () => new ReplyError("NOTBUSY No scripts in execution right now."),
   ),
   help: keyless(

@@ -75,7 +75,7 @@ Deno.test("a script that touches a second key or exceeds a limit changes nothing
     const afterWrite = (code: string) =>
       send(client, "EVAL", `redis.call('incr', KEYS[1]) ${code}`, "1", "n");
     assertMatch(await afterWrite("pcall(redis.pcall, 'set', 'other', 1)") as string, /only one key.*KEYS/);
-    assertMatch(await afterWrite("while true do pcall(error) end") as string, /^-ERR .*too many steps/);
+    assertMatch(await afterWrite("while true do pcall(error) end") as string, /^-ERR .*too much work/);
     assertMatch(await afterWrite("redis.call('publish', 'c', 'm')") as string, /not 'publish'; nothing/);
     assertMatch(await send(client, "EVAL", "redis.call('set', 'n', 1)", "0") as string, /passed in KEYS/);
     assertMatch(await send(client, "EVAL_RO", INCREMENT, "1", "n") as string, /not allowed from read-only/);

@@ -6,7 +6,7 @@
  * subscribes anew does not get the message twice.
  */
 
-import { costOf, matches, maxStepsOf } from "./datatypes/glob.ts";
+import { costOf, matches, maxWorkOf } from "./datatypes/glob.ts";
 import { bulk, EncodedReply, Push, ReplyError, ReplyWriter } from "./datatypes/reply.ts";
 import type {
   Publication,
@@ -44,7 +44,7 @@ interface Subscriber extends Record<SubscriptionKind, Set<Topic>> {
   sizeBytes: number;
 }
 
-/** A job yields the steps of each piece of work before it does that work. */
+/** A job yields the work units of each action before it takes that action. */
 type Job = Generator<number, void>;
 
 /** The memory of a subscription, and that of a topic without its name. */
@@ -52,13 +52,13 @@ const SUBSCRIPTION_BYTES = 128, TOPIC_BYTES = 512;
 /** A connection gets cheap subscriptions of this size beyond the node's limits, because Sentinel clients need some. */
 const GRANTED_BYTES = 8 * 1024;
 /** How many bytes a query of PUBSUB CHANNELS may compare at one node. That takes less than a second. */
-const MAX_QUERY_STEPS = 100_000_000;
-/** Looking at a topic takes as long as this many steps of a match. */
-const TOPIC_STEPS = 100;
-/** The steps of queueing a short message for one subscriber, and those of disconnecting a subscriber. */
-const PUSH_STEPS = 25, DROP_STEPS = 25_000;
-/** A longer message costs more steps, so that the writes to the sockets keep up with the publishers. */
-const BYTES_PER_STEP = 2, MAX_PUSH_STEPS = 8_192;
+const MAX_QUERY_WORK = 100_000_000;
+/** Looking at a topic takes as long as this many work units of a match. */
+const TOPIC_WORK = 100;
+/** The work units of queueing a short message for one subscriber, and those of disconnecting a subscriber. */
+const PUSH_WORK = 25, DROP_WORK = 25_000;
+/** A longer message costs more work, so that the writes to the sockets keep up with the publishers. */
+const BYTES_PER_WORK_UNIT = 2, MAX_PUSH_WORK = 8_192;
 const LINE_END = bulk("\r\n");
 const NO_PAYLOAD = new EncodedReply(new Uint8Array(0));
 const MESSAGE = bulk("message"), PATTERN_MESSAGE = bulk("pmessage"), SHARD_MESSAGE = bulk("smessage");
@@ -225,21 +225,21 @@ export class Subscriptions {
 
   #deliver(message: Publication): number | Promise<number> {
     let count = 0;
-    return this.slices.each(this.#delivery(message, () => count++), (steps) => steps)?.then(() => count) ??
+    return this.slices.each(this.#delivery(message, () => count++), (work) => work)?.then(() => count) ??
       count;
   }
 
   *#delivery({ channel, payload, isSharded }: Publication, onPushed: () => void): Job {
     const lastSerial = this.#serial;
-    const pushSteps = Math.min(
-      MAX_PUSH_STEPS,
-      PUSH_STEPS + (channel.length + payload.length) / BYTES_PER_STEP,
+    const pushWork = Math.min(
+      MAX_PUSH_WORK,
+      PUSH_WORK + (channel.length + payload.length) / BYTES_PER_WORK_UNIT,
     );
     // All topics and both versions of the protocol share the payload.
     let body: SharedBytes | undefined;
     for (const [topic, isPattern] of this.#candidates(channel, isSharded)) {
       if (topic.serial > lastSerial) break;
-      yield TOPIC_STEPS + (isPattern ? maxStepsOf(topic.name, channel) : 0);
+      yield TOPIC_WORK + (isPattern ? maxWorkOf(topic.name, channel) : 0);
       if (isPattern && !matches(topic.name, channel)) continue;
       if (body === undefined) yield* this.#dropSlowest();
       const names = isPattern
@@ -248,7 +248,7 @@ export class Subscriptions {
       const encoded: (readonly [head: SharedBytes, body: SharedBytes] | undefined)[] = [];
       for (const [subscriber, serial] of topic.subscribers) {
         if (serial > lastSerial) break;
-        yield pushSteps;
+        yield pushWork;
         const { client } = subscriber;
         if (client === null || !topic.subscribers.has(subscriber)) continue;
         const { user, protocol, unreadBytes } = client;
@@ -256,7 +256,7 @@ export class Subscriptions {
         body ??= new SharedBytes(this.pool, concatBytes(lengthLine(payload), payload, LINE_END));
         const parts = encoded[protocol] ??= [new SharedBytes(this.pool, encodeHead(names, protocol)), body];
         if (unreadBytes + parts[0].bytes.length + body.bytes.length > LIMITS.subscriberOutputBytes) {
-          yield DROP_STEPS;
+          yield DROP_WORK;
           this.#dropSlow(client);
         } else {
           client.pushShared(parts);
@@ -278,18 +278,18 @@ export class Subscriptions {
     const topics = this.#topics[kind];
     const named = names && new Set(names.flatMap((name) => topics.get(decodeLatin1(name)) ?? []));
     const found: { name: Uint8Array; count: number }[] = [];
-    let allSteps = 0, sizeBytes = 0;
+    let allWork = 0, sizeBytes = 0;
     const isTooMuch = () =>
-      allSteps > MAX_QUERY_STEPS || sizeBytes > LIMITS.valueBytes || found.length > LIMITS.reportedChannels;
+      allWork > MAX_QUERY_WORK || sizeBytes > LIMITS.valueBytes || found.length > LIMITS.reportedChannels;
     await this.slices.each(named ?? topics.values().take(topics.size), ({ name, subscribers }) => {
-      if (isTooMuch() || !mayDo({ role: "read", prefixes }, "read", name)) return TOPIC_STEPS;
-      const steps = pattern === null ? 0 : maxStepsOf(pattern, name);
-      allSteps += steps;
+      if (isTooMuch() || !mayDo({ role: "read", prefixes }, "read", name)) return TOPIC_WORK;
+      const work = pattern === null ? 0 : maxWorkOf(pattern, name);
+      allWork += work;
       if (pattern === null || matches(pattern, name)) {
         found.push({ name, count: subscribers.size });
         sizeBytes += name.length;
       }
-      return TOPIC_STEPS + steps;
+      return TOPIC_WORK + work;
     });
     return { found: isTooMuch() ? null : found };
   }
@@ -306,7 +306,7 @@ export class Subscriptions {
   /** Disconnects the subscribers with the most unread bytes, until there is room for messages again. */
   *#dropSlowest(): Job {
     while (this.pool.isFull) {
-      yield DROP_STEPS;
+      yield DROP_WORK;
       if (!this.pool.isFull || this.#receivers.size === 0) return;
       this.#dropSlow(this.#receivers.keys().reduce((a, b) => a.unreadBytes > b.unreadBytes ? a : b));
     }
@@ -324,9 +324,9 @@ export class Subscriptions {
   }
 }
 
-/** Returns the steps of checking, adding or removing a topic. */
+/** Returns the work units of checking, adding or removing a topic. */
 export function stepsOf(name: Uint8Array): number {
-  return 2 * TOPIC_STEPS + name.length;
+  return 2 * TOPIC_WORK + name.length;
 }
 
 /** Returns the memory of a topic with one subscription. The name is kept as bytes and as text. */

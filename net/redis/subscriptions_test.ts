@@ -25,12 +25,12 @@ class Stuck extends ReplyOutput {
   }
 }
 
-function setUp(sliceSteps = Infinity) {
+function setUp(sliceWork = Infinity) {
   const timers: (() => void)[] = [];
   const after = (_: number, task: () => void) => (timers.push(task), { cancel() {} });
   const memory = new MemoryBudget(fake().clock);
   const subscriptions = new Subscriptions(
-    new Slices({ after }, sliceSteps),
+    new Slices({ after }, sliceWork),
     new MessagePool(memory),
     () => true,
     () => {},

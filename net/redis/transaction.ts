@@ -23,9 +23,9 @@ import { scheduleCommand } from "./scheduling.ts";
 import { distinct, RequestFailed, takeMemory, type WatchedVersion } from "./store.ts";
 import {
   type DatabaseKey,
+  fragmentKeysOf,
   joinReplies,
   type KeyStep,
-  pieceKeysOf,
   planTransaction,
   split,
   type TransactionPart,
@@ -149,7 +149,7 @@ export class Transaction {
     const abort = (reason: string) => new ReplyError(`EXECABORT Transaction discarded because ${reason}`);
     if (watched.refusal !== null) throw abort(watched.refusal);
     const { key, database } = watched;
-    const [step = { key, database, pieces: [] }, ...others] = parts[0]!.rounds.flat();
+    const [step = { key, database, fragments: [] }, ...others] = parts[0]!.rounds.flat();
     if (parts.length > 1 || others.length > 0 || step.database !== database || !equalBytes(step.key, key)) {
       throw abort("after WATCH, its commands may use only the watched key");
     }
@@ -174,8 +174,8 @@ function namesOf(calls: readonly CommandCall[]): string {
 
 /** One run of a transaction's plan. */
 class Execution {
-  /** The commands that run in steps: the words of each piece, and its reply once it has run. */
-  readonly #pieces = new Map<CommandCall, { readonly words: Arguments; reply?: EncodedReply }[]>();
+  /** The commands that run in steps: the words of each fragment, and its reply once it has run. */
+  readonly #fragments = new Map<CommandCall, { readonly words: Arguments; reply?: EncodedReply }[]>();
   /** The replies to the other commands. */
   readonly #replies = new Map<CommandCall, RedisReply>();
   /** The commands that the cluster has failed to run. */
@@ -196,7 +196,7 @@ class Execution {
       for (const steps of rounds) await gather(steps, (step) => this.#runStep(step));
       if (this.#hasWatchedChanged) return NULL_ARRAY;
       for (const call of calls) {
-        if (this.#pieces.has(call) || this.#replies.has(call)) continue;
+        if (this.#fragments.has(call) || this.#replies.has(call)) continue;
         await this.#attempt([call], () => this.#runSingly(call));
         const hold = this.client.holdOf(call.keys[0]);
         await this.#attempt([], () => takeMemory(hold, replyBytesOf(this.#replies.get(call))));
@@ -210,28 +210,28 @@ class Execution {
     return this.#failure !== null;
   }
 
-  /** Finds the pieces of a command, or the error for which none of them may run. */
+  /** Finds the fragments of a command, or the error for which none of them may run. */
   async #prepare(call: CommandCall): Promise<void> {
     const { command, words, parameters } = call;
     // An EVALSHA of a step may need the script that SCRIPT LOAD brings.
     if (word(words[0]) === "script") return await this.#runSingly(call);
-    if (!pieceKeysOf(call)?.length) return;
+    if (!fragmentKeysOf(call)?.length) return;
     const data = await replyOf(() => {
       if (word(words[0]) === "mset") checkPairs("mset", parameters);
       return command.toData?.(this.client, words) ?? words;
     });
     if (data instanceof ReplyError) this.#replies.set(call, data);
-    else this.#pieces.set(call, split(data).map((words) => ({ words })));
+    else this.#fragments.set(call, split(data).map((words) => ({ words })));
   }
 
-  async #runStep({ key, database, pieces: planned }: KeyStep): Promise<void> {
+  async #runStep({ key, database, fragments: planned }: KeyStep): Promise<void> {
     const { client, watched } = this;
-    const pieces = planned.flatMap(([call, index]) => this.#pieces.get(call)?.[index] ?? []);
+    const fragments = planned.flatMap(([call, index]) => this.#fragments.get(call)?.[index] ?? []);
     await this.#attempt(planned.map(([call]) => call), async () => {
       const options = { database, ...(watched && { watched }) };
-      const replies = await runOnKey(client, key, pieces.map(({ words }) => words), options);
+      const replies = await runOnKey(client, key, fragments.map(({ words }) => words), options);
       this.#hasWatchedChanged = replies === null;
-      replies?.forEach((reply, index) => pieces[index]!.reply = reply);
+      replies?.forEach((reply, index) => fragments[index]!.reply = reply);
     });
   }
 
@@ -257,9 +257,9 @@ class Execution {
 
   #replyTo(call: CommandCall): RedisReply {
     if (this.#replies.has(call)) return this.#replies.get(call)!;
-    const pieces = this.#pieces.get(call);
-    const replies = pieces?.flatMap(({ reply }) => reply ?? []) ?? [];
-    if (replies.length === pieces?.length) return joinReplies(call, replies);
+    const fragments = this.#fragments.get(call);
+    const replies = fragments?.flatMap(({ reply }) => reply ?? []) ?? [];
+    if (replies.length === fragments?.length) return joinReplies(call, replies);
     const failure = this.#failure;
     if (failure === null || !this.#failed.has(call)) {
       const extent = replies.length > 0 ? "run for only some of its keys" : "not run";

@@ -28,8 +28,8 @@ export interface DatabaseKey {
 
 /** All commands of a part that use one key. */
 export interface KeyStep extends DatabaseKey {
-  /** Each piece is a command, and the index of this key among the command's pieces ({@link split}). */
-  readonly pieces: (readonly [call: CommandCall, index: number])[];
+  /** Each fragment is a command, and the index of this key among the command's fragments ({@link split}). */
+  readonly fragments: (readonly [call: CommandCall, index: number])[];
 }
 
 export interface TransactionPart {
@@ -55,18 +55,20 @@ const JOINS: Readonly<Record<string, (replies: readonly EncodedReply[]) => Redis
 export function split(words: Arguments): readonly Arguments[] {
   const name = word(words[0]);
   if (!Object.hasOwn(JOINS, name)) return [words];
-  const [pieces, width] = [[] as Arguments[], name === "mset" ? 2 : 1];
-  for (let at = 1; at < words.length; at += width) pieces.push([words[0]!, ...words.slice(at, at + width)]);
-  return pieces;
+  const [fragments, width] = [[] as Arguments[], name === "mset" ? 2 : 1];
+  for (let at = 1; at < words.length; at += width) {
+    fragments.push([words[0]!, ...words.slice(at, at + width)]);
+  }
+  return fragments;
 }
 
-/** Makes the reply to a command from the replies to its pieces. */
+/** Makes the reply to a command from the replies to its fragments. */
 export function joinReplies({ words }: CommandCall, replies: readonly EncodedReply[]): RedisReply {
   return replies.length === 1 ? replies[0]! : JOINS[word(words[0])]!(replies);
 }
 
-/** Returns the key of each piece of a command; null if the command divides its transaction. */
-export function pieceKeysOf(call: CommandCall): Arguments | null {
+/** Returns the key of each fragment of a command; null if the command divides its transaction. */
+export function fragmentKeysOf(call: CommandCall): Arguments | null {
   const name = word(call.words[0]);
   // Commands such as DBSIZE name no key, but use all.
   if (Object.hasOwn(KEYSPACE, name)) return null;
@@ -86,12 +88,12 @@ export function planTransaction(all: readonly CommandCall[], database: number): 
   };
   for (const call of all) {
     calls.push(call);
-    const keys = pieceKeysOf(call);
+    const keys = fragmentKeysOf(call);
     if (keys === null) endPart();
     keys?.forEach((key, index) => {
       const id = `${database} ${decodeLatin1(key)}`;
-      const step = steps.get(id) ?? { key, database, pieces: [] };
-      step.pieces.push([call, index]);
+      const step = steps.get(id) ?? { key, database, fragments: [] };
+      step.fragments.push([call, index]);
       // The map keeps the steps in the order of their last commands.
       steps.delete(id);
       steps.set(id, step);
@@ -107,7 +109,7 @@ function groupInRounds(steps: Iterable<KeyStep>): KeyStep[][] {
   const rounds: KeyStep[][] = [];
   let shared = new Set<CommandCall>();
   for (const step of steps) {
-    const calls = step.pieces.map(([call]) => call);
+    const calls = step.fragments.map(([call]) => call);
     const own = new Set(calls.filter(({ words }) => word(words[0]) === "mset")).add(calls.at(-1)!);
     shared = shared.intersection(own);
     if (shared.size === 0) {

@@ -183,8 +183,8 @@ export class Entries {
     const length = head.length - count + added.length;
     if (first === last && length > 0 && length < 2 * CHUNK) head.splice(from, count, ...added);
     else {
-      const pieces = cut(head.slice(0, from).concat(added, this.#decodeChunk(last).slice(to)));
-      chunks.splice(first, last - first + 1, ...pieces);
+      const replacements = cut(head.slice(0, from).concat(added, this.#decodeChunk(last).slice(to)));
+      chunks.splice(first, last - first + 1, ...replacements);
       if (chunks.length === 0) chunks.push([]);
     }
     this.#length += added.length - count;
@@ -328,7 +328,7 @@ export function encodeEntries(entries: readonly Uint8Array[]): Uint8Array {
 }
 
 function cut(entries: readonly Slot[]): Slot[][] {
-  const pieces: Slot[][] = [];
-  for (let at = 0; at < entries.length; at += CHUNK) pieces.push(entries.slice(at, at + CHUNK));
-  return pieces;
+  const chunks: Slot[][] = [];
+  for (let at = 0; at < entries.length; at += CHUNK) chunks.push(entries.slice(at, at + CHUNK));
+  return chunks;
 }

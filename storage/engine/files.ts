@@ -9,11 +9,11 @@ import { EngineError, type EngineErrorCode, isTransient } from "./engine.ts";
 
 const DAMAGED_SUFFIX = ".damaged";
 
-/** Write all `pieces` in order, from `position` on, and continue after short writes. Returns the end position. */
-export function writeAll(file: DiskFile, pieces: readonly Uint8Array[], position: number): number {
-  for (const piece of pieces) {
-    for (let done = 0; done < piece.length;) {
-      const count = file.write(done === 0 ? piece : piece.subarray(done), position);
+/** Write all `chunks` in order, from `position` on, and continue after short writes. Returns the end position. */
+export function writeAll(file: DiskFile, chunks: readonly Uint8Array[], position: number): number {
+  for (const chunk of chunks) {
+    for (let done = 0; done < chunk.length;) {
+      const count = file.write(done === 0 ? chunk : chunk.subarray(done), position);
       if (count === 0) throw new DiskError("no-space", file.path, "the disk is full");
       done += count;
       position += count;

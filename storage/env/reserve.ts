@@ -29,7 +29,7 @@ import { listDirectory, sizeOf } from "./tree_disk.ts";
 import { diskWith, fileWith } from "./wrapped_disk.ts";
 import { backoffMs } from "../util/backoff.ts";
 
-/** The file that reserves space is written in pieces of this size, with a pause between them for other writes. */
+/** The file that reserves space is written in chunks of this size, with a pause between them for other writes. */
 const SLICE = new Uint8Array(1 << 20);
 const SLICE_MS = 20;
 const BLOCK_BYTES = 4096;
@@ -242,7 +242,7 @@ export class Reserve {
     else this.#timer = this.#after(backoffMs(RETRY_BACKOFF, this.#failures++));
   }
 
-  /** Write the next piece of a new reserve file. When the file is complete, it gets its final name. */
+  /** Write the next chunk of a new reserve file. When the file is complete, it gets its final name. */
   #make(): void {
     const temporary = `${this.#path}.tmp`;
     const wanted = Math.min(this.wantedBytes, this.#madeBytes + SLICE.length);

@@ -54,7 +54,7 @@ function write(disk: Disk, path: string, sizeBytes: number): number {
   return done;
 }
 
-Deno.test("reserve: disk space is reserved in steps, and a restarted node keeps the existing reserve instead of adding another", async () => {
+Deno.test("reserve: disk space is reserved in chunks, and a restarted node keeps the existing reserve instead of adding another", async () => {
   const { simulation, environment, disk } = machine();
   const reserve = new Reserve(environment, "data", 3 * MIB);
   assertEquals(reserve.keptBytes, 0);

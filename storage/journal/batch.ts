@@ -9,11 +9,11 @@ import { putBytes } from "../util/bytes.ts";
 import { crc32c } from "../util/crc32c.ts";
 import { ALIGNMENT_BYTES, putRecordHeader, RECORD_HEADER_BYTES, recordBytes } from "./format.ts";
 
-/** The usual maximum size of a buffer (slab) into which small pieces of records are copied before they are written. */
+/** The usual maximum size of a buffer (slab) into which small parts of records are copied before they are written. */
 const SLAB_BYTES = 256 * 1024;
 /** Initial size of the buffer for records. It is small because most journals write little, and it grows as needed. */
 const FIRST_SLAB_BYTES = 4 * 1024;
-/** Payload pieces of at least this size are not copied. They are written to disk directly from the caller's array. */
+/** Payload parts of at least this size are not copied. They are written to disk directly from the caller's array. */
 export const BY_REFERENCE_BYTES = 32 * 1024;
 
 /** Encodes records and keeps them, in order, until they are written to the file. */
@@ -23,8 +23,8 @@ export class RecordBuffer extends ByteWriter {
   /** The offset in the segment at which the next record will begin. */
   end: number;
   readonly #seed: number;
-  #pieces: Uint8Array[] = [];
-  /** The index in the current buffer of the first byte that is not yet in `#pieces`, the list of arrays to write. */
+  #chunks: Uint8Array[] = [];
+  /** The index in the current buffer of the first byte that is not yet in `#chunks`, the list of arrays to write. */
   #from = 0;
 
   /** Creates a buffer for records from the segment offset `start` on. `seed` is the segment's checksum seed. */
@@ -56,7 +56,7 @@ export class RecordBuffer extends ByteWriter {
         payloadCrc = crc32c(part, crc32c(bytes, payloadCrc, from, at));
         this.next = from = at;
         this.#seal();
-        this.#pieces.push(part);
+        this.#chunks.push(part);
       }
     }
     payloadCrc = crc32c(bytes, payloadCrc, from, at);
@@ -67,14 +67,14 @@ export class RecordBuffer extends ByteWriter {
     this.end += sizeBytes;
   }
 
-  pieces(): readonly Uint8Array[] {
+  chunks(): readonly Uint8Array[] {
     this.#seal();
-    return this.#pieces;
+    return this.#chunks;
   }
 
   /** Call this after the records were written. Returns the internal buffer for reuse, unless it is too large. */
   release(): Uint8Array<ArrayBuffer> | undefined {
-    this.#pieces = [];
+    this.#chunks = [];
     return this.target.length > SLAB_BYTES ? undefined : this.target;
   }
 
@@ -87,7 +87,7 @@ export class RecordBuffer extends ByteWriter {
   }
 
   #seal(): void {
-    if (this.next > this.#from) this.#pieces.push(this.target.subarray(this.#from, this.next));
+    if (this.next > this.#from) this.#chunks.push(this.target.subarray(this.#from, this.next));
     this.#from = this.next;
   }
 }

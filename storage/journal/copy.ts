@@ -114,7 +114,7 @@ export async function copyRecords(
 ): Promise<{ readonly scan: Scan; readonly sizeBytes: number }> {
   let buffer = new RecordBuffer(to.seed, SEGMENT_HEADER_BYTES);
   const flush = () => {
-    const end = writeAll(to.file, buffer.pieces(), buffer.start);
+    const end = writeAll(to.file, buffer.chunks(), buffer.start);
     buffer = new RecordBuffer(to.seed, end, buffer.release());
   };
   const append = (type: number, payload: Uint8Array) => {

@@ -130,7 +130,7 @@ Deno.test("FAULTS 40: copying a damaged journal fails and leaves no copy", async
   await world.settle(journal.close());
 });
 
-Deno.test("copy of a journal: a large segment is written in pieces, so that it is never in memory as a whole", async () => {
+Deno.test("copy of a journal: a large segment is written in chunks, so that it is never in memory as a whole", async () => {
   const world = simulatedWorld(1);
   const journal = await world.settle(openJournal({ ...world.place(), sync: "always" }, () => true));
   for (const n of upTo(1_000)) journal.append(1, [new Uint8Array(8_000).fill(n)]);

@@ -314,7 +314,7 @@ export class Writer {
   /** Write the buffer to the file. If this fails, cut off the written part. Returns the new end of the file. */
   #writeWhole(buffer: RecordBuffer): number {
     try {
-      return writeAll(this.#file, buffer.pieces(), this.#writtenEnd);
+      return writeAll(this.#file, buffer.chunks(), this.#writtenEnd);
     } catch (error) {
       this.#file.truncate(this.#writtenEnd);
       throw error;

@@ -93,7 +93,7 @@ export class KeyIndex {
     return this.#partitions[partition]?.table.count ?? 0;
   }
 
-  /** Sort a partition's keys in steps, so that other work can run. Do not change the partition until this is done. */
+  /** Sort a partition's keys in chunks, so that other work can run. Do not change the partition until this is done. */
   *ordering(partition: number): Generator<void, void, void> {
     const found = this.#partitions[partition];
     if (found) yield* found.order.sorting();

@@ -5,7 +5,7 @@
  * in memory. Here four bytes of each key are read once. Together with the entry number they form a 64-bit number, and
  * V8 sorts such plain numbers ten times as fast. Only keys that are equal in these four bytes are then compared by
  * their next four bytes (Bentley and Sedgewick, "Fast Algorithms for Sorting and Searching Strings", SODA 1997). Very
- * many entries are first put into buckets by the same four bytes, so that the work can be done in steps.
+ * many entries are first put into buckets by the same four bytes, so that the work can be done in chunks.
  *
  * @module
  */
@@ -14,18 +14,23 @@ import type { Arena } from "./arena.ts";
 
 /** If there are at most this many entries, they are sorted with a comparator. */
 const COMPARISON_SORT_MAX = 24;
-/** Number of entries that are sorted or read in one step. A step takes half a millisecond. */
-const STEP = 8192;
+/** Number of entries that are sorted or read in one chunk. A chunk takes half a millisecond. */
+const CHUNK_KEYS = 8192;
 /** Keys are compared by this many bytes at a time. */
 const WORD_BYTES = 4;
 const BUCKETS = 256;
 
 /**
- * Sort entry numbers by key, in place. Yields after every `step` entries, so that other work can run. The keys must be
+ * Sort entry numbers by key, in place. Yields after every `chunkKeys` entries, to let other work run. The keys must be
  * distinct, and must share a common prefix of `depth` bytes.
  */
-export function* sorting(arena: Arena, entries: Int32Array, step = STEP, depth = 0): Generator<void, void> {
-  if (entries.length <= step) return sortBehind(arena, entries, depth);
+export function* sorting(
+  arena: Arena,
+  entries: Int32Array,
+  chunkKeys = CHUNK_KEYS,
+  depth = 0,
+): Generator<void, void> {
+  if (entries.length <= chunkKeys) return sortBehind(arena, entries, depth);
   const words = new Uint32Array(entries.length);
   let least = 2 ** 32 - 1;
   let greatest = 0;
@@ -33,18 +38,18 @@ export function* sorting(arena: Arena, entries: Int32Array, step = STEP, depth =
     const word = words[i] = arena.keyWord(entries[i]!, depth);
     if (word < least) least = word;
     if (word > greatest) greatest = word;
-    if (i % step === step - 1) yield;
+    if (i % chunkKeys === chunkKeys - 1) yield;
   }
   if (least === greatest) {
     const ended = endedFirst(arena, entries, depth + WORD_BYTES);
-    return yield* sorting(arena, entries.subarray(ended), step, depth + WORD_BYTES);
+    return yield* sorting(arena, entries.subarray(ended), chunkKeys, depth + WORD_BYTES);
   }
   const width = Math.floor((greatest - least) / BUCKETS) + 1;
   const starts = scatter(entries, words, (word) => Math.floor((word - least) / width));
   for (let bucket = 0; bucket < BUCKETS; bucket++) {
     yield;
     const part = entries.subarray(starts[bucket]!, starts[bucket + 1]!);
-    if (part.length > step) yield* sorting(arena, part, step, depth);
+    if (part.length > chunkKeys) yield* sorting(arena, part, chunkKeys, depth);
     else sortBehind(arena, part, depth, words.subarray(starts[bucket]!, starts[bucket + 1]!));
   }
 }

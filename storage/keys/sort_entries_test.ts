@@ -10,12 +10,12 @@ const keys = fc.tuple(fc.constantFrom("", "k", "user:"), fc.uniqueArray(end, { m
 
 function likeItsTwin(arenaOf: () => Arena): void {
   fc.assert(
-    fc.property(keys, fc.constantFrom(30, 1000), (keys, step) => {
+    fc.property(keys, fc.constantFrom(30, 1000), (keys, chunkKeys) => {
       const arena = arenaOf();
       const bytes = keys.map((key) => new TextEncoder().encode(key));
       const entries = Int32Array.from(bytes.map((key) => arena.add(0, key, new Uint8Array(0))));
       const twin = [...entries].sort((a, b) => arena.compare(a, b));
-      for (const _ of sorting(arena, entries, step));
+      for (const _ of sorting(arena, entries, chunkKeys));
       assertEquals([...entries], twin);
     }),
     { numRuns: 200, endOnFailure: true },

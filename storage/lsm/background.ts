@@ -1,5 +1,5 @@
 /**
- * Flushes memtables and compacts tables in the background, in short steps so that other work can run in between.
+ * Flushes memtables and compacts tables in the background, in time slices so that other work can run in between.
  *
  * There is at most one flush and one compaction at a time. A compaction waits while a flush runs, because writes wait
  * for flushes. Failed work is tried again later. But if a write or a sync of the disk failed, the store is poisoned: it
@@ -231,8 +231,8 @@ export class Background {
     this.#pacer.owedBytes = 0; // the fullness already shows what earlier jobs have left undone
     return this.#run(this.#compacting, async () => {
       const tree = this.#tree;
-      for (const step of splitJob(tree.version, job, this.#roomBytes())) {
-        await tree.commit(await compact(tree, step, () => this.#endCompactionSlice()));
+      for (const part of splitJob(tree.version, job, this.#roomBytes())) {
+        await tree.commit(await compact(tree, part, () => this.#endCompactionSlice()));
       }
       if (job.level > 0) this.#lastKeys[job.level] = job.tables.at(-1)!.last;
     });

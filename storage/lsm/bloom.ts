@@ -22,7 +22,7 @@ export function filterHash(partition: number, keyHash: number): number {
 }
 
 /** Returns the distance between the filter bits that a key sets. It is the key's `hash` with its bits rotated. */
-function stepOf(hash: number): number {
+function strideOf(hash: number): number {
   return (hash >>> 17 | hash << 15) >>> 0;
 }
 
@@ -37,12 +37,12 @@ export function emptyFilter(keyCount: number): Uint8Array {
 export function buildFilter(hashes: readonly number[], filter = emptyFilter(hashes.length)): Uint8Array {
   const bits = filter.length * 8 >>> 0;
   for (const hash of hashes) {
-    const step = stepOf(hash);
+    const stride = strideOf(hash);
     let at = hash >>> 0;
     for (let probe = 0; probe < PROBES; probe++) {
       const bit = at % bits;
       filter[bit >>> 3]! |= 1 << (bit & 7);
-      at = (at + step) >>> 0;
+      at = (at + stride) >>> 0;
     }
   }
   return filter;
@@ -51,12 +51,12 @@ export function buildFilter(hashes: readonly number[], filter = emptyFilter(hash
 /** Whether the Bloom filter may contain the key with this hash. There are false positives, but no false negatives. */
 export function mayHold(filter: Uint8Array, hash: number): boolean {
   const bits = filter.length * 8 >>> 0;
-  const step = stepOf(hash);
+  const stride = strideOf(hash);
   let at = hash >>> 0;
   for (let probe = 0; probe < PROBES; probe++) {
     const bit = at % bits;
     if ((filter[bit >>> 3]! & 1 << (bit & 7)) === 0) return false;
-    at = (at + step) >>> 0;
+    at = (at + stride) >>> 0;
   }
   return true;
 }

@@ -1,6 +1,6 @@
 /**
  * Flushing writes frozen memtables to a table of level 0. Compaction merges tables of one level with the tables that
- * they overlap in the next level. The work is done in short steps, and other work can run in between.
+ * they overlap in the next level. The work is done in time slices, and other work can run in between.
  *
  * A flush has three steps, and their order matters. First the new table becomes durable. Then an edit of the manifest
  * names the table. Finally, the segments of the log with the same changes are removed. If a crash interrupts this, the

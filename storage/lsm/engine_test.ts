@@ -961,7 +961,7 @@ Deno.test("lsm: if no more edits can be written to the manifest, writes are refu
   assertThrows(() => engine.write([{ partition: 0, key: key(0), record: record(0) }]), EngineError);
 });
 
-/** So many keys that they are sorted in several steps before they are flushed. */
+/** So many keys that they are sorted in several chunks before they are flushed. */
 const MANY = Array.from({ length: 9_000 }, (_, n) => ({ partition: 0, key: key(n), record: record(n) }));
 
 Deno.test("lsm: if the log cannot be written while a large memtable is sorted, the store can still be read", async () => {
@@ -1040,7 +1040,7 @@ Deno.test("lsm: tables are compressed from the level `compressFrom` on", async (
   assert(2 * await sizeWith(1) < await sizeWith(2));
 });
 
-Deno.test("lsm: a large table that is written in pieces has all its records, and verify() lets other work run while it checks the table", async () => {
+Deno.test("lsm: a large table that is written in chunks has all its records, and verify() lets other work run while it checks the table", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, {
     memtableBytes: 1 << 24,

@@ -20,8 +20,8 @@ const IS_REMOVED = 1;
 const NOTHING = new Uint8Array(0);
 /** Memory that an entry takes in addition to its key and record. */
 const ENTRY_BYTES = 48;
-/** Small partitions share one step of sorting, until they have this many keys together. */
-const SORT_STEP_KEYS = 2_048;
+/** Small partitions share one time slice for sorting, until they have this many keys together. */
+const SORT_CHUNK_KEYS = 2_048;
 
 /** Maps the keys of all partitions to their records. Removed keys stay in the memtable, and are marked as removed. */
 export class Memtable {
@@ -100,13 +100,13 @@ export class Memtable {
     return new MemtableCursor(this.age, this.#index, partitions, after, reverse);
   }
 
-  /** Sort all keys in steps, before the whole memtable is read. Do not write to the memtable meanwhile. */
+  /** Sort all keys in chunks, before the whole memtable is read. Do not write to the memtable meanwhile. */
   *sorting(): Generator<void, void, void> {
     let sortedKeys = 0;
     for (const partition of this.partitions()) {
       yield* this.#index.ordering(partition);
       sortedKeys += this.#index.count(partition);
-      if (sortedKeys < SORT_STEP_KEYS) continue;
+      if (sortedKeys < SORT_CHUNK_KEYS) continue;
       sortedKeys = 0;
       yield;
     }

@@ -42,8 +42,8 @@ class Store {
     const added = [];
     const keysOfTable = job.into === 0 ? Infinity : 10;
     for (let i = 0; i < keys.length; i += keysOfTable) {
-      const piece = keys.slice(i, i + keysOfTable);
-      added.push({ level: job.into, table: tableOf(++this.#number, age, piece[0]!, piece.at(-1)!) });
+      const chunk = keys.slice(i, i + keysOfTable);
+      added.push({ level: job.into, table: tableOf(++this.#number, age, chunk[0]!, chunk.at(-1)!) });
     }
     this.edit({ removed, added });
   }

@@ -65,9 +65,9 @@ export class Purge {
     const needed = [this.table, ...this.#newer.flat(), ...this.#older.flat()];
     const table = new Table(tree.tables, this.table);
     const { index, dataEnd } = table;
-    const stepBytes = dataEnd / samples;
+    const strideBytes = dataEnd / samples;
     const phase = tree.options.random.next();
-    const samplesBefore = (offset: number) => Math.ceil(offset / stepBytes - phase);
+    const samplesBefore = (offset: number) => Math.ceil(offset / strideBytes - phase);
     let [now, afterFlush, readBytes] = [0, 0, 0];
     for (let block = 0; block < index.count; block++) {
       const [offset, sizeBytes] = [index.offset(block), index.sizeBytes(block)];

@@ -126,11 +126,11 @@ function* readBlocks(
     if (!onHole || !isDamage(error)) throw error;
     onHole({ from, to, offset, error });
   };
-  const step = reverse ? -1 : 1;
+  const direction = reverse ? -1 : 1;
   const start = reverse
     ? tables.findLastIndex(({ first }) => compareKeys(first, first.length, from, fromBytes) < 0)
     : firstReaching(tables, from, fromBytes);
-  for (let i = start; i >= 0 && i < tables.length; i += step) {
+  for (let i = start; i >= 0 && i < tables.length; i += direction) {
     const meta = tables[i]!;
     const table = open(meta);
     let index: BlockIndex;
@@ -144,7 +144,7 @@ function* readBlocks(
     const readBlock = createBlockReader(table, aheadBytes, reverse);
     const findStop = reverse ? findEarlierLarge : findNextHead;
     const first = i === start ? index.find(from, fromBytes) : reverse ? index.count - 1 : 0;
-    for (let block = first; block >= 0 && block < index.count; block += step) {
+    for (let block = first; block >= 0 && block < index.count; block += direction) {
       const offset = index.offset(block);
       let content: Uint8Array;
       try {

@@ -25,8 +25,8 @@ const WRITE_BYTES = 256 * 1024;
 const WORTHWHILE = 1 / 8;
 /** A record gets a copy of its head if it is this many times as long as a block, and as a head. */
 const LARGE_TIMES = 4;
-/** One step adds this many keys to the filter. */
-const FILTER_STEP_KEYS = 16_384;
+/** The filter gets its keys in chunks of this size. */
+const FILTER_CHUNK_KEYS = 16_384;
 
 export interface TableOptions {
   readonly number: number;
@@ -94,11 +94,11 @@ export class TableWriter {
     contents.sizeBytes += keyBytes - PARTITION_BYTES + length;
   }
 
-  /** Builds most of the filter in steps, so that `finish` is short. Add no entry afterwards. */
+  /** Builds most of the filter in chunks, so that `finish` is short. Add no entry afterwards. */
   *filtering(): Generator<void, void, void> {
     this.#filter = emptyFilter(this.#hashes.length);
-    while (this.#hashes.length > FILTER_STEP_KEYS) {
-      buildFilter(this.#hashes.splice(-FILTER_STEP_KEYS), this.#filter);
+    while (this.#hashes.length > FILTER_CHUNK_KEYS) {
+      buildFilter(this.#hashes.splice(-FILTER_CHUNK_KEYS), this.#filter);
       yield;
     }
   }

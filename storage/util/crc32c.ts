@@ -37,8 +37,8 @@ function buildTable(): Int32Array {
 }
 
 /**
- * The CRC-32C of `bytes` as an unsigned 32-bit number. To compute the checksum of a message piece by piece, pass the
- * checksum of the earlier pieces as `seed`. `start` and `end` select a part of `bytes`, which is cheaper than creating
+ * The CRC-32C of `bytes` as an unsigned 32-bit number. To compute the checksum of a message chunk by chunk, pass the
+ * checksum of the earlier chunks as `seed`. `start` and `end` select a part of `bytes`, which is cheaper than creating
  * a view.
  */
 export function crc32c(bytes: Uint8Array, seed = 0, start = 0, end: number = bytes.length): number {

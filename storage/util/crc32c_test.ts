@@ -35,7 +35,7 @@ Deno.test("crc32c: the checksums equal those in RFC 3720 B.4, and those of RLDB,
 
 const bytes = fc.uint8Array({ maxLength: 200 });
 
-Deno.test("crc32c: the checksum equals that of a bitwise calculation, in one piece or in two", () => {
+Deno.test("crc32c: the checksum equals that of a bitwise calculation, in one chunk or in two", () => {
   fc.assert(fc.property(bytes, bytes, (head, tail) => {
     const whole = Uint8Array.of(...head, ...tail);
     assertEquals(crc32c(whole), bitwise(whole));
@@ -52,7 +52,7 @@ Deno.test("crc32c: a single flipped bit always changes the checksum", () => {
   }));
 });
 
-Deno.test("crc32c: a long message has the checksum of its short pieces, at any offset and with any seed", () => {
+Deno.test("crc32c: a long message has the checksum of its short chunks, at any offset and with any seed", () => {
   let state = 1;
   const noise = Uint8Array.from({ length: 70_000 }, () => (state = Math.imul(state, 1_664_525) + 1) >>> 24);
   assertEquals(crc32c(noise), bitwise(noise));
@@ -65,7 +65,7 @@ Deno.test("crc32c: a long message has the checksum of its short pieces, at any o
     assertEquals(crc32c(noise, seed, start, end), expected);
     assertEquals(crc32c(noise.subarray(start, end), seed), expected);
   };
-  // Folding begins at the first size. At the others, the message needs one more piece.
+  // Folding begins at the first size. At the others, the message needs one more chunk.
   for (const edge of [6_144, 3_344 + 16_384, 3_344 + 32_768]) {
     for (let length = edge - 17; length <= edge + 33; length++) check(length, 3, length);
   }

@@ -20,14 +20,14 @@ const BLOCK_BYTES = 16;
 const DISTANCES = [65, 155, 170, 195, 209];
 /** The size of a folded message. */
 const FOLDED_BYTES = 209 * BLOCK_BYTES;
-/** The message is copied to the module's memory in pieces that fit into the processor's first cache. */
-const PIECE_BYTES = 16 * 1024;
+/** The message is copied to the module's memory in chunks that fit into the processor's first cache. */
+const CHUNK_BYTES = 16 * 1024;
 
 /** Adds to each block from `from + shift` to `to + shift` the five blocks at {@link DISTANCES} before its position. */
 type AddEarlier = (from: number, to: number, shift: number) => void;
 
 interface Machine {
-  /** Holds the last 209 removed blocks, and then the next piece. */
+  /** Holds the last 209 removed blocks, and then the next chunk. */
   readonly memory: Uint8Array;
   readonly addEarlier: AddEarlier;
 }
@@ -52,8 +52,8 @@ export function foldMessage(
   const { memory, addEarlier } = machine;
   const lastAt = end - FOLDED_BYTES;
   memory.fill(0, 0, FOLDED_BYTES);
-  for (let at = start; at < lastAt; at += PIECE_BYTES) {
-    const sizeBytes = Math.min(PIECE_BYTES, lastAt - at);
+  for (let at = start; at < lastAt; at += CHUNK_BYTES) {
+    const sizeBytes = Math.min(CHUNK_BYTES, lastAt - at);
     memory.set(bytes.subarray(at, at + sizeBytes), FOLDED_BYTES);
     if (at === start) { for (let i = 0; i < 4; i++) memory[FOLDED_BYTES + i]! ^= register >>> 8 * i; }
     addEarlier(FOLDED_BYTES, FOLDED_BYTES + sizeBytes, 0);

@@ -66,7 +66,7 @@ export const LIMITS = {
   /** Size in UTF-8 of a file path that an operator sends to a node. Linux has the same limit (PATH_MAX). */
   pathBytes: 4 * KIB,
   /** One request downloads this much of a backup. */
-  backupPieceBytes: 1 * MIB,
+  backupChunkBytes: 1 * MIB,
   /** Maximum number of members of a ring. An encoded ring must fit in one network frame. */
   members: 1024,
   /** Maximum number of partitions of a ring (Q). Each partition needs at least one slot. */

@@ -5,12 +5,12 @@ import { Slab } from "./slab.ts";
 Deno.test("slab: take() returns zeroed arrays of the requested size that share no bytes", () => {
   fc.assert(fc.property(fc.array(fc.nat({ max: 40 })), (sizes) => {
     const slab = new Slab(64, 32);
-    const pieces = sizes.map((size, index) => {
-      const piece = slab.take(size);
-      assert(piece.every((byte) => byte === 0));
-      return piece.fill(index + 1);
+    const chunks = sizes.map((size, index) => {
+      const chunk = slab.take(size);
+      assert(chunk.every((byte) => byte === 0));
+      return chunk.fill(index + 1);
     });
-    assertEquals(pieces.map((piece) => piece.length), sizes);
-    pieces.forEach((piece, index) => assert(piece.every((byte) => byte === ((index + 1) & 255))));
+    assertEquals(chunks.map((chunk) => chunk.length), sizes);
+    chunks.forEach((chunk, index) => assert(chunk.every((byte) => byte === ((index + 1) & 255))));
   }));
 });

@@ -132,12 +132,12 @@ Deno.test("FAULTS 40: damage found by a read is reported at the next start, even
   await world.settle(again.close());
 });
 
-/** Flip every `step`-th bit of all files, one at a time. Each flip is noticed, and no read returns a wrong record. */
-async function everyFlippedBit(plant: Planted, step: number): Promise<void> {
+/** Flip every `stride`-th bit of all files, one at a time. Each flip is noticed, and no read returns a wrong record. */
+async function everyFlippedBit(plant: Planted, stride: number): Promise<void> {
   const whole = await smallStore();
   const files = [...whole.disk.snapshot()].filter(([, bytes]) => bytes && bytes.length > 0);
   for (const [path, bytes] of files) {
-    for (let bit = step % 7; bit < 8 * bytes!.length; bit += step) {
+    for (let bit = stride % 7; bit < 8 * bytes!.length; bit += stride) {
       const world = simulatedWorld(1);
       replaceFiles(world, Object.fromEntries(whole.disk.snapshot()) as Record<string, Uint8Array>);
       world.disk.restore(new Map([...whole.disk.snapshot(), [path, flipped(bytes!, bit)]]));

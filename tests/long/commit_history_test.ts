@@ -113,18 +113,18 @@ class Cluster {
     this.check();
   }
 
-  follow(self: string, step: ReturnType<Proposal["giveUp"]> | undefined): void {
-    if (step === undefined || step.kind === "wait") return;
+  follow(self: string, action: ReturnType<Proposal["giveUp"]> | undefined): void {
+    if (action === undefined || action.kind === "wait") return;
     const node = this.nodes.get(self)!;
     const { ring } = node.acceptor;
-    if (step.kind === "accept") return this.send(self, ring, { kind: "accept", request: step.request });
-    this.outcomes.push(step.outcome.kind);
+    if (action.kind === "accept") return this.send(self, ring, { kind: "accept", request: action.request });
+    this.outcomes.push(action.outcome.kind);
     node.proposal = null;
-    if (step.learn === null) return;
-    this.claimChosen(step.learn);
-    node.acceptor = learnRing(node.acceptor, step.learn);
-    this.send(self, step.learn, { kind: "learn", ring: step.learn });
-    this.send(self, ring, { kind: "learn", ring: step.learn });
+    if (action.learn === null) return;
+    this.claimChosen(action.learn);
+    node.acceptor = learnRing(node.acceptor, action.learn);
+    this.send(self, action.learn, { kind: "learn", ring: action.learn });
+    this.send(self, ring, { kind: "learn", ring: action.learn });
   }
 
   #onVote(self: string, { ballot, ring }: AcceptRequest): void {

@@ -21,11 +21,11 @@ const WORKLOAD: readonly StoryOperation[] = Array.from({ length: 90 }, (_, i): S
   return operations;
 }).flat();
 
-/** Crash at every `step`-th change of the disk. No acknowledged record may be lost, and no removed one may return. */
-async function crashes(subject: EngineSubject, step: number): Promise<void> {
+/** Crash at every `stride`-th change of the disk. No acknowledged record may be lost, and no removed one may return. */
+async function crashes(subject: EngineSubject, stride: number): Promise<void> {
   const calm = simulatedWorld(0);
   await play(subject, calm, WORKLOAD);
-  for (let at = 1; at <= calm.changes(); at += step) {
+  for (let at = 1; at <= calm.changes(); at += stride) {
     await play(subject, simulatedWorld(at), [
       { kind: "power", change: at },
       ...WORKLOAD,

@@ -1,6 +1,6 @@
 /** Five nodes, of which three own the partition: their repairs, expirers, refills, moves, collections and faults. */
 
-import type { Steps } from "../../actors/dynamo/atomic/leader.ts";
+import type { Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import { expiresAt } from "../../actors/dynamo/object/conflicts.ts";
 import { isDeleted } from "../../actors/dynamo/object/history.ts";
 import { AtomicNode, type ModelPeers } from "./atomic_node.ts";
@@ -57,7 +57,7 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  *#repair(node: AtomicNode): Steps<void> {
+  *#repair(node: AtomicNode): Procedure<void> {
     const { world, world: { random, weather } } = this;
     for (;;) {
       yield* world.sleep(weather.repairs);
@@ -74,7 +74,7 @@ export class AtomicCluster implements ModelPeers {
   }
 
   /** Lets a leader read a key when the copy of a node has expired, as `actors/repair/expirer.ts` does. */
-  *#expire(node: AtomicNode): Steps<void> {
+  *#expire(node: AtomicNode): Procedure<void> {
     const { world, world: { random, weather } } = this;
     while (weather.ttls > 0 || weather.calls.includes("expire")) {
       yield* world.sleep(weather.repairs);
@@ -88,7 +88,7 @@ export class AtomicCluster implements ModelPeers {
   }
 
   /** Learns of new rings, and refills an incomplete copy from all other holders. */
-  *#follow(node: AtomicNode): Steps<void> {
+  *#follow(node: AtomicNode): Procedure<void> {
     const { world } = this;
     const { id, store } = node;
     for (;;) {
@@ -105,7 +105,7 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  *#refill({ id, ring, store }: AtomicNode): Steps<void> {
+  *#refill({ id, ring, store }: AtomicNode): Procedure<void> {
     const { world } = this;
     const holders = ring.phase === "settling" ? holdersOf(ring) : ring.owners;
     const sources = holders.filter((one) => one !== id).map((one) => this.nodes[one]!);
@@ -126,7 +126,7 @@ export class AtomicCluster implements ModelPeers {
     if (this.#wiped?.id === id) this.#wiped = null;
   }
 
-  *#move(): Steps<void> {
+  *#move(): Procedure<void> {
     const { world, nodes, ring: { owners: old } } = this;
     const added = world.random.pick(nodes.filter(({ id }) => !old.includes(id)));
     const next = old.with(world.random.integer(old.length), added.id);
@@ -140,7 +140,7 @@ export class AtomicCluster implements ModelPeers {
   }
 
   /** Removes a tombstone that all owners hold, but only at some of them. */
-  *#collect(): Steps<void> {
+  *#collect(): Procedure<void> {
     const { world, world: { random } } = this;
     for (;;) {
       yield* world.sleep(40);
@@ -165,7 +165,7 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  *#nemesis(): Steps<void> {
+  *#nemesis(): Procedure<void> {
     const { world, world: { random } } = this;
     for (;;) {
       yield* world.sleep(4 * world.weather.calm);

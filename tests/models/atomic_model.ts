@@ -8,13 +8,13 @@
  */
 
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
-import type { AtomicOutcome, StepResult, Steps } from "../../actors/dynamo/atomic/leader.ts";
+import type { AtomicOutcome, PhaseResult, Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import { isFinal, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { seenByReader, type Shown, shownValues, winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts";
 import { NOTHING, type SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { clientKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
+import { Attempts, CLIENT_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
 import { encodeCalls } from "../../actors/messages/executor.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -82,7 +82,7 @@ class ModelClient {
     this.world = cluster.world;
   }
 
-  *run(): Steps<void> {
+  *run(): Procedure<void> {
     const { world, world: { random, weather }, calls } = this;
     while (calls.length < MAX_CALLS) {
       yield* world.sleep(weather.think);
@@ -112,7 +112,7 @@ class ModelClient {
     }
   }
 
-  #make(call: AtomicCall): Steps<StepResult<object>> {
+  #make(call: AtomicCall): Procedure<PhaseResult<object>> {
     const { kind, key, value: { text, expiresAt } } = call;
     const value = encodeUtf8(text);
     const expiry = expiresAt < Infinity ? { expiresMs: msOf(expiresAt) } : {};
@@ -153,7 +153,7 @@ class ModelClient {
   }
 
   /** Runs a Redis command on the key of the call. */
-  #command(call: AtomicCall, name: string, ...parameters: string[]): Steps<StepResult<object>> {
+  #command(call: AtomicCall, name: string, ...parameters: string[]): Procedure<PhaseResult<object>> {
     const calls = encodeCalls([[
       encodeUtf8(name),
       clientKeyOf(KEYS[call.key]!),
@@ -172,7 +172,11 @@ class ModelClient {
   }
 
   /** Runs a task at a node, and waits for its result until the tick `until`. */
-  #askNode<T>(node: AtomicNode, until: number, task: () => Steps<StepResult<T>>): Steps<StepResult<T>> {
+  #askNode<T>(
+    node: AtomicNode,
+    until: number,
+    task: () => Procedure<PhaseResult<T>>,
+  ): Procedure<PhaseResult<T>> {
     const { world } = this;
     const { start } = node;
     return waitFor((resume) => {
@@ -188,7 +192,7 @@ class ModelClient {
   #askLeader(
     { key, beganAt }: AtomicCall,
     changes: readonly AtomicChange[],
-  ): Steps<readonly AtomicOutcome[]> {
+  ): Procedure<readonly AtomicOutcome[]> {
     const { world, cluster } = this;
     const { leader } = cluster.leaderFor(cluster.anyOwner());
     const deadline = beganAt + TICKS.deadline;
@@ -214,7 +218,7 @@ class ModelClient {
   }
 
   /** Reads a majority. A linearizable read goes on to a leader if the value is not final, as in `Kv`. */
-  *#read(call: AtomicCall): Steps<StepResult<object>> {
+  *#read(call: AtomicCall): Procedure<PhaseResult<object>> {
     const { key, kind } = call;
     const node = this.cluster.anyOwner();
     const found = yield* this.#askNode(node, call.beganAt + TICKS.deadline, function* () {
@@ -238,8 +242,8 @@ class ModelClient {
   }
 
   /** Makes a change. A read goes directly before it in the same batch, and tells the checker what the change found. */
-  *#change(call: AtomicCall, change: AtomicChange): Steps<StepResult<object>> {
-    const [read, outcome] = yield* this.#askLeader(call, [{ kind: "read" }, change]) as Steps<
+  *#change(call: AtomicCall, change: AtomicChange): Procedure<PhaseResult<object>> {
+    const [read, outcome] = yield* this.#askLeader(call, [{ kind: "read" }, change]) as Procedure<
       readonly [AtomicOutcome, AtomicOutcome]
     >;
     if (!outcome.ok) return outcome;
@@ -262,7 +266,7 @@ class ModelClient {
   *#write(
     call: AtomicCall,
     content: { value: Uint8Array | null; expiresMs?: number },
-  ): Steps<StepResult<object>> {
+  ): Procedure<PhaseResult<object>> {
     const { world, cluster } = this;
     const { kind, key, beganAt } = call;
     const deadline = beganAt + TICKS.deadline;
@@ -274,7 +278,7 @@ class ModelClient {
       requestId: cluster.newRequestId(),
       ...seen && { context: seen.vector, own: seen.own },
     };
-    const attempts = new Attempts(0, CLIENT_STEP);
+    const attempts = new Attempts(0, CLIENT_STRIDE);
     for (let left = RESENT.attempts; left > 0; left--) {
       const until = world.now + RESENT.lease;
       const createBy = seen ? deadline : until; // only a write that reads its context needs a lease

@@ -9,9 +9,9 @@ import {
   LATE,
   type LeaderHost,
   Leadership,
+  type PhaseResult,
+  type Procedure,
   type Replicable,
-  type StepResult,
-  type Steps,
   type WaitingChange,
 } from "../../actors/dynamo/atomic/leader.ts";
 import {
@@ -105,7 +105,7 @@ export class AtomicNode {
   }
 
   /** Reads a majority: for a leader with this term, for a linearizable read (null), or for a plain read. */
-  *read(key: number, term: Term | null | "plain"): Steps<StepResult<MajorityReading>> {
+  *read(key: number, term: Term | null | "plain"): Procedure<PhaseResult<MajorityReading>> {
     const isMoving = this.ring.others.length > 0;
     const asked = yield* this.ask({
       key,
@@ -128,7 +128,7 @@ export class AtomicNode {
   }
 
   /** Sends an object to all owners: for a leader with this term, or for a plain write (null). */
-  write(key: number, sent: Replicable, term: Term | null): Steps<StepResult<object>> {
+  write(key: number, sent: Replicable, term: Term | null): Procedure<PhaseResult<object>> {
     return this.ask({
       key,
       lists: [this.ring.owners, this.ring.others],
@@ -143,7 +143,7 @@ export class AtomicNode {
     key: number,
     write: Omit<ModelWrite, "context"> & Partial<ModelWrite>,
     createBy: number,
-  ): Steps<StepResult<object>> {
+  ): Procedure<PhaseResult<object>> {
     let { context, afterMs } = write;
     if (context === undefined) {
       const found = yield* this.read(key, "plain");
@@ -164,7 +164,7 @@ export class AtomicNode {
   }
 
   /** Sends a request to the replicas. Returns the answers that count, as soon as each list has a majority. */
-  ask(request: ReplicaRequest): Steps<StepResult<{ answers: readonly ReplicaAnswer[] }>> {
+  ask(request: ReplicaRequest): Procedure<PhaseResult<{ answers: readonly ReplicaAnswer[] }>> {
     const { world, world: { random, weather }, start, ring: { epoch } } = this;
     const { lists, sent, needsSelf, counts } = request;
     const answers: ReplicaAnswer[] = [];
@@ -240,21 +240,21 @@ export class ModelLeader {
     else this.node.world.spawn(this.start, this.#run(key, [...changes]));
   }
 
-  *#run(key: number, queue: WaitingChange[]): Steps<void> {
+  *#run(key: number, queue: WaitingChange[]): Procedure<void> {
     this.#queues.set(key, queue);
     while (queue.length > 0) yield* this.decide(new ModelHost(this.node, key), queue);
     this.#queues.delete(key);
   }
 
   /** Takes all waiting changes as one batch. */
-  decide(host: ModelHost, queue: WaitingChange[]): Steps<void> {
+  decide(host: ModelHost, queue: WaitingChange[]): Procedure<void> {
     const batch = queue.splice(0);
     host.deadline = Math.max(...batch.map(({ createBy }) => createBy));
     return decideBatch(host, this.leadership, batch);
   }
 }
 
-/** Carries out the steps of one batch. Its monotonic clock counts ticks. */
+/** Carries out the phases of one batch. Its monotonic clock counts ticks. */
 export class ModelHost implements LeaderHost {
   readonly key: Uint8Array;
   readonly clusterId = CLUSTER_ID;
@@ -279,7 +279,7 @@ export class ModelHost implements LeaderHost {
     return this.now() < this.deadline ? this.node.store.claim(least) : DECLINED;
   }
 
-  read(term: Term): Steps<StepResult<MajorityReading>> {
+  read(term: Term): Procedure<PhaseResult<MajorityReading>> {
     return this.node.read(this.index, term);
   }
 
@@ -295,12 +295,12 @@ export class ModelHost implements LeaderHost {
     return this.node.write(what === "key" ? this.index : TERM_KEY, sent, term);
   }
 
-  pause(attempt: number): Steps<void> {
+  pause(attempt: number): Procedure<void> {
     return this.node.world.sleep(5 * attempt);
   }
 
   /** Other messages may reach the store before the leader's message. */
-  *#reachStore(): Steps<void> {
+  *#reachStore(): Procedure<void> {
     if (this.node.world.random.chance(0.3)) yield* this.node.world.sleep(3);
   }
 }

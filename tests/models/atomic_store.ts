@@ -2,7 +2,7 @@
 
 import type { CreatedChange } from "../../actors/dynamo/atomic/batch.ts";
 import { type ChangeDraft, createChange } from "../../actors/dynamo/atomic/draft.ts";
-import type { Replicable, Setback, StepResult } from "../../actors/dynamo/atomic/leader.ts";
+import type { PhaseResult, Replicable, Setback } from "../../actors/dynamo/atomic/leader.ts";
 import { comesLate, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, termOf } from "../../actors/dynamo/atomic/term.ts";
 import { decodeObject, encodeObject } from "../../actors/dynamo/object/codec.ts";
@@ -162,7 +162,7 @@ export class ModelStore {
     else this.world.after(0, this.start, answer);
   }
 
-  claim(least: Term): StepResult<Replicable & { term: Term }> {
+  claim(least: Term): PhaseResult<Replicable & { term: Term }> {
     if (!this.#mayLead()) return DECLINED;
     if (!this.ownsTerm() || this.term < least) {
       const created = createTerm(this.memory[TERM_KEY]!, least, this.#dots.next(), this.#wallMs());
@@ -172,7 +172,7 @@ export class ModelStore {
     return { ok: true, term: this.term, object: this.memory[TERM_KEY]!, gcRound: this.world.announced };
   }
 
-  createChange(key: number, draft: ChangeDraft): StepResult<Replicable & CreatedChange> {
+  createChange(key: number, draft: ChangeDraft): PhaseResult<Replicable & CreatedChange> {
     if (!this.#mayLead()) return DECLINED;
     const { term } = this;
     if (term !== draft.term || !this.ownsTerm()) return { ...DECLINED, otherTerm: term };
@@ -181,7 +181,7 @@ export class ModelStore {
     return this.#store(key, createChange(this.memory[key]!, draft, this.#dots.next(), this.#wallMs()));
   }
 
-  createVersion(key: number, write: ModelWrite): StepResult<Replicable> {
+  createVersion(key: number, write: ModelWrite): PhaseResult<Replicable> {
     const added = {
       dot: this.#dots.next(),
       wallMs: this.#wallMs(),
@@ -194,7 +194,7 @@ export class ModelStore {
     return !this.isIncomplete && this.node.ring.owners.includes(this.node.id);
   }
 
-  #store(key: number, created: VersionOutcome, isPlain = false): StepResult<Replicable & CreatedChange> {
+  #store(key: number, created: VersionOutcome, isPlain = false): PhaseResult<Replicable & CreatedChange> {
     if (!created.ok) {
       if (created.code === "too-many-siblings") return DECLINED;
       if (created.code === "superseded" && isPlain) return { ...DECLINED, definite: false };

@@ -3,7 +3,7 @@
  * of atomic changes need hundreds of steps, and deadlines that really pass.
  */
 
-import type { Steps } from "../../actors/dynamo/atomic/leader.ts";
+import type { Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { ModelWeather } from "./atomic_weather.ts";
 
@@ -26,7 +26,7 @@ export interface ModelStart {
 type Wait<T> = (resume: (result: T) => void) => void;
 
 /** Suspends a task until `begin` calls its argument. Only the first call counts. */
-export function* waitFor<T = void>(begin: Wait<T>): Steps<T> {
+export function* waitFor<T = void>(begin: Wait<T>): Procedure<T> {
   return (yield begin) as T;
 }
 
@@ -67,7 +67,7 @@ export class TimedWorld {
     else run();
   }
 
-  spawn(start: ModelStart, task: Steps<void>): void {
+  spawn(start: ModelStart, task: Procedure<void>): void {
     const step = (result?: unknown) => {
       const next = task.next(result);
       if (next.done) return;
@@ -82,7 +82,7 @@ export class TimedWorld {
   }
 
   /** Suspends a task for a random time below `most` ticks. */
-  sleep(most: number): Steps<void> {
+  sleep(most: number): Procedure<void> {
     return waitFor((resume) => this.after(this.random.integer(most), FOREVER, resume));
   }
 

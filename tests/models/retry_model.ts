@@ -6,7 +6,7 @@
  * gets the first attempt of this coordinator. An owner that coordinates a write forwards it to itself.
  */
 
-import { Attempts, CLIENT_STEP, NODE_STEP } from "../../actors/dynamo/quorum/attempts.ts";
+import { Attempts, CLIENT_STRIDE, NODE_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
 import type { VersionVector } from "../../actors/dynamo/object/version_vector.ts";
 import { BACKGROUND_SPEEDS, ModelCluster } from "./cluster.ts";
 import type { Product } from "./product.ts";
@@ -84,14 +84,14 @@ function* client(cluster: ModelCluster, calls: RetryCall[], name: string): Model
     context = found.vector;
   }
   const request = { call, name, attempt: 0, createBy: Infinity, context };
-  const answer = yield* send(cluster, request, CLIENT_STEP, CLIENT_LEASE_MS, coordinator);
+  const answer = yield* send(cluster, request, CLIENT_STRIDE, CLIENT_LEASE_MS, coordinator);
   call.endedAt = world.step;
   if (answer === "ok" || answer === "sloppy") call.outcome = answer;
 }
 
 /** Reads once if the write needs that, and then forwards every attempt with the same context (`put_request.ts`). */
 function* coordinator(cluster: ModelCluster, request: Request): ModelProcess<Answer> {
-  if (!isBlind(request.call)) return yield* send(cluster, request, NODE_STEP, NODE_LEASE_MS, replica);
+  if (!isBlind(request.call)) return yield* send(cluster, request, NODE_STRIDE, NODE_LEASE_MS, replica);
   const isShort = (yield () => ["asks a majority", "skips a silent replica"]) !== "asks a majority";
   const found = isShort
     ? cluster.held[yield* choose("reads", () => cluster.present())]
@@ -99,7 +99,7 @@ function* coordinator(cluster: ModelCluster, request: Request): ModelProcess<Ans
   const answer = yield* send(
     cluster,
     { ...request, context: found.vector },
-    NODE_STEP,
+    NODE_STRIDE,
     NODE_LEASE_MS,
     replica,
   );
@@ -124,12 +124,12 @@ function* replica(
 function* send(
   cluster: ModelCluster,
   request: Request,
-  step: number,
+  stride: number,
   leaseMs: number,
   receiver: (cluster: ModelCluster, request: Request) => ModelProcess<Answer>,
 ): ModelProcess<Answer> {
   const { world, product } = cluster;
-  const attempts = new Attempts(request.attempt, step);
+  const attempts = new Attempts(request.attempt, stride);
   const answers: (Answer | undefined)[] = [];
   const needsLease = isBlind(request.call);
   for (;;) {

@@ -66,11 +66,11 @@ async function openPort() {
 const GOOD: Sent = { method: "GET", target: "/good", body: new Uint8Array(1), chunks: [] };
 
 /**
- * Send bytes in pieces, and return the answers. Ends when the port closes the connection.
+ * Send bytes in fragments, and return the answers. Ends when the port closes the connection.
  *
  * @param count also end after this many answers. If it is null, end when the port has answered everything: it then
  * answers another client that came later
- * @param cuts the places between the pieces
+ * @param cuts the places between the fragments
  */
 async function exchange(
   port: number,
@@ -160,8 +160,8 @@ Deno.test("HTTP: a request with an unknown Expect header is answered like any ot
   assertEquals((await exchange(http.port, request, 1)).map(({ status }) => status), [200]);
 });
 
-/** Pieces that confuse parsers. */
-const PIECES = [
+/** Fragments that confuse parsers. */
+const FRAGMENTS = [
   "\r\n",
   "\n",
   "\r",
@@ -189,7 +189,7 @@ const PIECES = [
 const anyDamage = fc.record({
   at: fc.nat(),
   removed: fc.integer({ min: 0, max: 8 }),
-  added: fc.oneof(fc.constantFrom(...PIECES).map(encodeUtf8), fc.uint8Array({ maxLength: 4 })),
+  added: fc.oneof(fc.constantFrom(...FRAGMENTS).map(encodeUtf8), fc.uint8Array({ maxLength: 4 })),
 });
 
 Deno.test("HTTP: damaged requests get complete answers, and the next client is served", async () => {

@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 /** The ports are below the fixed ones of `task_test.ts`, and below those of outgoing connections. */
 const FIRST = 10_000;
 /** The ports just above a port stay unused, because `denamo cluster` counts upwards from its port. */
-const STEP = 5;
+const STRIDE = 5;
 /** How many different ports the counter gives. */
 const PORT_COUNT = 2_000;
 
@@ -28,7 +28,7 @@ export function freePorts(count: number): number[] {
   for (let left = PORT_COUNT; ports.length < count; left--) {
     if (left === 0) throw new Error(`fewer than ${count} ports are free`);
     cursor[0] = (cursor[0]! + 1) % PORT_COUNT;
-    const port = FIRST + STEP * cursor[0];
+    const port = FIRST + STRIDE * cursor[0];
     if (isFree(port)) ports.push(port);
   }
   counter.seekSync(0, Deno.SeekMode.Start);

@@ -258,11 +258,11 @@ async function exchange(
   using connection = await Deno.connect({ hostname: "127.0.0.1", port });
   for (let sent = 0; sent < bytes.length;) sent += await connection.write(bytes.subarray(sent));
   const answer: number[] = [];
-  const piece = new Uint8Array(4096);
+  const chunk = new Uint8Array(4096);
   while (answer.length < enough) {
-    const count = await connection.read(piece).catch(() => null); // a reset ends the answer too
+    const count = await connection.read(chunk).catch(() => null); // a reset ends the answer too
     if (count === null) break;
-    answer.push(...piece.subarray(0, count));
+    answer.push(...chunk.subarray(0, count));
   }
   return Uint8Array.from(answer);
 }

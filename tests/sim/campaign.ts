@@ -62,7 +62,7 @@ export interface ShrinkFailureOptions {
   /** The file for the smallest plan. */
   readonly file: string;
   /** Receives the progress: the share of the time limit that has passed, and a text. */
-  readonly onStep?: (share: number, text: string) => void;
+  readonly onProgress?: (share: number, text: string) => void;
   /** The time limit in real milliseconds. */
   readonly limitMs: number;
 }
@@ -79,7 +79,7 @@ const CHANCES = 3;
 export async function shrinkFailure(
   plan: Plan,
   verdict: HistoryVerdict,
-  { pool, file, onStep, limitMs }: ShrinkFailureOptions,
+  { pool, file, onProgress, limitMs }: ShrinkFailureOptions,
 ): Promise<string> {
   const again = await pool.run(plan);
   if (again.traceHash !== verdict.traceHash) {
@@ -95,7 +95,7 @@ export async function shrinkFailure(
     chances: CHANCES,
     ...(isFair(plan) && { isFair }),
     isOver: () => share() > 1,
-    onStep: (runs, smallest) => onStep?.(share(), `${counted(runs, "run")}, ${sizeOf(smallest)}`),
+    onProgress: (runs, smallest) => onProgress?.(share(), `${counted(runs, "run")}, ${sizeOf(smallest)}`),
   });
   Deno.mkdirSync(dirname(file), { recursive: true });
   Deno.writeTextFileSync(file, writePlan(small.plan));

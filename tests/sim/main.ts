@@ -285,8 +285,8 @@ async function makeSmall(
 ): Promise<void> {
   const file = `${flags.out}/seed-${verdict.seed}.json`;
   const progress = new Progress(terminal);
-  const onStep = (share: number, text: string) => progress.show(share, `shrinking: ${text}`);
-  const small = await shrinkFailure(plan, verdict, { pool, file, onStep, limitMs: flags.shrink * 1_000 });
+  const onProgress = (share: number, text: string) => progress.show(share, `shrinking: ${text}`);
+  const small = await shrinkFailure(plan, verdict, { pool, file, onProgress, limitMs: flags.shrink * 1_000 });
   progress.clear();
   terminal.out(`${small}again: deno task sim --plan ${file} --trace\n`);
 }

@@ -41,8 +41,8 @@ const STORE: Readonly<Record<EngineName, Readonly<Record<string, number>>>> = {
   },
 };
 
-/** If pages are small, replicas are compared in small steps, and objects are fetched one by one. */
-const SMALL_STEPS = { fanOut: 2, batchKeys: 1 } as const;
+/** If pages are small, replicas are compared in small chunks, and objects are fetched one by one. */
+const SMALL_EXCHANGE = { fanOut: 2, batchKeys: 1 } as const;
 const SMALL_LEAF_KEYS = 2;
 /** From this many entries on, the history of a value is collected. */
 const LONG_HISTORY = 2;
@@ -94,7 +94,7 @@ export function smallNodes(
         gcEveryMs: COLLECT_EVERY_MS,
         gcWaitMs: timeoutMs + HELD_UP_MS,
         longHistory: LONG_HISTORY,
-        ...(pageKeys < Infinity && { exchangeSteps: SMALL_STEPS, leafKeys: SMALL_LEAF_KEYS }),
+        ...(pageKeys < Infinity && { exchangeSizes: SMALL_EXCHANGE, leafKeys: SMALL_LEAF_KEYS }),
         ...(hintBytes > 0 && { hintBytes }),
         ...own.tuning,
       },

@@ -22,7 +22,7 @@ import type { NodeId } from "../../dynamo/object/ids.ts";
 import { HANDOVER_MS } from "../../messages/timeouts.ts";
 import type { Leader } from "./leader.ts";
 import { ChangeAttempt } from "./leader_router.ts";
-import { type Steps, until } from "../common/operation.ts";
+import { type Procedure, until } from "../common/operation.ts";
 
 export class Handover {
   isInFlight = false;
@@ -37,7 +37,7 @@ export class Handover {
     this.leader.operations.run(this.#move(next), () => this.isInFlight = false);
   }
 
-  *#move(next: Suitability): Steps<void> {
+  *#move(next: Suitability): Procedure<void> {
     const { leader, leader: { messenger, operations } } = this;
     const { self, peers, context } = messenger;
     const isGivingUp = isWorse(next, peers.suitabilityOf(self));
@@ -62,12 +62,12 @@ export class Handover {
     operations.recheck();
   }
 
-  finishBatches(): Steps<boolean> {
+  finishBatches(): Procedure<boolean> {
     return until(() => this.leader.batchesInFlight === 0, this.leader.messenger.now() + HANDOVER_MS);
   }
 
   /** Waits for the changes that this node has sent to other leaders, although `node` now has the better claim. */
-  *settle(node: NodeId, epoch = 0): Steps<boolean> {
+  *settle(node: NodeId, epoch = 0): Procedure<boolean> {
     const { operations, messenger } = this.leader;
     yield* this.leader.ringHandover.awaitRing(epoch);
     const haveEnded = operations.watch((one) => one instanceof ChangeAttempt && one.passesOver(node));

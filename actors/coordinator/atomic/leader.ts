@@ -1,6 +1,6 @@
 /**
  * Makes the atomic changes of the keys that this node leads. `actors/dynamo/atomic/leader.ts` has the rules, and
- * explains why they are safe. This file queues the changes of each key, and carries out the steps of each batch.
+ * explains why they are safe. This file queues the changes of each key, and carries out each batch's phases.
  * `leader_router.ts` finds the node that leads.
  */
 
@@ -23,9 +23,9 @@ import {
   LATE,
   type LeaderHost,
   Leadership,
+  type PhaseResult,
   type Replicable,
   type Setback,
-  type StepResult,
   type WaitingChange,
 } from "../../dynamo/atomic/leader.ts";
 import { majorityOf, type MajorityReading, needsTombstone } from "../../dynamo/atomic/reading.ts";
@@ -44,9 +44,9 @@ import type { LongWorkPermit } from "../../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../../runtime/long_work.ts";
 import { Stalls } from "../../runtime/stalls.ts";
 import type { CallAdmission } from "../common/admission.ts";
-import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StoreStep } from "./leader_operations.ts";
+import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StorePhase } from "./leader_operations.ts";
 import type { Messenger } from "../common/messenger.ts";
-import { type Operations, pauseUntil, perform, type Steps, until } from "../common/operation.ts";
+import { type Operations, pauseUntil, perform, type Procedure, until } from "../common/operation.ts";
 import type { CoordinatorOptions } from "../common/options.ts";
 import { RingHandover } from "./ring_handover.ts";
 
@@ -57,7 +57,7 @@ const BYTES_PER_FREE_UNIT = 8;
 
 const HANDED_OVER: Setback = { ...definitely("unavailable", "another owner leads now"), declined: "unable" };
 
-type Created = StepResult<Replicable & CreatedChange>;
+type Created = PhaseResult<Replicable & CreatedChange>;
 
 class QueuedChange implements WaitingChange {
   readonly change: AtomicChange;
@@ -135,7 +135,7 @@ export class Leader {
   }
 
   /** Repeats a step that was stopped (`actors/runtime/long_work.ts`). Other changes of its key pass it meanwhile. */
-  *#repeatWithPermit(routed: RoutedChange, client: number, queuedAt: number): Steps<AtomicOutcome> {
+  *#repeatWithPermit(routed: RoutedChange, client: number, queuedAt: number): Procedure<AtomicOutcome> {
     const { operations, messenger, messenger: { context } } = this;
     const { change, createBy, deadline } = routed;
     let hasPermit = false;
@@ -169,7 +169,7 @@ export class Leader {
     }
   }
 
-  *#decide(entry: QueueEntry<QueuedChange[]>): Steps<void> {
+  *#decide(entry: QueueEntry<QueuedChange[]>): Procedure<void> {
     const { messenger } = this, { key, epoch } = entry.value[0]!.routed;
     if (epoch > messenger.ring.epoch && !messenger.leadersOf(key).includes(messenger.self)) {
       yield* this.ringHandover.awaitRing(epoch);
@@ -204,7 +204,7 @@ export class Leader {
   }
 
   /** Returns null as soon as this node has reached a majority of the owners; a refusal if it cannot. */
-  *findShortage(owners: readonly NodeId[]): Steps<Setback | null> {
+  *findShortage(owners: readonly NodeId[]): Procedure<Setback | null> {
     const { messenger, messenger: { peers } } = this;
     const probedAt = messenger.now();
     const needed = majorityOf(owners.length);
@@ -221,7 +221,7 @@ export class Leader {
 }
 
 /**
- * Carries out the steps of one batch. A batch with a large object waits for a permit before it reads, so it holds no
+ * Carries out the phases of one batch. A batch with a large object waits for a permit before it reads, so it holds no
  * value while it waits.
  */
 class BatchHost implements LeaderHost {
@@ -270,7 +270,7 @@ class BatchHost implements LeaderHost {
     return wallMs === null ? null : Math.max(0, Math.trunc(wallMs));
   }
 
-  *claimTerm(least: Term): Steps<StepResult<Replicable & { term: Term }>> {
+  *claimTerm(least: Term): Procedure<PhaseResult<Replicable & { term: Term }>> {
     const { leader, partition } = this;
     if (this.leadership.term === null) {
       yield* leader.ringHandover.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
@@ -279,10 +279,10 @@ class BatchHost implements LeaderHost {
     const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);
     const send = (correlationId: number) =>
       this.#store.tell("claimTerm", { correlationId, partition, least, mayUseReserve });
-    return yield* perform(new StoreStep<Replicable & { term: Term }>(this.#call.deadline, send));
+    return yield* perform(new StorePhase<Replicable & { term: Term }>(this.#call.deadline, send));
   }
 
-  *read(term: Term): Steps<StepResult<MajorityReading>> {
+  *read(term: Term): Procedure<PhaseResult<MajorityReading>> {
     const { key, deadline, patient, trace } = this.#call;
     for (;;) {
       const setback = this.#neededBytes > this.#admittedBytes ? yield* this.#awaitPermit() : null;
@@ -295,7 +295,7 @@ class BatchHost implements LeaderHost {
     }
   }
 
-  *create(draft: ChangeDraft, createBy: number): Steps<Created> {
+  *create(draft: ChangeDraft, createBy: number): Procedure<Created> {
     const sizeBytes = sizeOfDraft(draft);
     const created = yield* isLarge(sizeBytes)
       ? this.#createLarge(draft, createBy, sizeBytes)
@@ -310,7 +310,7 @@ class BatchHost implements LeaderHost {
     what: "key" | "term",
     { object, record, gcRound }: Replicable,
     term: Term,
-  ): Steps<StepResult<object>> {
+  ): Procedure<PhaseResult<object>> {
     const { tracer } = this.#messenger.context;
     // Only the write of a version waits for silent owners: if it fails, the change is in doubt.
     const call = what === "key"
@@ -321,7 +321,7 @@ class BatchHost implements LeaderHost {
     );
   }
 
-  *pause(attempt: number): Steps<void> {
+  *pause(attempt: number): Procedure<void> {
     const { random } = this.#messenger.context.environment;
     yield* pauseUntil(this.now() + backoffMs(RIVAL_BACKOFF, attempt, random.next()));
   }
@@ -330,15 +330,15 @@ class BatchHost implements LeaderHost {
     return this.#messenger.to(this.#messenger.self).store;
   }
 
-  #createNow(draft: ChangeDraft, createBy: number): Steps<Created> {
+  #createNow(draft: ChangeDraft, createBy: number): Procedure<Created> {
     const { partition, key } = this;
     const send = (correlationId: number) =>
       this.#store.tell("createChange", { correlationId, partition, key, draft, createBy });
-    return perform(new StoreStep<Replicable & CreatedChange>(this.#call.deadline, send));
+    return perform(new StorePhase<Replicable & CreatedChange>(this.#call.deadline, send));
   }
 
   /** A large version needs a permit. It then waits for room in the journal, which other leaders fill, too. */
-  *#createLarge(draft: ChangeDraft, createBy: number, sizeBytes: number): Steps<Created> {
+  *#createLarge(draft: ChangeDraft, createBy: number, sizeBytes: number): Procedure<Created> {
     const { stalls, admission } = this.leader;
     if (sizeBytes > this.#admittedBytes) {
       this.releasePermit();
@@ -356,7 +356,7 @@ class BatchHost implements LeaderHost {
     return NO_PERMIT;
   }
 
-  *#awaitPermit(): Steps<Setback | null> {
+  *#awaitPermit(): Procedure<Setback | null> {
     this.releasePermit();
     const createBy = Math.max(...this.batch.map(({ createBy }) => createBy));
     const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);

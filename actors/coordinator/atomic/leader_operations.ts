@@ -1,9 +1,9 @@
 /**
- * The operations of a leader: a step of its own store, and a read and a write that need majorities under a term.
+ * The operations of a leader: a phase at its own store, and a read and a write that need majorities under a term.
  * `actors/dynamo/atomic/reading.ts` decides which answers count.
  */
 
-import type { Setback, StepResult } from "../../dynamo/atomic/leader.ts";
+import type { PhaseResult, Setback } from "../../dynamo/atomic/leader.ts";
 import {
   countsForRead,
   countsForWrite,
@@ -30,7 +30,7 @@ const NO_STORE = "the store of the leader has not answered";
 export const NEEDS_MAJORITY = "an atomic call needs a majority of the key's owners";
 
 /** Waits for the result of a message to this node's store. */
-export class StoreStep<T> implements Operation<StepResult<T>> {
+export class StorePhase<T> implements Operation<PhaseResult<T>> {
   constructor(readonly deadline: number, readonly send: (correlationId: number) => TellResult) {}
 
   start(correlationId: number): Setback | undefined {
@@ -38,8 +38,8 @@ export class StoreStep<T> implements Operation<StepResult<T>> {
     return told === "sent" ? undefined : definitely(told === "overloaded" ? told : "unavailable", NO_STORE);
   }
 
-  onReply(_from: NodeId, { kind, answer }: OperationReply): StepResult<T> | undefined {
-    return kind === "step" ? answer as StepResult<T> : undefined;
+  onReply(_from: NodeId, { kind, answer }: OperationReply): PhaseResult<T> | undefined {
+    return kind === "phase" ? answer as PhaseResult<T> : undefined;
   }
 
   expire(): Setback {
@@ -82,7 +82,7 @@ abstract class MajorityOperation {
 }
 
 /** Reads a key from a majority that includes this node, and whose replicas all hold the leader's term. */
-export class LeaderRead extends MajorityOperation implements Operation<StepResult<MajorityReading>> {
+export class LeaderRead extends MajorityOperation implements Operation<PhaseResult<MajorityReading>> {
   #read!: KeyRead;
   /** Since when this node's own answer is missing, although a majority has answered or has named another term. */
   #othersDoneAt: number | undefined;
@@ -120,7 +120,7 @@ export class LeaderRead extends MajorityOperation implements Operation<StepResul
     return this.#read.quorum.hasMerged(this.messenger.self);
   }
 
-  #conclude(): StepResult<MajorityReading> | undefined {
+  #conclude(): PhaseResult<MajorityReading> | undefined {
     const { messenger, messenger: { self, peers } } = this;
     const read = this.#read;
     if (read.neededBytes > 0) {
@@ -149,7 +149,7 @@ export class LeaderRead extends MajorityOperation implements Operation<StepResul
 }
 
 /** Sends an object to all owners. Each list of owners needs a majority that knows no later term than the leader's. */
-export class LeaderWrite extends MajorityOperation implements Operation<StepResult<object>> {
+export class LeaderWrite extends MajorityOperation implements Operation<PhaseResult<object>> {
   #replication!: Replication;
 
   constructor(
@@ -197,7 +197,7 @@ export class LeaderWrite extends MajorityOperation implements Operation<StepResu
     return this.#conclude();
   }
 
-  #conclude(): StepResult<object> | undefined {
+  #conclude(): PhaseResult<object> | undefined {
     const outcome = this.#replication.outcome();
     if (outcome === null) return undefined;
     if (outcome !== "enough") {

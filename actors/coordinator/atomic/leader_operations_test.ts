@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { StepResult } from "../../dynamo/atomic/leader.ts";
+import type { PhaseResult } from "../../dynamo/atomic/leader.ts";
 import type { MajorityReading } from "../../dynamo/atomic/reading.ts";
 import { put, termNumber, textsOf } from "../../dynamo/atomic/testing/versions.ts";
 import { encodeObject } from "../../dynamo/object/codec.ts";
@@ -32,7 +32,7 @@ function begin(isMoving = false) {
   return { peers, messenger, sent };
 }
 
-function inWords(result: StepResult<Partial<MajorityReading>>): string {
+function inWords(result: PhaseResult<Partial<MajorityReading>>): string {
   if (!result.ok) {
     return result.otherTerm === undefined ? result.code : `term ${Number(result.otherTerm.slice(0, 16))}`;
   }

@@ -36,7 +36,7 @@ import {
   type OperationReply,
   pauseUntil,
   perform,
-  type Steps,
+  type Procedure,
   until,
 } from "../common/operation.ts";
 
@@ -79,7 +79,7 @@ export class LeaderRouter {
   }
 
   /** Lets the best able owner make a change. `begunAt` is the time when this node got it, from `Stalls.tick`. */
-  *route(call: ChangeCall, begunAt: number): Steps<AtomicOutcome> {
+  *route(call: ChangeCall, begunAt: number): Procedure<AtomicOutcome> {
     const { messenger } = this;
     const retryUntil = call.patient ? call.deadline : Math.min(call.deadline, begunAt + RETRY_FOR_MS);
     let leaseMs = call.change.kind === "read" ? Infinity : this.#leases.leaseMs(sizeOfChange(call.change));
@@ -110,7 +110,7 @@ export class LeaderRouter {
     begunAt: number,
     mayUseReserve: boolean,
     leaseMs: number,
-  ): Steps<AtomicOutcome> {
+  ): Procedure<AtomicOutcome> {
     const { messenger, messenger: { self, peers } } = this;
     const { key, change, deadline, patient = false, trace } = call;
     const owners = messenger.leadersOf(key);
@@ -159,12 +159,12 @@ export class LeaderRouter {
   }
 
   /** Sends a change to `node`, which is its leader or reaches its leader. */
-  deliver(node: NodeId, routed: RoutedChange): Steps<AtomicOutcome> {
+  deliver(node: NodeId, routed: RoutedChange): Procedure<AtomicOutcome> {
     return perform(new ChangeAttempt(this.local, node, routed));
   }
 
   /** Returns `leader` if this node reaches it, or else a member that does; null if there is none. */
-  *findHop(leader: NodeId, owners: readonly NodeId[], deadline: number): Steps<NodeId | null> {
+  *findHop(leader: NodeId, owners: readonly NodeId[], deadline: number): Procedure<NodeId | null> {
     const { messenger, messenger: { peers } } = this;
     const probedAt = messenger.now();
     const isReached = () => peers.reaches(leader, probedAt);
@@ -194,7 +194,7 @@ export class LeaderRouter {
   }
 
   /** Returns a member that reaches `leader`, and that this node reaches; null if there is none. */
-  *findRelay(leader: NodeId, owners: readonly NodeId[]): Steps<NodeId | null> {
+  *findRelay(leader: NodeId, owners: readonly NodeId[]): Procedure<NodeId | null> {
     const { messenger, messenger: { self, peers, ring, context } } = this;
     const askedAt = messenger.now();
     const others = new Set([...owners, ...ring.members.map(({ id }) => id)]);
@@ -215,7 +215,7 @@ export class LeaderRouter {
   }
 
   /** Finds out whether this node gets answers from `node`. */
-  *reaches(node: NodeId): Steps<boolean> {
+  *reaches(node: NodeId): Procedure<boolean> {
     const { messenger, messenger: { peers } } = this;
     if (!messenger.isMember(node)) return false;
     const probedAt = messenger.now();

@@ -19,28 +19,28 @@ Deno.test("router: a change goes to the first owner that this node or another me
     [[A], true, "to a1 via b2"],
     [[A], false, "to b2"],
   ] as const;
-  for (const [cut, othersReach, step] of cases) {
-    const { change, answers, steps, clock, system } = await leaderStage(C, {
+  for (const [cut, othersReach, event] of cases) {
+    const { change, answers, events, clock, system } = await leaderStage(C, {
       cut,
       othersReach,
       apply: () => DONE,
     });
     void change();
     await clock.advance(1_000);
-    assertEquals([answers, steps], [["done"], [step]]);
+    assertEquals([answers, events], [["done"], [event]]);
     await system.stop();
   }
 });
 
 Deno.test("router: the last owner leads only if it reaches a majority", async () => {
   const unable = { ...FULL, declined: "unable" } as const;
-  const { change, world, steps, clock, system } = await leaderStage(C, { cut: [A, B], apply: () => unable });
+  const { change, world, events, clock, system } = await leaderStage(C, { cut: [A, B], apply: () => unable });
   const refused = change();
   await clock.advance(1_500);
-  assertEquals([await refused, steps], ["quorum-unmet", []]);
+  assertEquals([await refused, events], ["quorum-unmet", []]);
   world.cut = [A];
   await clock.advance(1_000);
-  assertEquals([await change(), steps], ["1", ["to b2", "read 1"]]);
+  assertEquals([await change(), events], ["1", ["to b2", "read 1"]]);
   await system.stop();
 });
 
@@ -51,8 +51,8 @@ Deno.test("router: a change goes to the next owner only if the first has decline
     [{ ...UNABLE, definite: false }, "unavailable, in doubt"],
   ];
   for (const [first, expected] of cases) {
-    const { change, steps, system } = await leaderStage(C, { apply: (node) => node === A ? first : DONE });
-    assertEquals([await change(), steps.length], [expected, expected === "done" ? 2 : 1]);
+    const { change, events, system } = await leaderStage(C, { apply: (node) => node === A ? first : DONE });
+    assertEquals([await change(), events.length], [expected, expected === "done" ? 2 : 1]);
     await system.stop();
   }
 });
@@ -70,23 +70,27 @@ Deno.test("router: if the leader hangs or its connection breaks, a read goes on,
     await stage.clock.advance(999);
     assertEquals(answers, isBroken ? ["done"] : []);
     await stage.clock.advance(2);
-    assertEquals([answers.sort(), stage.steps], [["done", "timeout, in doubt"], ["to a1", "to a1", "to b2"]]);
+    assertEquals([answers.sort(), stage.events], [["done", "timeout, in doubt"], [
+      "to a1",
+      "to a1",
+      "to b2",
+    ]]);
     await stage.system.stop();
   }
 });
 
 Deno.test("router: a change is in doubt if a leader that can be reached has not answered by the deadline", async () => {
-  const { change, steps, clock, system } = await leaderStage(C);
+  const { change, events, clock, system } = await leaderStage(C);
   const answer = change({ timeoutMs: 1_000 });
   await clock.advance(2_000);
-  assertEquals([await answer, steps], ["timeout, in doubt", ["to a1"]]);
+  assertEquals([await answer, events], ["timeout, in doubt", ["to a1"]]);
   await system.stop();
 });
 
 Deno.test("router: if all owners decline, it asks again for a while, but not if the majority is missing", async () => {
   for (const code of ["unavailable", "quorum-unmet"] as const) {
     const declined = { ...UNABLE, code };
-    const { change, steps, clock, system } = await leaderStage(C, {
+    const { change, events, clock, system } = await leaderStage(C, {
       apply: () => declined,
       create: () => declined,
     });
@@ -94,23 +98,26 @@ Deno.test("router: if all owners decline, it asks again for a while, but not if 
     change().then((one) => answers.push(one));
     await clock.advance(code === "unavailable" ? 2_000 : 0);
     assertEquals(answers, [code]);
-    assert(code === "unavailable" ? steps.length > 3 && steps.length < 60 : steps.length === 3, `${steps}`);
+    assert(
+      code === "unavailable" ? events.length > 3 && events.length < 60 : events.length === 3,
+      `${events}`,
+    );
     await system.stop();
   }
 });
 
 Deno.test("router: if the disks of all owners are full, only a change without a new value goes past the first owner again", async () => {
-  const { change, steps, system } = await leaderStage(C, {
+  const { change, events, system } = await leaderStage(C, {
     apply: (node, { mayUseReserve }) => mayUseReserve && node === B ? DONE : FULL,
     create: () => FULL,
   });
-  assertEquals([await change(), steps.splice(0)], ["unavailable", [
+  assertEquals([await change(), events.splice(0)], ["unavailable", [
     "to a1",
     "to b2",
     "read 1",
     "to a1 with reserve",
   ]]);
-  assertEquals([await change({ key: encodeUtf8("k"), change: commands("DEL k") }), steps.at(-1)], [
+  assertEquals([await change({ key: encodeUtf8("k"), change: commands("DEL k") }), events.at(-1)], [
     "done",
     "to b2 with reserve",
   ]);
@@ -136,14 +143,14 @@ Deno.test("router: a change that was too late for its first lease gets a second 
 });
 
 Deno.test("router: a change passes over an owner that has announced a handicap, unless no other owner leads", async () => {
-  const { change, ref, world, steps, system } = await leaderStage(C, {
+  const { change, ref, world, events, system } = await leaderStage(C, {
     apply: () => DONE,
     create: () => UNABLE,
   });
   ref.tell("suitability", { node: A, suitability: { handicap: "slow" } });
-  assertEquals([await change(), steps.splice(0)], ["done", ["to b2"]]);
+  assertEquals([await change(), events.splice(0)], ["done", ["to b2"]]);
   world.apply = (_, { believed }) => believed.handicap === "slow" ? DONE : UNABLE;
-  assertEquals([await change(), steps], ["done", ["to b2", "read 1", "to a1"]]);
+  assertEquals([await change(), events], ["done", ["to b2", "read 1", "to a1"]]);
   await system.stop();
 });
 

@@ -10,15 +10,15 @@ const NEVER = () => new Promise<undefined>(() => {});
 
 Deno.test("leader: changes that arrive during a read form the next batch of their key, and other keys do not wait", async () => {
   const firstRead = Promise.withResolvers<undefined>();
-  const { change, steps, world, clock, system } = await leaderStage(A, { read: () => firstRead.promise });
+  const { change, events, world, clock, system } = await leaderStage(A, { read: () => firstRead.promise });
   const first = change();
   await clock.advance(0);
   world.read = () => undefined;
   const later = [change(), change(), change()];
-  assertEquals([await change({ key: Uint8Array.of(2) }), steps], ["1", ["read 1", "read 2"]]);
+  assertEquals([await change({ key: Uint8Array.of(2) }), events], ["1", ["read 1", "read 2"]]);
   firstRead.resolve(undefined);
   assertEquals(await Promise.all([first, ...later]), ["1", "2", "3", "4"]);
-  assertEquals(steps, ["read 1", "read 2", "read 1"]);
+  assertEquals(events, ["read 1", "read 2", "read 1"]);
   await system.stop();
 });
 
@@ -37,8 +37,8 @@ Deno.test("an increment that was reported as definitely failed is not applied wh
 });
 
 Deno.test("leader: a node passes a change on to its leader once, even if the first message could not be sent", async () => {
-  const { apply, steps, clock, system } = await leaderStage(A, { apply: () => BUSY });
-  assertEquals([await apply(1, { leader: B }), steps], ["overloaded", ["to b2"]]);
+  const { apply, events, clock, system } = await leaderStage(A, { apply: () => BUSY });
+  assertEquals([await apply(1, { leader: B }), events], ["overloaded", ["to b2"]]);
   let sent = 0;
   system.setTransport({ send: () => sent++ > 0 });
   assertEquals(await apply(2, { leader: B }), "unavailable");
@@ -49,19 +49,19 @@ Deno.test("leader: a node passes a change on to its leader once, even if the fir
 });
 
 Deno.test("leader: it refuses a change whose leader is no member", async () => {
-  const { apply, ref, steps, system } = await leaderStage(A);
+  const { apply, ref, events, system } = await leaderStage(A);
   const stranger = "99".repeat(16);
   system.setTransport({ send: ({ to }) => to.node !== stranger });
   assertEquals(await apply(2, { leader: stranger }), "ring-changing");
-  assertEquals([await ref.ask("reaches", { node: stranger }, { timeoutMs: 1 }), steps], [false, []]);
+  assertEquals([await ref.ask("reaches", { node: stranger }, { timeoutMs: 1 }), events], [false, []]);
   await system.stop();
 });
 
 Deno.test("leader: a change is in doubt if the store crashes while it creates the version, and is not repeated", async () => {
-  const { change, answers, world, steps, clock, system } = await leaderStage(A, { create: boom });
+  const { change, answers, world, events, clock, system } = await leaderStage(A, { create: boom });
   void change();
   await clock.advance(1_000);
-  assertEquals([answers, steps], [["timeout, in doubt"], ["read 1"]]);
+  assertEquals([answers, events], [["timeout, in doubt"], ["read 1"]]);
   world.create = () => undefined;
   await clock.advance(1_000);
   assertEquals(await change(), "1");
@@ -91,23 +91,23 @@ Deno.test("leader: after a crash of the actor, its old queue makes no change bes
 });
 
 Deno.test("leader: after a crash, it tells the other coordinators, and announces its suitability again", async () => {
-  const { steps, clock, system } = await leaderStage(A);
+  const { events, clock, system } = await leaderStage(A);
   system.crash("coordinator", new Error("the test says so"));
   await clock.advance(1_000);
-  assertEquals(steps.sort(), ["announce well", "restarted b2", "restarted c3"]);
+  assertEquals(events.sort(), ["announce well", "restarted b2", "restarted c3"]);
   await system.stop();
 });
 
 Deno.test("leader: a stopping node finishes its batch, then announces the stop, and declines senders that have not heard of it", async () => {
   const read = Promise.withResolvers<undefined>();
-  const { apply, ref, steps, clock, system } = await leaderStage(A, { read: () => read.promise });
+  const { apply, ref, events, clock, system } = await leaderStage(A, { read: () => read.promise });
   const drain = () => ref.ask("drain", {}, { timeoutMs: 1 });
   const taken = [apply(1), apply(2)];
   await clock.advance(0);
-  assertEquals([await drain(), steps], [{ waiting: 2, isHandedOver: false }, ["read 1"]]);
+  assertEquals([await drain(), events], [{ waiting: 2, isHandedOver: false }, ["read 1"]]);
   read.resolve(undefined);
   await clock.advance(100);
-  assertEquals([await Promise.all(taken), steps], [["1", "unavailable"], ["read 1", "announce stopping"]]);
+  assertEquals([await Promise.all(taken), events], [["1", "unavailable"], ["read 1", "announce stopping"]]);
   assertEquals(await drain(), { waiting: 0, isHandedOver: true });
   assertEquals(await apply(3, { believed: { handicap: "stopping" } }), "2");
   await system.stop();

@@ -3,7 +3,7 @@
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { HANDOVER_MS } from "../../messages/timeouts.ts";
 import type { Messenger } from "../common/messenger.ts";
-import { type Operations, type Steps, until } from "../common/operation.ts";
+import { type Operations, type Procedure, until } from "../common/operation.ts";
 
 export class RingHandover {
   /** The handover of the newest ring. `awaited` has the members that were asked, and have not answered yet. */
@@ -17,13 +17,13 @@ export class RingHandover {
   }
 
   /** Waits until this node has the ring of `epoch`, or a later one. */
-  awaitRing(epoch: number): Steps<boolean> {
+  awaitRing(epoch: number): Procedure<boolean> {
     const { messenger } = this;
     return until(() => messenger.ring.epoch >= epoch, messenger.now() + HANDOVER_MS);
   }
 
   /** Waits until the leaders of earlier rings have finished. A sender has chosen this node by the ring of `epoch`. */
-  *awaitOldLeaders(epoch: number): Steps<void> {
+  *awaitOldLeaders(epoch: number): Procedure<void> {
     const { messenger } = this;
     yield* this.awaitRing(epoch);
     const { deadline } = this.#newest;

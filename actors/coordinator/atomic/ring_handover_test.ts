@@ -12,13 +12,13 @@ const epoch = RING.epoch + 1;
 const ring = { ...RING, epoch, owners: RING.owners.map((owners) => owners.toReversed()) };
 
 Deno.test("handover: a new leader waits for its ring, asks each member once, and gives up on silent ones", async () => {
-  const { apply, ref, steps, answers, clock, system } = await leaderStage(C);
+  const { apply, ref, events, answers, clock, system } = await leaderStage(C);
   void apply(1, { epoch }), void apply(2, { epoch, key: Uint8Array.of(2) });
   await clock.advance(100);
-  assertEquals(steps, []);
+  assertEquals(events, []);
   ref.tell("ring", { ring });
   await clock.advance(100);
-  assertEquals(steps, RING.members.filter(({ id }) => id !== C).map(({ id }) => `settle ${id.slice(0, 2)}`));
+  assertEquals(events, RING.members.filter(({ id }) => id !== C).map(({ id }) => `settle ${id.slice(0, 2)}`));
   await clock.advance(HANDOVER_MS);
   assertEquals(answers, ["1", "1"]);
   await system.stop();
@@ -45,13 +45,13 @@ Deno.test("handover: if the old leader declines with a newer ring, the change go
     definite: true,
     declined: "newer-ring",
   };
-  const { change, ref, steps, clock, system } = await leaderStage(B, {
+  const { change, ref, events, clock, system } = await leaderStage(B, {
     apply: (node) => node === A ? declined : undefined,
   });
   void change();
   await clock.advance(100);
   ref.tell("ring", { ring });
   await clock.advance(100);
-  assertEquals(steps, ["to a1", "to c3"]);
+  assertEquals(events, ["to a1", "to c3"]);
   await system.stop();
 });

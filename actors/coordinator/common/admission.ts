@@ -15,7 +15,7 @@
 
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { isLarge, NO_PERMIT } from "../../messages/large_calls.ts";
-import { type Operations, perform, type Steps } from "./operation.ts";
+import { type Operations, perform, type Procedure } from "./operation.ts";
 
 export class CallAdmission {
   readonly creating: AdmissionLane;
@@ -43,7 +43,7 @@ export class AdmissionLane {
   }
 
   /** Waits for a permit, at most until `deadline`. If it returns true, the caller must `leave` later. */
-  *enter(sizeBytes: number, deadline: number): Steps<boolean> {
+  *enter(sizeBytes: number, deadline: number): Procedure<boolean> {
     if (this.tryEnter(sizeBytes)) return true;
     let correlationId = 0;
     const hasPermit = yield* perform({
@@ -60,22 +60,30 @@ export class AdmissionLane {
     this.#admit();
   }
 
-  /** Runs `steps` with a permit, if the call is large. */
-  withPermit<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_PERMIT> {
-    return isLarge(sizeBytes) ? this.#withPermit(sizeBytes, deadline, steps) : steps;
+  /** Runs `procedure` with a permit, if the call is large. */
+  withPermit<T>(
+    sizeBytes: number,
+    deadline: number,
+    procedure: Procedure<T>,
+  ): Procedure<T | typeof NO_PERMIT> {
+    return isLarge(sizeBytes) ? this.#withPermit(sizeBytes, deadline, procedure) : procedure;
   }
 
-  /** Runs `steps` without waiting. Their bytes count, so later writes wait for them. */
-  *atOnce<T>(sizeBytes: number, steps: Steps<T>): Steps<T> {
+  /** Runs `procedure` without waiting. Its bytes count, so later writes wait for it. */
+  *atOnce<T>(sizeBytes: number, procedure: Procedure<T>): Procedure<T> {
     this.#bytesInFlight += sizeBytes;
-    const result = yield* steps;
+    const result = yield* procedure;
     this.leave(sizeBytes);
     return result;
   }
 
-  *#withPermit<T>(sizeBytes: number, deadline: number, steps: Steps<T>): Steps<T | typeof NO_PERMIT> {
+  *#withPermit<T>(
+    sizeBytes: number,
+    deadline: number,
+    procedure: Procedure<T>,
+  ): Procedure<T | typeof NO_PERMIT> {
     if (!(yield* this.enter(sizeBytes, deadline))) return NO_PERMIT;
-    const result = yield* steps;
+    const result = yield* procedure;
     this.leave(sizeBytes);
     return result;
   }

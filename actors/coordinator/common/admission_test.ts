@@ -20,8 +20,8 @@ function begin() {
   return {
     add(sizes: Record<string, number>, deadline = Infinity, lane: keyof CallAdmission = "creating") {
       for (const [name, sizeBytes] of Object.entries(sizes)) {
-        const steps = admission[lane].withPermit(sizeBytes, deadline, write(name));
-        operations.run(steps, (result) => result === NO_PERMIT && events.push(`${name} refused`));
+        const procedure = admission[lane].withPermit(sizeBytes, deadline, write(name));
+        operations.run(procedure, (result) => result === NO_PERMIT && events.push(`${name} refused`));
       }
       return events.splice(0);
     },

@@ -12,7 +12,7 @@
 
 import { assert } from "../../../storage/util/assert.ts";
 import { NumberMap } from "../../../storage/util/number_map.ts";
-import type { StepResult, Steps } from "../../dynamo/atomic/leader.ts";
+import type { PhaseResult, Procedure } from "../../dynamo/atomic/leader.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { KeyOutcome } from "../../messages/coordinator_protocol.ts";
@@ -20,14 +20,14 @@ import type { VersionAnswer } from "../../messages/store_protocol.ts";
 import { TICK_MS } from "../../messages/timeouts.ts";
 import type { Messenger } from "./messenger.ts";
 
-export type { Steps };
+export type { Procedure };
 
 /** A message that names the correlation id of an operation. */
 export type OperationReply =
   | { readonly kind: "read"; readonly answer: ReadAnswer }
   | { readonly kind: "write"; readonly answer: WriteAnswer }
   | { readonly kind: "created"; readonly answer: VersionAnswer }
-  | { readonly kind: "step"; readonly answer: StepResult<object> }
+  | { readonly kind: "phase"; readonly answer: PhaseResult<object> }
   | { readonly kind: "outcome"; readonly answer: KeyOutcome };
 
 /**
@@ -49,7 +49,7 @@ export interface Operation<T> {
 }
 
 /** Waits for the result of an operation. */
-export function* perform<T>(operation: Operation<T>): Steps<T> {
+export function* perform<T>(operation: Operation<T>): Procedure<T> {
   return (yield operation) as T;
 }
 
@@ -57,12 +57,12 @@ export function* perform<T>(operation: Operation<T>): Steps<T> {
  * Waits until `isMet` returns true, and returns false if the deadline comes first. The condition is checked at each
  * tick, and by {@link Operations.recheck}.
  */
-export function until(isMet: () => boolean, deadline: number): Steps<boolean> {
+export function until(isMet: () => boolean, deadline: number): Procedure<boolean> {
   return perform(new Condition(isMet, deadline));
 }
 
 /** Waits until the monotonic clock shows `atMs`. */
-export function pauseUntil(atMs: number): Steps<unknown> {
+export function pauseUntil(atMs: number): Procedure<unknown> {
   return until(() => false, atMs);
 }
 
@@ -90,7 +90,7 @@ class Task {
   isOutdated = false;
   result: unknown;
 
-  constructor(readonly steps: Steps<unknown>, readonly done: ((result: never) => void) | undefined) {}
+  constructor(readonly procedure: Procedure<unknown>, readonly done: ((result: never) => void) | undefined) {}
 }
 
 /** The table of the operations in flight. */
@@ -109,14 +109,14 @@ export class Operations {
   }
 
   /** Runs a procedure, and calls `done` once with what it returns. */
-  run<T>(steps: Steps<T>, done?: (result: T) => void): void {
-    this.#resume(new Task(steps, done));
+  run<T>(procedure: Procedure<T>, done?: (result: T) => void): void {
+    this.#resume(new Task(procedure, done));
   }
 
   /** Lets a second operation take the late replies of one that has just ended. */
   inherit(correlationId: number, operation: Operation<unknown>): void {
     const task = new Task(perform(operation), undefined);
-    task.operation = task.steps.next().value as Operation<unknown>;
+    task.operation = task.procedure.next().value as Operation<unknown>;
     this.#waiting.set(task.correlationId = correlationId, task);
     this.#settle(task, operation.start(correlationId));
   }
@@ -210,10 +210,10 @@ export class Operations {
     if (this.#isRunning) return void this.#ready.push(first);
     this.#isRunning = true;
     for (let task: Task | undefined = first; task !== undefined; task = this.#ready.shift()) {
-      const step = task.steps.next(task.result);
-      if (step.done) task.done?.(step.value as never);
+      const next = task.procedure.next(task.result);
+      if (next.done) task.done?.(next.value as never);
       else {
-        task.operation = step.value as Operation<unknown>;
+        task.operation = next.value as Operation<unknown>;
         this.#start(task);
       }
     }

@@ -42,15 +42,15 @@ Deno.test("operations: an assertion stops an operation that ends twice", () => {
   assertEquals(stage.results, ["reply"]);
 });
 
-Deno.test("operations: a procedure that another one starts runs after it, and many steps need no deep stack", () => {
+Deno.test("operations: a procedure that another one starts runs after it, and many operations need no deep stack", () => {
   const { operations } = operationStage();
   const events: string[] = [];
-  function* steps(name: string): Generator<unknown, void> {
-    if (name === "outer") operations.run(steps("inner"));
+  function* procedure(name: string): Generator<unknown, void> {
+    if (name === "outer") operations.run(procedure("inner"));
     events.push(name);
-    for (let step = 0; step < 20_000; step++) yield* until(() => true, 0);
+    for (let n = 0; n < 20_000; n++) yield* until(() => true, 0);
   }
-  operations.run(steps("outer"), () => events.push("done"));
+  operations.run(procedure("outer"), () => events.push("done"));
   assertEquals(events, ["outer", "inner", "done"]);
 });
 

@@ -2,7 +2,7 @@
 
 import type { ConflictPolicy } from "../../dynamo/object/conflicts.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
-import { Attempts, NODE_STEP } from "../../dynamo/quorum/attempts.ts";
+import { Attempts, NODE_STRIDE } from "../../dynamo/quorum/attempts.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
 import type { PutRequest } from "../../messages/coordinator_protocol.ts";
@@ -47,7 +47,7 @@ export class PlainWrite {
     this.afterMs = request.afterMs;
     this.isBlind = request.kind === "set" || conflicts === "last-write-wins";
     this.createBy = this.isBlind || forwarded ? Math.min(createBy, deadline) : deadline;
-    this.attempts = new Attempts(request.attempt ?? 0, NODE_STEP);
+    this.attempts = new Attempts(request.attempt ?? 0, NODE_STRIDE);
   }
 
   get valueBytes(): number {

@@ -14,11 +14,11 @@
 
 import { assert } from "../../../storage/util/assert.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
-import { CLIENT_STEP, NODE_STEP } from "../../dynamo/quorum/attempts.ts";
+import { CLIENT_STRIDE, NODE_STRIDE } from "../../dynamo/quorum/attempts.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definitely, type PutOutcome } from "../../messages/coordinator_protocol.ts";
 import { LocalAttempt, RemoteAttempt } from "./creation.ts";
-import { perform, type Steps } from "../common/operation.ts";
+import { perform, type Procedure } from "../common/operation.ts";
 import { chooseCreator, isCutOff, type PlainWrite } from "./plain_write.ts";
 import { catchUp, countReplicas, readVersions } from "./read_versions.ts";
 
@@ -32,7 +32,7 @@ const IN_DOUBT: Failure = {
   definite: false,
 };
 
-export function* put(write: PlainWrite): Steps<PutOutcome> {
+export function* put(write: PlainWrite): Procedure<PutOutcome> {
   const { messenger, request } = write;
   let outcome: PutOutcome | null = null;
   while (outcome === null) {
@@ -53,12 +53,14 @@ export function* put(write: PlainWrite): Steps<PutOutcome> {
 }
 
 /** Lets one node create the version and replicate it. Returns null if another node should try. */
-function* createAt(write: PlainWrite, creator: NodeId): Steps<PutOutcome | null> {
+function* createAt(write: PlainWrite, creator: NodeId): Procedure<PutOutcome | null> {
   const { messenger, request, attempts } = write;
   if (write.tried.push(creator) > 1) messenger.counts.failovers++;
   for (let isCaughtUp = false;;) {
-    // The numbers from the next multiple of `CLIENT_STEP` on belong to the client.
-    if (attempts.isInDoubt && (request.forwarded || attempts.next % CLIENT_STEP < NODE_STEP)) return IN_DOUBT;
+    // The numbers from the next multiple of `CLIENT_STRIDE` on belong to the client.
+    if (attempts.isInDoubt && (request.forwarded || attempts.next % CLIENT_STRIDE < NODE_STRIDE)) {
+      return IN_DOUBT;
+    }
     if (messenger.now() >= write.createBy || request.forwarded && write.lateAttempts > 0) {
       return request.createBy === undefined ? TOO_LATE : { ...TOO_LATE, isLate: true };
     }

@@ -13,7 +13,7 @@ import type { PutOutcome, PutRequest } from "../../messages/coordinator_protocol
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
 import { PlainWrite } from "./plain_write.ts";
-import { put as putSteps } from "./put.ts";
+import { put as putProcedure } from "./put.ts";
 import { operationStage, ringOf, type StageNetwork } from "../testing/operation_stage.ts";
 
 const KEY = Uint8Array.of(1);
@@ -82,7 +82,7 @@ function begin(
   const request = { ...usual, ...more } as PutRequest;
   const consistency = { kind: more.sloppy ? "sloppy" : "strict", needed: more.w ?? 1 } as const;
   const write = new PlainWrite(messenger, request, consistency, Math.min(2, replicas.length), conflicts);
-  operations.run(putSteps(write), (outcome) => {
+  operations.run(putProcedure(write), (outcome) => {
     world.answers++;
     world.outcome = outcome;
   });

@@ -10,7 +10,7 @@ import { definitely } from "../../messages/coordinator_protocol.ts";
 import { NO_REPLY } from "../../messages/key_requests.ts";
 import { carryMs, CATCH_UP_MS, PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
 import { KeyRead } from "../common/key_read.ts";
-import { type Operation, type OperationReply, perform, type Steps } from "../common/operation.ts";
+import { type Operation, type OperationReply, perform, type Procedure } from "../common/operation.ts";
 import type { PlainWrite } from "./plain_write.ts";
 
 const TIMED_OUT = definitely("timeout", "the replicas did not name their versions of the key in time");
@@ -19,7 +19,7 @@ const TIMED_OUT = definitely("timeout", "the replicas did not name their version
  * Gives a `set` its context, or returns its failure. If fewer than R replicas can answer, a sloppy write goes on with
  * the versions that it has learned of.
  */
-export function* readVersions(write: PlainWrite): Steps<Failure | null> {
+export function* readVersions(write: PlainWrite): Procedure<Failure | null> {
   const read = yield* perform(new WriterRead(write, "versions", hasAllVersions));
   if (read === null) return TIMED_OUT;
   write.heard = read.heard;
@@ -35,7 +35,7 @@ export function* readVersions(write: PlainWrite): Steps<Failure | null> {
  * Tests with a read whether this node is cut off. If it is, it creates no version, and so can tell the client that
  * nothing was written.
  */
-export function* countReplicas(write: PlainWrite): Steps<Failure | null> {
+export function* countReplicas(write: PlainWrite): Procedure<Failure | null> {
   const read = yield* perform(new WriterRead(write, "versions", hasAllVersions));
   if (read === null) return TIMED_OUT;
   write.heard = read.heard;
@@ -66,7 +66,7 @@ function findShortage({ consistency: { kind, needed } }: PlainWrite, read: KeyRe
  * a later write time than these. It can also replace the client's own last write only if this replica holds it.
  * Returns false if another node should try the write.
  */
-export function* catchUp(write: PlainWrite): Steps<boolean> {
+export function* catchUp(write: PlainWrite): Procedure<boolean> {
   const { messenger, messenger: { self }, request: { key }, standsInFor } = write;
   const read = yield* perform(new WriterRead(write, "values", hasFetched));
   if (read === null || isUnheard(write, read)) {

@@ -60,14 +60,14 @@ export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}
     },
     ...given,
   };
-  const steps: string[] = [];
+  const events: string[] = [];
   const held = new Map<string, StoredObject>();
   const { environment, clock } = fake();
   const system = new ActorSystem({ node: self, environment });
   const ref = system.ref<CoordinatorProtocol>("coordinator");
   const replicaAt = (replica: NodeId) => ({
     async read({ key, correlationId }: ReplicaRead) {
-      if (replica === self) steps.push(`read ${key}`), await world.read();
+      if (replica === self) events.push(`read ${key}`), await world.read();
       const object = held.get(`${key}`);
       const copy = object ? { object: encodeObject(object), gcRound: 0 } : { object: null };
       ref.tell("replicaRead", { correlationId, replica, answer: { ok: true, term, ...copy } });
@@ -87,14 +87,14 @@ export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}
         ...replicaAt(self),
         claimTerm({ correlationId }) {
           const answer = { ok: true, term, object: NOTHING, gcRound: 0 } as const;
-          ref.tell("stepDone", { correlationId, answer });
+          ref.tell("phaseDone", { correlationId, answer });
         },
         createChange({ correlationId, key, draft }) {
           const created = createChange(held.get(`${key}`) ?? null, draft, newDot(), 0);
           assert(created.ok);
           const answer = world.create() ?? { ...created, gcRound: 0 };
           if (answer.ok) held.set(`${key}`, created.object);
-          ref.tell("stepDone", { correlationId, answer });
+          ref.tell("phaseDone", { correlationId, answer });
         },
       };
     },
@@ -105,10 +105,10 @@ export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}
     if (to.actor === "replica_store") {
       return void replicaAt(to.node)[kind as "read" | "write" | "probe"](body as never);
     }
-    if (kind !== "apply") return void steps.push(`${kind} ${to.node.slice(0, 2)}`);
+    if (kind !== "apply") return void events.push(`${kind} ${to.node.slice(0, 2)}`);
     const { routed, correlationId } = body as ForwardedChange;
     const via = to.node === routed.leader ? "" : ` via ${to.node.slice(0, 2)}`;
-    steps.push(`to ${routed.leader.slice(0, 2)}${via}${routed.mayUseReserve ? " with reserve" : ""}`);
+    events.push(`to ${routed.leader.slice(0, 2)}${via}${routed.mayUseReserve ? " with reserve" : ""}`);
     const outcome = world.apply(to.node, routed);
     if (outcome) system.deliver({ to: from, from: to, kind: "answer", body: { correlationId, outcome } });
     return undefined;
@@ -129,7 +129,7 @@ export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}
     name: "gossiper",
     start: () => ({
       describe: () => [],
-      announce: ({ suitability }) => (steps.push(`announce ${suitability.handicap ?? "well"}`), null),
+      announce: ({ suitability }) => (events.push(`announce ${suitability.handicap ?? "well"}`), null),
     }),
   };
   const manager = { name: "ring_manager", start: () => ({ current: () => ({ ring: RING }) }) };
@@ -145,7 +145,7 @@ export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}
   return {
     world,
     /** The reads and announcements of this node, and what it has sent to other coordinators. */
-    steps,
+    events,
     /** All answers so far. */
     answers,
     system,

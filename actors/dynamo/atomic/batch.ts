@@ -86,7 +86,7 @@ export class ChangeBatch {
   readonly #read: StoredObject;
   readonly #shown: Shown;
   /** For each change: its effect or why it is impossible, and the key afterwards. */
-  readonly #steps: (readonly [ChangeEffect | ImpossibleChange, BatchState])[] = [];
+  readonly #applied: (readonly [ChangeEffect | ImpossibleChange, BatchState])[] = [];
   #state: BatchState;
   #replacesAll = false;
   #writtenBytes = 0;
@@ -105,13 +105,13 @@ export class ChangeBatch {
     this.#state = { current, others: this.#shown.values.filter((one) => one !== current), writes: 0 };
     for (const change of changes) {
       if (this.#writtenBytes >= BATCH_BYTES || this.#work >= LIMITS.sliceWork) break;
-      this.#steps.push([this.#apply(change), this.#state]);
+      this.#applied.push([this.#apply(change), this.#state]);
     }
   }
 
   /** How many of the changes the batch has applied, from the first on. The others need another batch. */
   get size(): number {
-    return this.#steps.length;
+    return this.#applied.length;
   }
 
   /** The version that the batch needs; null if no change has written. */
@@ -123,7 +123,7 @@ export class ChangeBatch {
 
   /** Whether the change at `index` needs the version of the batch. */
   hasWritten(index: number): boolean {
-    const [effect] = this.#steps[index]!;
+    const [effect] = this.#applied[index]!;
     return !(effect instanceof ImpossibleChange) &&
       (effect.next !== undefined || effect.replacesAll === true);
   }
@@ -190,7 +190,7 @@ export class ChangeBatch {
 
   /** The answer to the change at `index`. `created` is the version of the batch; null if no change has written. */
   outcome(index: number, created: CreatedChange | null): ChangeSuccess | Failure {
-    const [effect, state] = this.#steps[index]!;
+    const [effect, state] = this.#applied[index]!;
     if (effect instanceof ImpossibleChange) {
       const { code, message, neededBytes } = effect;
       return { ok: false, code, message, definite: true, ...(neededBytes !== undefined && { neededBytes }) };

@@ -46,9 +46,9 @@ import { isFinal, type MajorityReading, needsTombstone } from "./reading.ts";
 import { laterTerm } from "./term.ts";
 
 /** Work that waits for other actors. It yields whatever its driver understands, and returns `T`. */
-export type Steps<T> = Generator<unknown, T, unknown>;
+export type Procedure<T> = Generator<unknown, T, unknown>;
 
-/** Why a step of the leader has failed. */
+/** Why a phase of the leader has failed. */
 export interface Setback extends Failure {
   /** Set if replicas hold other terms than the leader: the highest one. The leader then takes its term again. */
   readonly otherTerm?: Term;
@@ -69,12 +69,12 @@ export interface Replicable {
   readonly record?: EncodedObject | undefined;
 }
 
-/** The result of one step of the leader. */
-export type StepResult<T> = T & { readonly ok: true } | Setback;
+/** The result of one phase of the leader. */
+export type PhaseResult<T> = T & { readonly ok: true } | Setback;
 
-type Result<T> = Steps<StepResult<T>>;
+type Result<T> = Procedure<PhaseResult<T>>;
 
-/** Everything that the leader of one key can do. A step ends with a failure at the deadline of its batch. */
+/** Everything that the leader of one key can do. A phase ends with a failure at the deadline of its batch. */
 export interface LeaderHost extends BatchKey {
   /** The time on the monotonic clock, in milliseconds. */
   now(): number;
@@ -95,7 +95,7 @@ export interface LeaderHost extends BatchKey {
   /** Sends the key's object, or the term's, to all owners. Each list of owners needs a majority by `countsForWrite`. */
   write(what: "key" | "term", sent: Replicable, term: Term): Result<object>;
   /** Waits for a random time that grows with `attempt`, so that one of two rival leaders gets ahead. */
-  pause(attempt: number): Steps<void>;
+  pause(attempt: number): Procedure<void>;
 }
 
 /** What a node knows about the terms of one partition. It may forget this at any time. */
@@ -145,7 +145,7 @@ export function* decideBatch(
   host: LeaderHost,
   leadership: Leadership,
   batch: readonly WaitingChange[],
-): Steps<void> {
+): Procedure<void> {
   const open = new Set(batch);
   let failure = CONTESTED;
   for (let attempt = 0; attempt < MAX_ATTEMPTS;) {
@@ -180,7 +180,7 @@ function* attemptBatch(
   host: LeaderHost,
   leadership: Leadership,
   open: Set<WaitingChange>,
-): Steps<Setback | null> {
+): Procedure<Setback | null> {
   const answer = (waiting: WaitingChange, outcome: AtomicOutcome) =>
     open.delete(waiting) && waiting.done(outcome);
   const term = leadership.term ?? (yield* takeTerm(host, leadership));
@@ -225,7 +225,7 @@ function* attemptBatch(
 }
 
 /** Takes a term, or sends this node's term to the owners again. */
-export function* takeTerm(host: LeaderHost, leadership: Leadership): Steps<Term | Setback> {
+export function* takeTerm(host: LeaderHost, leadership: Leadership): Procedure<Term | Setback> {
   const claimed = yield* host.claimTerm(leadership.latest);
   if (!claimed.ok) return claimed;
   const written = yield* host.write("term", claimed, claimed.term);

@@ -1,5 +1,5 @@
 /**
- * Tests the steps of a leader one by one, with a host that follows a script. `tests/models/` runs rival leaders.
+ * Tests the phases of a leader one by one, with a host that follows a script. `tests/models/` runs rival leaders.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { NOTHING, type StoredObject } from "../object/object.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
-import { decideBatch, LATE, type LeaderHost, Leadership, type Setback, type Steps } from "./leader.ts";
+import { decideBatch, LATE, type LeaderHost, Leadership, type Procedure, type Setback } from "./leader.ts";
 import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
 
@@ -28,12 +28,12 @@ const NO_MAJORITY: Setback = {
 const RIVAL: Setback = { ...NO_MAJORITY, otherTerm: termNumber(5) };
 const SILENT: Setback = { ok: false, code: "timeout", message: "", definite: false };
 
-type Step = "claim" | "term" | "read" | "create" | "key" | "pause";
+type Phase = "claim" | "term" | "read" | "create" | "key" | "pause";
 
 /**
- * For each kind of step, what happens when the leader takes it: a setback, or a function that runs before a success.
+ * For each kind of phase, what happens when the leader reaches it: a setback, or a function that runs before a success.
  */
-type Script = Partial<Record<Step, (Setback | (() => unknown) | undefined)[]>>;
+type Script = Partial<Record<Phase, (Setback | (() => unknown) | undefined)[]>>;
 
 /** A leader that has the term 1, and whose majority holds `held`. */
 class ScriptedHost implements LeaderHost {
@@ -49,7 +49,7 @@ class ScriptedHost implements LeaderHost {
   hasLateCopy = true;
   /** The round of tombstone collection of the last object that was sent. */
   sentRound = NaN;
-  steps: Step[] = [];
+  phases: Phase[] = [];
 
   constructor(public held: StoredObject | null, readonly script: Script = {}) {}
 
@@ -57,13 +57,13 @@ class ScriptedHost implements LeaderHost {
   wallMs = () => this.clusterMs;
 
   claimTerm: LeaderHost["claimTerm"] = (least) =>
-    this.#step("claim", () => {
+    this.#phase("claim", () => {
       if (least > this.term) this.term = termNumber(parseInt(least.slice(0, 16), 16) + 1);
       return { ok: true, term: this.term, object: NOTHING, gcRound: 0 } as const;
     });
 
   read: LeaderHost["read"] = (term) =>
-    this.#step(
+    this.#phase(
       "read",
       () => ({
         ok: true,
@@ -76,7 +76,7 @@ class ScriptedHost implements LeaderHost {
     );
 
   create: LeaderHost["create"] = (draft, createBy) =>
-    this.#step("create", () => {
+    this.#phase("create", () => {
       if (this.nowMs >= createBy) return LATE;
       const created = createChange(this.held, draft, newDot(), 0);
       assert(created.ok);
@@ -85,27 +85,27 @@ class ScriptedHost implements LeaderHost {
     });
 
   write: LeaderHost["write"] = (what, { gcRound }) =>
-    this.#step(what, () => {
+    this.#phase(what, () => {
       this.sentRound = gcRound;
       return { ok: true } as const;
     });
 
-  *pause(): Steps<void> {
-    yield this.steps.push("pause");
+  *pause(): Procedure<void> {
+    yield this.phases.push("pause");
   }
 
-  *#step<T>(step: Step, succeed: () => T): Steps<T | Setback> {
-    yield this.steps.push(step);
-    const scripted = this.script[step]?.shift();
+  *#phase<T>(phase: Phase, succeed: () => T): Procedure<T | Setback> {
+    yield this.phases.push(phase);
+    const scripted = this.script[phase]?.shift();
     if (typeof scripted === "object") return scripted;
     scripted?.();
     return succeed();
   }
 
-  /** Makes one batch. Returns its steps, and the answer to each change. */
-  run(...changes: (AtomicChange & { readonly createBy?: number })[]): [steps: string, ...answers: string[]] {
+  /** Makes one batch. Returns its phases, and the answer to each change. */
+  run(...changes: (AtomicChange & { readonly createBy?: number })[]): [phases: string, ...answers: string[]] {
     const answers = changes.map((): string[] => []);
-    this.steps = [];
+    this.phases = [];
     Array.from(decideBatch(
       this,
       this.leadership,
@@ -123,7 +123,7 @@ class ScriptedHost implements LeaderHost {
       })),
     ));
     assert(answers.every(({ length }) => length === 1), "a change is not answered exactly once");
-    return [this.steps.join(" "), ...answers.flat()];
+    return [this.phases.join(" "), ...answers.flat()];
   }
 }
 
@@ -143,8 +143,8 @@ Deno.test("leader: it does not use a term that no majority has acknowledged", ()
 });
 
 Deno.test("leader: if it meets a later term before its version exists, it takes a higher one and begins again", () => {
-  for (const [step, before] of [["read", "read"], ["create", "read create"]] as const) {
-    const host = new ScriptedHost(null, { [step]: [RIVAL] });
+  for (const [phase, before] of [["read", "read"], ["create", "read create"]] as const) {
+    const host = new ScriptedHost(null, { [phase]: [RIVAL] });
     assertEquals(host.run(ADD), [`${before} claim term read create key`, "1"]);
     assertEquals(host.held!.siblings[0]!.ballot!.term, termNumber(6));
   }
@@ -255,16 +255,16 @@ Deno.test("leader: a read writes nothing for a timely change of an older term, a
 });
 
 Deno.test("leader: against a rival that always wins, it pauses between its attempts and then gives up", () => {
-  const [steps, answer] = new ScriptedHost(null, { read: new Array(99).fill(RIVAL) }).run(ADD);
-  assertEquals([steps, answer], [`read${" claim term read pause".repeat(7)}`, "overloaded"]);
+  const [phases, answer] = new ScriptedHost(null, { read: new Array(99).fill(RIVAL) }).run(ADD);
+  assertEquals([phases, answer], [`read${" claim term read pause".repeat(7)}`, "overloaded"]);
 });
 
 Deno.test("leader: changes that are too large for one batch go into the next, in their order", () => {
   const host = new ScriptedHost(put(null, "", { value: new Uint8Array(LIMITS.valueBytes - 8) }));
-  const [steps] = host.run(
+  const [phases] = host.run(
     ...[..."1234567"].map((text) => commands(`APPEND k ${text}`)),
   );
-  assertEquals(steps, Array(4).fill("read create key").join(" "));
+  assertEquals(phases, Array(4).fill("read create key").join(" "));
   assertEquals(decodeUtf8(host.held!.siblings[0]!.value.subarray(-7)), "1234567");
 });
 

@@ -34,8 +34,8 @@ Deno.test("differences: a comparison page by page finds exactly the keys whose h
 
 Deno.test("differences: the returned key ranges contain everything that differs between two trees, and nothing else", () => {
   const digest = fc.option(fc.nat({ max: 1 }).map(byte), { nil: null });
-  const pieces = fc.array(fc.tuple(digest, digest), { minLength: 1, maxLength: 8 });
-  fc.assert(fc.property(pieces, (pairs) => {
+  const chunks = fc.array(fc.tuple(digest, digest), { minLength: 1, maxLength: 8 });
+  fc.assert(fc.property(chunks, (pairs) => {
     const last = pairs.length;
     const cuts = [null, ...pairs.slice(1).map((_, n) => byte(n + 1)), null];
     const found = differences(cuts, pairs.map(([mine]) => mine), pairs.map(([, theirs]) => theirs));
@@ -49,7 +49,7 @@ Deno.test("differences: the returned key ranges contain everything that differs 
     const isKnown = ([mine, theirs]: typeof pairs[number]) => mine !== null && theirs !== null;
     for (const { after, upTo } of found) {
       const some = pairs.slice(after?.[0] ?? 0, upTo?.[0] ?? last);
-      assert(some.length === 1 || !some.some(isKnown), "only pieces with an unknown digest are joined");
+      assert(some.length === 1 || !some.some(isKnown), "only chunks with an unknown digest are joined");
       const next = pairs[upTo?.[0] ?? last];
       assert(some.some(isKnown) || next === undefined || isKnown(next), "all of them are joined");
     }

@@ -208,19 +208,19 @@ export class HashTree {
   }
 
   /**
-   * Splits a key range into at most `most` pieces with about the same number of leaves. Returns the boundaries (`cuts`)
-   * and the digests of the pieces; a digest is null if unknown. A range that is not aligned with this tree's leaf
-   * boundaries is returned as one piece with a null digest.
+   * Splits a key range into at most `most` chunks with about the same number of leaves. Returns the boundaries (`cuts`)
+   * and the digests of the chunks; a digest is null if unknown. A range that is not aligned with this tree's leaf
+   * boundaries is returned as one chunk with a null digest.
    */
-  pieces(after: Cut, upTo: Cut, most: number): { cuts: Cut[]; digests: (Digest | null)[] } {
+  chunks(after: Cut, upTo: Cut, most: number): { cuts: Cut[]; digests: (Digest | null)[] } {
     const from = this.#beginningAt(after);
     const to = this.#endingAt(upTo);
     if (from >= to || to === Infinity) return { cuts: [after, upTo], digests: [null] };
-    const step = Math.ceil((to - from) / most);
+    const stride = Math.ceil((to - from) / most);
     const cuts: Cut[] = [after];
     const digests: (Digest | null)[] = [];
-    for (let at = from; at < to; at += step) {
-      const end = Math.min(to, at + step);
+    for (let at = from; at < to; at += stride) {
+      const end = Math.min(to, at + stride);
       cuts.push(this.#leaves[end - 1]!.upTo);
       digests.push(this.#sum(at, end));
     }
@@ -295,12 +295,12 @@ export class HashTree {
     this.#leaves.splice(index, 1);
   }
 
-  /** Replaces the leaf at `index` by `pieces`. If `isOpen`, the last piece is joined with the leaf that follows it. */
-  #replace(index: number, pieces: readonly Leaf[], isOpen = false): void {
+  /** Replaces the leaf at `index` by `chunks`. If `isOpen`, the last chunk is joined with the leaf that follows it. */
+  #replace(index: number, chunks: readonly Leaf[], isOpen = false): void {
     this.#set(this.#leaves[index]!, true, false);
-    this.#leaves.splice(index, 1, ...pieces);
-    for (const { isKnown, isDivided } of pieces) if (!isKnown || isDivided) this.#unsettled++;
-    if (isOpen) this.#joinNext(index + pieces.length - 1);
+    this.#leaves.splice(index, 1, ...chunks);
+    for (const { isKnown, isDivided } of chunks) if (!isKnown || isDivided) this.#unsettled++;
+    if (isOpen) this.#joinNext(index + chunks.length - 1);
     const begin = this.#leaves[index - 1]?.upTo;
     if (begin && !isCut(begin, this.leafKeys)) this.#joinNext(index - 1);
   }

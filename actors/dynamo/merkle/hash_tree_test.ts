@@ -109,7 +109,7 @@ class Store {
     assertEquals(tree.leaves, cuts.length - 1);
     const leaves = cuts.slice(1).map((cut, i) => twin.digest(cuts[i], cut));
     assertEquals(tree.digests(cuts), leaves);
-    assertEquals(tree.pieces(null, null, KEYS), { cuts, digests: leaves });
+    assertEquals(tree.chunks(null, null, KEYS), { cuts, digests: leaves });
     assertEquals(tree.learn(null, twin.sorted(), true), 0);
   }
 }
@@ -264,7 +264,7 @@ Deno.test("hash tree: keys inserted in ascending order are split into leaves wit
     tree.change(buffer, null, hash);
     assert(tree.isSettled);
   }
-  assertEquals(tree.pieces(null, null, 100), tenLeavesTree().pieces(null, null, 100));
+  assertEquals(tree.chunks(null, null, 100), tenLeavesTree().chunks(null, null, 100));
 });
 
 Deno.test("hash tree: a leaf is not split before it exceeds its maximum number of keys", () => {
@@ -430,7 +430,7 @@ Deno.test("hash tree: a scan verifies a leaf's hash only if it has covered the l
 Deno.test("hash tree: a key range has a known hash only if it begins and ends at the border of a leaf", () => {
   const tree = tenLeavesTree();
   const [a, b, c] = [endOf(FIRST), endOf(THIRD), endOf(LEAVES[4]!)];
-  assertEquals(tree.pieces(a, c, 2), {
+  assertEquals(tree.chunks(a, c, 2), {
     cuts: [a, b, c],
     digests: [digestOf(SECOND, THIRD), digestOf(LEAVES[3]!, LEAVES[4]!)],
   });
@@ -438,7 +438,7 @@ Deno.test("hash tree: a key range has a known hash only if it begins and ends at
   const rest = LEAVES.slice(5);
   assertEquals(tree.digests([null, a, inside, c, null]), [digestOf(FIRST), null, null, digestOf(...rest)]);
   for (const [after, upTo] of [[inside, c], [inside, null], [null, inside], [a, inside], [a, a]]) {
-    assertEquals(tree.pieces(after!, upTo!, 2), { cuts: [after!, upTo!], digests: [null] });
+    assertEquals(tree.chunks(after!, upTo!, 2), { cuts: [after!, upTo!], digests: [null] });
   }
 });
 

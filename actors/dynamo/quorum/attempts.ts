@@ -20,19 +20,19 @@
  */
 
 /** A client raises the number of the attempt by this much. The numbers in between are for the node that forwards. */
-export const CLIENT_STEP = 256;
+export const CLIENT_STRIDE = 256;
 /** A node that forwards a write raises the number of the attempt by this much. */
-export const NODE_STEP = 2;
+export const NODE_STRIDE = 2;
 
 /**
  * The attempts of one sender for one write. All times are milliseconds on the sender's monotonic clock.
  *
  * @example
  * ```ts
- * import { Attempts, CLIENT_STEP } from "./attempts.ts";
+ * import { Attempts, CLIENT_STRIDE } from "./attempts.ts";
  * import { assertEquals } from "@std/assert";
  *
- * const attempts = new Attempts(0, CLIENT_STEP);
+ * const attempts = new Attempts(0, CLIENT_STRIDE);
  * assertEquals(attempts.begin(160), 0);
  * attempts.end(true); // the node has refused the write, so it left no trace
  * assertEquals(attempts.begin(480), 0);
@@ -48,8 +48,8 @@ export class Attempts {
   /** Whether an attempt that is over may have created a version. */
   #wasInDoubt = false;
 
-  /** @param first the number of the first attempt @param step {@link CLIENT_STEP} or {@link NODE_STEP} */
-  constructor(first: number, readonly step: number) {
+  /** @param first the number of the first attempt @param stride {@link CLIENT_STRIDE} or {@link NODE_STRIDE} */
+  constructor(first: number, readonly stride: number) {
     this.#number = first;
   }
 
@@ -60,7 +60,7 @@ export class Attempts {
 
   /** The number that the next attempt gets. It is higher only if an earlier attempt is in doubt. */
   get next(): number {
-    return this.isInDoubt ? this.#number + this.step : this.#number;
+    return this.isInDoubt ? this.#number + this.stride : this.#number;
   }
 
   /** Whether the newest attempt may still create a version. Then the sender must neither re-send nor give up. */

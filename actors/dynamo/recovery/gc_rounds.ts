@@ -20,7 +20,7 @@ import type { TrustKeeper } from "./trust.ts";
 
 /**
  * A node's progress in tombstone collection, which runs in numbered rounds. Each field is the last round in which the
- * node took one step. `announced`: it tags outgoing objects with this number. `closed`: its hint store refuses objects
+ * node began a phase. `announced`: it tags outgoing objects with this number. `closed`: its hint store refuses objects
  * with a lower number. `sealed`: its replica store refuses them, too.
  */
 export type Rounds = {
@@ -58,16 +58,16 @@ function isOrdered({ announced, closed, sealed }: Rounds): boolean {
   return sealed <= closed && closed <= announced;
 }
 
-/** Asserts that a step keeps the order of the numbers. `before` may come from the disk, so it proves no bug. */
+/** Asserts that a phase keeps the order of the numbers. `before` may come from the disk, so it proves no bug. */
 function assertOrderKept(before: Rounds, after: Rounds): void {
-  assert(isOrdered(after) || !isOrdered(before), "the steps of tombstone collection are out of order");
+  assert(isOrdered(after) || !isOrdered(before), "the phases of tombstone collection are out of order");
 }
 
 /** A node's progress in tombstone collection, for reading. */
 export type GcRoundsView = Pick<GcRounds, keyof Rounds | "report">;
 
-/** Asks the registrar to take a step of a round. Resolves to true when the step is saved and in force. */
-export type TakeStep<Step> = (step: Step, round: number) => Promise<boolean>;
+/** Asks the registrar to enter a phase of a round. Resolves to true when the phase is saved and in force. */
+export type EnterPhase<Phase> = (phase: Phase, round: number) => Promise<boolean>;
 
 export class GcRounds {
   #rounds: Rounds;
@@ -117,7 +117,7 @@ export class GcRounds {
 
   /**
    * Catches up with the progress of tombstone collection that another member reports. A node is behind only if it
-   * joined later or has lost its state, because each step of a round waits for all members.
+   * joined later or has lost its state, because each phase of a round waits for all members.
    *
    * If this node has unexpectedly missed a whole round, its partitions are marked as outdated. Its disk may be an old
    * snapshot that still holds deleted values.
@@ -199,7 +199,7 @@ export class GcRounds {
     } catch {
       return false;
     }
-    // The step belongs to the old cluster. So does the saved record, which names its cluster.
+    // The phase belongs to the old cluster. So does the saved record, which names its cluster.
     if (entries !== this.#entries) return false;
     this.#raise(rounds);
     return true;

@@ -157,7 +157,7 @@ Deno.test("a late tombstone does not delete a new value of a key whose tombstone
 Deno.test("replica store: both writes and anti-entropy refuse an object that was read before the last garbage collection of tombstones", async () => {
   const stage = await storeStage({ others: OTHERS, lossy: true });
   const { store, gcRounds } = stage;
-  for (const step of ["announce", "close", "seal"] as const) assert(await gcRounds[step](2));
+  for (const phase of ["announce", "close", "seal"] as const) assert(await gcRounds[phase](2));
   const entries = [{ key: KEY, object: objectOf("v") }];
   await stage.write(objectOf("v"), 1, 1);
   await stage.write(objectOf("v"), 2, 2);
@@ -172,7 +172,7 @@ Deno.test("replica store: both writes and anti-entropy refuse an object that was
 
 Deno.test("replica store: anti-entropy refuses an object that its sender read before the last completed tombstone collection", async () => {
   const stage = await storeStage({ others: OTHERS });
-  for (const step of ["announce", "close", "seal"] as const) assert(await stage.gcRounds[step](2));
+  for (const phase of ["announce", "close", "seal"] as const) assert(await stage.gcRounds[phase](2));
   const merge = async (gcRound: number) => {
     const entries = [{ key: KEY, object: objectOf("v") }];
     const answer = await stage.store.ask("treeMerge", { partition: 0, epoch: 1, entries, gcRound }, ASK);
@@ -251,7 +251,7 @@ Deno.test("replica store: a tombstone is removed only if its key was not written
   await other.stop();
 });
 
-Deno.test("tombstone collection: a step that is being saved while the node enters another cluster does not count there", async () => {
+Deno.test("tombstone collection: a phase that is being saved while the node enters another cluster does not count there", async () => {
   const one = collectionOf("sure", { announced: 5, closed: 5, sealed: 4 });
   const sealing = one.seal(5);
   one.enter();

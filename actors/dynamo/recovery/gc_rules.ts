@@ -1,4 +1,4 @@
-/** The decisions and delays of tombstone collection. `actors/repair/collector.ts` explains its steps. */
+/** The decisions and delays of tombstone collection. `actors/repair/collector.ts` explains its phases. */
 
 import { equalBytes } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";

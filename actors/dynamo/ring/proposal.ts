@@ -42,14 +42,14 @@ export type ProposalOutcome =
   /** No majority confirmed the ring in phase 2. The outcome is unknown: the ring may be chosen, now or later. */
   | { readonly kind: "in-doubt"; readonly missing: readonly NodeId[] };
 
-/** The proposer's next step after a reply. */
-export type ProposalStep =
+/** The proposer's next action after a reply. */
+export type ProposalAction =
   | { readonly kind: "wait" }
   | { readonly kind: "accept"; readonly request: AcceptRequest }
   /** The ballot is over. `learn` is the ring that was chosen, to be sent to all members; null if none is known. */
   | { readonly kind: "done"; readonly outcome: ProposalOutcome; readonly learn: Ring | null };
 
-const WAIT: ProposalStep = { kind: "wait" };
+const WAIT: ProposalAction = { kind: "wait" };
 
 /** The proposer's state in one ballot. Replies can arrive in any order, and more than once. */
 export class Proposal {
@@ -84,7 +84,7 @@ export class Proposal {
     return this.#value !== null;
   }
 
-  onPrepareReply(from: NodeId, reply: PrepareReply): ProposalStep {
+  onPrepareReply(from: NodeId, reply: PrepareReply): ProposalAction {
     if (this.#isOver || this.#value !== null || !this.#members.has(from)) return WAIT;
     if (reply.kind === "refused") {
       this.#abstained.add(from);
@@ -102,7 +102,7 @@ export class Proposal {
     return this.#afterPromise();
   }
 
-  onAcceptReply(from: NodeId, reply: AcceptReply): ProposalStep {
+  onAcceptReply(from: NodeId, reply: AcceptReply): ProposalAction {
     if (this.#isOver || this.#value === null || !this.#members.has(from)) return WAIT;
     if (reply.kind !== "accepted") return this.#onNoVote(reply);
     if (compareBallots(reply.ballot, this.input.ballot) !== 0) return WAIT;
@@ -111,14 +111,14 @@ export class Proposal {
     return this.#onChosen(this.#value);
   }
 
-  giveUp(): ProposalStep {
+  giveUp(): ProposalAction {
     if (this.#isOver) return WAIT;
     const missing = this.missing;
     if (this.#value === null) return this.#abandon({ kind: "unreachable", missing });
     return this.#end(this.#verdict ?? { kind: "in-doubt", missing }, null);
   }
 
-  #afterPromise(): ProposalStep {
+  #afterPromise(): ProposalAction {
     const { ring, next, fence } = this.input;
     if (this.#promises.size < majority(ring)) return WAIT;
     if (this.#pending !== null) return this.#propose(this.#pending.ring);
@@ -144,7 +144,7 @@ export class Proposal {
   }
 
   /** Abandons the membership change. If the vote has blocked client writes, proposes a no-op ring to unblock them. */
-  #abandon(outcome: ProposalOutcome): ProposalStep {
+  #abandon(outcome: ProposalOutcome): ProposalAction {
     const { ring, fence } = this.input;
     const allHoldData = this.missing.length === 0 && [...this.#promises.values()].every(Boolean);
     if (!fence || allHoldData || this.#promises.size < majority(ring)) return this.#end(outcome, null);
@@ -152,7 +152,7 @@ export class Proposal {
     return this.#propose(unchanged(ring));
   }
 
-  #propose(ring: Ring): ProposalStep {
+  #propose(ring: Ring): ProposalAction {
     assert(this.#value === null, "one ballot proposes two rings");
     assert(
       this.#promises.size >= majority(this.input.ring),
@@ -166,7 +166,7 @@ export class Proposal {
     return { kind: "accept", request: { ballot: this.input.ballot, ring: encodeRing(ring) } };
   }
 
-  #onNoVote(reply: NoVote): ProposalStep {
+  #onNoVote(reply: NoVote): ProposalAction {
     if (reply.kind === "outbid") return this.#end(this.#verdict ?? reply, null);
     if (reply.kind === "refused") return WAIT;
     const decoded = decodeRing(reply.ring);
@@ -174,12 +174,12 @@ export class Proposal {
     return this.#onChosen(decoded.ring);
   }
 
-  #onChosen(ring: Ring): ProposalStep {
+  #onChosen(ring: Ring): ProposalAction {
     const kind = sameRing(this.input.next, ring) ? "committed" : "superseded";
     return this.#end(this.#verdict ?? { kind }, ring);
   }
 
-  #end(outcome: ProposalOutcome, learn: Ring | null): ProposalStep {
+  #end(outcome: ProposalOutcome, learn: Ring | null): ProposalAction {
     this.#isOver = true;
     return { kind: "done", outcome, learn };
   }

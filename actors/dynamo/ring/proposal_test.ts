@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { type Ballot, type NoVote, type PrepareReply, unchanged } from "./paxos.ts";
-import { Proposal, type ProposalInput, type ProposalStep } from "./proposal.ts";
+import { Proposal, type ProposalAction, type ProposalInput } from "./proposal.ts";
 import type { Ring } from "./ring.ts";
 import { encodeRing } from "./ring_codec.ts";
 import { begun, following, id, member, ringOf } from "./testing/rings.ts";
@@ -19,22 +19,22 @@ function promise(more: Partial<PrepareReply & { kind: "promise" }> = {}): Prepar
   return { kind: "promise", ballot: BALLOT, accepted: null, holdsData: false, ...more };
 }
 
-/** Lets these members promise, one after the other. Returns the step that follows the last promise. */
-function promises(proposal: Proposal, ...members: number[]): ProposalStep {
+/** Lets these members promise, one after the other. Returns the action that follows the last promise. */
+function promises(proposal: Proposal, ...members: number[]): ProposalAction {
   return members.map((i) => proposal.onPrepareReply(id(i), promise())).at(-1)!;
 }
 
 /** Returns the ring that the members are asked to accept. */
-function asked(step: ProposalStep): Uint8Array {
-  assert(step.kind === "accept", step.kind);
-  assertEquals(step.request.ballot, BALLOT);
-  return step.request.ring;
+function asked(action: ProposalAction): Uint8Array {
+  assert(action.kind === "accept", action.kind);
+  assertEquals(action.request.ballot, BALLOT);
+  return action.request.ring;
 }
 
 /** Returns the outcome of a completed ballot, and the chosen ring that the members must learn. */
-function ended(step: ProposalStep) {
-  assert(step.kind === "done", step.kind);
-  return { outcome: step.outcome, learn: step.learn };
+function ended(action: ProposalAction) {
+  assert(action.kind === "done", action.kind);
+  return { outcome: action.outcome, learn: action.learn };
 }
 
 Deno.test("ring proposal: it is sent after a majority of promises, and chosen after a majority of votes", () => {
@@ -88,8 +88,8 @@ Deno.test("ring proposal: it must propose the ring that members have accepted in
   const newer = accepted(2, second);
   for (const replies of [[older, newer, promise()], [newer, older, promise()], [promise(), newer, older]]) {
     const proposal = proposalOf({ ring, next: unchanged(ring) });
-    const steps = replies.map((reply, i) => proposal.onPrepareReply(id(1 + i), reply));
-    assertEquals(asked(steps.at(-1)!), encodeRing(second));
+    const actions = replies.map((reply, i) => proposal.onPrepareReply(id(1 + i), reply));
+    assertEquals(asked(actions.at(-1)!), encodeRing(second));
     for (const i of [1, 2]) proposal.onAcceptReply(id(i), ACCEPTED);
     const end = ended(proposal.onAcceptReply(id(3), ACCEPTED));
     assertEquals(end, { outcome: { kind: "superseded" }, learn: second });
@@ -163,8 +163,8 @@ Deno.test("ring proposal: if a join fails while client writes are blocked, the o
   for (const first of [true, false]) {
     const proposal = proposalOf({ ring: two, fence: true });
     proposal.onPrepareReply(id(1), promise({ holdsData: first }));
-    const step = proposal.onPrepareReply(id(2), promise({ holdsData: !first }));
-    assertEquals(asked(step), encodeRing(unchanged(two)));
+    const action = proposal.onPrepareReply(id(2), promise({ holdsData: !first }));
+    assertEquals(asked(action), encodeRing(unchanged(two)));
     proposal.onAcceptReply(id(1), ACCEPTED);
     const outcome = { kind: "holds-data", member: id(first ? 1 : 2) } as const;
     assertEquals(ended(proposal.onAcceptReply(id(2), ACCEPTED)), { outcome, learn: unchanged(two) });
@@ -185,8 +185,8 @@ Deno.test("ring proposal: a join that needs an empty cluster fails in the prepar
   const alone = ringOf(1);
   const proposal = proposalOf({ ring: alone, fence: true });
   const holdsData = { kind: "holds-data", member: id(1) } as const;
-  const step = proposal.onPrepareReply(id(1), promise({ holdsData: true }));
-  assertEquals(ended(step), { outcome: holdsData, learn: null });
+  const action = proposal.onPrepareReply(id(1), promise({ holdsData: true }));
+  assertEquals(ended(action), { outcome: holdsData, learn: null });
   const minority = proposalOf({ fence: true });
   promises(minority, 1);
   const unreachable = { kind: "unreachable", missing: [2, 3].map(id) } as const;

@@ -19,9 +19,9 @@ import { DirectoryError } from "./directory.ts";
 const BELOW = /^\w[\w.-]*(\/\w[\w.-]*)*$/;
 
 /**
- * Fills the new directory `directory`, one piece at a time. If this fails, it removes the directory.
+ * Fills the new directory `directory`, one chunk at a time. If this fails, it removes the directory.
  *
- * @param read returns the `LIMITS.backupPieceBytes` bytes of a file from `offset` on, or fewer at the file's end
+ * @param read returns the `LIMITS.backupChunkBytes` bytes of a file from `offset` on, or fewer at the file's end
  * @throws {DiskError} if this machine's disk fails or is full
  * @throws {DirectoryError} if the manifest is not valid, or a file has another size than the manifest says
  */
@@ -35,9 +35,9 @@ export async function downloadBackup(
     await writeFile(disk, `${directory}/${path}`, async (file) => {
       let at = 0;
       for (let isFull = true; isFull;) {
-        const piece = await read(path, at);
-        at = writeAll(file, [piece], at);
-        isFull = piece.length === LIMITS.backupPieceBytes;
+        const chunk = await read(path, at);
+        at = writeAll(file, [chunk], at);
+        isFull = chunk.length === LIMITS.backupChunkBytes;
       }
       if (at !== (sizeBytes ?? at)) {
         throw new DirectoryError(`${path} has ${at} bytes instead of ${sizeBytes}`);

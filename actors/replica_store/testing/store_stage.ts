@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { StepResult } from "../../dynamo/atomic/leader.ts";
+import type { PhaseResult } from "../../dynamo/atomic/leader.ts";
 import type { Terms } from "../terms.ts";
 import { testTrust } from "../../node/testing/trust.ts";
 import type { Change, Engine, EngineError } from "../../../storage/engine/engine.ts";
@@ -38,7 +38,7 @@ export const REQUEST = "02".repeat(16);
 
 /** The messages that the store sends to a coordinator. */
 type Ears = {
-  stepDone: [{ correlationId: number; answer: StepResult<object> }, void];
+  phaseDone: [{ correlationId: number; answer: PhaseResult<object> }, void];
   storeStopped: [unknown, void];
   storeReset: [unknown, void];
   stored: [{ correlationIds: readonly number[] }, void];
@@ -51,8 +51,8 @@ type Ears = {
 type Refiller = { refill: [Record<never, never>, void] };
 type RingManager = { sendRing: [{ node: string }, void] };
 
-/** The results of a leader's steps. */
-interface StepResults {
+/** The results of a leader's phases. */
+interface PhaseResults {
   claimTerm: ReturnType<Terms["claim"]>;
   createChange: ReturnType<Terms["createChange"]>;
 }
@@ -111,11 +111,11 @@ export interface StoreStage {
   read(deadline: number, correlationId: number, more?: Partial<ReplicaRead>): Promise<void>;
   /** Ask the store to create a version, as its coordinator does. */
   createVersion(createBy: number, correlationId: number): Promise<void>;
-  /** Let the store make a step of a leader, and return its result. A crash makes it fail. */
-  step<K extends keyof StepResults>(
+  /** Let the store run a phase of a leader, and return its result. A crash makes it fail. */
+  phase<K extends keyof PhaseResults>(
     kind: K,
     body: Omit<Body<ReplicaStoreProtocol, K>, "correlationId">,
-  ): Promise<StepResults[K]>;
+  ): Promise<PhaseResults[K]>;
   /** Send a new ring to the store. `more` replaces some of its fields. */
   ring(epoch: number, more?: Partial<Ring>): Promise<void>;
   /** Let the store crash and start again. */
@@ -133,7 +133,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   const heard: string[] = [];
   const answers: ReadAnswer[] = [];
   const told: string[] = [];
-  const steps: ((result: never) => void)[] = [];
+  const phases: ((result: never) => void)[] = [];
   const refiller: ActorSpec<Refiller> = {
     name: "refiller",
     start: () => ({ refill: () => void told.push("refill") }),
@@ -192,7 +192,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       return engine;
     },
   });
-  const started = await stage(oneForOne(refiller, manager, store, ears(heard, answers, steps)), NODE);
+  const started = await stage(oneForOne(refiller, manager, store, ears(heard, answers, phases)), NODE);
   const ref = started.system.ref<ReplicaStoreProtocol>("replica_store");
   const placed = { key: KEY, partition: 0, epoch: ring.epoch };
   return {
@@ -230,8 +230,8 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       });
       return settled();
     },
-    step: (kind, body) =>
-      new Promise((resolve) => ref.tell(kind, { ...body, correlationId: steps.push(resolve) } as never)),
+    phase: (kind, body) =>
+      new Promise((resolve) => ref.tell(kind, { ...body, correlationId: phases.push(resolve) } as never)),
     ring(epoch, more) {
       ref.tell("ring", { ring: { ...ring, ...more, epoch } });
       return settled();
@@ -259,14 +259,14 @@ function ringOf(others: readonly string[]): Ring {
   return { ...alone, members, owners: alone.owners.map(() => members.map((_, index) => index)) };
 }
 
-function ears(heard: string[], answers: ReadAnswer[], steps: ((result: never) => void)[]): ActorSpec<Ears> {
+function ears(heard: string[], answers: ReadAnswer[], phases: ((result: never) => void)[]): ActorSpec<Ears> {
   const say = (answer: WriteAnswer | VersionAnswer | ReadAnswer) => answer.ok ? "ok" : `${answer.code}`;
   const doubt = (answer: WriteAnswer | VersionAnswer) => answer.ok || answer.definite ? "" : ", in doubt";
   return {
     name: "coordinator",
     start: () => ({
-      stepDone: ({ correlationId, answer }) => steps[correlationId - 1]!(answer as never),
-      storeStopped: () => steps.forEach((end) => end({ ok: false } as never)),
+      phaseDone: ({ correlationId, answer }) => phases[correlationId - 1]!(answer as never),
+      storeStopped: () => phases.forEach((end) => end({ ok: false } as never)),
       storeReset() {},
       stored: ({ correlationIds }) =>
         void heard.push(...correlationIds.map((correlationId) => `${correlationId} wrote ok`)),

@@ -10,10 +10,10 @@ const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 function collectByAge(): void {
   replaceMethod(Collector.prototype, "requireAll", () => () => {});
   // Without numbered rounds, a node that returns cannot notice that it has missed one.
-  replaceMethod(Collector.prototype, "step", () => () => Promise.resolve({ ok: true }));
+  replaceMethod(Collector.prototype, "enter", () => () => Promise.resolve({ ok: true }));
   replaceMethod(Collector.prototype, "collect", (honest) =>
-    function (this: Collector, step) {
-      return honest.call(this, { ...step, round: 0 });
+    function (this: Collector, request) {
+      return honest.call(this, { ...request, round: 0 });
     });
   replaceMethod(Collector.prototype, "askOwners", (honest) =>
     async function (this: Collector, ...asked) {

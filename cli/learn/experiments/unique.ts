@@ -73,7 +73,7 @@ export const unique = experiment({
   see: "Without terms, both are told that they have the name. With terms, only Bob is. Ann gets a " +
     "timeout, and no reader sees her version, because its ballot is lower.",
   files: [
-    ["actors/dynamo/atomic/leader.ts", "the steps of a leader, and why they are safe"],
+    ["actors/dynamo/atomic/leader.ts", "the phases of a leader, and why they are safe"],
     ["actors/dynamo/atomic/reading.ts", "which answers count"],
     ["actors/dynamo/object/winner.ts", "which of two changes wins"],
   ],

@@ -62,10 +62,10 @@ const LATENCY = 1;
  * @returns {import("../../../actors/messages/overview.ts").Sample[]}
  */
 export function thinned(samples, { fromMs, toMs }) {
-  const stepMs = Math.max(1, (toMs - fromMs) / MAX_POINTS);
-  const inRange = samples.filter(({ atMs }) => atMs >= fromMs - stepMs && atMs <= toMs + stepMs);
+  const intervalMs = Math.max(1, (toMs - fromMs) / MAX_POINTS);
+  const inRange = samples.filter(({ atMs }) => atMs >= fromMs - intervalMs && atMs <= toMs + intervalMs);
   // The groups must not depend on the range, or the lines would tremble while it moves.
-  const groups = Map.groupBy(inRange, ({ atMs }) => Math.floor(atMs / stepMs)).values();
+  const groups = Map.groupBy(inRange, ({ atMs }) => Math.floor(atMs / intervalMs)).values();
   return [...groups].map((some) => {
     const mean = (name) => some.reduce((sum, sample) => sum + sample[name], 0) / some.length;
     const latencies = some.flatMap(({ p99Ms }) => p99Ms ?? []);

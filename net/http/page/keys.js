@@ -4,7 +4,7 @@ import { html, useEffect, useRef, useState } from "./preact.js";
 import { ask } from "./api.js";
 import { Mark } from "./ring.js";
 import { clock, counted, duration, sentence, size } from "./words.js";
-import { fromBase64, keyOf, keyPath, keyText, piecesOf, valueText } from "./words.js";
+import { fromBase64, keyOf, keyPath, keyText, segmentsOf, valueText } from "./words.js";
 
 const ANSWERS = {
   "found": "has it",
@@ -110,7 +110,7 @@ async function hasItems(name, partition) {
 
 /** Shows bytes as text. Bytes that cannot be shown are written as `\xHH`, and look different. */
 function escaped(bytes) {
-  return piecesOf(bytes).map(({ text, isEscaped }) =>
+  return segmentsOf(bytes).map(({ text, isEscaped }) =>
     isEscaped ? html`<span class="escaped">${text}</span>` : text
   );
 }

@@ -100,18 +100,18 @@ export function anglesOf(arcs) {
 
 /** For each member, one path with all the copies that it holds. */
 export function copiesOf(arcs) {
-  const pieces = new Map();
+  const segments = new Map();
   for (const { owners, from, to } of arcs.flatMap(({ runs }) => runs)) {
     owners.forEach((member, copy) => {
-      const held = pieces.get(member) ?? [];
-      const last = held.findLast((piece) => piece.copy === copy);
-      // Pieces of a band that touch each other are one shape.
+      const held = segments.get(member) ?? [];
+      const last = held.findLast((segment) => segment.copy === copy);
+      // Segments of a band that touch each other are one shape.
       if (last?.to === from) last.to = to;
-      else pieces.set(member, [...held, { copy, from, to }]);
+      else segments.set(member, [...held, { copy, from, to }]);
     });
   }
-  const pathOf = (piece) => bandPath(piece, bandOf(piece.copy));
-  return new Map([...pieces].map(([member, held]) => [member, held.map(pathOf).join("")]));
+  const pathOf = (segment) => bandPath(segment, bandOf(segment.copy));
+  return new Map([...segments].map(([member, held]) => [member, held.map(pathOf).join("")]));
 }
 
 /** A curve that bends towards the middle. The curves of both directions do not cover each other. */

@@ -53,13 +53,13 @@ const HIDDEN = /[\p{C}\p{Z}\u{115f}\u{1160}\u{2800}\u{3164}\u{ffa0}]/u;
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** Write a key as pieces of text. An escaped piece stands for characters that cannot be shown. */
-export function piecesOf(key) {
-  const pieces = [];
+/** Write a key as segments of text. An escaped segment stands for characters that cannot be shown. */
+export function segmentsOf(key) {
+  const segments = [];
   const add = (text, isEscaped) => {
-    const last = pieces.at(-1);
+    const last = segments.at(-1);
     if (last?.isEscaped === isEscaped) last.text += text;
-    else pieces.push({ text, isEscaped });
+    else segments.push({ text, isEscaped });
   };
   for (let at = 0; at < key.length;) {
     const character = characterAt(key, at);
@@ -69,7 +69,7 @@ export function piecesOf(key) {
     else add(Array.from(bytes, (byte) => `\\x${byte.toString(16).padStart(2, "0")}`).join(""), true);
     at += bytes.length;
   }
-  return pieces;
+  return segments;
 }
 
 /** The UTF-8 character that begins at a position; null if there is none. */
@@ -82,7 +82,7 @@ function characterAt(bytes, at) {
 }
 
 export function keyText(key) {
-  return piecesOf(key).map(({ text }) => text).join("");
+  return segmentsOf(key).map(({ text }) => text).join("");
 }
 
 /** The bytes of a key as a person types it. Other escapes than `\\` and `\xHH` stand for themselves. */

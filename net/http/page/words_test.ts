@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { percentDecode } from "../parameters.ts";
-import { duration, keyOf, keyPath, keyText, number, piecesOf, sentence, size, valueText } from "./words.js";
+import { duration, keyOf, keyPath, keyText, number, segmentsOf, sentence, size, valueText } from "./words.js";
 
 const encode = (text: string) => new TextEncoder().encode(text);
 
@@ -20,7 +20,7 @@ const HOSTILE: readonly (readonly [Uint8Array, string])[] = [
 
 Deno.test("dashboard: in a key that is not plain text, every invisible byte is shown as an escape sequence", () => {
   for (const [key, text] of HOSTILE) assertEquals(keyText(key), text);
-  assertEquals(piecesOf(encode("a\0\x01b")), [
+  assertEquals(segmentsOf(encode("a\0\x01b")), [
     { text: "a", isEscaped: false },
     { text: "\\x00\\x01", isEscaped: true },
     { text: "b", isEscaped: false },
@@ -29,8 +29,8 @@ Deno.test("dashboard: in a key that is not plain text, every invisible byte is s
 
 Deno.test("dashboard: if the text that is shown for a key is typed as input, it gives the same key, byte for byte", () => {
   const character = fc.oneof(fc.nat(0x2fff), fc.nat(0x10ffff)).map((code) => String.fromCodePoint(code));
-  const pieces = fc.oneof(fc.uint8Array({ maxLength: 6 }), character.map(encode));
-  fc.assert(fc.property(fc.array(pieces, { maxLength: 12 }), (parts) => {
+  const segments = fc.oneof(fc.uint8Array({ maxLength: 6 }), character.map(encode));
+  fc.assert(fc.property(fc.array(segments, { maxLength: 12 }), (parts) => {
     const key = Uint8Array.from(parts.flatMap((part) => [...part]));
     const text = keyText(key);
     assertEquals(keyOf(text), key);

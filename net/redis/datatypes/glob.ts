@@ -4,7 +4,7 @@
  *
  * With a regular expression, a pattern such as `*a*a*a*a*b` would take exponential time. Here, if the text after a `*`
  * does not match, only the last `*` is tried with one more byte: trying this with an earlier `*` would not help. So a
- * match takes at most as many steps as the length of the key times the length of the pattern.
+ * match takes at most as many work units as the length of the key times the length of the pattern.
  */
 
 import type { WorkMeter } from "../../../storage/collections/entries.ts";
@@ -40,8 +40,8 @@ export function costOf(pattern: Uint8Array): number {
   return star < 0 ? 1 : pattern.length - star;
 }
 
-/** Returns how many steps {@link matches} takes at most. */
-export function maxStepsOf(pattern: Uint8Array, name: Uint8Array): number {
+/** Returns how many work units {@link matches} takes at most. */
+export function maxWorkOf(pattern: Uint8Array, name: Uint8Array): number {
   return pattern.length + costOf(pattern) * name.length;
 }
 

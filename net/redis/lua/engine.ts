@@ -1,6 +1,6 @@
 /**
  * Runs the Lua scripts of Redis clients. `machine.ts` has the interpreter, `sandbox.ts` the globals of a script, and
- * `metering.ts` the limit on its steps.
+ * `metering.ts` the limit on its work.
  *
  * The first script of a process loads the interpreter. All nodes of a process share it, because a script runs without
  * a pause and leaves nothing behind. For that reason a script is also compiled anew each time.

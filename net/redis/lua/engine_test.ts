@@ -13,7 +13,7 @@ import { LuaStack } from "./stack.ts";
 import { HEAVY_SCRIPTS } from "./testing/heavy_scripts.ts";
 import { evaluate } from "./testing/run.ts";
 
-const TOO_LONG = "aborted: the script has run for too many steps; nothing was changed";
+const TOO_LONG = "aborted: the script has done too much work; nothing was changed";
 /** A fiftieth of the work that a step may do. */
 const LITTLE = { workLeft: 200_000 };
 const bulkOf = (text: string) => `$${text.length}\r\n${text}\r\n`;
@@ -88,10 +88,10 @@ function checkAbortsCannotBeCaught(): void {
 
 Deno.test("a script cannot load bytecode", checkBytecodeIsRefused);
 Deno.test("a script leaves nothing behind for the next one, however it ends", checkNothingLeaks);
-Deno.test("the work of the host counts as steps of the script", checkHostWorkIsCounted);
+Deno.test("the work of the host counts as work of the script", checkHostWorkIsCounted);
 Deno.test("a script cannot catch the error for a second key", checkAbortsCannotBeCaught);
 
-Deno.test("the limit on steps ends loops around pcall, loops in C code, and huge results", () => {
+Deno.test("the limit on work ends loops around pcall, loops in C code, and huge results", () => {
   const doubled = "local t = {} for i = 1, 60 do t = {t, t} end";
   const endless = [
     "while true do end",

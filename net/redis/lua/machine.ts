@@ -89,7 +89,7 @@ export class LuaMachine {
   /** Makes the present memory the one with which every script begins. */
   saveImage(): void {
     const constantsEnd = this.c.emscripten_stack_get_end();
-    // The stack grows down from the heap. Its top holds pieces of strings, which the next script must not find.
+    // The stack grows down from the heap. Its top holds fragments of strings, which the next script must not find.
     const used = this.c.emscripten_stack_get_base() - PAGE_BYTES;
     const all = new Uint8Array(this.c.memory.buffer);
     this.#image = [[0, all.slice(0, constantsEnd)], [used, all.slice(used, this.#heapEnd)]];
@@ -204,7 +204,7 @@ export class LuaMachine {
 }
 
 function tooLong(): StepAborted {
-  return new StepAborted("too-large", "the script has run for too many steps; nothing was changed");
+  return new StepAborted("too-large", "the script has done too much work; nothing was changed");
 }
 
 export function tooMuchMemory(): StepAborted {

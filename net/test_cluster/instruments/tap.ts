@@ -46,10 +46,10 @@ export type MessageFate =
   /** It is a duplicate. */
   | "again";
 
-/** One message, or one step of a connection. Times are true simulated milliseconds. */
+/** One message, or one event of a connection. Times are true simulated milliseconds. */
 export interface Spoken {
   /**
-   * The name of the message in `PROTOCOL.md`, or a step: `connect`, `accept`, `refuse`, `end` or `reset`. `bytes`
+   * The name of the message in `PROTOCOL.md`, or an event: `connect`, `accept`, `refuse`, `end` or `reset`. `bytes`
    * if the message cannot be read.
    */
   readonly message: string;
@@ -213,10 +213,10 @@ class Stream {
     try {
       for (let at = 0; at < unit.bytes.length;) {
         const space = this.#reader.space();
-        const piece = unit.bytes.subarray(at, at + space.length);
-        space.set(piece);
-        this.#reader.fed(piece.length);
-        at += piece.length;
+        const chunk = unit.bytes.subarray(at, at + space.length);
+        space.set(chunk);
+        this.#reader.fed(chunk.length);
+        at += chunk.length;
         for (let frame = this.#reader.next(); frame !== null; frame = this.#reader.next()) {
           spoken.push(spokenOf(this.#name(frame), this.#pending));
           this.#pending = [unit];
@@ -266,8 +266,8 @@ function spokenOf(named: Named, units: readonly SeenMessage[]): Spoken {
   };
 }
 
-/** Other names for steps of a connection, because `welcome` is also the name of a message. */
-const STEPS: Readonly<Record<string, string>> = { welcome: "accept" };
+/** Other names for events of a connection, because `welcome` is also the name of a message. */
+const EVENT_NAMES: Readonly<Record<string, string>> = { welcome: "accept" };
 
 /** Return all messages, ordered by the time of sending. Tests can replace `readings`. */
 export function spokenIn(
@@ -297,7 +297,7 @@ export function spokenIn(
   let last: readonly Spoken[] = [];
   const spoken = seen.flatMap((unit): readonly Spoken[] => {
     if (unit.bytes.length === 0) {
-      const message = STEPS[unit.what] ?? unit.what;
+      const message = EVENT_NAMES[unit.what] ?? unit.what;
       return [spokenOf({ message, text: `#${unit.connection}`, key: null, sizeBytes: 0 }, [unit])];
     }
     // A duplicate follows immediately on its unit, and has the same content.

@@ -29,7 +29,7 @@ const MIN_BYTES = 512;
 const GROWTH = 4;
 
 /**
- * Cuts a byte stream into frames. The stream may arrive in pieces of any size. Read bytes into {@link
+ * Cuts a byte stream into frames. The stream may arrive in chunks of any size. Read bytes into {@link
  * FrameReader.space}, report their number with {@link FrameReader.fed}, and then call {@link FrameReader.next} until it
  * returns null.
  */

@@ -44,7 +44,7 @@ function encode(contents: readonly Content[]): Uint8Array<ArrayBuffer> {
   return concatBytes(...writer.take());
 }
 
-/** Read a stream that arrives in pieces. `size` gives the size of each piece. Returns the messages. */
+/** Read a stream that arrives in chunks. `size` gives the size of each chunk. Returns the messages. */
 function decode(stream: Uint8Array, size: () => number, reader = new FrameReader(LIMIT)): Content[] {
   const contents: Content[] = [];
   for (let at = 0; at < stream.length;) {
@@ -207,17 +207,17 @@ Deno.test("a reference to a small part of a received message keeps at most 64 Ki
     writer.end();
   }
   const stream = concatBytes(...writer.take());
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   for (let at = 0; at < stream.length;) {
     const space = reader.space();
     const count = Math.min(space.length, stream.length - at);
     space.set(stream.subarray(at, at + count));
     reader.fed(count);
     at += count;
-    for (let frame = reader.next(); frame; frame = reader.next()) pieces.push(frame.bytes(16));
+    for (let frame = reader.next(); frame; frame = reader.next()) chunks.push(frame.bytes(16));
   }
-  assertEquals(pieces.length, 2);
-  for (const piece of pieces) assert(piece.buffer.byteLength <= 64 * 1024);
+  assertEquals(chunks.length, 2);
+  for (const chunk of chunks) assert(chunk.buffer.byteLength <= 64 * 1024);
 });
 
 Deno.test("what was read from a message stays the same when further messages arrive", () => {
@@ -247,7 +247,7 @@ Deno.test("the frame writer reuses its buffer, but never overwrites bytes that h
 const FRAME = 300;
 const MESSAGE = 5_000;
 
-/** Write messages in frames of 300 bytes, and read them from a stream that arrives in pieces of these sizes. */
+/** Write messages in frames of 300 bytes, and read them from a stream that arrives in chunks of these sizes. */
 function throughSmallFrames(contents: readonly Content[], size: () => number): Content[] {
   const writer = new FrameWriter(FRAME, MESSAGE);
   for (const each of contents) assert(write(writer, each));

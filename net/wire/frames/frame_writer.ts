@@ -10,7 +10,7 @@ import { putU32, putU64, u32At, u64At } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { FLAG_MORE, FLAG_TRACE, HEADER_BYTES, PREFIX_BYTES, TRACE_BYTES } from "./frame.ts";
 
-/** Pieces of a message of at least this size are not copied into the buffer, but go directly to the socket. */
+/** Parts of a message of at least this size are not copied into the buffer, but go directly to the socket. */
 export const LARGE_BYTES = 64 * 1024;
 const SMALLEST_BUFFER_BYTES = 1024;
 const LARGEST_BUFFER_BYTES = 64 * 1024;

@@ -1,12 +1,12 @@
 /**
  * Runs tasks in later turns of the event loop, and makes sure that sockets are served in between.
  *
- * Long work, such as a flush or a compaction, runs in short steps, so that requests need not wait for it. The obvious
- * way to end a step is `setImmediate`. But while Deno has anything else to do, it looks at its sockets only once in 61
- * turns (the `event_interval` of Tokio). So a request would wait for 60 steps each time that it needs a socket.
- * `setTimeout` does let Deno look at its sockets, but it wastes 2 ms for each step.
+ * Long work, such as a flush or a compaction, runs in short slices, so that requests need not wait for it. The obvious
+ * way to end a slice is `setImmediate`. But while Deno has anything else to do, it looks at its sockets only once in 61
+ * turns (the `event_interval` of Tokio). So a request would wait for 60 slices each time that it needs a socket.
+ * `setTimeout` does let Deno look at its sockets, but it wastes 2 ms for each slice.
  *
- * So steps follow each other for a few milliseconds: a burst. Then they are held back for 61 empty turns, which take
+ * So slices follow each other for a few milliseconds: a burst. Then they are held back for 61 empty turns, which take
  * about 0.25 ms together.
  */
 

@@ -2,8 +2,8 @@ import { assert, assertEquals } from "../../util/testing/assert.ts";
 import { macrotask, RealClock } from "./clock.ts";
 import { BURST_MS, Bursts } from "./bursts.ts";
 
-/** Works in steps while bytes arrive at a socket. Returns the most steps for which a byte has waited. */
-async function longestWait(endStep: () => Promise<void>): Promise<number> {
+/** Works in slices while bytes arrive at a socket. Returns the most slices for which a byte has waited. */
+async function longestWait(endSlice: () => Promise<void>): Promise<number> {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   using sender = await Deno.connect({ hostname: "127.0.0.1", port: listener.addr.port });
   using receiver = await listener.accept();
@@ -13,29 +13,29 @@ async function longestWait(endStep: () => Promise<void>): Promise<number> {
     let hasArrived = false;
     const read = receiver.read(new Uint8Array(8)).then(() => hasArrived = true);
     await sender.write(Uint8Array.of(round));
-    let steps = 0;
-    for (; !hasArrived; steps++) await endStep();
+    let slices = 0;
+    for (; !hasArrived; slices++) await endSlice();
     await read;
-    longest = Math.max(longest, steps);
+    longest = Math.max(longest, slices);
   }
   return longest;
 }
 
-/** Ends steps that each take half a burst on a clock of their own. */
+/** Ends slices that each take half a burst on a clock of their own. */
 function halfBursts(): () => Promise<void> {
   let nowMs = 0;
   const bursts = new Bursts(() => nowMs);
   return () => new Promise((resolve) => (nowMs += BURST_MS / 2, bursts.add(resolve)));
 }
 
-Deno.test("bursts: a socket waits for only a few steps of long work", async () => {
-  const steps = await longestWait(halfBursts());
-  assert(steps <= 10, `a byte has waited for ${steps} steps`);
+Deno.test("bursts: a socket waits for only a few slices of long work", async () => {
+  const slices = await longestWait(halfBursts());
+  assert(slices <= 10, `a byte has waited for ${slices} slices`);
 });
 
-Deno.test("planted bug: steps end with setImmediate, and a socket waits for dozens of them", async () => {
-  const steps = await longestWait(macrotask);
-  assert(steps > 10, `a byte has waited for only ${steps} steps: Deno may no longer need bursts.ts`);
+Deno.test("planted bug: slices end with setImmediate, and a socket waits for dozens of them", async () => {
+  const slices = await longestWait(macrotask);
+  assert(slices > 10, `a byte has waited for only ${slices} slices: Deno may no longer need bursts.ts`);
 });
 
 Deno.test("bursts: tasks keep their order, also when some of them are held back", async () => {

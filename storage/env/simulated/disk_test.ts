@@ -347,9 +347,9 @@ Deno.test("simulated disk: flipped bits, misdirected reads and misdirected write
   file.read(into, 0);
   assertEquals(into, clean);
   hardware.faults.misdirectedReadRate = 1;
-  const piece = new Uint8Array(10);
-  assertEquals(file.read(piece, 0), 10);
-  assertNotEquals(piece, clean.subarray(0, 10));
+  const chunk = new Uint8Array(10);
+  assertEquals(file.read(chunk, 0), 10);
+  assertNotEquals(chunk, clean.subarray(0, 10));
   hardware.faults.misdirectedReadRate = 0;
   hardware.faults.misdirectedWriteRate = 1;
   assertEquals(file.write(new Uint8Array(10).fill(255), 0), 10);

@@ -35,7 +35,7 @@ export type CrashOutcome = "lost" | "kept" | "torn" | "reordered";
 const FATES = ["lost", "kept", "torn", "reordered"] as const;
 
 /** The part of a write that falls into one sector. `moment` is the write's index among the unsynced writes. */
-type Piece = { readonly moment: number; readonly at: number; readonly bytes: Uint8Array };
+type Chunk = { readonly moment: number; readonly at: number; readonly bytes: Uint8Array };
 
 export class SimulatedFile {
   #visible = new GrowingBytes();
@@ -131,7 +131,7 @@ export class SimulatedFile {
     const writes = truncation < 0 ? changes : changes.slice(0, truncation);
     let size = this.#durable.size; // the file also gets the size that it had at a random moment
     const sizeMoment = random.integer(writes.length + 1);
-    const pieces = new Map<number, Piece[]>();
+    const chunks = new Map<number, Chunk[]>();
     writes.forEach((change, moment) => {
       if (change.kind !== "write") return;
       const end = change.position + change.bytes.length;
@@ -140,11 +140,11 @@ export class SimulatedFile {
         const sector = Math.floor(at / SECTOR_BYTES);
         const stop = Math.min(end, (sector + 1) * SECTOR_BYTES);
         const bytes = change.bytes.subarray(at - change.position, stop - change.position);
-        pieces.set(sector, [...pieces.get(sector) ?? [], { moment, at, bytes }]);
+        chunks.set(sector, [...chunks.get(sector) ?? [], { moment, at, bytes }]);
         at = stop;
       }
     });
-    for (const all of pieces.values()) {
+    for (const all of chunks.values()) {
       const until = random.integer(writes.length + 1);
       this.#writeBack(all.filter(({ moment }) => moment < until), random);
     }
@@ -152,13 +152,13 @@ export class SimulatedFile {
   }
 
   /** Persist the given writes to one sector. With a probability of 10 %, the sector is torn: only a prefix is saved. */
-  #writeBack(pieces: readonly Piece[], random: SimulatedRandom): void {
-    if (pieces.length === 0) return;
-    const start = Math.min(...pieces.map(({ at }) => at));
-    const end = Math.max(...pieces.map(({ at, bytes }) => at + bytes.length));
+  #writeBack(chunks: readonly Chunk[], random: SimulatedRandom): void {
+    if (chunks.length === 0) return;
+    const start = Math.min(...chunks.map(({ at }) => at));
+    const end = Math.max(...chunks.map(({ at, bytes }) => at + bytes.length));
     const written = new Uint8Array(end - start);
     written.set(this.#durable.view().subarray(start, end));
-    for (const { at, bytes } of pieces) written.set(bytes, at - start);
+    for (const { at, bytes } of chunks) written.set(bytes, at - start);
     this.#durable.write(start, random.chance(0.1) ? head(written, random) : written);
   }
 }

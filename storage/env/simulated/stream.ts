@@ -165,11 +165,11 @@ export class SimulatedStream implements Connection {
     let credit = 0;
     for (let done = 0; done < count;) {
       const chunk = this.#chunks[0]!;
-      const piece = chunk.bytes.subarray(0, count - done);
-      into.set(piece, done);
-      done += piece.length;
-      chunk.bytes = chunk.bytes.subarray(piece.length);
-      const paid = Math.min(chunk.credit, piece.length);
+      const part = chunk.bytes.subarray(0, count - done);
+      into.set(part, done);
+      done += part.length;
+      chunk.bytes = chunk.bytes.subarray(part.length);
+      const paid = Math.min(chunk.credit, part.length);
       chunk.credit -= paid;
       credit += paid;
       if (chunk.bytes.length === 0) this.#chunks.shift();

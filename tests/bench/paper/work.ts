@@ -43,7 +43,7 @@ export interface ClusterWork extends RingBalance {
 export async function measureWork(
   nodes: number,
   clients: number,
-  onStep = (_: string) => {},
+  onProgress = (_: string) => {},
 ): Promise<ClusterWork> {
   const traffic = new Map<string, number>();
   const onMessage = ({ from, to, bytes }: SeenMessage) => {
@@ -55,11 +55,11 @@ export async function measureWork(
     return Array.from({ length: nodes }, (_, index) => traffic.get(machine(index)) ?? 0);
   };
   let work!: ClusterWork;
-  onStep("they join");
+  onProgress("they join");
   await onStage(
     { nodes, onMessage, node: { partitions: PARTITIONS, resp: { port: PORT, cluster: true } } },
     async (stage) => {
-      onStep("clients connect");
+      onProgress("clients connect");
       const native = await Promise.all(Array.from({ length: clients }, () => connectAndWarmUp(stage)));
       const idleBytesPerS = meanOf(await bytesDuring(() => stage.sleep(1000 * IDLE_S))) / IDLE_S;
       const client = (key: number) => native[key % clients]!;
@@ -73,7 +73,7 @@ export async function measureWork(
       };
       const calls: CallWork[] = [];
       for (const [call, make] of Object.entries(kinds)) {
-        onStep(call);
+        onProgress(call);
         const bytes = await bytesDuring(() => forEach(Array(KEYS).keys(), CALLERS_PER_NODE * nodes, make));
         calls.push({ call, busiestBytes: Math.max(...bytes) / KEYS, balance: balanceOf(bytes) });
       }

@@ -31,7 +31,7 @@ export interface ShrinkOptions {
   /** Returns whether the time is over. */
   readonly isOver?: () => boolean;
   /** Receives the progress: the number of plans tried so far, and the smallest one that fails. */
-  readonly onStep?: (runs: number, smallest: Plan) => void;
+  readonly onProgress?: (runs: number, smallest: Plan) => void;
 }
 
 /** The result of {@link shrink}. */
@@ -142,7 +142,7 @@ class Search {
     together.forEach(({ text }, at) => fail[at] || this.#innocent.add(text));
     const found = together[fail.indexOf(true)];
     if (found) this.smallest = found.plan;
-    this.#options.onStep?.(this.runs, this.smallest);
+    this.#options.onProgress?.(this.runs, this.smallest);
     return found?.index ?? -1;
   }
 

@@ -149,8 +149,8 @@ testWithSubstitutes(
     }
     let smallest = plan;
     const isSmall = () => callsOf(smallest) + smallest.faults.length <= 6;
-    const onStep = (_: number, plan: Plan) => void (smallest = plan);
-    const shrunk = await shrink(plan, { fails, runs: 800, chances: 3, onStep, isOver: isSmall });
+    const onProgress = (_: number, plan: Plan) => void (smallest = plan);
+    const shrunk = await shrink(plan, { fails, runs: 800, chances: 3, onProgress, isOver: isSmall });
     assert(await fails(shrunk.plan));
     assert(isSmall(), JSON.stringify(shrunk));
     removeSubstitutes();

@@ -199,7 +199,7 @@ export const RACE_BUGS: readonly RaceBug[] = [
     name: "a change builds on a read that began before the change arrived",
     race: races.setBetweenChanges,
     plant() {
-      let first: leaderModule.StepResult<readingModule.MajorityReading> | undefined;
+      let first: leaderModule.PhaseResult<readingModule.MajorityReading> | undefined;
       substitute(leaderModule, ({ readBase }) => ({
         *readBase(...given) {
           return first ??= yield* readBase(...given);

@@ -211,7 +211,9 @@ testWithSubstitutes(
       assert(collection.announced > 0, "rounds have begun");
       const all = await Promise.all([0, 1, 2, 3].map((index) => says(stage, index)));
       assert(
-        all.some((words) => /not all members completed the step "close"|for old requests to end/.test(words)),
+        all.some((words) =>
+          /not all members completed the phase "close"|for old requests to end/.test(words)
+        ),
         `${all}`,
       );
     });
