@@ -154,16 +154,16 @@ export class Health {
    */
   #describeStores(): Promise<Stores> {
     const { context: { environment: { clock } }, options: { peers, node } } = this.self;
-    const fallback = () => peers.suitabilityOf(node).handicap === "slow-disk" ? this.#stores : null;
+    const lastIfSlow = () => peers.suitabilityOf(node).handicap === "slow-disk" ? this.#stores : null;
     const { promise, resolve, reject } = Promise.withResolvers<Stores>();
     const check = () => {
-      const last = fallback();
+      const last = lastIfSlow();
       if (last !== null) resolve(last);
       else timer = clock.after(STORES_MS, check);
     };
     let timer = clock.after(STORES_MS, check);
     askStores(this.self).then((stores) => resolve(this.#stores = stores), (error) => {
-      const last = fallback();
+      const last = lastIfSlow();
       if (last !== null && error instanceof AskError) resolve(last);
       else reject(error);
     });

@@ -122,16 +122,18 @@ function noQuorum(facts: HealthFacts): Finding | null {
   const takes = (member: Member) =>
     isThere(member) && (member.id !== node || refusing.store === null && !writesBlocked && isConfirmed);
   if (facts.incomplete.size === 0 && ring.members.every(takes)) return null;
-  const standIns = new Set(ring.members.filter((member) => isThere(member) && isStaying(ring, member.id)));
+  const fallbacks = new Set(ring.members.filter((member) => isThere(member) && isStaying(ring, member.id)));
   const [reads, writes] = [new Set<number>(), new Set<number>()];
   for (let partition = 0; partition < ring.partitions; partition++) {
     const { owners, others } = ownersOf(ring, partition);
     const isRead = (member: Member) =>
       isThere(member) && (member.id !== node || isConfirmed && !facts.incomplete.has(partition));
     if (owners.filter(isRead).length < Math.min(r, owners.length)) reads.add(partition);
-    // While a partition moves, acknowledgements of stand-ins do not count towards W: see `write_quorum.ts`.
-    const mayStandIn = quorum.sloppy && others.length === 0;
-    const spare = mayStandIn ? standIns.size - owners.filter((member) => standIns.has(member)).length : 0;
+    // While a partition moves, acknowledgements of fallbacks do not count towards W: see `write_quorum.ts`.
+    const mayUseFallbacks = quorum.sloppy && others.length === 0;
+    const spare = mayUseFallbacks
+      ? fallbacks.size - owners.filter((member) => fallbacks.has(member)).length
+      : 0;
     const isWritten = (list: readonly Member[]) =>
       list.filter(takes).length + spare >= Math.min(w, list.length);
     if (!isWritten(owners) || others.length > 0 && !isWritten(others)) writes.add(partition);

@@ -729,13 +729,13 @@ Deno.test("coordinator: the number of reachable members does not drop when a nod
   await system.stop();
 });
 
-// --- stand-ins, and partitions that move --------------------------------------------------------------------------
+// --- fallbacks, and partitions that move --------------------------------------------------------------------------
 
 /** A ring in which the third member owns nothing. */
 const TWO_REPLICAS: Ring = { ...RING, n: 2, owners: [[0, 1]] };
 const SLOPPY = { quorum: { r: 2, w: 2, sloppy: true } };
 
-Deno.test("coordinator: a stand-in keeps writes for a replica that is down, and reads use its hints", async () => {
+Deno.test("coordinator: a fallback keeps writes for a replica that is down, and reads use its hints", async () => {
   const { ref, get, put, read, write, said, sent, outcomes, describe, system } = await begin(
     SLOPPY,
     TWO_REPLICAS,
@@ -760,7 +760,7 @@ Deno.test("coordinator: if all nodes are slow, the substitute for a silent repli
   await write(SELF);
   await clock.advance(600);
   const hint = sent.find(({ what }) => what === "keep hints of c3");
-  assert(hint !== undefined, "the stand-in was not asked");
+  assert(hint !== undefined, "the fallback was not asked");
   await clock.advance(300);
   ref.tell("replicaWrote", { correlationId: hint.correlationId, replica: C, answer: { ok: true } });
   await clock.advance(200);
@@ -778,7 +778,7 @@ Deno.test("coordinator: if all owners of a key are down, another node accepts th
   await system.stop();
 });
 
-Deno.test("coordinator: it delivers hints to replicas and to stand-ins, and reports the results", async () => {
+Deno.test("coordinator: it delivers hints to replicas and to fallbacks, and reports the results", async () => {
   const tookMs: number[] = [];
   const budget = { observe: (ms: number) => void tookMs.push(ms), trySpend: () => true };
   const { ref, said, sent, outcomes, describe, now, system } = await begin({ budget });
@@ -825,7 +825,7 @@ Deno.test("coordinator: at its limit of open requests, it refuses new ones, and 
   await system.stop();
 });
 
-Deno.test("coordinator: if a write succeeds because a stand-in stored a hint, the write is answered at once", async () => {
+Deno.test("coordinator: if a write succeeds because a fallback stored a hint, the write is answered at once", async () => {
   const ring = { ...RING, members: [...members, { ...members[0]!, id: "d4".repeat(16) }] };
   const quorum = { r: 2, w: 2, sloppy: true };
   const { ref, put, write, outcomes, describe, clock, system } = await begin({ quorum }, ring);

@@ -9,7 +9,7 @@
  * out may replace a value of another. So the lister asks again, and now all owners send all their objects.
  *
  * If fewer than R owners can answer, the request fails: no key is left out silently. But if a new key was written while
- * its owners were down, only stand-ins have it. The list lacks this key until they have delivered their hints.
+ * its owners were down, only fallbacks have it. The list lacks this key until they have delivered their hints.
  *
  * The Redis port asks for strict listings, which must agree with linearizable reads. They ask a majority of the owners,
  * whatever R is, and leave the keys on which the owners differ to such a read (`keepWinners`).

@@ -25,7 +25,7 @@ export interface KvGet extends Timed {
   readonly key: Uint8Array;
   /** How many replicas must answer. Default: the node's R. */
   readonly r?: number;
-  /** Whether stand-ins may count. By default the node's configuration decides. */
+  /** Whether fallbacks may count. By default the node's configuration decides. */
   readonly sloppy?: boolean | undefined;
 }
 

@@ -128,7 +128,7 @@ export type GetRequest = Origin & GetCall & LaidOut<typeof getBody>;
 export type PutBody = LaidOut<typeof putBody>;
 export type PutRequest = Origin & KeyCall & PutBody;
 
-/** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
+/** Whether fallbacks may count in place of replicas that are away. If absent, the node's configuration decides. */
 const sloppy = option(16, 8);
 
 export const getBody = struct({
@@ -173,7 +173,7 @@ export const putBody = struct({
   sloppy,
   /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */
   forwarded: flag(4),
-  /** Whether the receiver must create the new version as a stand-in, although it does not own the key. */
+  /** Whether the receiver must create the new version as a fallback, although it does not own the key. */
   asStandIn: option(32),
   kind: writeKind,
   /** How many replicas must acknowledge the write; 0 means the configured W. */
@@ -358,9 +358,9 @@ export interface CoordinatorStatus {
   readonly readRepairs: number;
   /** How many read repairs were skipped, because background work had reached its rate limit or was paused. */
   readonly repairsLeft: number;
-  /** Objects that were sent to stand-ins, to be kept as hints. */
+  /** Objects that were sent to fallbacks, to be kept as hints. */
   readonly hinted: number;
-  /** Writes that reached W only because stand-ins were counted. */
+  /** Writes that reached W only because fallbacks were counted. */
   readonly sloppyPuts: number;
 }
 

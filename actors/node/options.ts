@@ -50,7 +50,7 @@ export interface NodeOptions {
     readonly r?: number;
     /** Replicas that must acknowledge a write. Expects an integer from 1 to 16. Default: 2. */
     readonly w?: number;
-    /** Whether other nodes stand in for replicas that are down; a request can say otherwise. Default: true. */
+    /** Whether fallback nodes count for replicas that are down; a request can say otherwise. Default: true. */
     readonly sloppy?: boolean;
   };
   /**

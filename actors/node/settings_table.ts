@@ -138,7 +138,7 @@ export const SETTINGS = {
   "quorum.sloppy": defaulted(
     kind.boolean,
     true,
-    "Whether other nodes stand in for replicas that are down; a request can say otherwise",
+    "Whether fallback nodes count for replicas that are down; a request can say otherwise",
   ),
   "conflicts": defaulted(
     kind.choice(...CONFLICT_POLICIES),

@@ -1,7 +1,7 @@
 /**
  * Anti-entropy finds and repairs differences between replicas, even if nobody reads the data (Dynamo, section 4.7).
  * Hints and read repair remove most differences after a failure. But some would stay for ever, for example if a
- * stand-in is lost together with its hints, or if a disk damages a record that nobody reads.
+ * fallback is lost together with its hints, or if a disk damages a record that nobody reads.
  *
  * In each round this node asks every other owner for the digests of the partitions that they share. If a digest differs
  * from its own, the two owners exchange the objects that differ (`exchange.ts`), one partition at a time. An exchange

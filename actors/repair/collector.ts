@@ -7,7 +7,7 @@
  *
  * The naive attempts: remove tombstones after some days (Cassandra's `gc_grace_seconds`). Then a node that was away for
  * longer brings deleted values back. Or remove a tombstone when all owners have it (Riak's `delete_mode`). But a
- * stand-in may still have a hint, and later send back the value or the tombstone. A tombstone that comes back may even
+ * fallback may still have a hint, and later send back the value or the tombstone. A tombstone that comes back may even
  * delete a new value that got the same version (Riak's doomstone).
  *
  * The idea: the members collect tombstones in numbered rounds. Every object travels with a GC round: the number of the

@@ -17,7 +17,7 @@
  * A node that leaves the cluster cannot wait until the targets return, so it gives its hints to members that stay.
  */
 
-import { standInsOf } from "../dynamo/ring/preference_list.ts";
+import { fallbacksOf } from "../dynamo/ring/preference_list.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import { isGone, isStaying } from "../dynamo/ring/moves.ts";
@@ -39,13 +39,13 @@ export function chooseRecipients(ring: Ring, partition: number, target: NodeId):
 
 /**
  * Returns the nodes that may keep a hint for the member `away`, in order of preference. Usually this is only `node`,
- * which has the hint now. If `node` is leaving the cluster, they are the partition's stand-ins and then its owners.
+ * which has the hint now. If `node` is leaving the cluster, they are the partition's fallbacks and then its owners.
  */
-export function standInsFor(ring: Ring, partition: number, node: NodeId, away: NodeId): NodeId[] {
+export function fallbacksFor(ring: Ring, partition: number, node: NodeId, away: NodeId): NodeId[] {
   if (ring.change?.leaving !== node) return [node];
   const { owners, others } = ownersOf(ring, partition);
   const replicas = [...owners, ...others].map(({ id }) => id).filter((id) => isStaying(ring, id));
-  return [...new Set([...standInsOf(ring, partition), ...replicas])].filter((id) => id !== away);
+  return [...new Set([...fallbacksOf(ring, partition), ...replicas])].filter((id) => id !== away);
 }
 
 /** Whether all recipients have made a hint durable, so that this node may delete it. */
@@ -150,10 +150,10 @@ class Handoff {
   /** Sends a hint to another node that can keep it until `away` is back. If there is none, the hint stays here. */
   async #handOn(target: NodeId, hint: Hint, away: NodeId, known: RingAndLiveness): Promise<HintFate> {
     const { node } = this.options;
-    for (const standIn of standInsFor(known.ring, hint.partition, node, away)) {
-      if (standIn === node && away === target) return "failed"; // this node has the hint already
-      if (!known.alive.has(standIn)) continue;
-      const fate = await this.#send(hint, [standIn], away, known.ring.epoch);
+    for (const fallback of fallbacksFor(known.ring, hint.partition, node, away)) {
+      if (fallback === node && away === target) return "failed"; // this node has the hint already
+      if (!known.alive.has(fallback)) continue;
+      const fate = await this.#send(hint, [fallback], away, known.ring.epoch);
       if (fate !== "failed") return fate;
     }
     return "failed";

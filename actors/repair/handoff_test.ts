@@ -5,7 +5,7 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
-import { chooseRecipients, handoff, isDelivered, standInsFor } from "./handoff.ts";
+import { chooseRecipients, fallbacksFor, handoff, isDelivered } from "./handoff.ts";
 import type { HandoffProtocol, Hint, HintFate, HintStoreProtocol } from "../messages/handoff_protocol.ts";
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 
@@ -52,7 +52,7 @@ Deno.test("handoff: while a partition moves, a hint goes to all old and new owne
 });
 
 Deno.test("handoff: a node keeps its hints until they are delivered, but a leaving node hands them to other members", () => {
-  assertEquals(standInsFor(RING, 0, IDS[2]!, IDS[1]!), [IDS[2]]);
+  assertEquals(fallbacksFor(RING, 0, IDS[2]!, IDS[1]!), [IDS[2]]);
   const motions = [{ partition: 1, phase: "copying", others: [0, 3] } as const];
   const leaving: Ring = {
     ...RING,
@@ -60,14 +60,14 @@ Deno.test("handoff: a node keeps its hints until they are delivered, but a leavi
     change: { since: 2, joining: null, leaving: IDS[2]!, gone: [], motions },
   };
   assertEquals(
-    standInsFor(leaving, 0, IDS[2]!, IDS[1]!),
+    fallbacksFor(leaving, 0, IDS[2]!, IDS[1]!),
     [IDS[3], IDS[0]],
-    "first the stand-ins, then the owners",
+    "first the fallbacks, then the owners",
   );
-  assertEquals(standInsFor(leaving, 0, IDS[3]!, IDS[1]!), [IDS[3]], "this node is not the one that leaves");
+  assertEquals(fallbacksFor(leaving, 0, IDS[3]!, IDS[1]!), [IDS[3]], "this node is not the one that leaves");
   const joining = { ...leaving, change: { ...leaving.change!, joining: IDS[3]! } };
   assertEquals(
-    standInsFor(joining, 0, IDS[2]!, IDS[1]!),
+    fallbacksFor(joining, 0, IDS[2]!, IDS[1]!),
     [IDS[0]],
     "a joining node takes no hints, because it may not stay",
   );

@@ -20,8 +20,8 @@ import { showCollection, showValue } from "../../storage/collections/readable.ts
 const REQUEST = {
   ...WHERE,
   key: optional(kind.text("KEY"), "The key, in RLDB's form of the command, which prints JSON", "k"),
-  strict: toggled("Count only the key's own replicas, no stand-ins"),
-  sloppy: toggled("If replicas are down, count other nodes that stand in for them"),
+  strict: toggled("Count only the key's own replicas, no fallbacks"),
+  sloppy: toggled("If replicas are down, count fallback nodes in their place"),
   zone: optional(kind.label("ZONE"), "Ask a member in this zone if one is up; -p may name any member"),
   timeout: optional(kind.integer(1, 60_000, "MS"), "Milliseconds to wait (default 5000)"),
   ...TRACE,

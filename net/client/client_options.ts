@@ -97,7 +97,7 @@ export interface CallOptions {
 export interface GetOptions extends CallOptions {
   /** How many replicas must answer. Default: the cluster's R. */
   readonly r?: number;
-  /** Whether stand-ins for unreachable replicas count towards `r`. Default: the cluster's setting. */
+  /** Whether fallbacks for unreachable replicas count towards `r`. Default: the cluster's setting. */
   readonly sloppy?: boolean;
   /**
    * Whether the read is linearizable: it sees every atomic change that ended before, and no later such read sees an
@@ -121,7 +121,7 @@ export interface SetOptions extends CallOptions {
   readonly contentType?: string | null;
   /** How many replicas must have the write on stable storage. Default: the cluster's W. */
   readonly w?: number;
-  /** Whether stand-ins for unreachable replicas count towards `w`. Default: the cluster's setting. */
+  /** Whether fallbacks for unreachable replicas count towards `w`. Default: the cluster's setting. */
   readonly sloppy?: boolean;
   /** @ignore See {@link GetOptions.database}. */
   readonly database?: number;

@@ -26,7 +26,7 @@ export const OPTIONS = {
     `Milliseconds to wait for the replicas. Default ${LIMITS.defaultDeadlineMs}.`,
   ),
   strict: flag(
-    "Whether only the key's own replicas count, and no stand-ins. Default: the cluster's setting.",
+    "Whether only the key's own replicas count, and no fallbacks. Default: the cluster's setting.",
   ),
 };
 

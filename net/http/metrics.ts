@@ -104,7 +104,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     ],
     denamo_requests_in_flight: ["Requests under way.", coordinator.inFlight],
     denamo_failovers_total: ["Writes that needed a second coordinator.", coordinator.failovers],
-    denamo_sloppy_writes_total: ["Writes for which stand-ins had to count.", coordinator.sloppyPuts],
+    denamo_sloppy_writes_total: ["Writes for which fallbacks had to count.", coordinator.sloppyPuts],
     denamo_read_repairs_total: ["Replicas that a read found outdated and repaired.", coordinator.readRepairs],
     denamo_keys: ["Keys that this node holds.", engine.keys],
     denamo_live_bytes: ["Bytes of keys and records that are live.", engine.liveBytes],

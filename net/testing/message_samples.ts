@@ -154,8 +154,8 @@ const commands = fc.record({
   inputs: fc.array(fc.record({ name: blob(), held: fc.option(fc.record({ value: blob() })) })),
 }, { requiredKeys: ["kind", "calls", "protocol", "seed", "mayWrite"] });
 
-/** Whether a request allows stand-ins. The field may be absent. */
-const standIns = fc.constantFrom({}, { sloppy: true }, { sloppy: false });
+/** Whether a request allows fallbacks. The field may be absent. */
+const fallbacks = fc.constantFrom({}, { sloppy: true }, { sloppy: false });
 
 /** The fields of a request that are read from the header of its frame, and from the connection. */
 const HEADER = { correlationId: fc.constant(1), from: fc.constant("") };
@@ -190,7 +190,7 @@ export const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
   [
     GET,
     extended(
-      extended(fc.record({ key: blob(), r: u8 }), standIns),
+      extended(fc.record({ key: blob(), r: u8 }), fallbacks),
       fc.constantFrom({}, { isLinearizable: true }, { isWatched: true }),
     ),
   ],
@@ -206,7 +206,7 @@ export const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
           kind: fc.constantFrom("put", "set", "import"),
         },
       }),
-      standIns,
+      fallbacks,
       fc.constantFrom({}, { asStandIn: true }, { expiresMs: 7 }, { attempt: 256, ttlMs: 9 }, {
         contentType: "text/html",
         afterMs: 5,

@@ -68,7 +68,7 @@ async function absence({ run, fleet, watch, n, victim }: Stage): Promise<string[
   watch.say(
     run.nodes > n
       ? `${counted(kept, "hint")} kept for it; it starts again`
-      : "nobody can stand in where all are replicas: what it missed comes by the hash trees; it starts again",
+      : "there is no fallback where all are replicas: what it missed comes by the hash trees; it starts again",
   );
   await fleet.boot(victim);
   const isBack = (all: readonly NodeStatus[]) =>

@@ -5,7 +5,7 @@
  * context of the read. They also put elements under keys of their own, read them back, and remove most of them
  * again. In the end every element is in one of the classes below, as in the set tests of Jepsen (Kingsbury,
  * "Jepsen: Riak", 2013). `lost` and `resurrected` break a promise of the store. `stale` does so only if R + W > N
- * and no stand-in took part.
+ * and no fallback took part.
  */
 
 /** What became of an element. */

@@ -18,7 +18,7 @@ interface Session {
 }
 
 const SESSION_MS = 30 * 60_000;
-/** Sessions fail rather than use stand-ins. So every read after a logout sees the logout. */
+/** Sessions fail rather than use fallbacks. So every read after a logout sees the logout. */
 const STRICT = { sloppy: false };
 
 /** Returns the handler for `Deno.serve`. After the status 503, the browser may repeat its request. */

@@ -79,7 +79,7 @@ export class Caller {
     return type === "item" ? this.#client.items(PARENT) : type === "string" ? this.#strings! : this.#client;
   }
 
-  /** Whether stand-ins count for a call. The Redis port is always strict. */
+  /** Whether fallbacks count for a call. The Redis port is always strict. */
   #sloppyAt(store: Store, asked: Asked): Pick<Asked, "sloppy"> {
     return store === this.#strings ? { sloppy: false } : sloppyOf(asked);
   }
@@ -217,7 +217,7 @@ export class Caller {
     return amountOf(this.#history.operations.filter(isUsed).length);
   }
 
-  /** List all items. Listings never ask stand-ins. */
+  /** List all items. Listings never ask fallbacks. */
   range({ timeoutMs, isFinal = false }: Pick<Asked, "timeoutMs" | "isFinal">): Promise<ClientOperation> {
     const quorum = this.#defaults.r;
     const operation = this.#begin({ kind: "range", key: PARENT, timeoutMs, quorum, isFinal, sloppy: false });

@@ -167,7 +167,7 @@ export class LeaderWrite extends MajorityOperation implements Operation<PhaseRes
   }
 
   start(correlationId: number) {
-    const version = { object: this.object, gcRound: this.gcRound, isStored: false, standsInFor: null };
+    const version = { object: this.object, gcRound: this.gcRound, isStored: false, fallbackFor: null };
     this.#replication = new Replication(
       this.messenger,
       this.call,

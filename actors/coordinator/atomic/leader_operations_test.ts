@@ -100,7 +100,7 @@ Deno.test("leader's write: it needs a majority that has lost no data and knows n
   assertEquals(write([[SELF, wrote()], [B, wrote(LATER)], [C, LOST]]), "term 3");
 });
 
-Deno.test("leader's write: a stand-in never counts", () => {
+Deno.test("leader's write: a fallback never counts", () => {
   assertEquals(write([[SELF, wrote()], [B, LOST], [D, wrote()]]), "");
   assertEquals(write([[SELF, wrote()], [B, LOST], [D, wrote()], [C, LOST]]), "quorum-unmet");
 });

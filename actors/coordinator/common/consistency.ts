@@ -3,7 +3,7 @@ import type { NodeId } from "../../dynamo/object/ids.ts";
 
 /** Whose answers a read or a write needs (Dynamo, sections 4.5 and 4.6). `needed` is R or W. */
 export type Consistency =
-  /** A stand-in may count in place of an owner that is down. */
+  /** A fallback may count in place of an owner that is down. */
   | { readonly kind: "sloppy"; readonly needed: number }
   /** Only owners count. */
   | { readonly kind: "strict"; readonly needed: number }

@@ -229,7 +229,7 @@ export class KeyRead {
       this.call.span?.note("sent_again", this.messenger.nameOf(replica));
       this.messenger.read(replica, this.#questionFor(replica));
     }
-    for (const standIn of this.quorum.silentStandIns()) this.messenger.readHints(standIn, this.#read);
+    for (const fallback of this.quorum.silentFallbacks()) this.messenger.readHints(fallback, this.#read);
     this.#widen();
   }
 
@@ -252,7 +252,7 @@ export class KeyRead {
 
   /** Whether at least one more node may still answer. */
   get isAwaited(): boolean {
-    return [...this.quorum.silent(), ...this.quorum.silentStandIns()].some((node) => !this.isLost(node));
+    return [...this.quorum.silent(), ...this.quorum.silentFallbacks()].some((node) => !this.isLost(node));
   }
 
   /** The failure of a read that fewer than R replicas can answer. It is `overloaded` if busy replicas are the cause. */

@@ -147,7 +147,7 @@ Deno.test("key read: if replicas refuse a read, nodes with hints are asked, unle
   );
 });
 
-Deno.test("key read: after 250 ms, silent replicas are asked again and stand-ins are asked for hints; a hint counts as an answer", () => {
+Deno.test("key read: after 250 ms, silent replicas are asked again and fallbacks are asked for hints; a hint counts as an answer", () => {
   const { read, said, after } = begin({ areAllThere: false });
   after(NOTHING, "a");
   said();

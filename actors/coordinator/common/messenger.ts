@@ -28,7 +28,7 @@ export class Messenger {
   ring!: Ring;
   /** Counters for the node's status report (`CoordinatorStatus`). */
   readonly counts = { forwarded: 0, failovers: 0, readRepairs: 0, repairsLeft: 0, hinted: 0, sloppyPuts: 0 };
-  /** The owners and stand-ins of each partition. An entry is computed when it is first used. */
+  /** The owners and fallbacks of each partition. An entry is computed when it is first used. */
   #preferenceLists: (PreferenceList | undefined)[] = [];
   readonly #refs = new Map<NodeId, NodeRefs>();
   #rotation = 0;

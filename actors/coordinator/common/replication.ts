@@ -3,7 +3,7 @@
  * key, and W of them must have it on stable storage.
  *
  * If an owner seems to be down or does not answer, the next healthy node keeps the object for it as a hint
- * (`actors/repair/handoff.ts`). A sloppy write can count this stand-in in place of the owner. A strict write also
+ * (`actors/repair/handoff.ts`). A sloppy write can count this fallback in place of the owner. A strict write also
  * leaves hints, but never counts them. A term leaves no hints: its leader sends it again to an owner that it needs.
  *
  * The sender of a plain write can repeat it, but nobody may repeat an atomic change. So for a change, a replica that is
@@ -26,8 +26,8 @@ import { type WriteFailure, WriteQuorum } from "../../dynamo/quorum/write_quorum
 export interface ReplicatedVersion extends Pick<ReplicaWrite, "object" | "gcRound"> {
   /** Whether this node's store has the object already. */
   readonly isStored: boolean;
-  /** The owner for which this node keeps the object as a hint; null if this node does not stand in for an owner. */
-  readonly standsInFor: NodeId | null;
+  /** The owner for which this node keeps the object as a hint; null if this node is not a fallback. */
+  readonly fallbackFor: NodeId | null;
 }
 
 const UNSENT = { ok: false, code: "unavailable", definite: true } as const;
@@ -50,7 +50,7 @@ export class Replication {
     readonly call: KeyCall,
     correlationId: number,
     consistency: Consistency,
-    { object, gcRound, isStored, standsInFor }: ReplicatedVersion,
+    { object, gcRound, isStored, fallbackFor }: ReplicatedVersion,
   ) {
     const { peers } = messenger;
     const { key, span } = call;
@@ -66,7 +66,7 @@ export class Replication {
         ? quorum
         : { ...quorum, others: { needed: quorumSize(consistency, others), replicas: others } },
     );
-    if (standsInFor !== null) this.quorum.standIn(peers.self, standsInFor);
+    if (fallbackFor !== null) this.quorum.addFallback(peers.self, fallbackFor);
     this.#sentAt = messenger.now();
     this.#isHopeful = !recipients.some(peers.isAway);
     for (const replica of recipients) {
@@ -76,7 +76,7 @@ export class Replication {
       this.quorum.doubt(replica);
       this.#record(replica, { ...UNSENT, code: peers.whyUnsent(replica) });
     }
-    this.#findStandIns();
+    this.#findFallbacks();
   }
 
   /** `enough` if W nodes have the object; a failure if fewer than W can still store it; otherwise null. */
@@ -105,7 +105,7 @@ export class Replication {
     if (answer.ok) return;
     this.#isHopeful = false;
     if (answer.code === "unavailable" || answer.code === "unreadable") this.quorum.doubt(node);
-    this.#findStandIns();
+    this.#findFallbacks();
   }
 
   /**
@@ -137,10 +137,10 @@ export class Replication {
       this.call.span?.note("sent_again", this.messenger.nameOf(replica));
       this.messenger.write(replica, this.#write);
     }
-    for (const [standIn, replica] of this.quorum.silentStandIns()) {
-      this.messenger.keepHint(standIn, replica, this.#write);
+    for (const [fallback, replica] of this.quorum.silentFallbacks()) {
+      this.messenger.keepHint(fallback, replica, this.#write);
     }
-    this.#findStandIns(true);
+    this.#findFallbacks(true);
   }
 
   /** Whether a node has not answered for so long that this write no longer waits for it. */
@@ -155,24 +155,24 @@ export class Replication {
   }
 
   /**
-   * Sends the object to a stand-in for each replica that is probably down and has no stand-in yet. With `impatient`, a
-   * replica gets another stand-in if its first one has not answered.
+   * Sends the object to a fallback for each replica that is probably down and has no fallback yet. With `impatient`, a
+   * replica gets another fallback if its first one has not answered.
    */
-  #findStandIns(impatient = false): void {
+  #findFallbacks(impatient = false): void {
     const { messenger } = this;
     for (const replica of this.quorum.wanting(impatient)) {
       if (isTermKey(this.#write.key)) return;
       while (true) {
-        const standIn = this.preferenceList.nextStandIn(
+        const fallback = this.preferenceList.nextFallback(
           (id) => this.#isAway(id),
           replica,
-          this.quorum.standIns(),
+          this.quorum.fallbacks(),
         );
-        if (standIn === undefined) return;
-        this.quorum.standIn(standIn, replica);
-        this.call.span?.note("stand_ins", `${messenger.nameOf(standIn)} for ${messenger.nameOf(replica)}`);
-        if (messenger.keepHint(standIn, replica, this.#write)) break;
-        this.quorum.add(standIn, UNSENT);
+        if (fallback === undefined) return;
+        this.quorum.addFallback(fallback, replica);
+        this.call.span?.note("stand_ins", `${messenger.nameOf(fallback)} for ${messenger.nameOf(replica)}`);
+        if (messenger.keepHint(fallback, replica, this.#write)) break;
+        this.quorum.add(fallback, UNSENT);
       }
     }
   }

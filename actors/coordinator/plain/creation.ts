@@ -125,7 +125,7 @@ export class LocalAttempt extends CreationAttempt {
     const { write, write: { messenger, context, afterMs }, isCaughtUp: caughtUp } = this;
     const { partition, epoch, replicas } = write.preferenceList;
     const { kind, key, value, crc32c, requestId, trace, ttlMs, expiresMs, contentType } = write.request;
-    write.standsInFor = replicas.includes(this.creator)
+    write.fallbackFor = replicas.includes(this.creator)
       ? null
       : replicas.find(messenger.peers.isAway) ?? replicas[0]!;
     // The fields are copied one by one, because a spread is much slower.
@@ -133,7 +133,7 @@ export class LocalAttempt extends CreationAttempt {
     return messenger.create({
       kind, key, value, crc32c, context, requestId, trace, ttlMs, expiresMs, contentType,
       afterMs, correlationId, partition, epoch, attempt, createBy, caughtUp,
-    }, write.standsInFor);
+    }, write.fallbackFor);
   }
 
   onReply(from: NodeId, reply: OperationReply): Progress {
@@ -176,10 +176,10 @@ export class LocalAttempt extends CreationAttempt {
 
   /** `isStored` is true if this node's store has the object, and will acknowledge it under the present id. */
   #replicate(isStored: boolean): Progress {
-    const { messenger, consistency, request, standsInFor } = this.write;
+    const { messenger, consistency, request, fallbackFor } = this.write;
     const { object, gcRound } = this.#created;
     request.span?.set({ siblings: decodeObject(object).siblings.length });
-    const version = { object, gcRound, isStored, standsInFor: isStored ? standsInFor : null };
+    const version = { object, gcRound, isStored, fallbackFor: isStored ? fallbackFor : null };
     this.#replication = new Replication(messenger, request, this.#correlationId!, consistency, version);
     return this.#conclude(this.#replication);
   }

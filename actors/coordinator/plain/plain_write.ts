@@ -28,8 +28,8 @@ export class PlainWrite {
   /** How many attempts were refused because their lease had ended. */
   lateAttempts = 0;
   lastFailure: Failure | null = null;
-  /** The owner for which this node keeps the write as a hint; null if this node does not stand in for an owner. */
-  standsInFor: NodeId | null = null;
+  /** The owner for which this node keeps the write as a hint; null if this node is not a fallback. */
+  fallbackFor: NodeId | null = null;
   /** Whether this node has created a version. */
   hasVersion = false;
 
@@ -72,8 +72,8 @@ export class PlainWrite {
 
 /**
  * Chooses the node that is asked next to create the version of a write. If this node is an owner, it is the first
- * choice. Then comes an owner that has just answered the write's read, or a stand-in that has if no owner did. Then
- * come the fastest healthy owner, and the first healthy stand-in. The owners that are believed to be down come last,
+ * choice. Then comes an owner that has just answered the write's read, or a fallback that has if no owner did. Then
+ * come the fastest healthy owner, and the first healthy fallback. The owners that are believed to be down come last,
  * because the belief may be wrong. A forwarded write is not forwarded again.
  */
 export function chooseCreator(write: PlainWrite): NodeId | undefined {
@@ -81,24 +81,24 @@ export function chooseCreator(write: PlainWrite): NodeId | undefined {
   const { replicas } = preferenceList;
   if (replicas.includes(self) && !tried.includes(self)) return self;
   const isLeft = (id: NodeId) => !tried.includes(id);
-  const standIns = () => healthyStandIns(write).filter(isLeft);
-  if (request.forwarded) return request.asStandIn && standIns().includes(self) ? self : undefined;
+  const fallbacks = () => healthyFallbacks(write).filter(isLeft);
+  if (request.forwarded) return request.asStandIn && fallbacks().includes(self) ? self : undefined;
   const owners = messenger.nextOrder(preferenceList).filter(isLeft);
   const isHeard = (id: NodeId) => write.heard?.includes(id);
-  const answering = write.heard && (replicas.some(isHeard) ? owners : standIns()).find(isHeard);
-  return answering ?? owners.find((id) => !peers.isDown(id)) ?? standIns()[0] ?? owners[0];
+  const answering = write.heard && (replicas.some(isHeard) ? owners : fallbacks()).find(isHeard);
+  return answering ?? owners.find((id) => !peers.isDown(id)) ?? fallbacks()[0] ?? owners[0];
 }
 
 /** Whether this node seems to reach fewer nodes than the write needs, and the write has not tested that yet. */
 export function isCutOff(write: PlainWrite): boolean {
   const { messenger: { peers }, preferenceList: { replicas }, consistency } = write;
   if (write.heard !== null || !replicas.some(peers.isAway)) return false;
-  const reached = [...replicas, ...healthyStandIns(write)].filter((node) => !peers.wasLost(node));
+  const reached = [...replicas, ...healthyFallbacks(write)].filter((node) => !peers.wasLost(node));
   return reached.length < quorumSize(consistency, replicas);
 }
 
-/** The stand-ins that may create the version, in the order in which they are tried. */
-function healthyStandIns({ messenger: { peers }, preferenceList, consistency }: PlainWrite): NodeId[] {
+/** The fallbacks that may create the version, in the order in which they are tried. */
+function healthyFallbacks({ messenger: { peers }, preferenceList, consistency }: PlainWrite): NodeId[] {
   if (consistency.kind !== "sloppy" || preferenceList.others.length > 0) return [];
-  return preferenceList.standIns.filter((id) => !peers.isDown(id));
+  return preferenceList.fallbacks.filter((id) => !peers.isDown(id));
 }

@@ -5,10 +5,10 @@ import { operationStage, ringOf } from "../testing/operation_stage.ts";
 
 const IDS = Array.from({ length: 6 }, (_, index) => `0${index}`.repeat(16));
 
-/** The facts behind the choice of a creator. By default, this node is a stand-in, and the second owner is down. */
+/** The facts behind the choice of a creator. By default, this node is a fallback, and the second owner is down. */
 interface Case {
   readonly self?: string;
-  readonly standIns?: readonly string[];
+  readonly fallbacks?: readonly string[];
   readonly tried?: readonly string[];
   readonly heard?: readonly string[];
   readonly forwarded?: boolean;
@@ -16,10 +16,10 @@ interface Case {
 }
 
 function next(
-  { self = IDS[5]!, standIns = IDS.slice(4), tried = [], heard = [], forwarded = false, asStandIn = false }:
+  { self = IDS[5]!, fallbacks = IDS.slice(4), tried = [], heard = [], forwarded = false, asStandIn = false }:
     Case,
 ) {
-  const { peers, messenger } = operationStage(self, ringOf(IDS.slice(0, 2), standIns));
+  const { peers, messenger } = operationStage(self, ringOf(IDS.slice(0, 2), fallbacks));
   peers.onLiveness(IDS[1]!, "down");
   const request = { key: Uint8Array.of(1) as Uint8Array, forwarded, asStandIn } as PutRequest;
   const write = new PlainWrite(messenger, request, { kind: "sloppy", needed: 1 }, 1, "siblings");
@@ -29,7 +29,7 @@ function next(
 Deno.test("choosing a write's creator: a node that does not own the key is chosen only after every healthy owner has been tried", () => {
   assertEquals(next({}), IDS[0]);
   assertEquals(next({ tried: [IDS[0]!] }), IDS[4]);
-  assertEquals(next({ tried: [IDS[0]!], standIns: [] }), IDS[1]);
+  assertEquals(next({ tried: [IDS[0]!], fallbacks: [] }), IDS[1]);
   assertEquals(next({ forwarded: true }), undefined);
   assertEquals(next({ forwarded: true, asStandIn: true }), IDS[5]);
 });
@@ -37,9 +37,9 @@ Deno.test("choosing a write's creator: a node that does not own the key is chose
 Deno.test("choosing a write's creator: a node that owns the key chooses itself, and no node is tried twice", () => {
   assertEquals(next({ self: IDS[1]! }), IDS[1]);
   assertEquals(next({ self: IDS[1]!, tried: [IDS[1]!] }), IDS[0]);
-  const standIn = { forwarded: true, asStandIn: true };
-  assertEquals(next({ ...standIn, tried: [IDS[5]!] }), undefined);
-  assertEquals(next({ ...standIn, standIns: [] }), undefined, "this node is not a stand-in of the key");
+  const fallback = { forwarded: true, asStandIn: true };
+  assertEquals(next({ ...fallback, tried: [IDS[5]!] }), undefined);
+  assertEquals(next({ ...fallback, fallbacks: [] }), undefined, "this node is not a fallback of the key");
 });
 
 Deno.test("choosing a write's creator: a node that has just answered the write's read comes first", () => {

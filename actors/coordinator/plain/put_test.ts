@@ -27,7 +27,7 @@ const OTHERS = ["cd".repeat(16), "ef".repeat(16)];
 interface Known {
   /** The new owners of the partition, which moves. */
   readonly others?: readonly NodeId[];
-  readonly standIns?: readonly NodeId[];
+  readonly fallbacks?: readonly NodeId[];
   readonly isDown?: (node: NodeId) => boolean;
   readonly canSend?: StageNetwork;
 }
@@ -50,8 +50,8 @@ function begin(
   /** The correlation id of the last request of each kind to each node. */
   const ids = new Map<string, number>();
   let lastId = 0;
-  const { others = [], standIns = [], isDown, canSend } = known;
-  const ring = ringOf(replicas, standIns);
+  const { others = [], fallbacks = [], isDown, canSend } = known;
+  const ring = ringOf(replicas, fallbacks);
   const { time, peers, messenger, operations, tickAt } = operationStage(SELF, ring, (kind, to, body) => {
     if (kind === "probe") return probed.push(to.node) > 0;
     if (canSend?.(kind, to, body) === false) return false;
@@ -245,12 +245,12 @@ Deno.test("put: a write is acknowledged when W replicas have it, and not before"
   assertEquals(world.outcome?.ok, true);
 });
 
-Deno.test("put: a stand-in keeps the write for a replica that is down or refuses writes", () => {
+Deno.test("put: a fallback keeps the write for a replica that is down or refuses writes", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
-  const away = begin(ALL, { w: 2 }, [], { isDown, standIns: [NEW] });
+  const away = begin(ALL, { w: 2 }, [], { isDown, fallbacks: [NEW] });
   made(away.put);
   assertEquals(away.said, ["createVersion", "write cd", "write ef", "hint f0 for ef"]);
-  const full = begin(ALL, { w: 2 }, [], { standIns: [NEW] });
+  const full = begin(ALL, { w: 2 }, [], { fallbacks: [NEW] });
   made(full.put);
   full.put.onReplicaWrote(OTHERS[0]!, { ok: false, code: "unavailable", definite: true });
   assertEquals(full.said, ["createVersion", "write cd", "write ef", "hint f0 for cd"]);
@@ -291,7 +291,7 @@ const NEWER = "f1".repeat(16);
 const onlyOthersAreDown = { isDown: (node: NodeId) => OTHERS.includes(node) };
 
 Deno.test("put: a node that does not own the key creates a version only if the write is sloppy and all owners are down", () => {
-  const known = { ...onlyOthersAreDown, standIns: [SELF] };
+  const known = { ...onlyOthersAreDown, fallbacks: [SELF] };
   assertEquals(begin(OTHERS, { sloppy: true }, [], known).said, ["createVersion for cd"]);
   assertEquals(begin(OTHERS, { sloppy: true }, [], { ...known, others: [NEW] }).said, []);
   assertEquals(begin(OTHERS, {}, [], known).said, []);
@@ -408,13 +408,13 @@ Deno.test("put: a write that replaces all values fails if the replicas do not se
 Deno.test("put: if the local replica lacks writes that the client has seen, it first reads the other replicas, and also reads hints if a replica is down", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const readBy = (known: Known) => {
-    const { put, said } = begin(ALL, { sloppy: true }, [], { standIns: [NEW], ...known });
+    const { put, said } = begin(ALL, { sloppy: true }, [], { fallbacks: [NEW], ...known });
     put.onCreated(BEHIND);
     return said.slice(2);
   };
   assertEquals(readBy({}), ["read cd", "read ef"]);
   assertEquals(readBy({ isDown }), ["read cd", "read ef", "read hints of f0"]);
-  const known = { ...onlyOthersAreDown, standIns: [SELF, NEW] };
+  const known = { ...onlyOthersAreDown, fallbacks: [SELF, NEW] };
   const { put, said } = begin(OTHERS, { sloppy: true }, [], known);
   put.onCreated(BEHIND);
   assertEquals(said, ["createVersion for cd", "read cd", "read hints of ab", "read hints of f0", "read ef"]);
@@ -460,7 +460,7 @@ Deno.test("put: for each replica that is down, a different healthy node is chose
   const isDown = (node: NodeId) => [...OTHERS, "f2"].includes(node);
   const { put, said, world } = begin(ALL, { w: 2, sloppy: true }, [], {
     isDown,
-    standIns: ["f2", NEW, NEWER],
+    fallbacks: ["f2", NEW, NEWER],
   });
   made(put);
   assertEquals(said.slice(3), ["hint f0 for cd", "hint f1 for ef"]);
@@ -471,8 +471,8 @@ Deno.test("put: for each replica that is down, a different healthy node is chose
   assertEquals([world.outcome?.ok, world.answers, world.counts.sloppyPuts], [true, 1, 1]);
 });
 
-Deno.test("put: the acknowledgement of a stand-in counts for the replica that it replaces", () => {
-  const known = { ...onlyOthersAreDown, standIns: [SELF] };
+Deno.test("put: the acknowledgement of a fallback counts for the replica that it replaces", () => {
+  const known = { ...onlyOthersAreDown, fallbacks: [SELF] };
   const { put, said, world } = begin(OTHERS, { sloppy: true }, [], known);
   made(put);
   assertEquals([said, world.outcome], [["createVersion for cd", "write cd", "write ef"], null]);
@@ -480,10 +480,10 @@ Deno.test("put: the acknowledgement of a stand-in counts for the replica that it
   assertEquals([world.outcome?.ok, world.counts.sloppyPuts], [true, 1]);
 });
 
-Deno.test("put: if a hint cannot be sent to a stand-in, the next one is tried; after the last one the write fails", () => {
+Deno.test("put: if a hint cannot be sent to a fallback, the next one is tried; after the last one the write fails", () => {
   const asked: NodeId[] = [];
   const { put, world } = begin(ALL, { w: 3, sloppy: true }, [], {
-    standIns: [NEW, NEWER],
+    fallbacks: [NEW, NEWER],
     canSend: (kind, { node }) => kind === "keep" ? asked.push(node) < 1 : node !== OTHERS[0],
   });
   made(put);
@@ -492,7 +492,7 @@ Deno.test("put: if a hint cannot be sent to a stand-in, the next one is tried; a
 });
 
 Deno.test("put: the write does not wait for replicas whose connection is lost", () => {
-  const { put, said, world } = begin(ALL, { w: 2 }, [], { standIns: [NEW] });
+  const { put, said, world } = begin(ALL, { w: 2 }, [], { fallbacks: [NEW] });
   made(put);
   put.onReplicaWrote(SELF, KEPT);
   put.onPeerLost(OTHERS[0]!);
@@ -501,10 +501,10 @@ Deno.test("put: the write does not wait for replicas whose connection is lost", 
   assertEquals(world.outcome?.ok === false && !world.outcome.definite, true);
 });
 
-Deno.test("put: if replicas and stand-ins do not answer, the write is sent to them again, and also to a new stand-in", () => {
+Deno.test("put: if replicas and fallbacks do not answer, the write is sent to them again, and also to a new fallback", () => {
   const { put, said, world } = begin(ALL, { w: 3 }, [], {
     ...onlyOthersAreDown,
-    standIns: [NEW, NEWER, "f2"],
+    fallbacks: [NEW, NEWER, "f2"],
   });
   made(put);
   const first = ["createVersion", "write cd", "write ef", "hint f0 for cd", "hint f1 for ef"];
@@ -521,7 +521,7 @@ Deno.test("put: if replicas and stand-ins do not answer, the write is sent to th
 
 Deno.test("put: if a replica could still complete the quorum, the write waits 250 ms for it before a hint counts towards W", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
-  const known = { isDown, standIns: [NEW] };
+  const known = { isDown, fallbacks: [NEW] };
   const { put, world } = begin(ALL, { w: 2, sloppy: true }, [], known);
   made(put);
   for (const node of [SELF, NEW]) put.onReplicaWrote(node, KEPT);
@@ -541,7 +541,7 @@ Deno.test("put: after the coordinator was paused, it does not fail a write for l
 });
 
 Deno.test("put: no hint is stored on a substitute node for a replica that is overloaded or answers that the ring versions differ", () => {
-  const known = { standIns: [NEW] };
+  const known = { fallbacks: [NEW] };
   const { put, said, world } = begin(ALL, { w: 3 }, [], known);
   put.onReplicaWrote(SELF, KEPT); // a late answer to an earlier attempt
   made(put);
@@ -559,8 +559,8 @@ Deno.test("put: no hint is stored on a substitute node for a replica that is ove
   assertEquals(busy.said.length, 3);
 });
 
-Deno.test("put: after a write is acknowledged, no stand-in is asked to keep it", () => {
-  const { put, said } = begin(ALL, { w: 2 }, [], { standIns: [NEW] });
+Deno.test("put: after a write is acknowledged, no fallback is asked to keep it", () => {
+  const { put, said } = begin(ALL, { w: 2 }, [], { fallbacks: [NEW] });
   made(put);
   for (const replica of [SELF, OTHERS[0]!]) put.onReplicaWrote(replica, KEPT);
   put.onReplicaWrote(OTHERS[1]!, { ok: false, code: "unavailable", definite: true });
@@ -647,7 +647,7 @@ Deno.test("put: a forwarding node never takes an attempt number that belongs to 
 });
 
 Deno.test("put: a sloppy set goes on with one owner, waits for that owner's versions, and says that it was sloppy", () => {
-  const known = { ...onlyOthersAreDown, standIns: [NEW] };
+  const known = { ...onlyOthersAreDown, fallbacks: [NEW] };
   const { put, created, world } = begin(ALL, { kind: "set", sloppy: true, w: 2 }, OTHERS, known);
   put.onReplicaRead(NEW, NO_OBJECT);
   assertEquals(created, []);

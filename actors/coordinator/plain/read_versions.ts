@@ -67,7 +67,7 @@ function findShortage({ consistency: { kind, needed } }: PlainWrite, read: KeyRe
  * Returns false if another node should try the write.
  */
 export function* catchUp(write: PlainWrite): Procedure<boolean> {
-  const { messenger, messenger: { self }, request: { key }, standsInFor } = write;
+  const { messenger, messenger: { self }, request: { key }, fallbackFor } = write;
   const read = yield* perform(new WriterRead(write, "values", hasFetched));
   if (read === null || isUnheard(write, read)) {
     write.lastFailure = definitely("quorum-unmet", "no other replica of the key answers");
@@ -86,8 +86,8 @@ export function* catchUp(write: PlainWrite): Procedure<boolean> {
     correlationId: NO_REPLY,
     from: self,
   };
-  if (standsInFor === null) messenger.write(self, merged);
-  else messenger.keepHint(self, standsInFor, merged);
+  if (fallbackFor === null) messenger.write(self, merged);
+  else messenger.keepHint(self, fallbackFor, merged);
   return true;
 }
 

@@ -22,7 +22,7 @@
  *
  * While a partition moves from some owners to others, a read asks the list of owners that holds every acknowledged
  * write (`actors/dynamo/ring/moves.ts`). This is the old list until every new owner has a verified copy. From then
- * on it is the new list, because every write since the copy began also needed W new owners, without stand-ins.
+ * on it is the new list, because every write since the copy began also needed W new owners, without fallbacks.
  */
 
 import { equalBytes, toHex } from "../../../storage/util/bytes.ts";
@@ -119,11 +119,11 @@ export class ReadQuorum {
   }
 
   /** Adds nodes that are not replicas, but may hold hints for the key. */
-  widen(standIns: readonly NodeId[]): void {
-    this.#asked = [...this.#asked, ...standIns];
+  widen(fallbacks: readonly NodeId[]): void {
+    this.#asked = [...this.#asked, ...fallbacks];
   }
 
-  /** Marks a replica as probably down, so that a stand-in with a hint for the key may count in its place. */
+  /** Marks a replica as probably down, so that a fallback with a hint for the key may count in its place. */
   doubt(replica: NodeId): void {
     this.#doubted = [...this.#doubted, replica];
   }
@@ -170,7 +170,7 @@ export class ReadQuorum {
     if (isComplete && finding !== "unreadable") this.#counted++;
   }
 
-  /** How many replicas answered successfully, plus how many stand-ins answered with a hint for the key. */
+  /** How many replicas answered successfully, plus how many fallbacks answered with a hint for the key. */
   get answered(): number {
     const hints = this.#findings.slice(this.#replicas.length).filter((finding) =>
       typeof finding === "object"
@@ -185,7 +185,7 @@ export class ReadQuorum {
     return this.#counted + hopeful < this.#needed;
   }
 
-  /** Whether fewer than R replicas have answered successfully. Stand-ins do not count. */
+  /** Whether fewer than R replicas have answered successfully. Fallbacks do not count. */
   get isSloppy(): boolean {
     return this.#counted < this.#needed;
   }
@@ -208,7 +208,7 @@ export class ReadQuorum {
     return this.#replicas.filter((_, index) => this.#findings[index] === undefined);
   }
 
-  silentStandIns(): readonly NodeId[] {
+  silentFallbacks(): readonly NodeId[] {
     const first = this.#replicas.length;
     return this.#asked.slice(first).filter((_, index) => this.#findings[first + index] === undefined);
   }

@@ -310,19 +310,19 @@ Deno.test("read quorum: R = 0 throws an error, and an R above the number of repl
   assert(new ReadQuorum({ needed: 2, replicas: ["a"] }).impossible());
 });
 
-Deno.test("stand-ins: a stand-in that has no hint for the key does not count in a read", () => {
+Deno.test("fallbacks: a fallback that has no hint for the key does not count in a read", () => {
   const quorum = new ReadQuorum({ needed: 2, replicas: ["a", "b", "c"] });
   quorum.widen(["x", "y"]);
   quorum.add("a", { ok: true, object: null });
   quorum.add("x", { ok: true, object: null });
   for (const replica of ["b", "c"]) quorum.add(replica, { ok: false, code: "unavailable" });
   assert(!quorum.enough() && !quorum.impossible());
-  assertEquals(quorum.silentStandIns(), ["y"]);
+  assertEquals(quorum.silentFallbacks(), ["y"]);
   quorum.add("y", { ok: true, object: null });
   assert(quorum.impossible());
 });
 
-Deno.test("stand-ins: a read uses a hint only if the remaining replicas cannot give R answers", () => {
+Deno.test("fallbacks: a read uses a hint only if the remaining replicas cannot give R answers", () => {
   const hint = { ok: true, object: stored() } as const;
   const quorum = new ReadQuorum({ needed: 2, replicas: ["a", "b", "c"] });
   quorum.widen(["x"]);

@@ -6,15 +6,15 @@
  * the write did not happen: if one replica stored it, or may have, repair spreads it to the others. So a failure is
  * `definite` only if every replica has said that it certainly did not store the write.
  *
- * A sloppy quorum also counts stand-ins, but only if the remaining replicas cannot reach W by themselves. Suppose
- * that stand-ins always counted, W = 2, and one of three replicas is away. Then one replica and one stand-in would be
+ * A sloppy quorum also counts fallbacks, but only if the remaining replicas cannot reach W by themselves. Suppose
+ * that fallbacks always counted, W = 2, and one of three replicas is away. Then one replica and one fallback would be
  * enough. When the third replica is back, a read of the two replicas without the write would miss it. So while W
  * replicas can be reached, a sloppy write is as safe as a strict one. If fewer than W can be reached, a strict write
- * fails, and a sloppy write counts stand-ins.
+ * fails, and a sloppy write counts fallbacks.
  *
  * While a partition moves from some owners to others, a write needs W of the old and W of the new owners. These are two
- * quorums that share the answers, like the joint quorum of etcd's raft. During the move, stand-ins do not count: the
- * new owners copy the partition from the old ones, and would miss a write that only stand-ins have
+ * quorums that share the answers, like the joint quorum of etcd's raft. During the move, fallbacks do not count: the
+ * new owners copy the partition from the old ones, and would miss a write that only fallbacks have
  * (`actors/dynamo/ring/moves.ts`).
  */
 
@@ -34,12 +34,12 @@ export function expiry(answered: number, needed: number): WriteFailure {
 interface WriteQuorumOptions extends QuorumOptions {
   /** While a partition moves, a write needs a quorum of both its old and its new owners. This is the second quorum. */
   readonly others?: QuorumOptions;
-  /** Whether stand-ins may count. Ignored while the partition moves. Default: false. */
+  /** Whether fallbacks may count. Ignored while the partition moves. Default: false. */
   readonly sloppy?: boolean;
 }
 
 const NOBODY: readonly NodeId[] = [];
-const NO_STAND_INS: ReadonlyMap<NodeId, NodeId> = new Map();
+const NO_FALLBACKS: ReadonlyMap<NodeId, NodeId> = new Map();
 
 /**
  * @example
@@ -76,12 +76,12 @@ export class WriteQuorum {
   /** The replicas of all quorums, without duplicates. */
   readonly #replicas: readonly NodeId[];
   readonly #sloppy: boolean;
-  /** The replicas and stand-ins that have answered. Their answers are in `#answers`, in the same order. */
+  /** The replicas and fallbacks that have answered. Their answers are in `#answers`, in the same order. */
   readonly #heard: NodeId[] = [];
   readonly #answers: WriteAnswer[] = [];
   #doubted = NOBODY;
-  /** The stand-ins that were asked to keep the write. Maps each one to the replica that it stands in for. */
-  #standIns = NO_STAND_INS;
+  /** The fallbacks that were asked to keep the write. Maps each one to the replica that it replaces. */
+  #fallbacks = NO_FALLBACKS;
   #acknowledged = 0;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
@@ -95,38 +95,38 @@ export class WriteQuorum {
     }
   }
 
-  /** Marks a replica as probably down, so that a stand-in may count in its place. */
+  /** Marks a replica as probably down, so that a fallback may count in its place. */
   doubt(replica: NodeId): void {
     this.#doubted = [...this.#doubted, replica];
   }
 
   /** Records that a node was asked to keep the write for a replica that is probably down. */
-  standIn(node: NodeId, replica: NodeId): void {
-    if (this.#standIns.has(node) || !this.#replicas.includes(replica)) return;
+  addFallback(node: NodeId, replica: NodeId): void {
+    if (this.#fallbacks.has(node) || !this.#replicas.includes(replica)) return;
     this.doubt(replica);
-    this.#standIns = new Map([...this.#standIns, [node, replica]]);
+    this.#fallbacks = new Map([...this.#fallbacks, [node, replica]]);
   }
 
-  standIns(): NodeId[] {
-    return [...this.#standIns.keys()];
+  fallbacks(): NodeId[] {
+    return [...this.#fallbacks.keys()];
   }
 
   /**
-   * Returns the replicas that are probably down and have no stand-in that has stored the write or may still do so. If
-   * `impatient` is true, a stand-in that has not answered yet counts as failed.
+   * Returns the replicas that are probably down and have no fallback that has stored the write or may still do so. If
+   * `impatient` is true, a fallback that has not answered yet counts as failed.
    */
   wanting(impatient = false): readonly NodeId[] {
     if (this.#doubted.length === 0) return NOBODY;
     const isKept = (node: NodeId) => this.#answerOf(node)?.ok ?? !impatient;
     return this.#replicas.filter((replica) =>
-      this.#doubted.includes(replica) && !this.#hasWrite(replica) && !this.#standInsOf(replica).some(isKept)
+      this.#doubted.includes(replica) && !this.#hasWrite(replica) && !this.#fallbacksOf(replica).some(isKept)
     );
   }
 
   /** Adds an answer. Only the first answer of each node counts. Answers of nodes that were not asked are ignored. */
   add(node: NodeId, answer: WriteAnswer): void {
     const isReplica = this.#replicas.includes(node);
-    if (this.#heard.includes(node) || !isReplica && !this.#standIns.has(node)) return;
+    if (this.#heard.includes(node) || !isReplica && !this.#fallbacks.has(node)) return;
     this.#heard.push(node);
     this.#answers.push(answer);
     if (isReplica && answer.ok) this.#acknowledged++;
@@ -147,7 +147,7 @@ export class WriteQuorum {
   }
 
   /**
-   * How many replicas acknowledged the write, directly or through a stand-in. While the partition moves, its old and
+   * How many replicas acknowledged the write, directly or through a fallback. While the partition moves, its old and
    * its new owners are counted separately, and the count of the group that is further from its quorum is returned.
    */
   get answered(): number {
@@ -161,13 +161,13 @@ export class WriteQuorum {
   enough(): boolean {
     const isSingle = this.#quorums.length === 1; // the partition does not move
     if (!this.isSloppy && (isSingle || this.#isMet((replica) => this.#hasWrite(replica)))) return true;
-    if (!this.#sloppy || this.#standIns.size === 0) return false;
+    if (!this.#sloppy || this.#fallbacks.size === 0) return false;
     if (!this.#isMet((replica) => this.#isKept(replica))) return false;
     const isHopeful = (replica: NodeId) => !this.#heard.includes(replica) && !this.#doubted.includes(replica);
     return !this.#isMet((replica) => this.#hasWrite(replica) || isHopeful(replica));
   }
 
-  /** Whether fewer than W replicas acknowledged, so that the quorum depends on stand-ins. */
+  /** Whether fewer than W replicas acknowledged, so that the quorum depends on fallbacks. */
   get isSloppy(): boolean {
     return this.#acknowledged < this.#quorums[0]!.needed;
   }
@@ -176,7 +176,7 @@ export class WriteQuorum {
   impossible(isLost: (node: NodeId) => boolean = () => false): boolean {
     const mayHave = (node: NodeId) => this.#answerOf(node)?.ok ?? !isLost(node);
     return !this.#isMet((replica) =>
-      mayHave(replica) || this.#sloppy && this.#standInsOf(replica).some(mayHave)
+      mayHave(replica) || this.#sloppy && this.#fallbacksOf(replica).some(mayHave)
     );
   }
 
@@ -194,24 +194,24 @@ export class WriteQuorum {
     return this.#answerOf(node)?.ok === true;
   }
 
-  /** Whether a replica has stored the write. In a sloppy quorum, a stand-in that keeps the write for it is enough. */
+  /** Whether a replica has stored the write. In a sloppy quorum, a fallback that keeps the write for it is enough. */
   #isKept(replica: NodeId): boolean {
     return this.#hasWrite(replica) ||
-      this.#sloppy && this.#standInsOf(replica).some((node) => this.#hasWrite(node));
+      this.#sloppy && this.#fallbacksOf(replica).some((node) => this.#hasWrite(node));
   }
 
-  #standInsOf(replica: NodeId): readonly NodeId[] {
-    if (this.#standIns.size === 0) return NOBODY;
-    return this.standIns().filter((node) => this.#standIns.get(node) === replica);
+  #fallbacksOf(replica: NodeId): readonly NodeId[] {
+    if (this.#fallbacks.size === 0) return NOBODY;
+    return this.fallbacks().filter((node) => this.#fallbacks.get(node) === replica);
   }
 
   silent(): readonly NodeId[] {
     return this.#replicas.filter((replica) => !this.#heard.includes(replica));
   }
 
-  /** The stand-ins that have not answered, each paired with the replica for which it stands in. */
-  silentStandIns(): (readonly [standIn: NodeId, replica: NodeId])[] {
-    return [...this.#standIns].filter(([node]) => !this.#heard.includes(node));
+  /** The fallbacks that have not answered, each paired with the replica that it replaces. */
+  silentFallbacks(): (readonly [fallback: NodeId, replica: NodeId])[] {
+    return [...this.#fallbacks].filter(([node]) => !this.#heard.includes(node));
   }
 
   /** Describes why the quorum is not met. The code is `timeout` if it could still be met by more answers. */
@@ -221,14 +221,14 @@ export class WriteQuorum {
     const twice = this.#quorums.length === 1 ? "" : " in each owner list (before and after the move)";
     const nodes = [
       ...this.#replicas.map((replica) => this.#inWords(replica)),
-      ...[...this.#standIns].map(([node, replica]) =>
-        `${this.#inWords(node)} as stand-in for ${replica.slice(0, 8)}`
+      ...[...this.#fallbacks].map(([node, replica]) =>
+        `${this.#inWords(node)} as fallback for ${replica.slice(0, 8)}`
       ),
     ].join(", ");
     return {
       code: this.#code(isLost),
       message: `${answered} of ${needed} needed replicas${twice} acknowledged the write (${nodes})`,
-      definite: [...this.#replicas, ...this.standIns()].every((node) => this.#refusal(node) !== null),
+      definite: [...this.#replicas, ...this.fallbacks()].every((node) => this.#refusal(node) !== null),
       answered,
       needed,
     };

@@ -171,13 +171,13 @@ const OK: WriteAnswer = { ok: true };
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
 const REFUSED: WriteAnswer = { ok: false, code: "hints-full", definite: true };
 
-Deno.test("stand-ins: hints on substitute nodes do not count while the key's own replicas can still reach W", () => {
+Deno.test("fallbacks: hints on fallbacks do not count while the key's own replicas can still reach W", () => {
   const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], sloppy: true });
   quorum.add("c", LOST);
   quorum.doubt("c");
   assertEquals(quorum.wanting(), ["c"]);
-  quorum.standIn("x", "c");
-  assertEquals([quorum.wanting(), quorum.silentStandIns()], [[], [["x", "c"]]]);
+  quorum.addFallback("x", "c");
+  assertEquals([quorum.wanting(), quorum.silentFallbacks()], [[], [["x", "c"]]]);
   quorum.add("a", OK);
   quorum.add("x", OK);
   assertEquals([quorum.enough(), quorum.impossible()], [false, false]);
@@ -185,23 +185,23 @@ Deno.test("stand-ins: hints on substitute nodes do not count while the key's own
   assertEquals([quorum.enough(), quorum.isSloppy], [true, false]);
 });
 
-Deno.test("stand-ins: if too few replicas are left to reach W, one stand-in counts for each missing replica", () => {
+Deno.test("fallbacks: if too few replicas are left to reach W, one fallback counts for each missing replica", () => {
   const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], sloppy: true });
-  for (const [replica, fallback] of [["b", "x"], ["c", "y"]] as const) quorum.standIn(fallback, replica);
+  for (const [replica, fallback] of [["b", "x"], ["c", "y"]] as const) quorum.addFallback(fallback, replica);
   quorum.add("x", OK);
   assert(!quorum.enough());
-  quorum.standIn("z", "b");
-  quorum.add("z", OK); // stands in for the same replica as x
+  quorum.addFallback("z", "b");
+  quorum.add("z", OK); // a fallback for the same replica as x
   assert(!quorum.enough());
   quorum.add("a", OK);
   assert(quorum.enough() && quorum.isSloppy);
 });
 
-Deno.test("stand-ins: hints on substitute nodes never count towards a strict write quorum", () => {
+Deno.test("fallbacks: hints on fallbacks never count towards a strict write quorum", () => {
   const strict = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"] });
   for (const [replica, fallback] of [["b", "x"], ["c", "y"]] as const) {
     strict.add(replica, LOST);
-    strict.standIn(fallback, replica);
+    strict.addFallback(fallback, replica);
     strict.add(fallback, OK);
   }
   strict.add("a", OK);
@@ -209,53 +209,53 @@ Deno.test("stand-ins: hints on substitute nodes never count towards a strict wri
   assertEquals([strict.failure().answered, strict.failure().definite], [1, false]);
   const sloppy = new WriteQuorum({ needed: 1, replicas: ["a"], sloppy: true });
   sloppy.add("a", { ok: false, code: "unavailable", definite: true });
-  sloppy.standIn("x", "a");
+  sloppy.addFallback("x", "a");
   assert(!sloppy.impossible());
   sloppy.add("x", REFUSED);
   assert(sloppy.impossible() && sloppy.failure().definite);
   assertEquals(sloppy.wanting(), ["a"]);
 });
 
-Deno.test("stand-ins: a replica whose stand-in does not answer can be given another stand-in", () => {
+Deno.test("fallbacks: a replica whose fallback does not answer can be given another fallback", () => {
   const quorum = new WriteQuorum({ needed: 1, replicas: ["a"], sloppy: true });
-  quorum.standIn("x", "a");
+  quorum.addFallback("x", "a");
   assertEquals([quorum.wanting(), quorum.wanting(true)], [[], ["a"]]);
   quorum.add("x", OK);
   assertEquals(quorum.wanting(true), []);
 });
 
-Deno.test("stand-ins: each replica that is down and lacks the write needs a stand-in of its own", () => {
+Deno.test("fallbacks: each replica that is down and lacks the write needs a fallback of its own", () => {
   const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], sloppy: true });
   for (const replica of ["a", "b"]) quorum.doubt(replica);
   assertEquals(quorum.wanting(), ["a", "b"]);
   quorum.add("b", OK);
   assertEquals(quorum.wanting(), ["a"]);
-  quorum.standIn("x", "no replica");
-  assertEquals(quorum.standIns(), []);
-  quorum.standIn("x", "a");
-  quorum.standIn("x", "c");
-  assertEquals(quorum.silentStandIns(), [["x", "a"]]);
-  quorum.standIn("y", "c");
+  quorum.addFallback("x", "no replica");
+  assertEquals(quorum.fallbacks(), []);
+  quorum.addFallback("x", "a");
+  quorum.addFallback("x", "c");
+  assertEquals(quorum.silentFallbacks(), [["x", "a"]]);
+  quorum.addFallback("y", "c");
   quorum.add("y", OK);
   assertEquals(quorum.wanting(true), ["a"]);
 });
 
-Deno.test("stand-ins: if a replica and its substitute are unreachable, the write fails with an unknown outcome", () => {
+Deno.test("fallbacks: if a replica and its fallback are unreachable, the write fails with an unknown outcome", () => {
   const quorum = new WriteQuorum({ needed: 1, replicas: ["a"], sloppy: true });
   const isLost = (node: string) => node === "a";
   assertEquals([quorum.impossible(), quorum.impossible(isLost)], [false, true]);
-  quorum.standIn("x", "a");
+  quorum.addFallback("x", "a");
   assertEquals([quorum.impossible(isLost), quorum.impossible(() => true)], [false, true]);
   quorum.add("a", REFUSED);
   assertEquals(quorum.failure(() => true).definite, false);
 });
 
-Deno.test("stand-ins: hints on substitute nodes do not count towards W while a partition moves", () => {
+Deno.test("fallbacks: hints on fallbacks do not count towards W while a partition moves", () => {
   const others = { needed: 2, replicas: ["b", "c", "d"] };
   const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], others, sloppy: true });
   for (const [replica, fallback] of [["c", "x"], ["d", "y"]] as const) {
     quorum.add(replica, LOST);
-    quorum.standIn(fallback, replica);
+    quorum.addFallback(fallback, replica);
     quorum.add(fallback, OK);
   }
   for (const replica of ["a", "b"]) quorum.add(replica, OK);

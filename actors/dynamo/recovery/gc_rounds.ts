@@ -9,7 +9,7 @@
  * A node is `sure` if it knows that these numbers are up to date; `actors/dynamo/recovery/trust.ts` decides this. If it
  * is not sure, it copies them from a member that is sure, or else asks all members. While it waits for the numbers:
  *
- * - A node that has just joined accepts objects. But it does not create new versions as a stand-in for other owners:
+ * - A node that has just joined accepts objects. But it does not create new versions as a fallback for other owners:
  *   its `announced` may be too low, so the owners might refuse these versions later.
  * - A node that may have been started from an old copy of its directory accepts no objects.
  */

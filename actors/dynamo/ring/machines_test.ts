@@ -48,12 +48,12 @@ function placesOf(ring: Ring): PreferenceList[] {
   return ring.owners.map((_, partition) => new PreferenceList(ring, partition, ring.members[0]!.id));
 }
 
-/** Returns the stand-ins that a write chooses for those owners that are down. */
-function chooseStandIns(preferenceList: PreferenceList, down: readonly string[]): string[] {
+/** Returns the fallbacks that a write chooses for those owners that are down. */
+function chooseFallbacks(preferenceList: PreferenceList, down: readonly string[]): string[] {
   const chosen: string[] = [];
   for (const replica of preferenceList.replicas.filter((id) => down.includes(id))) {
-    const standIn = preferenceList.nextStandIn((id) => down.includes(id), replica, chosen);
-    if (standIn !== undefined) chosen.push(standIn);
+    const fallback = preferenceList.nextFallback((id) => down.includes(id), replica, chosen);
+    if (fallback !== undefined) chosen.push(fallback);
   }
   return chosen;
 }
@@ -79,24 +79,24 @@ for (const layout of LAYOUTS) {
     }
   });
 
-  Deno.test(`machines ${layout}: a write chooses the stand-ins that a read asks, whichever other nodes are down`, () => {
+  Deno.test(`machines ${layout}: a write chooses the fallbacks that a read asks, whichever other nodes are down`, () => {
     for (const preferenceList of placesOf(joinAll(members))) {
       const mask = murmur3(Uint8Array.of(preferenceList.partition));
-      for (const others of [[], preferenceList.standIns.filter((_, index) => mask >> index & 1)]) {
+      for (const others of [[], preferenceList.fallbacks.filter((_, index) => mask >> index & 1)]) {
         const down = [...preferenceList.replicas, ...others];
         const asked = preferenceList.nearestHintHolders((id) => down.includes(id));
-        assertEquals(chooseStandIns(preferenceList, down).toSorted(), asked.toSorted());
+        assertEquals(chooseFallbacks(preferenceList, down).toSorted(), asked.toSorted());
       }
     }
   });
 
-  Deno.test(`machines ${layout}: if owners are down, stand-ins keep the copies on as many machines as they can`, () => {
+  Deno.test(`machines ${layout}: if owners are down, fallbacks keep the copies on as many machines as they can`, () => {
     const count = (ids: readonly string[]) => countZones(members.filter(({ id }) => ids.includes(id)));
     for (const preferenceList of placesOf(joinAll(members))) {
       for (const away of [1, 2, 3]) {
         const up = preferenceList.replicas.slice(away);
-        const chosen = chooseStandIns(preferenceList, preferenceList.replicas.slice(0, away));
-        assertEquals(count([...up, ...chosen]), Math.min(3, count([...up, ...preferenceList.standIns])));
+        const chosen = chooseFallbacks(preferenceList, preferenceList.replicas.slice(0, away));
+        assertEquals(count([...up, ...chosen]), Math.min(3, count([...up, ...preferenceList.fallbacks])));
       }
     }
   });

@@ -2,12 +2,12 @@
  * The place of a key in one ring: the partition of the key, and the nodes that take part in requests for this
  * partition. A request uses one place. If the ring changes, the request may start again with a new place.
  *
- * In Dynamo, the next nodes on the ring stand in for owners that are away (section 4.6). Here each partition has its
- * own list of owners, so there is no next node. Instead, the stand-ins are the owners of the partitions that follow, in
- * order, and then all other members. So every coordinator finds the same stand-ins, and hints for different partitions
- * are spread over all members.
+ * In Dynamo, the next nodes on the ring are fallbacks for owners that are away (section 4.6). Here each partition has
+ * its own list of owners, so there is no next node. Instead, the fallbacks are the owners of the partitions that
+ * follow, in order, and then all other members. So every coordinator finds the same fallbacks, and hints for different
+ * partitions are spread over all members.
  *
- * A read asks only the first N stand-ins, and the copies of a write should be in different zones. So the zones take
+ * A read asks only the first N fallbacks, and the copies of a write should be in different zones. So the zones take
  * turns in this order, and zones without an owner go first.
  */
 
@@ -26,7 +26,7 @@ export class PreferenceList {
   /** The orders in which a read may ask the replicas. If this node is a replica, it comes first in every order. */
   readonly orders: readonly (readonly NodeId[])[];
   #hintHolders: readonly NodeId[] | undefined;
-  #standIns: readonly NodeId[] | undefined;
+  #fallbacks: readonly NodeId[] | undefined;
 
   constructor(readonly ring: Ring, readonly partition: number, self: NodeId) {
     this.replicas = preferenceList(ring, partition).map(({ id }) => id);
@@ -47,26 +47,26 @@ export class PreferenceList {
   }
 
   /** The members that may get new hints for the partition, in the order in which they are asked. */
-  get standIns(): readonly NodeId[] {
-    return this.#standIns ??= standInsOf(this.ring, this.partition);
+  get fallbacks(): readonly NodeId[] {
+    return this.#fallbacks ??= fallbacksOf(this.ring, this.partition);
   }
 
-  /** The first N healthy members that may hold hints. A read asks only these, so a write prefers them as stand-ins. */
+  /** The first N healthy members that may hold hints. A read asks only these, so a write prefers them as fallbacks. */
   nearestHintHolders(isDown: (node: NodeId) => boolean): NodeId[] {
     return this.hintHolders.filter((id) => !isDown(id)).slice(0, this.replicas.length);
   }
 
   /**
-   * Chooses the next stand-in for a replica. The first choice is one of the nearest nodes, in a zone without another
-   * copy, so that the copies stay in as many zones as before. `used` are the stand-ins that were asked already.
+   * Chooses the next fallback for a replica. The first choice is one of the nearest nodes, in a zone without another
+   * copy, so that the copies stay in as many zones as before. `used` are the fallbacks that were asked already.
    */
-  nextStandIn(
+  nextFallback(
     isDown: (node: NodeId) => boolean,
     replica: NodeId,
     used: readonly NodeId[],
   ): NodeId | undefined {
     const zones = new Map(this.ring.members.map(({ id, zone }) => [id, zone]));
-    const healthy = this.standIns.filter((id) => !used.includes(id) && !isDown(id));
+    const healthy = this.fallbacks.filter((id) => !used.includes(id) && !isDown(id));
     const holders = [...this.recipients.filter((id) => id !== replica && !isDown(id)), ...used];
     const takenZones = holders.map((id) => zones.get(id));
     const nearest = this.nearestHintHolders(isDown);
@@ -75,7 +75,7 @@ export class PreferenceList {
 }
 
 /**
- * The members that do not own a partition, in the order in which they stand in for its owners.
+ * The members that do not own a partition, in the order in which they serve as its fallbacks.
  *
  * @example
  * ```ts
@@ -106,6 +106,6 @@ export function hintHoldersOf(ring: Ring, partition: number): NodeId[] {
 }
 
 /** The members that may get new hints for a partition. Members that join or leave get none: they may soon be gone. */
-export function standInsOf(ring: Ring, partition: number): NodeId[] {
+export function fallbacksOf(ring: Ring, partition: number): NodeId[] {
   return hintHoldersOf(ring, partition).filter((id) => isStaying(ring, id));
 }

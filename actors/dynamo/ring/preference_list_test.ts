@@ -1,6 +1,6 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { createRing, type Ring } from "./ring.ts";
-import { hintHoldersOf, PreferenceList, standInsOf } from "./preference_list.ts";
+import { fallbacksOf, hintHoldersOf, PreferenceList } from "./preference_list.ts";
 
 const ZONES = ["a", "b", "c", "a", "b", "c"];
 const members = ZONES.map((zone, index) => ({
@@ -13,7 +13,7 @@ const IDS = members.map(({ id }) => id);
 const seed = { clusterId: "00".repeat(16), cluster: "c", n: 3, partitions: 2, member: members[0]! };
 const RING: Ring = { ...createRing(seed), members, owners: [[0, 1, 2], [4, 2, 3]] };
 
-Deno.test("stand-ins: hints go first to the next partition's owners, then to other members, but never to the key's own replicas", () => {
+Deno.test("fallbacks: hints go first to the next partition's owners, then to other members, but never to the key's own replicas", () => {
   assertEquals(hintHoldersOf(RING, 0), [IDS[4], IDS[3], IDS[5]]);
   assertEquals(hintHoldersOf(RING, 1), [IDS[0], IDS[1], IDS[5]]);
   assertEquals(
@@ -22,7 +22,7 @@ Deno.test("stand-ins: hints go first to the next partition's owners, then to oth
   );
 });
 
-Deno.test("stand-ins: hints go first to the owners of the next partitions in ring order, then to the remaining members", () => {
+Deno.test("fallbacks: hints go first to the owners of the next partitions in ring order, then to the remaining members", () => {
   const inOneZone = members.map((member) => ({ ...member, zone: "z" }));
   const membersOf = (...owners: number[][]) =>
     hintHoldersOf({ ...RING, members: inOneZone, partitions: owners.length, owners }, 0).map((id) =>
@@ -32,24 +32,24 @@ Deno.test("stand-ins: hints go first to the owners of the next partitions in rin
   assertEquals(membersOf([1, 2], [3, 4]), [3, 4, 0, 5]);
 });
 
-Deno.test("stand-ins: the zones take turns, and a zone without an owner goes first", () => {
+Deno.test("fallbacks: the zones take turns, and a zone without an owner goes first", () => {
   const ring = { ...RING, owners: [[1, 2], [4, 5], [3, 0]], partitions: 3 };
   assertEquals(hintHoldersOf(ring, 0).map((id) => IDS.indexOf(id)), [3, 4, 5, 0]);
 });
 
-Deno.test("stand-ins: hints never go to a leaving node, or to the old or new owners of a moving partition", () => {
+Deno.test("fallbacks: hints never go to a leaving node, or to the old or new owners of a moving partition", () => {
   const motions = [{ partition: 0, phase: "copying", others: [1, 2, 3] } as const];
   const change = { since: 2, joining: null, leaving: null, gone: [], motions };
   assertEquals(hintHoldersOf({ ...RING, epoch: 2, change }, 0), [IDS[4], IDS[5]]);
   const leaving = { ...RING, epoch: 2, change: { ...change, leaving: IDS[4]! } };
-  assertEquals([hintHoldersOf(leaving, 0), standInsOf(leaving, 0)], [[IDS[4], IDS[5]], [IDS[5]]]);
+  assertEquals([hintHoldersOf(leaving, 0), fallbacksOf(leaving, 0)], [[IDS[4], IDS[5]], [IDS[5]]]);
 });
 
-Deno.test("stand-ins: a healthy node in a zone that has no copy of the key yet is chosen first", () => {
+Deno.test("fallbacks: a healthy node in a zone that has no copy of the key yet is chosen first", () => {
   const place = new PreferenceList(RING, 0, IDS[0]!);
-  const next = (used: string[], isDown = (_: string) => false) => place.nextStandIn(isDown, IDS[0]!, used);
+  const next = (used: string[], isDown = (_: string) => false) => place.nextFallback(isDown, IDS[0]!, used);
   assertEquals(next([]), IDS[3]);
   assertEquals(next([], (id) => id === IDS[3]), IDS[4]);
   assertEquals(next([IDS[3]!]), IDS[4]);
-  assertEquals(next(standInsOf(RING, 0)), undefined);
+  assertEquals(next(fallbacksOf(RING, 0)), undefined);
 });

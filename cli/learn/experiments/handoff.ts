@@ -25,13 +25,13 @@ export const handoff = experiment({
     byDefault: 2,
   },
   idea: "With a strict quorum, only owners count. If all of them are down, the write is refused, and no " +
-    "node stores it. With a sloppy quorum, healthy nodes stand in for the owners that are down. They " +
+    "node stores it. With a sloppy quorum, healthy nodes are fallbacks for the owners that are down. They " +
     "keep the write as a hint, answer reads with it, and hand it over when the owners are back.",
   see: "With a strict quorum the write fails, and leaves nothing. With a sloppy quorum, two other nodes " +
     "keep it for the owners, and Bob reads it there.",
   files: [
-    ["actors/dynamo/ring/preference_list.ts", "which node stands in for an owner"],
-    ["actors/dynamo/quorum/write_quorum.ts", "whether stand-ins count"],
+    ["actors/dynamo/ring/preference_list.ts", "which node is the fallback for an owner"],
+    ["actors/dynamo/quorum/write_quorum.ts", "whether fallbacks count"],
     ["actors/repair/handoff.ts", "when hints are delivered, and when they may be deleted"],
   ],
   exercise: "Try --down 2. The strict write fails again, but one owner has stored it by then. denamo sends " +

@@ -235,7 +235,7 @@ export class Lab {
         (store === "data" ? this.#stores : this.#hints)[index] = engine;
         return watchVersions(engine, store, ({ dot: { writerId } }) => {
           if (this.#names.has(writerId)) return;
-          this.#names.set(writerId, store === "data" ? machine(index) : "stand-in");
+          this.#names.set(writerId, store === "data" ? machine(index) : "fallback");
         });
       },
     };
@@ -322,7 +322,7 @@ export class Lab {
 
   /** A version, for example `n1:2`: the second version that node1 has created. */
   #version({ writerId, counter }: Dot): string {
-    return `${this.#names.get(writerId)?.replace("node", "n") ?? "stand-in"}:${counter}`;
+    return `${this.#names.get(writerId)?.replace("node", "n") ?? "fallback"}:${counter}`;
   }
 
   #withMessages(): Step[] {

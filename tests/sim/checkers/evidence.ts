@@ -118,7 +118,7 @@ export interface Evidence {
    */
   readonly restores?: boolean;
   /**
-   * Whether stand-ins took writes for replicas that were away (default false). Reads must find such writes only
+   * Whether fallbacks took writes for replicas that were away (default false). Reads must find such writes only
    * after the hints were delivered.
    */
   readonly sloppy?: boolean;

@@ -60,7 +60,7 @@ export interface ClientOperation {
    * `set` does this, and `delete` without a context. 0 for every other call.
    */
   readonly asked: number;
-  /** Whether stand-ins may count; absent: the cluster's default. */
+  /** Whether fallbacks may count; absent: the cluster's default. */
   readonly sloppy?: boolean;
   /**
    * The time to live of the value, in milliseconds. "kept": the value expires when the values that it replaces

@@ -120,7 +120,7 @@ export class KeyHistory {
    * (W + R > N). And the loss of one disk cannot undo it (W > 1).
    *
    * A write that was seen but never acknowledged is not certain: perhaps only one replica had it, and lost it in a
-   * power cut. If the write or the read was sloppy, stand-ins may have counted towards W or R. Then only reads
+   * power cut. If the write or the read was sloppy, fallbacks may have counted towards W or R. Then only reads
    * after healing must know the write, because all hints have been delivered by then.
    */
   known(read: ClientOperation): Writes {

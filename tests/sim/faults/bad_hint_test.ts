@@ -16,7 +16,7 @@ const FAULTS: Record<string, Partial<HintRecord>> = {
   "has a round number that no message can carry": { gcRound: 2 ** 53 },
   "has an object that cannot be decoded": { object: encodeUtf8("rotten") },
 };
-/** Another key in the partition of `KEY`. Its hint has the same target and the same stand-in. */
+/** Another key in the partition of `KEY`. Its hint has the same target and the same fallback. */
 const NEIGHBOUR = Array.from({ length: 200 }, (_, n) => `k${n}`)
   .find((key) => partitionOf(encodeUtf8(key), 16) === partitionOf(KEY, 16))!;
 
@@ -31,7 +31,7 @@ for (const [fault, change] of Object.entries(FAULTS)) {
     await onStage({ nodes: 4, internals: opening("hints", openHints) }, async (stage) => {
       const { cluster, until, sleep } = stage;
       const owners = await replicasOf(await cluster.connect(), "k");
-      const [away, standIn] = [owners[2]!, others(4, ...owners)[0]!];
+      const [away, fallback] = [owners[2]!, others(4, ...owners)[0]!];
       const client = await cluster.connect({ to: [owners[0]!] });
       cluster.kill(away);
       await until(async () => (await statusOf(stage, owners[0]!)).alive === 3);
@@ -42,7 +42,7 @@ for (const [fault, change] of Object.entries(FAULTS)) {
       await engine.write([{ partition: slot, key: KEY, record: encodeHint({ ...hint, ...change }) }]);
       await cluster.start(away);
       await sleep(30_000);
-      const { count, damage, delivered } = (await statusOf(stage, standIn)).hints;
+      const { count, damage, delivered } = (await statusOf(stage, fallback)).hints;
       assertEquals({ count, damage, delivered }, { count: 0, damage: 1, delivered: 1 });
     });
   });

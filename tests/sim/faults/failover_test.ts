@@ -131,7 +131,7 @@ testWithSubstitutes(
         const after = await forwarded();
         after.forEach((count, index) => {
           if (index !== round % 5) assertEquals(count, before[index], "a forwarded put was forwarded again");
-          else assert(count - before[index]! <= 4, "the three owners and the stand-in are asked once each");
+          else assert(count - before[index]! <= 4, "the three owners and the fallback are asked once each");
         });
       }
     });

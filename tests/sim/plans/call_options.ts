@@ -29,8 +29,8 @@ const STEADY_FAULTS: ReadonlySet<FaultKind> = new Set([
   ...["one-way", "two-way", "majority", "ring", "bridge", "pause", "slow-node"] as const,
   ...["clock-skew", "clock-jump", "clock-drift", "slow-disk"] as const,
 ]);
-/** In these histories there are this many nodes besides the replicas of a key. They can be stand-ins. */
-const STAND_INS = 2;
+/** In these histories there are this many nodes besides the replicas of a key. They can be fallbacks. */
+const FALLBACKS = 2;
 /** How long the cluster is split into two parts, and how long it is whole before the next split. */
 const APART_MS = [500, 6_000] as const;
 
@@ -89,7 +89,7 @@ function misled(plan: Plan, random: SimulatedRandom): Plan {
 }
 
 function steady(plan: Plan, random: SimulatedRandom): Plan {
-  const nodes = Math.max(plan.nodes, plan.quorum.n + STAND_INS);
+  const nodes = Math.max(plan.nodes, plan.quorum.n + FALLBACKS);
   const faults = plan.faults.filter(({ kind }) => STEADY_FAULTS.has(kind));
   for (let atMs = random.between(...APART_MS); atMs < plan.forMs; atMs += random.between(...APART_MS)) {
     const lastsMs = Math.round(random.between(...APART_MS));

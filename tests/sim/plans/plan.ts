@@ -37,7 +37,7 @@ export interface PlannedCall {
   readonly quorum: number;
   /** The size of the value, in bytes. */
   readonly sizeBytes: number;
-  /** Whether stand-ins count for this call; absent: the cluster's default. */
+  /** Whether fallbacks count for this call; absent: the cluster's default. */
   readonly sloppy?: boolean;
   /** The value expires after this time. Absent: it never expires, or an updated value keeps its expiry. */
   readonly ttlMs?: number;
@@ -75,7 +75,7 @@ export interface Plan {
   readonly isWatched?: boolean;
   /** The number of replicas, and the default R and W. */
   readonly quorum: { readonly n: number; readonly r: number; readonly w: number };
-  /** Whether stand-ins may take writes for replicas that are away. */
+  /** Whether fallbacks may take writes for replicas that are away. */
   readonly sloppy: boolean;
   /** How many bytes of hints each node may keep; 0 for the limit of real nodes. */
   readonly hintBytes: number;

@@ -223,7 +223,7 @@ export const QUORUM_BUGS: readonly Bug[] = [
     plant: () => changeWrites(() => ({ needed: 1 })),
   },
   {
-    name: "in a sloppy cluster, a strict write also counts stand-ins",
+    name: "in a sloppy cluster, a strict write also counts fallbacks",
     breaks: "a strict read misses the write, because the replicas do not have it yet",
     plan: SPLIT,
     plant: () => changeWrites(() => ({ sloppy: true })),

@@ -10,7 +10,7 @@ import { fault, INFORMED, inRounds, inTurn, onEveryKey, traffic, type WrittenPla
 /** All replicas must acknowledge a write, and a read asks only one. So a false acknowledgement soon shows. */
 export const ALL_WRITE = { n: 3, r: 1, w: 3 } as const;
 
-/** Each key has one owner. While the owner is down, the hint of a stand-in is the only copy of a write. */
+/** Each key has one owner. While the owner is down, the hint of a fallback is the only copy of a write. */
 export const ONE_COPY = { n: 1, r: 1, w: 1 } as const;
 
 /** For bugs that show without faults, or at the end of a history, when one node is down. */

@@ -6,7 +6,7 @@ import type { ClientOperation } from "../checkers/history.ts";
 import { resumedMoves } from "./census.ts";
 
 /**
- * These events need nodes that are not replicas of a key. They count hints, and writes that stand-ins acknowledged.
+ * These events need nodes that are not replicas of a key. They count hints, and writes that fallbacks acknowledged.
  */
 export const HINT_FIGURES = ["hints taken", "hints delivered", "hints refused", "sloppy writes"] as const;
 

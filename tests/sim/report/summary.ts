@@ -29,7 +29,7 @@ const LATE_RETRY_EVERY = 3;
 const UNDECIDED_EVERY = 25;
 
 /**
- * With no more nodes than this, every node may be a replica of every key. Then no node can be a stand-in, and no
+ * With no more nodes than this, every node may be a replica of every key. Then no node can be a fallback, and no
  * member can leave.
  */
 const MAX_REPLICAS = 3;

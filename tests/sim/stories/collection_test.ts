@@ -310,26 +310,26 @@ Deno.test("a deleted key stays deleted if a delayed attempt of an old write is s
     for (let n = 0; owners.length === 0 || cluster.node(owners[2]!).id !== leader; n++) {
       owners = await replicasOf(guide, key = `k${n}`);
     }
-    const standIns = others(5, ...owners);
+    const fallbacks = others(5, ...owners);
     await using one = await client(stage, owners[0]);
     const environment = world.environment("late");
-    await using late = await cluster.connect({ to: [owners[0]!, standIns[0]!], environment });
+    await using late = await cluster.connect({ to: [owners[0]!, fallbacks[0]!], environment });
     await late.get(key);
     await sleep(50);
     for (let n = 0; n < 10; n++) await one.set(key, "first", { w: 3 });
-    // The first attempt hangs on its way to a stand-in. The second one succeeds at an owner.
-    network.cut("late", machine(standIns[0]!));
+    // The first attempt hangs on its way to a fallback. The second one succeeds at an owner.
+    network.cut("late", machine(fallbacks[0]!));
     await late.put(key, "old", { timeoutMs: 60_000 });
     for (let n = 0; n < 10; n++) await one.set(key, "new", { w: 3 });
     await sleep(2_000); // by then a round has listed the key
-    network.partition(owners.map(machine), standIns.map(machine));
+    network.partition(owners.map(machine), fallbacks.map(machine));
     await sleep(25_000);
-    network.reconnect("late", machine(standIns[0]!));
+    network.reconnect("late", machine(fallbacks[0]!));
     await sleep(18_000);
-    assert((await statusOf(stage, standIns[0]!)).hints.count > 0, "the first attempt has become a hint");
+    assert((await statusOf(stage, fallbacks[0]!)).hints.count > 0, "the first attempt has become a hint");
     await one.delete(key, { w: 3 });
-    // The stand-ins can take part in the round again, but cannot deliver all their hints.
-    for (const index of standIns) {
+    // The fallbacks can take part in the round again, but cannot deliver all their hints.
+    for (const index of fallbacks) {
       network.reconnect(machine(index), machine(owners[2]!));
       network.reconnect(machine(owners[2]!), machine(index));
     }

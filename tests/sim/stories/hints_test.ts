@@ -28,7 +28,7 @@ const ON_LSM = { storage: { engine: "lsm" } } as const;
 
 const NODES = 5;
 
-/** The three owners of `k` among five nodes (`primaries`), and the two nodes that can stand in (`strangers`). */
+/** The three owners of `k` among five nodes (`primaries`), and the two possible fallbacks (`strangers`). */
 async function cast({ cluster }: Stage): Promise<{ primaries: number[]; strangers: number[] }> {
   await using guide = await cluster.connect();
   const primaries = await replicasOf(guide, "k");
@@ -74,7 +74,7 @@ async function assertCaught(story: Promise<void>): Promise<void> {
   assertMatch(error.name + String(error.cause), /AssertionError/);
 }
 
-/** While all owners are down, stand-ins acknowledge a write. Then they deliver it to the owners. */
+/** While all owners are down, fallbacks acknowledge a write. Then they deliver it to the owners. */
 function giveBack(): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM }, async (stage) => {
     const { cluster, until } = stage;
@@ -176,7 +176,7 @@ Deno.test("with one owner down, a sloppy write reaches the other two owners, and
     assertEquals((await reader.get("k", { sloppy: false })).texts(), ["v9"]);
   }));
 
-/** Stand-ins create two versions of a key, and deliver the first one before they create the second. */
+/** Fallbacks create two versions of a key, and deliver the first one before they create the second. */
 function createAgain(): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM }, async (stage) => {
     const { cluster, until } = stage;
@@ -192,7 +192,7 @@ function createAgain(): Promise<void> {
   });
 }
 
-Deno.test("if stand-ins take a write, hand it off, and then take another write without a context to the same key, both values are kept", () =>
+Deno.test("if fallbacks take a write, hand it off, and then take another write without a context to the same key, both values are kept", () =>
   createAgain());
 
 testWithSubstitutes(
@@ -233,7 +233,7 @@ function loseAllUnsynced({ cluster, world }: Stage, index: number): void {
   disk.restore(new Map([...directories, ...disk.durableFiles(SIMULATED_PATH)]));
 }
 
-/** Cut the power of the stand-ins after they have acknowledged a write. The owners must receive it all the same. */
+/** Cut the power of the fallbacks after they have acknowledged a write. The owners must receive it all the same. */
 function powerCut(internals: NodeInternals = {}, seed = 1): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM, internals, seed }, async (stage) => {
     const { cluster, until } = stage;

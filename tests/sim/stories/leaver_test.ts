@@ -13,7 +13,7 @@ import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 const NODES = 4;
-/** Each key has one replica. While that replica is down, the only copy of a new write is a hint at its stand-in. */
+/** Each key has one replica. While that replica is down, the only copy of a new write is a hint at its fallback. */
 const ONE = { n: 1, r: 1, w: 1 } as const;
 /** One partition for each node: that of the leaving member moves to a member that is running. */
 const SMALL = { partitions: NODES, quorum: ONE } as const;
@@ -75,7 +75,7 @@ testWithSubstitutes(
   "planted bug: a member leaves without handing over its hints, and an acknowledged write is lost",
   async () => {
     substitute(movesModule, () => ({ isEmptied: () => true }));
-    substitute(handoffModule, () => ({ standInsFor: () => [] }));
+    substitute(handoffModule, () => ({ fallbacksFor: () => [] }));
     assertEquals(await leave(), []);
   },
 );

@@ -217,7 +217,7 @@ Deno.test("machines: one that is cut off acknowledges no write, unless the quoru
     }
   }));
 
-Deno.test("machines: if all three owners of a key are down, stand-ins take a sloppy write, and a read finds it", () =>
+Deno.test("machines: if all three owners of a key are down, fallbacks take a sloppy write, and a read finds it", () =>
   onMachines({ layout: "aaabbbcccddd", node: {} }, async (stage, machines) => {
     const { cluster, sleep } = stage;
     const operator = await cluster.connect();

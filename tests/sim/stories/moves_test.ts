@@ -210,7 +210,7 @@ async function leaveWithHints({ cluster, sleep }: Stage) {
   const doors = await Promise.all([1, 2, 3].map((index) => cluster.connect({ to: [index] })));
   const all = await Promise.all(doors.map((door) => door.admin("status", {})));
   const at = all.findIndex(({ hints }) => hints.count > 0);
-  assert(at >= 0, "a stand-in has hints");
+  assert(at >= 0, "a fallback has hints");
   const [leaver, { hints: { taken }, node }] = [doors[at]!, all[at]!];
   const { terminated } = cluster.node(1 + at);
   assert((await leaver.admin("leave", {})).ok);

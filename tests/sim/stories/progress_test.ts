@@ -218,7 +218,7 @@ for (const nodes of [3, 5]) {
               }
             }
           }
-          // Three nodes have no stand-in, so there the caller must be content with one copy.
+          // Three nodes have no fallback, so there the caller must be content with one copy.
           const options = nodes === 3 ? { w: 1 } : {};
           await first.put("k", "5", options);
           await first.set("k", "7", options);

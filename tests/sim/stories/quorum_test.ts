@@ -116,7 +116,7 @@ testWithSubstitutes("a read repairs stale replicas, and `explain` shows the repa
 function putPastDeadPrimary(
   judge: (put: Promise<unknown>, client: Client) => Promise<void>,
 ) {
-  const node = { quorum: { sloppy: false } }; // otherwise a stand-in could take the write
+  const node = { quorum: { sloppy: false } }; // otherwise a fallback could take the write
   return onStage({ nodes: 5, node }, async ({ cluster }) => {
     const primaries = await replicasOf(await cluster.connect(), "k");
     const [stranger] = others(5, ...primaries);

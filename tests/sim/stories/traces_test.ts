@@ -130,7 +130,7 @@ Deno.test("traces: the span of a `set`, which reads before it writes, lists the 
     }
   }));
 
-Deno.test("traces: with one owner down, a write's trace shows the stand-in node, and a read's trace shows the nodes that answered", () =>
+Deno.test("traces: with one owner down, a write's trace shows the fallback node, and a read's trace shows the nodes that answered", () =>
   withTraces(4, async (cluster, spans) => {
     await using client = await cluster.connect({ to: [0] });
     const { replicas } = await client.admin("explain", { key: encodeUtf8("k"), timeoutMs: 1_000 });
@@ -144,10 +144,10 @@ Deno.test("traces: with one owner down, a write's trace shows the stand-in node,
     const written = treeOf(spans, "write").map((line) => line.trim().split(" m")[0]!);
     assert(written.some((line) => line.startsWith("keep a hint")), written.join("\n"));
     assert(!written.some((line) => line.endsWith(other.address)), written.join("\n"));
-    const standIns = attributeOf(spans, "write", "denamo.stand_ins") as string[];
-    assert(standIns.some((line) => line.endsWith(`for ${other.address}`)), standIns.join("\n"));
+    const fallbacks = attributeOf(spans, "write", "denamo.stand_ins") as string[];
+    assert(fallbacks.some((line) => line.endsWith(`for ${other.address}`)), fallbacks.join("\n"));
     const answers = attributeOf(spans, "read", "denamo.answers") as string[];
-    // Two owners answer. The stand-in may answer, too, before the read is over.
+    // Two owners answer. The fallback may answer, too, before the read is over.
     assert(answers.length === 2 || answers.length === 3, answers.join("\n"));
     assert(!answers.some((line) => line.startsWith(other.address)), answers.join("\n"));
   }));
