@@ -4,7 +4,7 @@
  * Each step is a new ring, on which the members vote. The next step follows from the current ring and from the reports
  * of the members (`actors/dynamo/ring/moves.ts`), so any member can propose it. The first member in the ring that is
  * believed to be alive does so. If two members both believe that they are the first, they propose the same ring, or one
- * of them loses the vote. `actors/repair/refiller.ts` copies the data.
+ * of them loses the vote. `actors/repair/backfill.ts` copies the data.
  */
 
 import { periodic } from "../runtime/periodic.ts";

@@ -1,6 +1,6 @@
 /**
  * The messages that remove tombstones and old metadata (`actors/dynamo/object/history.ts`) from a replica store, and
- * that ask whether the store has lost data. `actors/repair/collector.ts` and `actors/repair/refiller.ts` send them.
+ * that ask whether the store has lost data. `actors/repair/collector.ts` and `actors/repair/backfill.ts` send them.
  */
 
 import { FIELD, PAGE_ENTRIES, placement } from "./store_protocol.ts";

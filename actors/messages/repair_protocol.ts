@@ -8,7 +8,7 @@ export type CopyStatus = {
 
 export type RefillerProtocol = {
   /** Fetch the data that this node lacks. Sent by a timer, and by the replica store after it has lost data. */
-  refill: [Record<never, never>, void];
+  backfill: [Record<never, never>, void];
   describe: [Record<never, never>, CopyStatus];
 };
 

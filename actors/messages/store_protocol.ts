@@ -225,7 +225,7 @@ export type ReplicaStoreProtocol = ControlProtocol & WatchProtocol & {
   /** Like `treeMerge`, for the objects of several partitions. Never sent to a peer. */
   mergeSmall: [{ epoch: number; entries: readonly PartitionEntry[]; gcRound: number }, MergeAnswer];
   /** Mark a fetched partition as complete, unless it lost more data during the fetch. Never sent to a peer. */
-  refilled: [Loss, void];
+  backfilled: [Loss, void];
   /**
    * Refuse client writes if `raised` is true, else accept them again. With `ifEmpty`, a store that holds data ignores
    * this message. Returns whether the store holds data. Never sent to a peer.

@@ -20,7 +20,7 @@ import type { OperatorOptions } from "../admin/options.ts";
 import { collector, type CollectorOptions } from "../repair/collector.ts";
 import { expirer, type ExpirerOptions } from "../repair/expirer.ts";
 import { antiEntropy, type AntiEntropyOptions } from "../repair/anti_entropy.ts";
-import { refiller, type RefillerOptions } from "../repair/refiller.ts";
+import { refiller, type RefillerOptions } from "../repair/backfill.ts";
 import { rebalancer, type RebalancerOptions } from "../membership/rebalancer.ts";
 import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import { replicaStore } from "../replica_store/replica_store.ts";

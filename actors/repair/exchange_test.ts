@@ -384,7 +384,7 @@ Deno.test("anti-entropy: if two replicas have different versions of a key, both 
   assert(theirs.read(P, keyOf(1))!.length > before.length);
 });
 
-Deno.test("refill: a node fetches a whole partition only if it has less than a quarter of the other owner's keys", () => {
+Deno.test("backfill: a node fetches a whole partition only if it has less than a quarter of the other owner's keys", () => {
   const digest = (keys: number) => encodeDigest({ ...EMPTY_DIGEST, keys });
   assertEquals([0, 24, 25, 100].map((keys) => lacksMost([digest(keys), digest(100)])), [
     true,

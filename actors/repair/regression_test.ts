@@ -3,7 +3,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
 import type { Address } from "../runtime/messages.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { chooseRecovery, resolveOutdated } from "./refiller.ts";
+import { chooseRecovery, resolveOutdated } from "./backfill.ts";
 
 const WELL: Standing = { isSerious: false, incomplete: [], sealed: 2 };
 

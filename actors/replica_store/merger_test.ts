@@ -12,7 +12,7 @@ const LOSSY = { others: ["b0".repeat(16), "c0".repeat(16)], lossy: true };
 const ASK = { timeoutMs: 1_000 };
 const OBJECTS = { partition: 0, epoch: 1, entries: [{ key: KEY, object: objectOf("v") }], gcRound: 0 };
 
-Deno.test("refill: if the engine is too busy to store fetched data, the merge is refused, and a later retry succeeds", async () => {
+Deno.test("backfill: if the engine is too busy to store fetched data, the merge is refused, and a later retry succeeds", async () => {
   const stage = await storeStage(LOSSY);
   const { store } = stage;
   stage.fail(new EngineError("overloaded", "busy"), () => Promise.resolve());
@@ -25,7 +25,7 @@ Deno.test("refill: if the engine is too busy to store fetched data, the merge is
   await stage.stop();
 });
 
-Deno.test("refill: a fetched batch is refused until the previous one is durable; reads are not blocked", async () => {
+Deno.test("backfill: a fetched batch is refused until the previous one is durable; reads are not blocked", async () => {
   const stage = await storeStage(LOSSY);
   const { store } = stage;
   const slow = Promise.withResolvers<void>();
@@ -40,7 +40,7 @@ Deno.test("refill: a fetched batch is refused until the previous one is durable;
   await stage.stop();
 });
 
-Deno.test("refill: restoring a lost partition starts over after a restart, a missed ring update or new disk damage", async () => {
+Deno.test("backfill: restoring a lost partition starts over after a restart, a missed ring update or new disk damage", async () => {
   const events = {
     crash: (stage: StoreStage) => stage.crash(),
     ring: (stage: StoreStage) => stage.ring(3), // ring 2 is missed, and could have changed the owners
@@ -55,11 +55,11 @@ Deno.test("refill: restoring a lost partition starts over after a restart, a mis
     const { losses: before } = await store.ask("listIncomplete", {}, ASK);
     assertEquals(before.map(({ partition }) => partition), [0, 1, 2, 3]);
     await happen(stage);
-    store.tell("refilled", before[0]!);
+    store.tell("backfilled", before[0]!);
     await settled();
     const { losses: after } = await store.ask("listIncomplete", {}, ASK);
     assertEquals(after.length, 4, what);
-    for (const loss of after) store.tell("refilled", loss);
+    for (const loss of after) store.tell("backfilled", loss);
     await settled();
     assertEquals((await store.ask("listIncomplete", {}, ASK)).losses, [], what);
     assertEquals(stage.completions(), 1);
@@ -67,7 +67,7 @@ Deno.test("refill: restoring a lost partition starts over after a restart, a mis
   }
 });
 
-Deno.test("refill: a node with an older ring is sent no data (simulator seed 843094288)", async () => {
+Deno.test("backfill: a node with an older ring is sent no data (simulator seed 843094288)", async () => {
   const stage = await storeStage({ others: LOSSY.others });
   await stage.write(objectOf("v"), 0);
   await stage.ring(3);
@@ -79,7 +79,7 @@ Deno.test("refill: a node with an older ring is sent no data (simulator seed 843
   await stage.stop();
 });
 
-Deno.test("refill: small partitions that travel in bulk are neither sent to nor merged from a node with an older ring", async () => {
+Deno.test("backfill: small partitions that travel in bulk are neither sent to nor merged from a node with an older ring", async () => {
   const stage = await storeStage({ others: LOSSY.others });
   await stage.ring(3);
   const { entries } = OBJECTS;
@@ -91,7 +91,7 @@ Deno.test("refill: small partitions that travel in bulk are neither sent to nor 
   await stage.stop();
 });
 
-Deno.test("refill: if the same ring arrives twice, the fetching of lost data does not start again", async () => {
+Deno.test("backfill: if the same ring arrives twice, the fetching of lost data does not start again", async () => {
   const stage = await storeStage(LOSSY);
   const before = await stage.store.ask("listIncomplete", {}, ASK);
   await stage.ring(1);
@@ -99,21 +99,21 @@ Deno.test("refill: if the same ring arrives twice, the fetching of lost data doe
   await stage.stop();
 });
 
-Deno.test("refill: a partition counts as complete only when the fetched data is durable", async () => {
+Deno.test("backfill: a partition counts as complete only when the fetched data is durable", async () => {
   let sync = Promise.withResolvers<void>();
   const stage = await storeStage({ ...LOSSY, engine: { sync: () => sync.promise } });
   const { store } = stage;
-  const refill = async () => {
-    store.tell("refilled", (await store.ask("listIncomplete", {}, ASK)).losses[0]!);
+  const backfill = async () => {
+    store.tell("backfilled", (await store.ask("listIncomplete", {}, ASK)).losses[0]!);
     await settled();
     return (await store.ask("describe", {}, ASK)).incomplete;
   };
-  assertEquals(await refill(), 4);
+  assertEquals(await backfill(), 4);
   sync.reject(new EngineError("io", "the disk says no"));
   await settled();
-  assert(stage.lines.some((line) => line.includes("a refilled partition is not durable yet")));
+  assert(stage.lines.some((line) => line.includes("a backfilled partition is not durable yet")));
   sync = Promise.withResolvers();
-  assertEquals(await refill(), 4);
+  assertEquals(await backfill(), 4);
   sync.resolve();
   await settled();
   assertEquals((await store.ask("describe", {}, ASK)).incomplete, 3);
@@ -123,7 +123,7 @@ Deno.test("refill: a partition counts as complete only when the fetched data is 
 /** Three keys, each with an object. */
 const THREE = ["a", "b", "c"].map((name) => ({ key: encodeUtf8(name), object: objectOf(name) }));
 
-Deno.test("refill: fetched objects are merged one by one, until one of them cannot be merged", async () => {
+Deno.test("backfill: fetched objects are merged one by one, until one of them cannot be merged", async () => {
   const merge = async (
     given: { one?: MergeIntoStore; isAhead?: boolean } = {},
     entries = THREE,

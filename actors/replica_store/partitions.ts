@@ -2,7 +2,7 @@
  * The state of this node's copies of partitions.
  *
  * A copy is **incomplete** if it may lack acknowledged writes (`actors/dynamo/recovery/incomplete.ts`). It accepts
- * writes, and is refilled from the other owners. A copy is **outdated** if it may hold values that were deleted since
+ * writes, and is backfilled from the other owners. A copy is **outdated** if it may hold values that were deleted since
  * (`actors/dynamo/recovery/outdated.ts`). It accepts no writes, and the store sends nothing from it, until the refiller
  * replaces it or accepts it as it is. `actors/dynamo/recovery/copy_states.ts` lists all states and what they allow.
  *
@@ -73,7 +73,7 @@ export class Partitions implements CopyStates {
       onIncomplete: () => trust.note({ kind: "lostWrites" }),
       onComplete: () => {
         this.#isSerious = false;
-        void trust.note({ kind: "refilled" });
+        void trust.note({ kind: "backfilled" });
       },
     }, ring);
     this.takeRing(ring);
@@ -197,7 +197,7 @@ export class Partitions implements CopyStates {
     const isUnseen = ring.clusterId === before.clusterId && ring.epoch > before.epoch + 1;
     const unfetched = new Set(gained.filter((partition) => isUnseen || incoming.has(partition)));
     this.incomplete.lack([...unfetched].filter((partition) => !incoming.has(partition)));
-    if (this.incomplete.awaited + unfetched.size > 0) this.#refill();
+    if (this.incomplete.awaited + unfetched.size > 0) this.#backfill();
     for (const partition of this.outdated.list()) {
       if (!this.ownership.has(partition)) this.outdated.clear(partition);
     }
@@ -259,7 +259,7 @@ export class Partitions implements CopyStates {
     const { engine } = this.objects;
     void this.outdated.add(engine.partitions().filter((partition) => this.incomplete.lacks(partition)));
     void this.options.trust.note({ kind: "storeChecked", missing: "any", outdated: this.outdated.list() });
-    this.#refill();
+    this.#backfill();
   }
 
   /** Marks a partition as incomplete, because a record in it is damaged. Resolves to false if this cannot be saved. */
@@ -271,7 +271,7 @@ export class Partitions implements CopyStates {
     if (wasComplete) {
       // Recompute the hash tree without the damaged record, so that anti-entropy notices that the record is missing.
       this.index.trees.resurvey(partition);
-      this.#refill();
+      this.#backfill();
     }
     return isSaved;
   }
@@ -314,18 +314,18 @@ export class Partitions implements CopyStates {
       this.outdated.add(shared),
       ...shared.map((partition) => this.incomplete.lose(partition)),
     ]);
-    this.#refill();
+    this.#backfill();
     return isSaved.every((isDone) => isDone);
   }
 
   /** Called when all missing data of a partition was fetched. Marks it as complete when the data is durable. */
-  async onRefilled({ partition, lossId }: Loss): Promise<void> {
+  async onBackfilled({ partition, lossId }: Loss): Promise<void> {
     const { engine, log } = this.objects;
     if (!this.incomplete.isLatest(partition, lossId)) return;
     try {
       await engine.sync();
     } catch (error) {
-      return log.warn("a refilled partition is not durable yet", { partition, error: String(error) });
+      return log.warn("a backfilled partition is not durable yet", { partition, error: String(error) });
     }
     if (!this.objects.isClosed) this.incomplete.regain(partition, lossId);
   }
@@ -344,7 +344,7 @@ export class Partitions implements CopyStates {
     void this.#drop(partition).then((isDropped) => {
       if (!isDropped) return;
       this.outdated.clear(partition);
-      this.#refill();
+      this.#backfill();
     });
   }
 
@@ -354,8 +354,8 @@ export class Partitions implements CopyStates {
     this.#isSerious = true;
   }
 
-  #refill(): void {
-    this.context.ref("refiller").tell("refill", {});
+  #backfill(): void {
+    this.context.ref("refiller").tell("backfill", {});
   }
 
   #newId(): string {

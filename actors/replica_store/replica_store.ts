@@ -155,8 +155,8 @@ class ReplicaStore {
       tidy: () => partitions.dropOthers(),
       loseAll: () => partitions.loseAll(),
       listIncomplete: () => partitions.losses(),
-      // Do not await `onRefilled`, so that the store can answer clients meanwhile.
-      refilled: (loss) => void partitions.onRefilled(loss),
+      // Do not await `onBackfilled`, so that the store can answer clients meanwhile.
+      backfilled: (loss) => void partitions.onBackfilled(loss),
       fence: ({ raised, ifEmpty }) => partitions.fence(raised, ifEmpty),
       holdsData: () => partitions.holdsData(),
       listTerms: () => [...this.#objects.termBytes.keys()],

@@ -118,7 +118,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     assertEquals([status.incomplete, status.damage, remembered], [1, 1, 1]);
     assert(status.writerId !== writerId);
     const { losses } = await store.ask("listIncomplete", {}, ASK);
-    store.tell("refilled", losses[0]!);
+    store.tell("backfilled", losses[0]!);
     await settled();
     await stage.read(stage.now() + 1, 3);
     assertEquals(stage.heard.at(-1), "3 read ok");
@@ -164,7 +164,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     const { losses: [again] } = await store.ask("listIncomplete", {}, ASK);
     assert(loss!.lossId !== again!.lossId);
     const entries = [{ key: KEY, object: objectOf("v") }];
-    // Merging replaces the damaged record, but the damage counts as another loss. So the refill must begin again.
+    // Merging replaces the damaged record, but the damage counts as another loss. So the backfill must begin again.
     assertEquals(await store.ask("treeMerge", { ...HERE, entries, gcRound: 0 }, ASK), "taken");
     const { losses: [last] } = await store.ask("listIncomplete", {}, ASK);
     assert(last!.lossId !== again!.lossId);
@@ -186,7 +186,7 @@ Deno.test("replica store: an engine that fails or is closed does not crash the s
     await stage.write(objectOf("v"), 1);
     await stage.read(stage.now() + 1, 2);
     await stage.createVersion(stage.now() + 1, 3);
-    store.tell("refilled", loss!);
+    store.tell("backfilled", loss!);
     await settled();
     const answer = object.ok ? "ok" : object.code;
     assertEquals(`${answer} ${page.ok} ${page.keys.length} ${merged}`, expected);
@@ -287,7 +287,7 @@ Deno.test("replica store: a node that sends a request with an older ring is sent
     from: OTHERS[1]!,
   });
   await settled();
-  assertEquals(stage.told.filter((line) => line !== "refill"), OTHERS.map((node) => `sendRing ${node}`));
+  assertEquals(stage.told.filter((line) => line !== "backfill"), OTHERS.map((node) => `sendRing ${node}`));
   await stage.stop();
 });
 
@@ -328,7 +328,7 @@ Deno.test("replica store: after any loss of data, the store changes its random i
     await lose(stage);
     await settled();
     assert(await runId() !== before, what);
-    assertEquals(stage.told, ["refill"], what);
+    assertEquals(stage.told, ["backfill"], what);
     await stage.stop();
   }
 });

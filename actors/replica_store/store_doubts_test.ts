@@ -216,7 +216,7 @@ Deno.test("replica store: it reports a moving partition as ready only after it h
   const ready = async () => (await stage.store.ask("progress", {}, ASK)).ready;
   assertEquals(await ready(), []);
   const [loss] = await lossesOf(stage);
-  stage.store.tell("refilled", loss!);
+  stage.store.tell("backfilled", loss!);
   await settled();
   assertEquals(await ready(), [0]);
   await stage.stop();
@@ -272,7 +272,7 @@ Deno.test("replica store: it drops and refetches a partition only if its copy ma
   assertEquals([dropped, stage.told, await suspectsOf(stage)], [[0], [], [0]]);
   resolve();
   await settled();
-  assertEquals([stage.told, await suspectsOf(stage)], [["refill"], []]);
+  assertEquals([stage.told, await suspectsOf(stage)], [["backfill"], []]);
   await stage.stop();
 });
 

@@ -45,7 +45,7 @@ Deno.test("replica store: if it starts during a ring change, it fetches its new 
   const stage = await storeStage({ others: OTHERS, ring: { owners, change }, held });
   const { ready } = await stage.store.ask("progress", {}, ASK);
   const { awaited } = await stage.store.ask("describe", {}, ASK);
-  assertEquals([ready, awaited, stage.told], [[], 1, ["refill"]]);
+  assertEquals([ready, awaited, stage.told], [[], 1, ["backfill"]]);
   assertEquals(stage.engine().partitions(), [0], "partition 1 belongs to others");
   await stage.stop();
 });

@@ -88,13 +88,13 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substitute(readingModule, () => ({ countsForWrite: ({ ok }) => ok }))),
   bug("the leader's read counts replicas that do not hold its term", "rivals", 19, () =>
     substitute(readingModule, () => ({ countsForRead: ({ ok }) => ok }))),
-  bug("a replica that has lost its disk acknowledges before it is refilled", "wipes", 326, () =>
+  bug("a replica that has lost its disk acknowledges before it is backfilled", "wipes", 326, () =>
     substituteMethod(ModelStore.prototype, "remembersTerm", () => () => true)),
   bug("a disk is set back, and nobody notices", "wipes", 1, () =>
     substituteMethod(ModelStore.prototype, "loseDisk", () => function (this: ModelStore) {
       this.restart(this.backup);
     })),
-  bug("refills and moves do not copy the term", "refills", 1020, () =>
+  bug("backfills and moves do not copy the term", "backfills", 1020, () =>
     substituteMethod(ModelStore.prototype, "copyFrom", (honest) => function (this: ModelStore, records) {
       honest.call(this, records.with(TERM_KEY, null));
     })),

@@ -1,4 +1,4 @@
-/** Five nodes, of which three own the partition: their repairs, expirers, refills, moves, collections and faults. */
+/** Five nodes, of which three own the partition: their repairs, expirers, backfills, moves, collections and faults. */
 
 import type { Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import { expiresAt } from "../../actors/dynamo/object/conflicts.ts";
@@ -87,7 +87,7 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  /** Learns of new rings, and refills an incomplete copy from all other holders. */
+  /** Learns of new rings, and backfills an incomplete copy from all other holders. */
   *#follow(node: AtomicNode): Procedure<void> {
     const { world } = this;
     const { id, store } = node;
@@ -101,11 +101,11 @@ export class AtomicCluster implements ModelPeers {
           store.restart(store.backup = NO_RECORDS);
         }
       }
-      if (store.isIncomplete) yield* this.#refill(node);
+      if (store.isIncomplete) yield* this.#backfill(node);
     }
   }
 
-  *#refill({ id, ring, store }: AtomicNode): Procedure<void> {
+  *#backfill({ id, ring, store }: AtomicNode): Procedure<void> {
     const { world } = this;
     const holders = ring.phase === "settling" ? holdersOf(ring) : ring.owners;
     const sources = holders.filter((one) => one !== id).map((one) => this.nodes[one]!);

@@ -140,7 +140,7 @@ export class ModelStore {
     this.hold(key, mergeAny(this.memory[key]!, object));
   }
 
-  /** Merges the whole partition of another store, as a refill does. */
+  /** Merges the whole partition of another store, as a backfill does. */
   copyFrom(records: ModelRecords): void {
     records.forEach((object, key) => this.merge(key, object));
   }

@@ -39,7 +39,7 @@ export interface ModelWeather {
   readonly repairs: number;
   /** The longest time that a sync takes. */
   readonly syncs: number;
-  /** The longest time between two steps of a move or a refill. Faults are four times as far apart. */
+  /** The longest time between two steps of a move or a backfill. Faults are four times as far apart. */
   readonly calm: number;
   /** How long a coordinator waits for a majority. */
   readonly timeout: number;
@@ -66,7 +66,7 @@ export const WEATHERS = {
     ...RIVALS, calls: ["append"], faults: ["wipe"], lostWrites: 0.2, slow: 0.3, repairs: 600, atCreate: 0,
     atAnswer: 0.1, timeout: 55,
   },
-  refills: {
+  backfills: {
     ...RIVALS, calls: ["append", "get"], faults: ["wipe", "wipe", "pause"], lostWrites: 0.4, slow: 0, repairs: 600,
     calm: 5, atCreate: 0.5, atAnswer: 0, timeout: 8, think: 5,
   },

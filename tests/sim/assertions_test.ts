@@ -102,7 +102,7 @@ testWithSubstitutes("assertions: a doubt about the data directory ends only by i
   const note = (doubt: Partial<trust.SavedTrust>) => () => testTrust(doubt).note({ kind: "comparedRounds" });
   fails(note({ remembersVotes: false }), "votes again");
   fails(note({ rounds: "doubted" }), "has not learned");
-  fails(note({ missing: "last" }), "without a refill");
+  fails(note({ missing: "last" }), "without a backfill");
   fails(note({ outdated: "all" }), "older copy");
 });
 

@@ -1,7 +1,7 @@
 /**
  * Terms: Paxos's promise, kept once for a whole partition (Lamport, "Paxos Made Simple", 2001, section 3).
  *
- * The term of a partition is an ordinary object under a reserved key (`termKeyOf`). So repair, refills, moves and
+ * The term of a partition is an ordinary object under a reserved key (`termKeyOf`). So repair, backfills, moves and
  * backups carry it, and nothing else has to know of it. Its values are terms, and the highest one counts. It is never
  * deleted, so it is never collected.
  *

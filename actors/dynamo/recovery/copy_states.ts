@@ -13,7 +13,7 @@ export type CopyOperation =
   | "write"
   /** Send objects or their hashes to another node. */
   | "send"
-  /** Merge the objects that another owner sends in an exchange (anti-entropy or a refill). */
+  /** Merge the objects that another owner sends in an exchange (anti-entropy or a backfill). */
   | "merge"
   /** Take part in tombstone collection. */
   | "collect";

@@ -1,10 +1,10 @@
 /**
  * The incomplete partitions of a replica store: those that may lack writes which the store once acknowledged.
  *
- * An incomplete partition is refilled from the other owners. Meanwhile the store may restart without its data, the
+ * An incomplete partition is backfilled from the other owners. Meanwhile the store may restart without its data, the
  * partition may lose more data, or a new ring may name other owners to fetch from. Each of these events gives the
- * partition a new random loss id. A refill marks the partition as complete only if this id has not changed since the
- * refill began.
+ * partition a new random loss id. A backfill marks the partition as complete only if this id has not changed since the
+ * backfill began.
  *
  * When the ring changes, this node may have to copy partitions from other nodes. These partitions are called awaited.
  * They are fetched like incomplete partitions, but are counted separately, because no data was lost. Usually this node
@@ -76,17 +76,17 @@ export class IncompletePartitions {
   /** Marks partitions as incomplete, for example because this node now owns them but has not copied them. */
   lack(partitions: readonly number[]): void {
     const loss = { lossId: this.options.newLossId(), isServed: false };
-    for (const partition of partitions) if (this.#canRefill(partition)) this.#losses.set(partition, loss);
+    for (const partition of partitions) if (this.#canBackfill(partition)) this.#losses.set(partition, loss);
   }
 
   /** Marks a partition as incomplete on disk. Discard records of the partition only after this has returned true. */
   async lose(partition: number): Promise<boolean> {
-    if (!this.#canRefill(partition)) return true;
+    if (!this.#canBackfill(partition)) return true;
     this.lack([partition]);
     return await this.options.onIncomplete().then(() => true, () => false);
   }
 
-  /** Marks a partition as complete after a refill. Ignored if more data was lost since the refill began. */
+  /** Marks a partition as complete after a backfill. Ignored if more data was lost since the backfill began. */
   regain(partition: number, lossId: string): void {
     if (!this.isLatest(partition, lossId)) return;
     this.#losses.delete(partition);
@@ -94,8 +94,8 @@ export class IncompletePartitions {
   }
 
   /**
-   * Switches to a new ring. If a partition must now be fetched from different nodes, its refill starts again. `awaited`
-   * lists the partitions that this node must copy. `incoming` lists those of them that it does not own yet.
+   * Switches to a new ring. If a partition must now be fetched from different nodes, its backfill starts again.
+   * `awaited` lists the partitions that this node must copy. `incoming` lists those of them that it does not own yet.
    */
   takeRing(ring: Ring, awaited: ReadonlySet<number>, incoming: ReadonlySet<number>): void {
     const before = this.ring;
@@ -106,7 +106,7 @@ export class IncompletePartitions {
       isNext && sourcesOf(before, partition).join() === sourcesOf(ring, partition).join();
     const lossId = this.options.newLossId();
     for (const [partition, loss] of this.#losses) {
-      if (!this.#canRefill(partition)) this.#losses.delete(partition);
+      if (!this.#canBackfill(partition)) this.#losses.delete(partition);
       else if (!isSame(partition)) this.#losses.set(partition, { ...loss, lossId });
     }
     for (const partition of this.#awaited.keys()) {
@@ -124,7 +124,7 @@ export class IncompletePartitions {
   }
 
   /** Whether the partition can be fetched from other owners. False for the only member of a cluster. */
-  #canRefill(partition: number): boolean {
+  #canBackfill(partition: number): boolean {
     return this.ring.members.length > 1 && this.options.isOwner(partition);
   }
 }

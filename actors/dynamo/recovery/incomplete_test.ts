@@ -36,7 +36,7 @@ function counting(): () => string {
   return () => `loss ${++drawn}`;
 }
 
-/** Checks with random events that a refill repairs only the loss for which it began. */
+/** Checks with random events that a backfill repairs only the loss for which it began. */
 function repairsNothingElse(newLossId: () => string): void {
   const event = fc.constantFrom("begin", "end", "lose", "ring", "start");
   fc.assert(

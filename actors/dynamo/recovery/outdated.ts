@@ -4,7 +4,7 @@
  *
  * Such a copy may hold a value whose tombstone was collected since. If this copy were merged with the copies of other
  * owners, the deleted value would come back. So the store sends nothing from such a copy and merges nothing into it,
- * until `actors/repair/refiller.ts` decides whether to fetch the partition again or to accept the copy as it is.
+ * until `actors/repair/backfill.ts` decides whether to fetch the partition again or to accept the copy as it is.
  */
 
 export class OutdatedCopies {

@@ -123,7 +123,7 @@ export type TrustEvent =
   /** The store has lost records. */
   | { readonly kind: "lostWrites" }
   /** The store has fetched all missing writes from the other owners. */
-  | { readonly kind: "refilled" }
+  | { readonly kind: "backfilled" }
   /** The store has updated its list of the partitions that may still hold deleted values. */
   | { readonly kind: "outdated"; readonly partitions: readonly number[] };
 
@@ -142,7 +142,7 @@ export function atStart(
 
 /** Returns the facts about the data directory, updated with an event. May return `known` itself if nothing changes. */
 export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
-  // After a rollback, ignore the events `refilled` and `outdated` until the store has checked all its partitions.
+  // After a rollback, ignore the events `backfilled` and `outdated` until the store has checked all its partitions.
   const isStoreBehind = known.outdated === "all";
   switch (event.kind) {
     case "ring": {
@@ -171,7 +171,7 @@ export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
       return { ...known, missing: event.missing, outdated: event.outdated };
     case "lostWrites":
       return { ...known, missing: "any" };
-    case "refilled":
+    case "backfilled":
       return isStoreBehind ? known : { ...known, missing: "nothing" };
     case "outdated":
       return isStoreBehind ? known : { ...known, outdated: event.partitions };
@@ -186,7 +186,7 @@ export function assertDoubtsKept(known: SavedTrust, next: SavedTrust, { kind }: 
   assert(!regainsRounds || kind === "learnedRounds", "a node is sure of GC rounds that it has not learned");
   if (kind === "storeChecked") return;
   const regainsWrites = known.missing !== "nothing" && next.missing === "nothing";
-  assert(!regainsWrites || kind === "refilled", "a store counts as complete without a refill");
+  assert(!regainsWrites || kind === "backfilled", "a store counts as complete without a backfill");
   assert(
     known.outdated !== "all" || next.outdated === "all",
     "an older copy is used before the store has checked it",
@@ -279,7 +279,7 @@ export interface TrustView {
 /** The events that other actors report to the registrar. It finds the remaining ones itself. */
 export type ReportedEvent = Extract<
   TrustEvent,
-  { kind: "accepted" | "voteRestored" | "storeChecked" | "lostWrites" | "refilled" | "outdated" }
+  { kind: "accepted" | "voteRestored" | "storeChecked" | "lostWrites" | "backfilled" | "outdated" }
 >;
 
 /** The trust of one node, for an actor that reports events. */

@@ -80,7 +80,7 @@ Deno.test("trust in the data directory: a node on an outdated copy stops voting,
     const checked = after(older, { kind: "storeChecked", missing: "any", outdated: [4] });
     assertEquals(decideTrust(checked), { ...nothing, outdated: [4], isConfirmed: true });
     const rest: TrustEvent[] = [{ kind: "learnedRounds" }, { kind: "outdated", partitions: [] }, {
-      kind: "refilled",
+      kind: "backfilled",
     }];
     assertEquals(trustAfter(checked, ...rest), { ...decideTrust(CONFIRMED), mayVote: false });
   }
@@ -89,7 +89,7 @@ Deno.test("trust in the data directory: a node on an outdated copy stops voting,
 Deno.test("trust in the data directory: if the directory is an outdated copy, the store's reports of repairs are ignored until it has checked all partitions", () => {
   const older = after(CONFIRMED, { kind: "forgotStart" });
   assertEquals(
-    trustAfter(older, { kind: "refilled" }, { kind: "outdated", partitions: [] }),
+    trustAfter(older, { kind: "backfilled" }, { kind: "outdated", partitions: [] }),
     decideTrust(older),
   );
 });

@@ -48,7 +48,7 @@ type Ears = {
 };
 
 /** The messages that the store sends to the refiller and to the ring manager. */
-type Refiller = { refill: [Record<never, never>, void] };
+type Refiller = { backfill: [Record<never, never>, void] };
 type RingManager = { sendRing: [{ node: string }, void] };
 
 /** The results of a leader's phases. */
@@ -87,7 +87,7 @@ export interface StoreStage {
   readonly heard: string[];
   /** The answers to reads, in order. */
   readonly answers: readonly ReadAnswer[];
-  /** Messages to the refiller and the ring manager: `refill`, or `sendRing` and a node. */
+  /** Messages to the refiller and the ring manager: `backfill`, or `sendRing` and a node. */
   readonly told: string[];
   /** The lines that were logged, each with its level. */
   readonly lines: readonly string[];
@@ -136,7 +136,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   const phases: ((result: never) => void)[] = [];
   const refiller: ActorSpec<Refiller> = {
     name: "refiller",
-    start: () => ({ refill: () => void told.push("refill") }),
+    start: () => ({ backfill: () => void told.push("backfill") }),
   };
   const manager: ActorSpec<RingManager> = {
     name: "ring_manager",
@@ -150,7 +150,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   const trust = testTrust({ hasComparedRounds: options.isConfirmed ?? true });
   const note = trust.note.bind(trust);
   trust.note = (event) => {
-    if (event.kind === "refilled") completions++;
+    if (event.kind === "backfilled") completions++;
     const saved = note(event);
     return event.kind === "lostWrites" && options.onIncomplete?.() || saved;
   };

@@ -2,15 +2,15 @@ import { defaulted } from "../../common/flags.ts";
 import { integer } from "../../common/kinds.ts";
 import { experiment } from "../lab/experiment.ts";
 import { compare } from "../lab/lab.ts";
-import { Refill } from "../../../actors/repair/refiller.ts";
+import { Backfill } from "../../../actors/repair/backfill.ts";
 import { storeOf } from "../../../actors/messages/directory.ts";
 import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 
 /** A new owner reports its partitions as complete without copying them. Anti-entropy brings the keys later. */
 function skipCopying(): void {
-  replaceMethod(Refill.prototype, "run", () =>
-    function (this: Refill, { losses }) {
-      for (const loss of losses) storeOf(this.context, null).tell("refilled", loss);
+  replaceMethod(Backfill.prototype, "run", () =>
+    function (this: Backfill, { losses }) {
+      for (const loss of losses) storeOf(this.context, null).tell("backfilled", loss);
       return Promise.resolve();
     });
 }
@@ -40,7 +40,7 @@ export const rebalance = experiment({
   see: "If the new owner answers at once, some keys seem to be gone for a moment.",
   files: [
     ["actors/dynamo/ring/moves.ts", "when a partition gets its new owner"],
-    ["actors/repair/refiller.ts", "how the copy is made and verified"],
+    ["actors/repair/backfill.ts", "how the copy is made and verified"],
   ],
   exercise:
     "Try --keys 500. How many keys has the new node in the end? Compare that with the first experiment.",

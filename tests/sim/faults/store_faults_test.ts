@@ -4,7 +4,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
-import * as refillerModule from "../../../actors/repair/refiller.ts";
+import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 async function stateOf({ cluster }: Stage, index: number): Promise<string> {
@@ -48,7 +48,7 @@ Deno.test("with persist: false, a restarted node reports incomplete data until i
 testWithSubstitutes(
   "planted bug: an empty node ignores that it could not fetch its data, and claims to have all of it",
   async () => {
-    substitute(refillerModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) }));
+    substitute(backfillModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) }));
     const error = await emptyWithoutSource().then(() => null, (error: unknown) => error);
     assertMatch(String(error), /serving|incomplete/);
   },

@@ -15,9 +15,9 @@ import type { Plan } from "./plan.ts";
 const LOSERS = 2, LEAVER = 2, MEMBERS = 4, NODES = 6;
 /** The shortest and the longest time between two rounds of losses. A round may come with a membership change. */
 const ROUND_MS = [3_000, 8_000] as const;
-/** The losses of a round happen within this time. Refills and moves take about as long. */
+/** The losses of a round happen within this time. Backfills and moves take about as long. */
 const TOGETHER_MS = 3_000;
-/** The shortest and the longest duration of a sync. Slow disks make refills overlap with the next loss. */
+/** The shortest and the longest duration of a sync. Slow disks make backfills overlap with the next loss. */
 const SYNC_MS = [1, 60] as const;
 /** Each drawn key becomes this many keys. So a lost write is seldom hidden by a later write of its key. */
 const SPREAD = 4;

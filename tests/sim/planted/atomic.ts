@@ -146,13 +146,13 @@ export const RACE_BUGS: readonly RaceBug[] = [
     plant: () => substituteMethod(CommitGroups.prototype, "afterSync", () => (_, then) => then(true)),
   },
   {
-    name: "a replica that has lost its disk acknowledges for a leader before it is refilled",
+    name: "a replica that has lost its disk acknowledges for a leader before it is backfilled",
     race: races.reachesEmptyDisk,
     plant: () => substituteMethod(Terms.prototype, "remembersTerm", () => () => true),
   },
   {
-    name: "a refill does not copy the term",
-    race: races.reachesRefilledDisk,
+    name: "a backfill does not copy the term",
+    race: races.reachesBackfilledDisk,
     plant: () =>
       substituteMethod(
         Merger.prototype,

@@ -9,13 +9,13 @@ import { fault, INFORMED, inRounds, onEveryKey, type WrittenPlan } from "./scrip
 import { ONE_COPY } from "./timetable.ts";
 import * as gcRoundsModule from "../../../actors/dynamo/recovery/gc_rounds.ts";
 import * as gcRules from "../../../actors/dynamo/recovery/gc_rules.ts";
-import * as refillerModule from "../../../actors/repair/refiller.ts";
+import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { Collector } from "../../../actors/repair/collector.ts";
 
 /** A node merges a copy that may be outdated, and never drops it. */
 function alwaysMerge(): void {
-  substitute(refillerModule, () => ({ chooseRecovery: () => "merge" }));
+  substitute(backfillModule, () => ({ chooseRecovery: () => "merge" }));
 }
 
 /** The collector goes on without the members that do not answer. */

@@ -7,7 +7,7 @@
 import * as operation from "../../../actors/coordinator/common/operation.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import { ClusterClock } from "../../../actors/dynamo/gossip/cluster_clock.ts";
-import { Refill } from "../../../actors/repair/refiller.ts";
+import { Backfill } from "../../../actors/repair/backfill.ts";
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
 import { SIMULATED_PATH } from "../../../net/test_cluster/machine.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
@@ -80,7 +80,7 @@ export async function powerCutAfterRead(race: Race): Promise<void> {
 }
 
 /** A's change is stuck before it is sent. B makes a change with C, and C loses its disk. Then A's change reaches C. */
-async function loseDisk(race: Race, isRefilled: boolean): Promise<void> {
+async function loseDisk(race: Race, isBackfilled: boolean): Promise<void> {
   const { cluster, world, sleep } = race.stage;
   let isStalled = true;
   let isFirst = true;
@@ -97,10 +97,10 @@ async function loseDisk(race: Race, isRefilled: boolean): Promise<void> {
   await race.call("A", "APPEND");
   race.limit("B", "BC");
   await race.call("B", "APPEND");
-  let mayRefill = isRefilled;
-  substituteMethod(Refill.prototype, "run", (run) =>
-    async function (this: Refill, losses) {
-      if (mayRefill) await run.call(this, losses);
+  let mayBackfill = isBackfilled;
+  substituteMethod(Backfill.prototype, "run", (run) =>
+    async function (this: Backfill, losses) {
+      if (mayBackfill) await run.call(this, losses);
     });
   cluster.kill(race.owners.C);
   const disk = world.disk(race.machine("C"));
@@ -111,15 +111,15 @@ async function loseDisk(race: Race, isRefilled: boolean): Promise<void> {
   race.limit("A", { changes: "AC" });
   isStalled = false;
   await sleep(500);
-  mayRefill = true;
+  mayBackfill = true;
   await cluster.heal();
 }
 
 /** See {@link loseDisk}. C is still empty when the change arrives. */
 export const reachesEmptyDisk = (race: Race) => loseDisk(race, false);
 
-/** See {@link loseDisk}. C has been refilled when the change arrives. */
-export const reachesRefilledDisk = (race: Race) => loseDisk(race, true);
+/** See {@link loseDisk}. C has been backfilled when the change arrives. */
+export const reachesBackfilledDisk = (race: Race) => loseDisk(race, true);
 
 /** D takes the place of C. `meanwhile` runs when D has its copy, while A, B and C still serve the reads. */
 async function move({ stage, owners }: Race, meanwhile: () => Promise<void>): Promise<void> {

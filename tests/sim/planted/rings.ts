@@ -17,7 +17,7 @@ import * as ownershipModule from "../../../actors/dynamo/ring/ownership.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import * as rumourModule from "../../../actors/dynamo/gossip/rumour.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
-import * as refillerModule from "../../../actors/repair/refiller.ts";
+import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
 
 /** Ignores rumours about nodes that it does not consider alive. So it never takes back a suspicion. */
@@ -108,15 +108,15 @@ export const RING_BUGS: readonly Bug[] = [
     name: "a partition moves to new owners before they have copied it",
     breaks: "the new owners lack acknowledged writes (Riak, when nodes join and leave under load)",
     plan: CHANGING,
-    plant: () => substitute(refillerModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) })),
+    plant: () => substitute(backfillModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) })),
   },
   {
-    name: "a refill copies from only one of the other owners",
+    name: "a backfill copies from only one of the other owners",
     breaks: "if that owner has lost its data too, both count as complete and reads miss acknowledged writes",
     plan: TWO_WIPED,
     isUnmended: true,
     plant: () =>
-      substitute(refillerModule, (honest) => ({
+      substitute(backfillModule, (honest) => ({
         chooseSources: (...of) => honest.chooseSources(...of).map((owners) => owners.slice(0, 1)),
       })),
   },

@@ -24,7 +24,7 @@ import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as trustModule from "../../../actors/dynamo/recovery/trust.ts";
 import * as objectModule from "../../../actors/dynamo/object/object.ts";
-import * as refillerModule from "../../../actors/repair/refiller.ts";
+import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
 
 /** From this size on, a record is written without copying it first. */
@@ -223,7 +223,7 @@ export const STORE_BUGS: readonly Bug[] = [
     plan: WIPED_BESIDE_STALE,
     isUnmended: true,
     plant: () =>
-      substitute(refillerModule, () => ({
+      substitute(backfillModule, () => ({
         chooseSources: (ring, losses, node) =>
           losses.map(({ partition }) =>
             preferenceList(ring, partition).map(({ id }) => id).filter((id) => id !== node).slice(0, 1)

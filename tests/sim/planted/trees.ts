@@ -82,7 +82,7 @@ export const TREE_BUGS: readonly Bug[] = [
     plant: () =>
       substitute(exchangeModule, (honest) => ({
         exchange: (options) => {
-          if (options.isOneWay) return honest.exchange(options); // a refill, not a comparison
+          if (options.isOneWay) return honest.exchange(options); // a backfill, not a comparison
           const broken = { ask: () => Promise.reject(new Error("broken off")) };
           return honest.exchange({ ...options, mine: broken }).then((outcome) => ({ ...outcome, ok: true }));
         },

@@ -498,7 +498,7 @@ async function isRestoredComplete(during: DuringBackup): Promise<boolean> {
   return isComplete;
 }
 
-/** Destroys the record of the key `k` at node 2, and lets the node find the damage. The node cannot refill it yet. */
+/** Destroys the record of the key `k` at node 2, and lets the node find the damage. The node cannot backfill it yet. */
 async function loseRecord(stage: Stage, engine: Engine): Promise<void> {
   stage.world.network.partition([machine(0), machine(1)], [machine(2)]);
   await engine.write([{
@@ -517,13 +517,13 @@ Deno.test("a node restored from a backup treats its data as complete if only cli
   assertEquals(isComplete, true);
 });
 
-for (const isRefilled of [false, true]) {
-  const refill = isRefilled ? ", even if the record was fetched again before the backup ended" : "";
-  Deno.test(`a node restored from a backup treats its data as incomplete if its store lost a record during the backup${refill}`, async () => {
+for (const isBackfilled of [false, true]) {
+  const backfill = isBackfilled ? ", even if the record was fetched again before the backup ended" : "";
+  Deno.test(`a node restored from a backup treats its data as incomplete if its store lost a record during the backup${backfill}`, async () => {
     const isComplete = await isRestoredComplete(async (stage, engine, copy) => {
       await loseRecord(stage, engine);
       await copy();
-      if (!isRefilled) return;
+      if (!isBackfilled) return;
       stage.world.heal();
       await stage.until(async () => (await statusOf(stage, 2)).store.incomplete === 0);
       await stage.sleep(1_000); // the journal saves that the store is complete again

@@ -277,44 +277,47 @@ Deno.test("a term leaves no hint, and an owner that was away gets it by anti-ent
     await until(() => termsAt(away!)[0] === termsAt(leader!)[0]);
   }));
 
-testWithSubstitutes("a refill, a move and a backup carry the terms, and a node with terms can leave", () => {
-  stopAntiEntropy();
-  return withTerms({ nodes: 3, machines: 4 }, async (stage) => {
-    const { cluster, world, termsAt, until } = stage;
-    await stage.takeTerms(0);
-    const terms = termsAt(0);
-    assert(!terms.includes(NO_TERM));
-    await using client = await cluster.connect({ to: [0] });
-    await client.put("one", "v", { w: 3 });
+testWithSubstitutes(
+  "a backfill, a move and a backup carry the terms, and a node with terms can leave",
+  () => {
+    stopAntiEntropy();
+    return withTerms({ nodes: 3, machines: 4 }, async (stage) => {
+      const { cluster, world, termsAt, until } = stage;
+      await stage.takeTerms(0);
+      const terms = termsAt(0);
+      assert(!terms.includes(NO_TERM));
+      await using client = await cluster.connect({ to: [0] });
+      await client.put("one", "v", { w: 3 });
 
-    await cluster.start(3);
-    await using newcomer = await cluster.connect({ to: [3] });
-    assert((await newcomer.admin("join", { known: cluster.node(0).address })).ok);
-    await untilAtRest(stage, 0, 4);
-    await using leaver = await cluster.connect({ to: [2] });
-    assert((await leaver.admin("leave", {})).ok);
-    await untilAtRest(stage, 0, 3);
-    await until(() => cluster.nodes.length === 3);
-    assertEquals(termsAt(3), terms, "move");
+      await cluster.start(3);
+      await using newcomer = await cluster.connect({ to: [3] });
+      assert((await newcomer.admin("join", { known: cluster.node(0).address })).ok);
+      await untilAtRest(stage, 0, 4);
+      await using leaver = await cluster.connect({ to: [2] });
+      assert((await leaver.admin("leave", {})).ok);
+      await untilAtRest(stage, 0, 3);
+      await until(() => cluster.nodes.length === 3);
+      assertEquals(termsAt(3), terms, "move");
 
-    cluster.kill(1);
-    const disk = world.disk(machine(1));
-    disk.restore(new Map([...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith("data/memory/"))));
-    await cluster.start(1);
-    await until(async () => (await statusOf(stage, 1)).state === "serving");
-    assertEquals(termsAt(1), terms, "refill");
+      cluster.kill(1);
+      const disk = world.disk(machine(1));
+      disk.restore(new Map([...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith("data/memory/"))));
+      await cluster.start(1);
+      await until(async () => (await statusOf(stage, 1)).state === "serving");
+      assertEquals(termsAt(1), terms, "backfill");
 
-    await backUp(stage, 0);
-    for (const index of [0, 1, 3]) wipe(stage, index);
-    await restore(
-      world.environment(machine(0)),
-      { backup: "/backup", path: "data", wholeCluster: true },
-      () => {},
-    );
-    await cluster.start(0);
-    assertEquals(termsAt(0), terms, "backup");
-  });
-});
+      await backUp(stage, 0);
+      for (const index of [0, 1, 3]) wipe(stage, index);
+      await restore(
+        world.environment(machine(0)),
+        { backup: "/backup", path: "data", wholeCluster: true },
+        () => {},
+      );
+      await cluster.start(0);
+      assertEquals(termsAt(0), terms, "backup");
+    });
+  },
+);
 
 Deno.test("the collector removes the old vector entries of a term, and never the term", () => {
   const internals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000, longHistory: 1 } };

@@ -10,7 +10,7 @@ import { machine, onStage } from "../stage.ts";
 import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 import { forgetOtherOwners } from "../planted/quorums.ts";
 import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
-import * as refillerModule from "../../../actors/repair/refiller.ts";
+import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 for (const nodes of [2, 3]) {
@@ -236,7 +236,7 @@ testWithSubstitutes(
 
 const PLANTED: Readonly<Record<string, () => void>> = {
   "a new owner reports a copy that it does not have": () =>
-    substitute(refillerModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) })),
+    substitute(backfillModule, () => ({ chooseSources: (_, losses) => losses.map(() => []) })),
   "a put asks only the old owners": forgetOtherOwners,
   "an old owner drops its copy before the new owner has one": dropEarly,
 };

@@ -7,7 +7,7 @@ import { isAtRest } from "./under_load.ts";
 import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
 import * as exchangeModule from "../../../actors/repair/exchange.ts";
 import * as moves from "../../../actors/dynamo/ring/moves.ts";
-import * as refillerModule from "../../../actors/repair/refiller.ts";
+import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import {
   substitute,
@@ -288,7 +288,7 @@ testWithSubstitutes(
 testWithSubstitutes(
   "planted bug is caught: a node copies a partition from an owner that loses its data meanwhile, and treats the copy as complete",
   async () => {
-    substitute(refillerModule, () => ({ hasKeptAll: () => true }));
+    substitute(backfillModule, () => ({ hasKeptAll: () => true }));
     assert((await lostDuringJoin()).length > 0);
   },
 );

@@ -8,7 +8,7 @@ import * as keyPages from "../../../actors/key_lister/key_pages.ts";
 import { fetchOneVersion } from "../planted/types.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
-import * as refillerModule from "../../../actors/repair/refiller.ts";
+import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -131,10 +131,10 @@ testWithSubstitutes(
 /** The id of a node that does not exist. */
 const NOBODY = "0".repeat(32);
 
-/** Keeps all lost partitions incomplete. Only the partition `except` counts as refilled, at once. */
+/** Keeps all lost partitions incomplete. Only the partition `except` counts as backfilled, at once. */
 function stopRepairs(except?: number): void {
   stopAntiEntropy();
-  substitute(refillerModule, () => ({
+  substitute(backfillModule, () => ({
     chooseSources: (_, losses) => losses.map(({ partition }) => partition === except ? [] : [NOBODY]),
   }));
 }

@@ -8,7 +8,7 @@ import { isAtRest } from "./under_load.ts";
 const internals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 const KEYS = Array.from({ length: 30 }, (_, n) => `k${n}`);
 
-/** Copies the disk of a node. Returns a function that starts the node from this copy, and waits for its refill. */
+/** Copies the disk of a node. Returns a function that starts the node from this copy, and waits for its backfill. */
 function copyDisk({ cluster, world, sleep }: Stage, index: number): () => Promise<void> {
   const copy = world.disk(machine(index)).snapshot();
   return async () => {

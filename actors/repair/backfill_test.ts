@@ -14,7 +14,7 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
 import { EMPTY_DIGEST, encodeDigest } from "../dynamo/merkle/digest.ts";
-import { refiller } from "./refiller.ts";
+import { refiller } from "./backfill.ts";
 import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 import * as exchangeModule from "./exchange.ts";
 import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
@@ -34,7 +34,7 @@ const STANDING: Standing = { isSerious: false, incomplete: [], sealed: 0 };
 
 type StoreProtocol = Pick<
   ReplicaStoreProtocol,
-  "standing" | "resolve" | "listIncomplete" | "refilled" | "treeRoots"
+  "standing" | "resolve" | "listIncomplete" | "backfilled" | "treeRoots"
 >;
 
 /** The state of the stores, on which their answers depend. */
@@ -63,7 +63,7 @@ async function begin(given: Partial<World>) {
     keys: 0,
     ...given,
   };
-  const refilled: number[] = [];
+  const backfilled: number[] = [];
   const asked: string[] = [];
   let looks = 0;
   const rootsOf = (keys: number) => ({ partitions }: { partitions: readonly number[] }) => ({
@@ -77,7 +77,7 @@ async function begin(given: Partial<World>) {
       resolve({ partition }) {
         world.suspects = [];
         world.lost = [partition];
-        context.ref<RefillerProtocol>("refiller").tell("refill", {});
+        context.ref<RefillerProtocol>("refiller").tell("backfill", {});
       },
       listIncomplete() {
         looks++;
@@ -85,8 +85,8 @@ async function begin(given: Partial<World>) {
         const losses = world.lost.map((partition) => ({ partition, lossId: `${partition}`, since: 1 }));
         return { ring: RING, losses, outdated: world.suspects, damaged: [], isFull: false };
       },
-      refilled({ partition }) {
-        refilled.push(partition);
+      backfilled({ partition }) {
+        backfilled.push(partition);
         world.lost = world.lost.filter((one) => one !== partition);
       },
       treeRoots: rootsOf(0),
@@ -105,11 +105,11 @@ async function begin(given: Partial<World>) {
   });
   return {
     world,
-    refilled,
+    backfilled,
     asked,
     lines,
     looks: () => looks,
-    tell: () => system.ref<RefillerProtocol>("refiller").tell("refill", {}),
+    tell: () => system.ref<RefillerProtocol>("refiller").tell("backfill", {}),
     describe: () => system.ref<RefillerProtocol>("refiller").ask("describe", {}, { timeoutMs: 1 }),
     pass: (ms: number) => clock.advance(ms),
     stop: () => system.stop(),
@@ -118,30 +118,30 @@ async function begin(given: Partial<World>) {
 
 Deno.test("refiller: lost data counts as restored only after all other owners of the partition have answered", async () => {
   for (const silent of [B, C]) {
-    const { world, refilled, pass, stop } = await begin({ lost: [0, 1], silent: [silent] });
+    const { world, backfilled, pass, stop } = await begin({ lost: [0, 1], silent: [silent] });
     await pass(30_000);
-    assertEquals(refilled, []);
+    assertEquals(backfilled, []);
     world.silent = [];
     await pass(30_000);
-    assertEquals(refilled, [0, 1]);
+    assertEquals(backfilled, [0, 1]);
     await stop();
   }
 });
 
 Deno.test("refiller: it waits for an owner that does not know the latest ring change", async () => {
-  const { world, refilled, pass, stop } = await begin({ lost: [0], epoch: 0 });
+  const { world, backfilled, pass, stop } = await begin({ lost: [0], epoch: 0 });
   await pass(3_000);
-  assertEquals(refilled, []);
+  assertEquals(backfilled, []);
   world.epoch = 1;
   await pass(1_000);
-  assertEquals(refilled, [0]);
+  assertEquals(backfilled, [0]);
   await stop();
 });
 
 Deno.test("refiller: it asks each owner for the root hashes of all lost partitions in one request, and fetches nothing if they match", async () => {
-  const { refilled, asked, lines, pass, stop } = await begin({ lost: [0, 1, 2] });
+  const { backfilled, asked, lines, pass, stop } = await begin({ lost: [0, 1, 2] });
   await pass(5_000);
-  assertEquals(refilled, [0, 1, 2]);
+  assertEquals(backfilled, [0, 1, 2]);
   assertEquals(asked, [
     "b2 progress",
     "c3 progress",
@@ -150,21 +150,21 @@ Deno.test("refiller: it asks each owner for the root hashes of all lost partitio
     "c3 treeRoots",
     "c3 progress",
   ]);
-  assertEquals(lines.filter((line) => line.includes("partitions were refilled")).length, 1);
+  assertEquals(lines.filter((line) => line.includes("partitions were backfilled")).length, 1);
   await stop();
 });
 
 Deno.test("refiller: it can restore more partitions than fit into one request", async () => {
-  const { refilled, pass, stop } = await begin({ lost: [...Array(PARTITIONS).keys()] });
+  const { backfilled, pass, stop } = await begin({ lost: [...Array(PARTITIONS).keys()] });
   await pass(500);
-  assertEquals(refilled.length, PARTITIONS);
+  assertEquals(backfilled.length, PARTITIONS);
   await stop();
 });
 
 Deno.test("refiller: a copy of a partition that may be outdated is dropped, and fetched again without delay", async () => {
-  const { refilled, pass, stop } = await begin({ suspects: [7] });
+  const { backfilled, pass, stop } = await begin({ suspects: [7] });
   await pass(500);
-  assertEquals(refilled, [7]);
+  assertEquals(backfilled, [7]);
   await stop();
 });
 
@@ -180,12 +180,12 @@ testWithSubstitutes(
         return Promise.resolve({ ok: false, isThrough, why: "the test says so", repaired: 0, bytes: 100 });
       },
     }));
-    const { refilled, describe, pass, stop } = await begin({ lost: [0], keys: 10 });
+    const { backfilled, describe, pass, stop } = await begin({ lost: [0], keys: 10 });
     await pass(500);
-    assertEquals([fetched, refilled], [[0], []]);
+    assertEquals([fetched, backfilled], [[0], []]);
     isThrough = true;
     await pass(1_000);
-    assertEquals([fetched, refilled], [[0, 0, 0], [0]]);
+    assertEquals([fetched, backfilled], [[0, 0, 0], [0]]);
     assertEquals(await describe(), { fetchedBytes: 300 });
     await stop();
   },
@@ -211,11 +211,11 @@ Deno.test("refiller: if it is told to check for lost partitions while it is busy
 });
 
 Deno.test("refiller: it does not crash together with the replica store, and continues when the store is back", async () => {
-  const { world, refilled, lines, pass, stop } = await begin({ lost: [0], isFailing: true });
+  const { world, backfilled, lines, pass, stop } = await begin({ lost: [0], isFailing: true });
   await pass(2_000);
   world.isFailing = false;
   await pass(1_000);
-  assertEquals(refilled, [0]);
+  assertEquals(backfilled, [0]);
   const crashed = lines.filter((line) => line.includes("actor crashed"));
   assert(crashed.length > 0 && crashed.every((line) => line.includes("replica_store")), crashed.join("\n"));
   await stop();

@@ -1,6 +1,6 @@
 /**
- * The refiller fetches the data that this node should have, but lacks, from the other owners of each partition: after
- * it was lost, or because a membership change makes this node an owner.
+ * Backfill: the refiller fetches the data that this node should have, but lacks, from the other owners of each
+ * partition: after it was lost, or because a membership change makes this node an owner.
  *
  * Until a partition is complete, this node's answers to reads are marked `incomplete` and do not count towards R. It is
  * complete when this node has everything that all other owners have, and has it on disk. No owner can be left out,
@@ -53,7 +53,7 @@ export interface RefillerOptions {
   readonly exchangeSizes?: ExchangeSizes | undefined;
 }
 
-const REFILL_MS = 1_000;
+const BACKFILL_MS = 1_000;
 /** Small partitions are fetched in bulk if at least this many of one batch differ from those of an owner. */
 const BULK_PARTITIONS = 32;
 const ASK = { timeoutMs: 5_000 };
@@ -61,25 +61,25 @@ const ASK = { timeoutMs: 5_000 };
 export function refiller(options: RefillerOptions): NodeActor<RefillerProtocol> {
   return {
     name: "refiller",
-    reentrant: true, // so that it answers `describe` during a refill
+    reentrant: true, // so that it answers `describe` during a backfill
     start(context) {
-      const refill = new Refill(options, context);
+      const backfill = new Backfill(options, context);
       const work = async () => {
         const found = await storeOf(context, null).ask("listIncomplete", {}, ASK).catch(() => null);
         if (found === null) return;
         await resolveOutdated(context, options.node, found);
-        await refill.run(found);
+        await backfill.run(found);
       };
       return {
-        refill: periodic(context, "refill", work, () => REFILL_MS, 0),
-        describe: () => ({ fetchedBytes: refill.fetchedBytes }),
+        backfill: periodic(context, "backfill", work, () => BACKFILL_MS, 0),
+        describe: () => ({ fetchedBytes: backfill.fetchedBytes }),
       };
     },
   };
 }
 
 /** The state of another owner of a partition, from which this node may fetch data. */
-interface RefillSource {
+interface BackfillSource {
   /** The epoch of the owner's ring; -1 if the owner does not answer. */
   readonly epoch: number;
   /** The id that the owner's store had before the fetch began. The id changes if the store restarts or loses data. */
@@ -98,9 +98,9 @@ export function chooseSources(ring: Ring, losses: readonly Loss[], node: NodeId)
   return losses.map(({ partition }) => sourcesOf(ring, partition, node));
 }
 
-const SILENT: RefillSource = { epoch: -1, runId: "", same: new Set() };
+const SILENT: BackfillSource = { epoch: -1, runId: "", same: new Set() };
 
-export class Refill {
+export class Backfill {
   fetchedBytes = 0;
   /** Whether the disk was full when this run began. No partition is fetched as a whole then, only to be refused. */
   #isFull = false;
@@ -110,13 +110,13 @@ export class Refill {
   async run({ ring, losses, isFull }: Losses): Promise<void> {
     this.#isFull = isFull;
     const store = storeOf(this.context, null);
-    let refilled = 0;
+    let backfilled = 0;
     for (let from = 0; from < losses.length; from += TREE_ITEMS) {
       const batch = losses.slice(from, from + TREE_ITEMS);
       const owners = chooseSources(ring, batch, this.options.node);
       const reports = new Map<NodeId, MoveProgress | null>();
       for (const owner of new Set(owners.flat())) reports.set(owner, await this.#progressOf(owner));
-      const sources = new Map<NodeId, RefillSource>();
+      const sources = new Map<NodeId, BackfillSource>();
       for (const [owner, progress] of reports) {
         const shared = batch.filter((_, at) => owners[at]!.includes(owner));
         sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
@@ -127,11 +127,13 @@ export class Refill {
           isComplete &&= await this.#fetch(owner, ring.epoch, loss, sources.get(owner)!);
         }
         if (!isComplete) continue;
-        store.tell("refilled", loss);
-        refilled++;
+        store.tell("backfilled", loss);
+        backfilled++;
       }
     }
-    if (refilled > 0) this.context.log.info("partitions were refilled", { refilled, of: losses.length });
+    if (backfilled > 0) {
+      this.context.log.info("partitions were backfilled", { backfilled, of: losses.length });
+    }
   }
 
   #progressOf(owner: NodeId): Promise<MoveProgress | null> {
@@ -149,7 +151,7 @@ export class Refill {
     progress: MoveProgress | null,
     epoch: number,
     losses: readonly Loss[],
-  ): Promise<RefillSource> {
+  ): Promise<BackfillSource> {
     if (progress === null) return SILENT;
     const partitions = losses.map(({ partition }) => partition);
     let { roots } = await askForRoots(this.context, owner, { epoch, partitions });
@@ -169,7 +171,7 @@ export class Refill {
     owner: NodeId,
     epoch: number,
     { partition, since }: Loss,
-    source: RefillSource,
+    source: BackfillSource,
   ): Promise<boolean> {
     // Wait until this owner has the new ring. Before that, it may accept writes and not send them to the new owners.
     if (source.epoch < since) return false;
