@@ -38,7 +38,7 @@ import { CallAdmission } from "./common/admission.ts";
 import type { Consistency, PlainConsistency } from "./common/consistency.ts";
 import { DeliveryOperation } from "./plain/delivery.ts";
 import { GetOperation } from "./plain/get_operation.ts";
-import { Handover } from "./atomic/handover.ts";
+import { LeadershipTransfer } from "./atomic/leadership_transfer.ts";
 import { Leader } from "./atomic/leader.ts";
 import { StorePhase } from "./atomic/leader_operations.ts";
 import { LeaderRouter } from "./atomic/leader_router.ts";
@@ -93,7 +93,7 @@ class Coordinator {
   readonly #operations: Operations;
   readonly #admission: CallAdmission;
   readonly #router: LeaderRouter;
-  readonly #handover: Handover;
+  readonly #leadershipTransfer: LeadershipTransfer;
   #callsInFlight = 0;
   /** A cached reference to the actor that sent the last answered call. Most calls come from the same actor. */
   #receiver: Ref<OriginProtocol | KvProtocol> | null = null;
@@ -113,7 +113,10 @@ class Coordinator {
     this.#admission = new CallAdmission(this.#operations, options.largeWriteBytes);
     const leader = new Leader(options, this.#operations, this.#admission);
     this.#router = new LeaderRouter(leader);
-    this.#handover = new Handover(leader, isRestart ? null : options.peers.suitabilityOf(messenger.self));
+    this.#leadershipTransfer = new LeadershipTransfer(
+      leader,
+      isRestart ? null : options.peers.suitabilityOf(messenger.self),
+    );
     this.#useRing(messenger.ring);
     this.#onBeat();
   }
@@ -142,7 +145,7 @@ class Coordinator {
       expire: async (call) => (await promise(this.#readAtLeader(call))).ok,
       deliver: (delivery) => promise(perform(new DeliveryOperation(delivery, messenger))),
       reaches: ({ node }) => promise(this.#router.reaches(node)),
-      settle: ({ node, epoch }) => promise(this.#handover.settle(node, epoch)),
+      settle: ({ node, epoch }) => promise(this.#leadershipTransfer.settle(node, epoch)),
 
       replicaRead: ({ correlationId, replica, answer }) =>
         onReply(correlationId, replica, { kind: "read", answer: this.#fresh(answer) }),
@@ -329,7 +332,7 @@ class Coordinator {
     if (ring.clusterId === clusterId && ring.epoch <= epoch) return;
     this.messenger.setRing(ring);
     this.#useRing(ring);
-    this.#router.local.ringHandover.onRing();
+    this.#router.local.ringTransfer.onRing();
     this.#operations.onRing();
   }
 
@@ -358,13 +361,13 @@ class Coordinator {
     this.#router.local.stalls.tick();
     this.selfCheck.onBeat(peers.onBeat());
     for (const node of peers.toProbe()) this.messenger.probe(node);
-    this.#handover.moveTo(this.selfCheck.judge());
+    this.#leadershipTransfer.moveTo(this.selfCheck.judge());
   }
 
-  #onDrain(): { waiting: number; isHandedOver: boolean } {
+  #onDrain(): { waiting: number; isTransferred: boolean } {
     this.selfCheck.isStopping = true;
-    this.#handover.moveTo(this.selfCheck.judge());
-    return { waiting: this.#callsInFlight, isHandedOver: !this.#handover.isInFlight };
+    this.#leadershipTransfer.moveTo(this.selfCheck.judge());
+    return { waiting: this.#callsInFlight, isTransferred: !this.#leadershipTransfer.isInFlight };
   }
 }
 

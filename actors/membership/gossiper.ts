@@ -20,7 +20,7 @@ import type { TrustView } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { isEquallySuitable, type Suitability } from "../dynamo/gossip/suitability.ts";
 import type { PeerView } from "../messages/peer_view.ts";
-import { HANDOVER_MS } from "../messages/timeouts.ts";
+import { LEADERSHIP_TRANSFER_MS } from "../messages/timeouts.ts";
 import { publish } from "../messages/subscribers.ts";
 import type { GossipNews } from "../messages/registrar_protocol.ts";
 
@@ -90,7 +90,7 @@ class Gossiper {
         if (from === undefined) return false;
         await this.#onGossip(from.node, body);
         const claim = { node: from.node, epoch: 0 }; // any ring will do
-        return this.context.ref("coordinator").ask("settle", claim, { timeoutMs: HANDOVER_MS });
+        return this.context.ref("coordinator").ask("settle", claim, { timeoutMs: LEADERSHIP_TRANSFER_MS });
       },
       announce: ({ suitability, members }) => this.#announce(suitability, members),
       round: () => this.#onRound(),
@@ -171,7 +171,7 @@ class Gossiper {
     await Promise.allSettled(members.map((node) => {
       const body = this.#wrap(this.membership.greet(node));
       return this.context.ref({ node, actor: "gossiper" }).ask("urgentGossip", body, {
-        timeoutMs: HANDOVER_MS,
+        timeoutMs: LEADERSHIP_TRANSFER_MS,
       });
     }));
     return null;

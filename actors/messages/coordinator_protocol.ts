@@ -273,7 +273,10 @@ export type PortProtocol = KvProtocol & {
 export const COORDINATOR_MESSAGES = {
   /** Say whether this node can reach `node`. This takes about a second at most. */
   reaches: { body: record({ node: hexId(16) }), reply: isTrue },
-  /** Reply when `node` may take the partitions that are now its due (`handover.ts`). First wait for ring `epoch`. */
+  /**
+   * Reply when `node` may take the partitions that are now its due (`leadership_transfer.ts`). First wait for ring
+   * `epoch`.
+   */
   settle: { body: record({ node: hexId(16), epoch: integer(0) }), reply: isTrue },
   /** The sender has crashed, and has lost the calls that it had got. */
   restarted: { body: record({}) },
@@ -321,10 +324,10 @@ export type CoordinatorProtocol = OriginProtocol & ProtocolOf<typeof COORDINATOR
   /** Another member has announced how suitable it is as a leader. Never sent to a peer. */
   suitability: [{ node: NodeId; suitability: Suitability }, void];
   /**
-   * The node is stopping: hand over what it leads. Replies at once, with the number of unanswered calls, and whether
+   * The node is stopping: transfer its leadership. Replies at once, with the number of unanswered calls, and whether
    * the other members know. The coordinator still serves every call. Never sent to a peer.
    */
-  drain: [Record<never, never>, { waiting: number; isHandedOver: boolean }];
+  drain: [Record<never, never>, { waiting: number; isTransferred: boolean }];
   /** Send a hint to its recipients, and return the result. Never sent to a peer. */
   deliver: [Delivery, HintFate];
   /** Check the deadlines of all requests. Sent by the coordinator's own timer. */

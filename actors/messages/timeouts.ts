@@ -74,7 +74,7 @@ export const RETRY_FOR_MS = 1_000;
 /** The pause of a leader that has met another term again. */
 export const RIVAL_BACKOFF = { minMs: 4, maxMs: 200 };
 /** A node waits at most this long for the changes in flight before it gives up partitions, or takes them over. */
-export const HANDOVER_MS = 1_000;
+export const LEADERSHIP_TRANSFER_MS = 1_000;
 /** A node that was slow or far away asks for its partitions only after it has been better for this long. */
 export const RECOVERY_MS = 10_000;
 
@@ -114,7 +114,7 @@ export const HANG_UP_MS = 1_000;
 export const REDIS_HANG_UP_MS = DRAIN_MS - HANG_UP_MS;
 
 assert(
-  Math.max(BALANCER_MS, HANDOVER_MS) + PIPELINE_MS + 2 * HANG_UP_MS < DRAIN_MS,
+  Math.max(BALANCER_MS, LEADERSHIP_TRANSFER_MS) + PIPELINE_MS + 2 * HANG_UP_MS < DRAIN_MS,
   "clients that hang up leave time for all steps of a stop",
 );
 assert(
@@ -144,12 +144,12 @@ assert(
   2 * (DISK_PROBE_MS + STALL_MS) < RECOVERY_MS,
   "an idle disk counts as slow from one probe to the next",
 );
-assert(2 * HANDOVER_MS + LATENCY_WINDOW_MS < RECOVERY_MS, "leaders do not flap");
+assert(2 * LEADERSHIP_TRANSFER_MS + LATENCY_WINDOW_MS < RECOVERY_MS, "leaders do not flap");
 assert(
   LEADER_GRACE_MS + 2 * TICK_MS < PORT_GRACE_MS,
   "the actor that knows more about a failure answers first",
 );
 assert(
-  Math.max(PEER_TIMEOUT_MS, STALL_MS) + HANDOVER_MS + MIN_LEFT_MS < LIMITS.defaultDeadlineMs,
+  Math.max(PEER_TIMEOUT_MS, STALL_MS) + LEADERSHIP_TRANSFER_MS + MIN_LEFT_MS < LIMITS.defaultDeadlineMs,
   "a call with the default deadline outlasts the loss of its leader",
 );

@@ -2,7 +2,7 @@
  * A planned stop. If a node simply closed its sockets, its clients could not know what became of their last calls. So
  * the node goes through these steps, and gives up the rest of them at a deadline:
  *
- *  1. It turns not ready, and hands over the partitions that it leads. Native clients hear of it, and leave at once.
+ *  1. It turns not ready, and transfers the leadership of its partitions. Native clients hear of it, and leave at once.
  *  2. A load balancer hears of it only when it asks. If one has ever asked, the other ports serve on for a while.
  *  3. The ports take no more calls, and answer those that they have taken. So does the coordinator, which also has the
  *     calls of other nodes.
@@ -38,8 +38,8 @@ export async function drain({ state, system, peers }: Drainable, drainMs: number
   // An actor that has crashed has lost its calls, so there is nothing to wait for.
   const isDrained = (actor: PortName | "coordinator" | "peers") =>
     system.ref(actor).ask("drain", {}, timeLeft()).then(({ waiting }) => waiting === 0, () => true);
-  const isHandedOver = () =>
-    system.ref("coordinator").ask("drain", {}, timeLeft()).then((reply) => reply.isHandedOver, () => true);
+  const isTransferred = () =>
+    system.ref("coordinator").ask("drain", {}, timeLeft()).then((reply) => reply.isTransferred, () => true);
   const isLastNode = () =>
     state.ring.members.every(({ id }) =>
       id === state.member.id || !peers.answers(id) || peers.suitabilityOf(id).handicap === "stopping"
@@ -47,7 +47,7 @@ export async function drain({ state, system, peers }: Drainable, drainMs: number
 
   state.condition = "draining";
   await isDrained("listener");
-  await until(isHandedOver);
+  await until(isTransferred);
   if (state.hasBalancer) await until(isLastNode, begunAt + BALANCER_MS);
   await until(async () => (await Promise.all(state.ports.map(isDrained))).every(Boolean));
   await until(() => isDrained("coordinator"));

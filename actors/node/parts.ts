@@ -206,7 +206,7 @@ function storeOptions(
         reclaimer = opened.reclaimer;
         return opened.engine;
       },
-      onHandedOver: () => reclaimer?.onHandedOver(),
+      onHandedOff: () => reclaimer?.onHandedOff(),
       budget: services.budget,
       space: services.reserve,
       isDiskSlow: () => services.peers.suitabilityOf(node).handicap === "slow-disk",

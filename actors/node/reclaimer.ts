@@ -31,7 +31,7 @@ const USUAL: Mode = {
 /** For a disk with less room for values than the reserve has. */
 const NEARLY_FULL: Mode = { ...USUAL, restMs: (tookMs) => Math.min(tookMs, 10_000) };
 /** For the pass after a membership change. It does not wait for the rest that the last pass has earned. */
-const HANDED_OVER: Mode = { deadShare: 1 / 64, deadBytes: 64 * 1024, restMs: () => 0 };
+const HANDED_OFF: Mode = { deadShare: 1 / 64, deadBytes: 64 * 1024, restMs: () => 0 };
 const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096 };
 
 /** Returns a store's share of the budget for background work. It sets no limit while writes wait for disk space. */
@@ -62,7 +62,7 @@ export class Reclaimer {
   /** When the last pass ended, and how long it took. */
   #last: { readonly endMs: number; readonly tookMs: number };
   #hasFailed = false;
-  #hasHandedOver = false;
+  #hasHandedOff = false;
 
   constructor(
     readonly environment: Pick<Environment, "clock" | "log">,
@@ -75,9 +75,9 @@ export class Reclaimer {
     owner.onStop(() => this.#stop());
   }
 
-  /** Starts a thorough pass soon, because the store has dropped the partitions that it has handed over. */
-  onHandedOver(): void {
-    this.#hasHandedOver = true;
+  /** Starts a thorough pass soon, because the store has dropped the partitions that it has handed off. */
+  onHandedOff(): void {
+    this.#hasHandedOff = true;
   }
 
   #stop(): void {
@@ -96,7 +96,7 @@ export class Reclaimer {
   #chooseMode(): Mode {
     const { reserve } = this;
     if (reserve.needsSpace) return FULL;
-    if (this.#hasHandedOver) return HANDED_OVER;
+    if (this.#hasHandedOff) return HANDED_OFF;
     return reserve.measureRoom() < reserve.wantedBytes ? NEARLY_FULL : USUAL;
   }
 
@@ -105,7 +105,7 @@ export class Reclaimer {
     const mode = this.#chooseMode();
     const startMs = clock.now();
     if (startMs < this.#last.endMs + mode.restMs(this.#last.tookMs)) return;
-    this.#hasHandedOver = false;
+    this.#hasHandedOff = false;
     try {
       await engine.reclaim?.(mode);
       this.#hasFailed = false;

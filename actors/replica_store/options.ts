@@ -39,8 +39,8 @@ export interface ReplicaStoreOptions {
   readonly space?: Space;
   /** Limits how fast the store sends objects to nodes that copy or repair a partition. Default: no limit. */
   readonly budget?: Pick<Budget, "charge" | "pieceBytes" | "beginSlice" | "restMs" | "onRequest">;
-  /** Called when a membership change is over, and the store has dropped the partitions that it has handed over. */
-  readonly onHandedOver?: () => void;
+  /** Called when a membership change is over, and the store has dropped the partitions that it has handed off. */
+  readonly onHandedOff?: () => void;
   /** Returns why this node refuses all client writes now; null if it accepts them. */
   readonly refusing?: () => string | null;
   /** Whether this node has announced that its disk is slow. The store then leaves terms to other owners. */

@@ -46,8 +46,8 @@ export class Partitions implements CopyStates {
   #isSerious: boolean;
   #runId = "";
   #isSalvaging = false;
-  /** The latest drops of partitions that were handed over; null once `onHandedOver` has been called for them. */
-  #handedOver: Promise<unknown> | null = null;
+  /** The latest drops of partitions that were handed off; null once `onHandedOff` has been called for them. */
+  #handedOff: Promise<unknown> | null = null;
 
   constructor(
     readonly options: ReplicaStoreOptions,
@@ -223,13 +223,13 @@ export class Partitions implements CopyStates {
     if (others.length > 0) {
       assert(!others.some((one) => this.ownership.has(one)), "an old or new owner drops its copy");
       dots.renew();
-      this.#handedOver = Promise.all(others.map((partition) => this.#drop(partition)));
+      this.#handedOff = Promise.all(others.map((partition) => this.#drop(partition)));
       log.info("dropping partitions that this node no longer owns", { partitions: others.length });
     }
     // Wait for the end of the change. Otherwise the engine would rewrite the same files after each of its steps.
     if (this.ownership.ring.change !== null) return;
-    void this.#handedOver?.then(this.options.onHandedOver);
-    this.#handedOver = null;
+    void this.#handedOff?.then(this.options.onHandedOff);
+    this.#handedOff = null;
   }
 
   /** Resolves to false if the partition could not be dropped. */

@@ -176,9 +176,9 @@ export class Node implements AsyncDisposable {
   }
 
   /**
-   * Stop the node. It first turns not ready, hands over the keys that it leads, and answers the requests under way, for
-   * at most `drainMs`. When the promise resolves, everything that was acknowledged is on disk, and the data directory
-   * is unlocked.
+   * Stop the node. It first turns not ready, transfers the leadership of its keys, and answers the requests under way,
+   * for at most `drainMs`. When the promise resolves, everything that was acknowledged is on disk, and the data
+   * directory is unlocked.
    */
   stop(drainMs = DRAIN_MS): Promise<void> {
     this.#stopping ??= this.#stop(drainMs);

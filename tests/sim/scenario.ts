@@ -177,7 +177,7 @@ function evidenceOf(
     clockErrorMs: clockErrorOf(plan),
     wrongClocks: faults.some(({ kind }) => kind === "clock-skew" || kind === "clock-jump"),
     isTimeUnknown: cluster.restarts > 0 || faults.some(({ kind }) => MEMBERSHIP.has(kind)),
-    starts: startsOf(plan, cluster) + handovers(plan) + hintActors,
+    starts: startsOf(plan, cluster) + handoffWriterIds(plan) + hintActors,
     ...troubledOf(plan),
   };
 }
@@ -264,7 +264,7 @@ function startsOf({ nodes }: Plan, { restarts, troubles }: Cluster): number {
  * An upper limit for the writer ids that nodes take when they hand over partitions: one for each node, partition
  * and membership change.
  */
-function handovers({ nodes, faults, partitions = PARTITIONS }: Plan): number {
+function handoffWriterIds({ nodes, faults, partitions = PARTITIONS }: Plan): number {
   return faults.filter(({ kind }) => MEMBERSHIP.has(kind)).length * nodes * partitions;
 }
 

@@ -48,14 +48,14 @@ import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StorePhase } from "./leader_op
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, pauseUntil, perform, type Procedure, until } from "../common/operation.ts";
 import type { CoordinatorOptions } from "../common/options.ts";
-import { RingHandover } from "./ring_handover.ts";
+import { RingTransfer } from "./ring_transfer.ts";
 
 /** The most changes in one batch. A batch is applied without a pause, so it must not take long. */
 const BATCH_CHANGES = 256;
 /** A short step gets one more unit of work for so many bytes, because the leader has to copy them anyway. */
 const BYTES_PER_FREE_UNIT = 8;
 
-const HANDED_OVER: Setback = { ...definitely("unavailable", "another owner leads now"), declined: "unable" };
+const TRANSFERRED: Setback = { ...definitely("unavailable", "another owner leads now"), declined: "unable" };
 
 type Created = PhaseResult<Replicable & CreatedChange>;
 
@@ -78,10 +78,10 @@ class QueuedChange implements WaitingChange {
 
 /** Runs one batch of a key at a time. The changes that arrive meanwhile form the next batch. */
 export class Leader {
-  /** What must wait because partitions pass to another leader, or to this one (`handover.ts`). */
+  /** What must wait because partitions pass to another leader, or to this one (`leadership_transfer.ts`). */
   held: "nothing" | "batches" | "terms" = "nothing";
   batchesInFlight = 0;
-  readonly ringHandover: RingHandover;
+  readonly ringTransfer: RingTransfer;
   readonly stalls: Stalls;
   readonly types: DataTypes;
   readonly messenger: Messenger;
@@ -97,7 +97,7 @@ export class Leader {
     readonly admission: CallAdmission,
   ) {
     this.messenger = operations.messenger;
-    this.ringHandover = new RingHandover(this.messenger, operations);
+    this.ringTransfer = new RingTransfer(this.messenger, operations);
     const { clock } = this.messenger.context.environment;
     this.stalls = new Stalls(clock);
     const runStep: DataTypes["runStep"] = (change, input) =>
@@ -172,13 +172,13 @@ export class Leader {
   *#decide(entry: QueueEntry<QueuedChange[]>): Procedure<void> {
     const { messenger } = this, { key, epoch } = entry.value[0]!.routed;
     if (epoch > messenger.ring.epoch && !messenger.leadersOf(key).includes(messenger.self)) {
-      yield* this.ringHandover.awaitRing(epoch);
+      yield* this.ringTransfer.awaitRing(epoch);
     }
     if (this.held === "batches") yield* until(() => this.held !== "batches", Infinity);
     const { partition, replicas } = messenger.preferenceListOf(key);
     const batch: QueuedChange[] = [];
     for (const queued of entry.value.splice(0)) {
-      if (this.hasHandedOver(queued.routed)) queued.done(HANDED_OVER);
+      if (this.hasTransferred(queued.routed)) queued.done(TRANSFERRED);
       else batch.push(queued);
     }
     if (batch.length > 0) {
@@ -198,7 +198,7 @@ export class Leader {
   }
 
   /** Whether the sender of a change has chosen this node only because it has not heard of its handicap yet. */
-  hasHandedOver({ key, believed }: RoutedChange): boolean {
+  hasTransferred({ key, believed }: RoutedChange): boolean {
     const { self, suitabilityOf } = this.messenger.peers;
     return isWorse(suitabilityOf(self), believed) && this.messenger.leadersOf(key)[0] !== self;
   }
@@ -273,7 +273,7 @@ class BatchHost implements LeaderHost {
   *claimTerm(least: Term): Procedure<PhaseResult<Replicable & { term: Term }>> {
     const { leader, partition } = this;
     if (this.leadership.term === null) {
-      yield* leader.ringHandover.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
+      yield* leader.ringTransfer.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
       yield* until(() => leader.held !== "terms", Infinity);
     }
     const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);

@@ -120,7 +120,7 @@ export class LeaderRouter {
       const hop = isFresh ? leader : yield* this.findHop(leader, owners, deadline);
       const now = messenger.now();
       if (now >= deadline || this.local.isStale(change, begunAt)) return LATE;
-      // A handover does not wait for changes that are not sent yet. So these must follow the new order.
+      // A leadership transfer does not wait for changes that are not sent yet. So these must follow the new order.
       const hasWaited = !isFresh || leader !== owners[0];
       if (hasWaited && messenger.leadersOf(key).some((owner, at) => owner !== owners[at])) {
         return yield* this.#askOwners(call, begunAt, mayUseReserve, leaseMs);
@@ -143,7 +143,7 @@ export class LeaderRouter {
       const outcome = yield* this.deliver(hop, routed);
       if (!isDeclined(outcome)) return outcome;
       // The next owner of the old ring would take the term from the leader of the new one.
-      if (outcome.declined === "newer-ring") yield* this.local.ringHandover.awaitRing(epoch + 1);
+      if (outcome.declined === "newer-ring") yield* this.local.ringTransfer.awaitRing(epoch + 1);
       // All disks are full. If each owner tried the value, each would first take the term from the last one.
       if (
         mayUseReserve && outcome.declined === "full" && !needsNoSpace(change, this.local.options.executor)

@@ -104,11 +104,11 @@ Deno.test("leader: a stopping node finishes its batch, then announces the stop, 
   const drain = () => ref.ask("drain", {}, { timeoutMs: 1 });
   const taken = [apply(1), apply(2)];
   await clock.advance(0);
-  assertEquals([await drain(), events], [{ waiting: 2, isHandedOver: false }, ["read 1"]]);
+  assertEquals([await drain(), events], [{ waiting: 2, isTransferred: false }, ["read 1"]]);
   read.resolve(undefined);
   await clock.advance(100);
   assertEquals([await Promise.all(taken), events], [["1", "unavailable"], ["read 1", "announce stopping"]]);
-  assertEquals(await drain(), { waiting: 0, isHandedOver: true });
+  assertEquals(await drain(), { waiting: 0, isTransferred: true });
   assertEquals(await apply(3, { believed: { handicap: "stopping" } }), "2");
   await system.stop();
 });

@@ -34,7 +34,7 @@ export const suitabilityFields = {
 /**
  * An owner is far if its distance is more than twice the median of the owners, plus this. The nearest owner cannot be
  * the measure: when it restarts, it has no distance yet. That would move a partition between two other owners, which
- * know of no handover.
+ * know of no leadership transfer.
  */
 export const FAR_MS = 30;
 

@@ -351,9 +351,9 @@ Deno.test("ring change: if no membership change is in progress, advancing it, ca
 });
 
 Deno.test("ring change: isStaying() is false for joining, leaving and dead members, and isLeaving() is false for dead members", () => {
-  const handover = beginWithFour({ kind: "replace", id: id(2), member: member(5) });
-  assertEquals([1, 2, 5].map((i) => isStaying(handover, id(i))), [true, false, false]);
-  assertEquals([1, 2, 5].map((i) => isLeaving(handover, id(i))), [false, true, false]);
+  const replacing = beginWithFour({ kind: "replace", id: id(2), member: member(5) });
+  assertEquals([1, 2, 5].map((i) => isStaying(replacing, id(i))), [true, false, false]);
+  assertEquals([1, 2, 5].map((i) => isLeaving(replacing, id(i))), [false, true, false]);
   const lost = beginWithFour({ kind: "force-remove", id: id(2) });
   assertEquals([isStaying(lost, id(2)), isLeaving(lost, id(2))], [false, false]);
   const other = giveUp(lost, id(3))!;

@@ -126,8 +126,8 @@ function refuse(ring: Ring, change: MembershipChange, addressOf: (member: Member
     return refused("was-removed", message);
   }
   const staying = ring.members.filter(({ id }) => !("id" in change) || id !== change.id);
-  const isHandover = change.kind === "replace" && change.isGone !== true;
-  const there = isHandover ? ring.members : staying;
+  const isLiveReplacement = change.kind === "replace" && change.isGone !== true;
+  const there = isLiveReplacement ? ring.members : staying;
   const holder = there.find((other) => addressOf(other) === member.address);
   if (holder !== undefined) {
     return refused("address-taken", `${member.address} is the address of member ${holder.id}`);

@@ -77,7 +77,7 @@ Deno.test("a leader that takes seconds to receive a large value does not count a
     const client = await cluster.connect({ to: [second] });
     await client.increment("k");
     const { context } = await client.get("k");
-    // Otherwise the leader would find itself slow, and would hand over its partitions.
+    // Otherwise the leader would find itself slow, and would transfer its leadership.
     substituteMethod(SelfCheck.prototype, "judge", () => () => SUITABLE);
     for (const index of others(3, second)) world.slowNode(machine(index), 35);
     const [begunMs, value] = [world.now(), new Uint8Array(LIMITS.valueBytes)];

@@ -1,6 +1,6 @@
 /** Members that are neither well nor dead: slow, far away, stopping, or busy with large values. */
 
-import { Handover } from "../../../actors/coordinator/atomic/handover.ts";
+import { LeadershipTransfer } from "../../../actors/coordinator/atomic/leadership_transfer.ts";
 import { KeyRead } from "../../../actors/coordinator/common/key_read.ts";
 import { until } from "../../../actors/coordinator/common/operation.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
@@ -110,7 +110,7 @@ for (const [method, what] of [["finishBatches", "stopping"], ["settle", "returni
   Deno.test(
     `planted bug: a ${what} node does not wait for the changes in flight, and some end in doubt`,
     async () => {
-      substituteMethod(Handover.prototype, method, () => () => until(() => true, 0));
+      substituteMethod(LeadershipTransfer.prototype, method, () => () => until(() => true, 0));
       assert((await restartUnderIncrements()).length > 0);
     },
   );

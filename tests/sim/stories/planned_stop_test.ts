@@ -120,7 +120,7 @@ Deno.test("a stopping node waits until a slow peer has read its last messages", 
   simulated(5, async (connect, cluster) => {
     const { network } = cluster.simulation!;
     const client = await connect(0);
-    await client.ask("MULTI"); // holds the stop back until the handover is over
+    await client.ask("MULTI"); // holds the stop back until the leadership transfer is over
     let hasStopped = false;
     const stopped = cluster.stop(0).then(() => hasStopped = true);
     await cluster.sleep(200);

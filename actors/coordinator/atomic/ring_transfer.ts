@@ -1,25 +1,27 @@
-/** The waits of a handover that a new ring causes. `handover.ts` explains them. */
+/** The waits of a leadership transfer that a new ring causes. `leadership_transfer.ts` explains them. */
 
 import type { NodeId } from "../../dynamo/object/ids.ts";
-import { HANDOVER_MS } from "../../messages/timeouts.ts";
+import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, type Procedure, until } from "../common/operation.ts";
 
-export class RingHandover {
-  /** The handover of the newest ring. `awaited` has the members that were asked, and have not answered yet. */
+export class RingTransfer {
+  /**
+   * The leadership transfer of the newest ring. `awaited` has the members that were asked, and have not answered yet.
+   */
   #newest: { readonly deadline: number; awaited?: Set<NodeId> } = { deadline: -Infinity };
 
   constructor(readonly messenger: Messenger, readonly operations: Operations) {}
 
   onRing(): void {
-    this.#newest = { deadline: this.messenger.now() + HANDOVER_MS };
+    this.#newest = { deadline: this.messenger.now() + LEADERSHIP_TRANSFER_MS };
     this.operations.recheck();
   }
 
   /** Waits until this node has the ring of `epoch`, or a later one. */
   awaitRing(epoch: number): Procedure<boolean> {
     const { messenger } = this;
-    return until(() => messenger.ring.epoch >= epoch, messenger.now() + HANDOVER_MS);
+    return until(() => messenger.ring.epoch >= epoch, messenger.now() + LEADERSHIP_TRANSFER_MS);
   }
 
   /** Waits until the leaders of earlier rings have finished. A sender has chosen this node by the ring of `epoch`. */
@@ -36,7 +38,7 @@ export class RingHandover {
     const { messenger, messenger: { self, ring: { epoch }, context } } = this;
     const awaited = new Set([self, ...messenger.answeringPeers()]);
     for (const id of awaited) {
-      messenger.to(id).coordinator.ask("settle", { node: self, epoch }, { timeoutMs: HANDOVER_MS })
+      messenger.to(id).coordinator.ask("settle", { node: self, epoch }, { timeoutMs: LEADERSHIP_TRANSFER_MS })
         .catch(() => false).then(() => {
           awaited.delete(id);
           if (awaited.size === 0) context.self.tell("recheck", {});

@@ -1,8 +1,8 @@
-/** The handover after a new ring. `tests/sim/stories/growth_test.ts` shows it in whole clusters. */
+/** The leadership transfer after a new ring. `tests/sim/stories/growth_test.ts` shows it in whole clusters. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Setback } from "../../dynamo/atomic/leader.ts";
-import { HANDOVER_MS } from "../../messages/timeouts.ts";
+import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
 import { leaderStage } from "../testing/leader_stage.ts";
 import { OWNERS, RING } from "../testing/operation_stage.ts";
 
@@ -11,7 +11,7 @@ const epoch = RING.epoch + 1;
 /** The next ring, in which C leads in place of A. */
 const ring = { ...RING, epoch, owners: RING.owners.map((owners) => owners.toReversed()) };
 
-Deno.test("handover: a new leader waits for its ring, asks each member once, and gives up on silent ones", async () => {
+Deno.test("leadership transfer: a new leader waits for its ring, asks each member once, and gives up on silent ones", async () => {
   const { apply, ref, events, answers, clock, system } = await leaderStage(C);
   void apply(1, { epoch }), void apply(2, { epoch, key: Uint8Array.of(2) });
   await clock.advance(100);
@@ -19,12 +19,12 @@ Deno.test("handover: a new leader waits for its ring, asks each member once, and
   ref.tell("ring", { ring });
   await clock.advance(100);
   assertEquals(events, RING.members.filter(({ id }) => id !== C).map(({ id }) => `settle ${id.slice(0, 2)}`));
-  await clock.advance(HANDOVER_MS);
+  await clock.advance(LEADERSHIP_TRANSFER_MS);
   assertEquals(answers, ["1", "1"]);
   await system.stop();
 });
 
-Deno.test("handover: a member answers when it has the ring, and its changes at a former owner have ended", async () => {
+Deno.test("leadership transfer: a member answers when it has the ring, and its changes at a former owner have ended", async () => {
   const { change, ref, answers, clock, system } = await leaderStage(B);
   const withoutA = { ...ring, n: 2, owners: ring.owners.map((owners) => owners.slice(0, 2)) };
   void ref.ask("settle", { node: C, epoch }, { timeoutMs: 5_000 }).then(() => answers.push("settled"));
@@ -37,7 +37,7 @@ Deno.test("handover: a member answers when it has the ring, and its changes at a
   await system.stop();
 });
 
-Deno.test("handover: if the old leader declines with a newer ring, the change goes to the leader of that ring", async () => {
+Deno.test("leadership transfer: if the old leader declines with a newer ring, the change goes to the leader of that ring", async () => {
   const declined: Setback = {
     ok: false,
     code: "unavailable",

@@ -14,23 +14,23 @@
  *  - A new ring may give any member a better claim. So a node that needs a term just after a new ring asks the others
  *    in the same way. Each first waits for that ring, because it would go on choosing the old leaders without it.
  *
- * All waits end after `HANDOVER_MS`. Safety needs none of them.
+ * All waits end after `LEADERSHIP_TRANSFER_MS`. Safety needs none of them.
  */
 
 import { isEquallySuitable, isWorse, type Suitability } from "../../dynamo/gossip/suitability.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
-import { HANDOVER_MS } from "../../messages/timeouts.ts";
+import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
 import type { Leader } from "./leader.ts";
 import { ChangeAttempt } from "./leader_router.ts";
 import { type Procedure, until } from "../common/operation.ts";
 
-export class Handover {
+export class LeadershipTransfer {
   isInFlight = false;
 
   /** @param announced what the gossiper says about this node; null if that is unknown */
   constructor(readonly leader: Leader, private announced: Suitability | null) {}
 
-  /** Begins a handover if `next` is news, unless one is in flight. */
+  /** Begins a leadership transfer if `next` is news, unless one is in flight. */
   moveTo(next: Suitability): void {
     if (this.isInFlight || this.announced !== null && isEquallySuitable(next, this.announced)) return;
     this.isInFlight = true;
@@ -48,29 +48,34 @@ export class Handover {
     }
     peers.onSuitability(self, next);
     operations.recheck();
-    const deadline = messenger.now() + HANDOVER_MS;
+    const deadline = messenger.now() + LEADERSHIP_TRANSFER_MS;
     const members = messenger.answeringPeers();
     this.announced = null;
-    context.ref("gossiper").ask("announce", { suitability: next, members }, { timeoutMs: 2 * HANDOVER_MS })
+    context.ref("gossiper").ask("announce", { suitability: next, members }, {
+      timeoutMs: 2 * LEADERSHIP_TRANSFER_MS,
+    })
       .then(() => {
         if (peers.suitabilityOf(self) === next) this.announced = next;
         context.self.tell("recheck", {});
       }, () => {}); // the next beat tries again
     yield* this.settle(self);
-    yield* until(() => this.announced !== null, deadline + HANDOVER_MS);
+    yield* until(() => this.announced !== null, deadline + LEADERSHIP_TRANSFER_MS);
     leader.held = "nothing";
     operations.recheck();
   }
 
   finishBatches(): Procedure<boolean> {
-    return until(() => this.leader.batchesInFlight === 0, this.leader.messenger.now() + HANDOVER_MS);
+    return until(
+      () => this.leader.batchesInFlight === 0,
+      this.leader.messenger.now() + LEADERSHIP_TRANSFER_MS,
+    );
   }
 
   /** Waits for the changes that this node has sent to other leaders, although `node` now has the better claim. */
   *settle(node: NodeId, epoch = 0): Procedure<boolean> {
     const { operations, messenger } = this.leader;
-    yield* this.leader.ringHandover.awaitRing(epoch);
+    yield* this.leader.ringTransfer.awaitRing(epoch);
     const haveEnded = operations.watch((one) => one instanceof ChangeAttempt && one.passesOver(node));
-    return yield* until(haveEnded, messenger.now() + HANDOVER_MS);
+    return yield* until(haveEnded, messenger.now() + LEADERSHIP_TRANSFER_MS);
   }
 }
