@@ -56,7 +56,47 @@ export interface SystemStats {
   readonly asksPending: number;
 }
 
-/** The actors of one node, whose names and protocols `D` lists. `net/api/actors_mod.ts` has an example. */
+/**
+ * The actors of one node, whose names and protocols `D` lists.
+ *
+ * @example An actor that crashes and comes back
+ * ```ts
+ * import type { ActorSpec } from "./actor.ts";
+ * import { AskError } from "./messages.ts";
+ * import { realEnvironment } from "../../net/sockets/real_environment.ts";
+ * import { assert, assertEquals } from "@std/assert";
+ *
+ * type DividerProtocol = { divide: [{ by: number }, number] };
+ * // The directory maps each name to a protocol, so that a wrong name or message does not compile.
+ * type Actors = { divider: DividerProtocol };
+ *
+ * const divider: ActorSpec<DividerProtocol, Actors> = {
+ *   name: "divider",
+ *   start: () => ({
+ *     divide({ by }) {
+ *       if (by === 0) throw new Error("division by zero");
+ *       return 10 / by;
+ *     },
+ *   }),
+ * };
+ *
+ * const node = "00000000000000000000000000000001";
+ * const environment = realEnvironment({ node, logLevel: "silent" });
+ * const system = new ActorSystem<Actors>({ node, environment });
+ * await system.start({
+ *   name: "root",
+ *   strategy: "one-for-one",
+ *   intensity: { restarts: 3, withinMs: 5000 },
+ *   children: [divider],
+ * });
+ * const ref = system.ref("divider");
+ * const error = await ref.ask("divide", { by: 0 }, { timeoutMs: 1000 }).catch((error) => error);
+ * assert(error instanceof AskError && error.code === "crashed");
+ * assertEquals(await ref.ask("divide", { by: 2 }, { timeoutMs: 1000 }), 5);
+ * await system.stop();
+ * assertEquals(await system.terminated, { reason: "stopped" });
+ * ```
+ */
 export class ActorSystem<D extends Directory = Directory> {
   /**
    * Resolves when the system has ended. The reason is a text for people: `stopped`, or why the system could not

@@ -68,3 +68,4 @@ export type { Shown } from "../../actors/dynamo/object/conflicts.ts";
 export type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 export type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 export { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
+export type { AskErrorCode, AskKind, Body, Kind, Protocol, Reply } from "../../actors/runtime/messages.ts";

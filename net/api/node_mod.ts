@@ -96,6 +96,6 @@ export type {
 export type { HttpOptions, RespOptions } from "../../actors/node/options.ts";
 export type { EngineStats, SyncPolicy } from "../../storage/engine/engine.ts";
 export type { ProcessMetrics } from "../../storage/env/real/process.ts";
-export type { TraceExportStatus } from "../../actors/runtime/tracing.ts";
-export type { DiskSpace } from "../../storage/env/environment.ts";
+export type { Attribute, Span, TraceExportStatus } from "../../actors/runtime/tracing.ts";
+export type { DiskSpace, Endpoint } from "../../storage/env/environment.ts";
 export type { MemoryStatus } from "../../actors/runtime/memory_budget.ts";

@@ -60,3 +60,22 @@ export type { Trouble } from "../test_cluster/nemesis.ts";
 export type { SimulatedNetwork, SocketFaults } from "../../storage/env/simulated/network.ts";
 export type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 export type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
+export {
+  type Clock,
+  type Connection,
+  type Disk,
+  DiskError,
+  type DiskErrorCode,
+  type DiskFile,
+  type Environment,
+  type Listener,
+  type Lock,
+  type Log,
+  type LogFields,
+  type Network,
+  NetworkError,
+  type NetworkErrorCode,
+  type OpenOptions,
+  type Random,
+  type Timer,
+} from "../../storage/env/environment.ts";
